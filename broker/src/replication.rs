@@ -5,6 +5,7 @@ pub(crate) mod deleted_files;
 pub(crate) mod departure;
 pub mod isr_changes;
 pub(crate) mod local_logs;
+pub(crate) mod peers;
 pub mod replica_fetchers;
 pub mod replicas;
 pub mod replication_quotas;

@@ -12,7 +12,6 @@ mod coordinator;
 pub(crate) mod hanging;
 mod marker_sender;
 mod marker_writer;
-mod peers;
 mod verifier;
 
 use std::collections::BTreeMap;

@@ -18,11 +18,11 @@ use protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use protocol::{ErrorCode, InternalTopic, Str};
 use wire::client::ClientSecurity;
 
-use super::peers::Peers;
 use super::{MarkerWriter, TransactionCoordinator};
 use crate::coordinators::Marker;
 use crate::partition::{Partition, Role};
 use crate::replication::local_logs::LocalLogs;
+use crate::replication::peers::Peers;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// As in Kafka, a transaction is late when it exceeds `transaction.max.timeout.ms` by this time.

@@ -16,10 +16,10 @@ use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableT
 use tokio::sync::Semaphore;
 use wire::client::ClientSecurity;
 
-use super::peers::Peers;
 use super::{MarkerWriter, by_topic};
 use crate::coordinators::Marker;
 use crate::metrics::{Held, TransactionMetrics};
+use crate::replication::peers::Peers;
 
 const RETRY_WAIT_MIN: Duration = Duration::from_millis(5);
 const RETRY_WAIT_MAX: Duration = Duration::from_millis(500);

@@ -15,10 +15,10 @@ use protocol::messages::add_partitions_to_txn_request::{
 use protocol::{ErrorCode, InternalTopic, Str};
 use wire::client::ClientSecurity;
 
-use super::peers::Peers;
 use super::{Addition, TransactionCoordinator, by_topic};
 use crate::coordinators::locate;
 use crate::replication::local_logs::LocalLogs;
+use crate::replication::peers::Peers;
 
 pub(crate) struct Verifier {
     logs: LocalLogs,

@@ -17,7 +17,7 @@ use crate::replication::local_logs::LocalLogs;
 const CONNECTIONS_PER_BROKER: usize = 8;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum PeerError {
+pub(crate) enum PeerError {
     #[error("broker {0} is offline")]
     Offline(i32),
     #[error(transparent)]
@@ -30,14 +30,14 @@ struct Peer {
     connections: Vec<Arc<(Node, Semaphore)>>,
 }
 
-pub(super) struct Peers {
+pub(crate) struct Peers {
     logs: LocalLogs,
     options: NodeOptions,
     by_id: Mutex<BTreeMap<i32, Peer>>,
 }
 
 impl Peers {
-    pub(super) fn new(logs: &LocalLogs, security: Option<ClientSecurity>) -> Peers {
+    pub(crate) fn new(logs: &LocalLogs, security: Option<ClientSecurity>) -> Peers {
         let mut options = NodeOptions { security, ..NodeOptions::default() };
         options.connection.client_id = Some(Str::from_static(security::COORDINATOR_CLIENT_ID));
         // With transaction version 1, a marker that arrives after its retry would end the next transaction.
@@ -46,7 +46,7 @@ impl Peers {
     }
 
     /// Sends a request to a broker. Fails when the controller fences that broker, which is earlier than the time-out.
-    pub(super) async fn call<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, PeerError> {
+    pub(crate) async fn call<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, PeerError> {
         let connection = self.connection(id).ok_or(PeerError::Offline(id))?;
         let (node, permits) = &*connection;
         let call = async {
