@@ -46,7 +46,7 @@ pub use transaction::{TransactionAbortArgs, TransactionArgs, TransactionCommand,
 pub use user::{Mechanism, UserArgs, UserCommand};
 
 use crate::output::Format;
-use crate::patience::Patience;
+use admin::patience::Patience;
 
 /// A Kafka-protocol broker cluster in one binary.
 #[derive(Debug, Parser)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use admin::client::ClientConfig;
 use protocol::bounds::CLIENT_CONNECT_TIMEOUT;
 use wire::client::{ClientSecurity, SecurityError, without_files};
 
@@ -16,48 +17,33 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest time that an interactive user waits for a connection.
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
-/// The connection settings of a client.
-#[derive(Clone, Debug)]
-pub struct ClientConfig {
-    /// `host:port` each; at least one.
-    pub bootstrap: Vec<String>,
-    pub client_id: String,
-    /// Limits each request, and also the retries.
-    pub timeout: Duration,
-    pub connect_timeout: Duration,
-    /// `None` means plaintext without authentication.
-    pub security: Option<ClientSecurity>,
+/// Reads the settings for a second cluster from a file, ignoring the command line.
+pub fn of_file(path: &Path) -> Result<ClientConfig, String> {
+    let command_config = Some(path.to_owned());
+    of(&Target { bootstrap: None, command_config, format: Format::Table, timeout: None })
 }
 
-impl ClientConfig {
-    /// Reads the settings for a second cluster from a file, ignoring the command line.
-    pub fn of_file(path: &Path) -> Result<ClientConfig, String> {
-        let command_config = Some(path.to_owned());
-        ClientConfig::of(&Target { bootstrap: None, command_config, format: Format::Table, timeout: None })
+/// Combines the command-line options with the `--command-config` file.
+pub fn of(target: &Target) -> Result<ClientConfig, String> {
+    let file = match &target.command_config {
+        Some(path) => read(path)?,
+        None => File::default(),
+    };
+    let bootstrap = target.bootstrap.clone().or(file.bootstrap).unwrap_or_else(|| BOOTSTRAP.to_owned());
+    let bootstrap: Vec<String> =
+        bootstrap.split(',').map(|a| a.trim().to_owned()).filter(|a| !a.is_empty()).collect();
+    let is_address = |a: &String| a.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    if let Some(bad) = bootstrap.iter().find(|a| !is_address(a)) {
+        return Err(format!("invalid address {bad:?}; expected host:port, e.g. -b 127.0.0.1:9092"));
     }
-
-    /// Combines the command-line options with the `--command-config` file.
-    pub fn of(target: &Target) -> Result<ClientConfig, String> {
-        let file = match &target.command_config {
-            Some(path) => read(path)?,
-            None => File::default(),
-        };
-        let bootstrap = target.bootstrap.clone().or(file.bootstrap).unwrap_or_else(|| BOOTSTRAP.to_owned());
-        let bootstrap: Vec<String> =
-            bootstrap.split(',').map(|a| a.trim().to_owned()).filter(|a| !a.is_empty()).collect();
-        let is_address = |a: &String| a.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        if let Some(bad) = bootstrap.iter().find(|a| !is_address(a)) {
-            return Err(format!("invalid address {bad:?}; expected host:port, e.g. -b 127.0.0.1:9092"));
-        }
-        if bootstrap.is_empty() {
-            return Err("no bootstrap broker given; use -b host:port".to_owned());
-        }
-        let asked = target.timeout.map(|seconds| Duration::from_secs(seconds.max(1)));
-        let timeout = asked.or(file.timeout).unwrap_or(TIMEOUT);
-        let connect_timeout = timeout.min(CONNECT_TIMEOUT_MAX).min(CLIENT_CONNECT_TIMEOUT);
-        let client_id = file.client_id.unwrap_or_else(|| "weir".to_owned());
-        Ok(ClientConfig { bootstrap, client_id, timeout, connect_timeout, security: file.security })
+    if bootstrap.is_empty() {
+        return Err("no bootstrap broker given; use -b host:port".to_owned());
     }
+    let asked = target.timeout.map(|seconds| Duration::from_secs(seconds.max(1)));
+    let timeout = asked.or(file.timeout).unwrap_or(TIMEOUT);
+    let connect_timeout = timeout.min(CONNECT_TIMEOUT_MAX).min(CLIENT_CONNECT_TIMEOUT);
+    let client_id = file.client_id.unwrap_or_else(|| "weir".to_owned());
+    Ok(ClientConfig { bootstrap, client_id, timeout, connect_timeout, security: file.security })
 }
 
 /// The settings used from a file. Others are ignored, because producers and consumers share such files.
@@ -141,12 +127,12 @@ mod tests {
         let file = dir.path().join("client.properties");
         let text = "bootstrap.servers=a:1, b:2\nclient.id=me\nrequest.timeout.ms=1500\nacks=all\n";
         std::fs::write(&file, text).expect("written");
-        let read = ClientConfig::of(&target(None, Some(&file))).expect("read");
+        let read = of(&target(None, Some(&file))).expect("read");
         assert_eq!(read.bootstrap, ["a:1", "b:2"]);
         assert_eq!((read.client_id.as_str(), read.timeout), ("me", Duration::from_millis(1500)));
-        let read = ClientConfig::of(&target(Some("c:3"), Some(&file))).expect("read");
+        let read = of(&target(Some("c:3"), Some(&file))).expect("read");
         assert_eq!(read.bootstrap, ["c:3"]);
-        let read = ClientConfig::of(&target(None, None)).expect("read");
+        let read = of(&target(None, None)).expect("read");
         assert_eq!((read.bootstrap, read.timeout), (vec![BOOTSTRAP.to_owned()], TIMEOUT));
     }
 
@@ -165,10 +151,10 @@ mod tests {
             ("request.timeout.ms=soon\n", "a number of milliseconds"),
         ] {
             std::fs::write(&file, text).expect("written");
-            let refused = ClientConfig::of(&target(None, Some(&file))).expect_err("refused");
+            let refused = of(&target(None, Some(&file))).expect_err("refused");
             assert!(refused.contains(why), "{refused}");
         }
-        let refused = ClientConfig::of(&target(Some("localhost"), None)).expect_err("refused");
+        let refused = of(&target(Some("localhost"), None)).expect_err("refused");
         assert!(refused.contains("host:port"), "{refused}");
     }
 }

@@ -1,27 +1,22 @@
 //! The `weir` command: a server, and a client of any Kafka-protocol cluster.
 
-pub mod advice;
 pub mod cli;
-pub mod client;
 pub mod client_config;
-pub mod cluster_state;
 pub mod commands;
 mod mirror_maker;
-pub mod moment;
 mod operator_command;
 pub mod output;
 mod partition_producer;
-mod pasted;
-pub mod patience;
 pub mod progress;
 pub mod server;
 pub mod settings;
 
 use std::io::Write;
 
+use admin::client::Client;
+use host::Host;
+
 use crate::cli::{AuditCommand, Command, ConsumeArgs, Target};
-use crate::client::Client;
-use crate::client_config::ClientConfig;
 use crate::commands::{
     acl, audit, broker, cluster, completions, config, consume, controller, group, mirror, partition, produce,
     quota, security, storage, token, topic, transaction, user,
@@ -89,8 +84,8 @@ pub fn run(cli: cli::Cli) -> Result<(), String> {
 }
 
 fn write_records(args: ConsumeArgs) -> Result<(), String> {
-    let config = ClientConfig::of(&args.target)?;
-    client::block_on(move |host| Box::new(consume::run(Client::new(host, &config, false), args)))
+    let config = client_config::of(&args.target)?;
+    block_on(move |host| Box::new(consume::run(Client::new(host, &config, false), args)))
 }
 
 /// Connects to a cluster only to verify a topic.
@@ -106,7 +101,7 @@ fn verify_audit(target: &Target, command: AuditCommand) -> Result<(), String> {
 
 /// Runs `weir security`, which needs no cluster.
 fn make_secure(command: cli::security::SecurityCommand) -> Result<(), String> {
-    let output = client::block_on(move |host| Box::new(async move { security::run(&host, command) }))?;
+    let output = block_on(move |host| Box::new(async move { security::run(&host, command) }))?;
     write(Format::Table, &output)
 }
 
@@ -118,8 +113,8 @@ fn show(
     create: bool,
     command: impl FnOnce(Client) -> Shown + Send + 'static,
 ) -> Result<(), String> {
-    let config = ClientConfig::of(target)?;
-    let output = client::block_on(move |host| command(Client::new(host, &config, create)))?;
+    let config = client_config::of(target)?;
+    let output = block_on(move |host| command(Client::new(host, &config, create)))?;
     write(target.format, &output)
 }
 
@@ -130,4 +125,18 @@ fn write(format: Format, output: &Output) -> Result<(), String> {
         let _ = writeln!(std::io::stderr(), "{note}");
     }
     output.failed()
+}
+
+/// Runs a command's future on a small runtime of its own.
+fn block_on<T: Send + 'static>(
+    command: impl FnOnce(Host) -> Box<dyn Future<Output = Result<T, String>> + Send> + Send + 'static,
+) -> Result<T, String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|e| format!("cannot start the async runtime: {e}"))?;
+    let ended = runtime.block_on(async {
+        let host = host::real::host_of_process();
+        let inner = host.clone();
+        host.spawn("command", async move { Box::into_pin(command(inner)).await }).await
+    });
+    ended.unwrap_or_else(|_| Err("the command panicked".to_owned()))
 }

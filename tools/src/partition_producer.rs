@@ -1,11 +1,10 @@
 //! An idempotent producer that writes batches from one cluster to a partition of another without decoding them.
 
+use admin::client::in_words;
 use protocol::batch::{Batch, BatchHeader, NO_TIMESTAMP, TimestampType, add_sequence};
 use protocol::ids::{Offset, ProducerId};
 use protocol::{Records, Str};
 use wire::client::{Cluster, ClusterError};
-
-use crate::client::in_words;
 
 /// Smaller batches are merged, because each send waits for its response.
 pub(crate) const BATCH_BYTES_MIN: usize = 16 << 10;

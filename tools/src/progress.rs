@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
+use admin::words::grouped;
 use host::{Clock, Instant};
 
 /// The delay before the line appears.
@@ -149,43 +150,6 @@ fn line(what: &str, done: u64, total: Option<u64>, passed: Duration) -> String {
     }
 }
 
-/// 1234567 as 1.2 MB.
-pub fn bytes_in_words(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["kB", "MB", "GB", "TB", "PB"];
-    if bytes < 1000 {
-        return format!("{bytes} B");
-    }
-    let (mut value, mut unit) = (bytes as f64 / 1000.0, 0);
-    while value >= 999.95 && unit + 1 < UNITS.len() {
-        (value, unit) = (value / 1000.0, unit + 1);
-    }
-    format!("{value:.1} {}", UNITS[unit])
-}
-
-/// 90000 as 90 s, 300000 as 5 min.
-pub fn time_in_words(milliseconds: i64) -> String {
-    let seconds = milliseconds / 1000;
-    match seconds {
-        ..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        7200..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
-    }
-}
-
-/// 1234567 as 1,234,567.
-fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::with_capacity(digits.len() + digits.len() / 3);
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::{Arc, Mutex};
@@ -245,12 +209,6 @@ mod tests {
         let expected = "\r\x1b[Kcopied  8 of 10  [################....]  80 %  2 B behind\
                         \r\x1b[Kcopied  8 of 20  [########............]  40 %\r\x1b[K";
         assert_eq!(shown, expected);
-    }
-
-    #[test]
-    fn bytes_are_told_in_the_unit_that_fits() {
-        let told = [0, 999, 1000, 999_949, 999_950, 1_234_567_890].map(bytes_in_words);
-        assert_eq!(told, ["0 B", "999 B", "1.0 kB", "999.9 kB", "1.0 MB", "1.2 GB"]);
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Options of `weir acl`. They have the same names as in `kafka-acls`.
 
+use admin::pasted;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::Target;
-use crate::pasted;
 
 #[derive(Debug, Args)]
 pub struct AclArgs {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::{Client, told};
+use admin::pasted;
 use metadata::acls::{self, Acl, Acls, Authorizer, MATCH, Reason, Requester, WILDCARD};
 use protocol::access::{Operation, PatternType, Permission, Principal, Resource, ResourceType};
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -12,9 +14,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, Str};
 
 use crate::cli::{AclChangeArgs, AclCommand, AclPattern, AclResources};
-use crate::client::{Client, told};
 use crate::output::Output;
-use crate::pasted;
 
 mod effects;
 

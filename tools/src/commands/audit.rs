@@ -6,14 +6,14 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
+use admin::client::{Client, in_words};
+use admin::offsets::{EARLIEST, LATEST};
 use bytes::Bytes;
 use protocol::batch::{RecordIter, batches};
 use protocol::{Str, bounds};
 use security::{Checked, check_line};
 use wire::client::FetchOptions;
 
-use crate::client::{Client, in_words};
-use crate::commands::topic::{EARLIEST, LATEST};
 use crate::output::Output;
 
 /// The longest audit line that one request can cause.

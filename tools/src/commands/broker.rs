@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use admin::client::{Client, in_words, told};
+use admin::cluster_state::{BrokerState, ClusterState};
+use admin::patience::Patience;
 use protocol::Str;
 use protocol::messages::UnregisterBrokerRequest;
 use serde_json::Value;
 
 use super::cluster::{LOG_DIR_COLUMNS, ask_quorum, log_dirs_of, newest_version, sums, versions_of};
 use crate::cli::{BrokerCommand, BrokerIds};
-use crate::client::{Client, in_words, told};
-use crate::cluster_state::{BrokerState, ClusterState};
 use crate::output::Output;
-use crate::patience::Patience;
 use crate::progress::Progress;
 
 mod drain;
@@ -171,7 +171,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::cluster_state::PartitionState;
+    use admin::cluster_state::PartitionState;
 
     fn state(is_fenced: bool, replicas: &[i32]) -> ClusterState {
         let broker = BrokerState { host: "h".to_owned(), port: 9092, rack: None, is_fenced };

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use admin::advice;
+use admin::client::{Client, in_words, told};
+use admin::patience::Patience;
 use metadata::MetadataVersion;
 use metadata::features::METADATA_VERSION;
 use protocol::ids::METADATA_TOPIC;
@@ -15,12 +18,9 @@ use protocol::messages::{
 use protocol::{ErrorCode, Str};
 use serde_json::Value;
 
-use crate::advice;
 use crate::cli::{ClusterArgs, ClusterCommand};
-use crate::client::{Client, in_words, told};
 use crate::commands::topic::repair;
 use crate::output::Output;
-use crate::patience::Patience;
 
 mod dump_metadata;
 mod features;

@@ -5,6 +5,7 @@ mod effects;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::{Client, told};
 use protocol::Str;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
@@ -15,7 +16,6 @@ use protocol::messages::{
 use serde_json::{Value, json};
 
 use crate::cli::{ConfigCommand, EntityKind};
-use crate::client::{Client, told};
 use crate::output::Output;
 
 /// Kafka's `AlterConfigOp.OpType`.

@@ -4,6 +4,8 @@
 
 use std::io::Write;
 
+use admin::client::{Client, in_words};
+use admin::offsets::LATEST;
 use protocol::batch::{Record, batches};
 use protocol::{ErrorCode, Str, bounds};
 use serde_json::{Value, json};
@@ -11,7 +13,6 @@ use tokio::sync::mpsc;
 use wire::client::{Cluster, FetchOptions, Fetched};
 
 use crate::cli::ConsumeArgs;
-use crate::client::{Client, in_words};
 use crate::commands::topic;
 use crate::output::Format;
 use crate::progress::Progress;
@@ -60,7 +61,7 @@ pub async fn run(client: Client, args: ConsumeArgs) -> Result<(), String> {
             read_committed: args.read_committed,
         };
         let from = reader.start(&args.from).await?;
-        let until = if args.exit_at_end { Some(reader.offset_at(topic::LATEST).await?) } else { None };
+        let until = if args.exit_at_end { Some(reader.offset_at(LATEST).await?) } else { None };
         until_end = until_end.zip(until).map(|(sum, until)| sum + (until - from).max(0) as u64);
         let sender = sender.clone();
         tasks.push(client.host.spawn("consume", async move { reader.read(from, until, sender).await }));
@@ -101,9 +102,9 @@ impl Reader {
         let timestamp = topic::timestamp(from)
             .map_err(|why| format!("--from must be earliest, latest, an offset or a time: {why}"))?;
         match self.offset_at(timestamp).await? {
-            end if timestamp == topic::LATEST && self.read_committed => self.last_stable_offset(end).await,
+            end if timestamp == LATEST && self.read_committed => self.last_stable_offset(end).await,
             // All records are older than the requested time.
-            -1 => self.offset_at(topic::LATEST).await,
+            -1 => self.offset_at(LATEST).await,
             offset => Ok(offset),
         }
     }

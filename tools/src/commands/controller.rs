@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use admin::client::{Client, told};
 use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::describe_quorum_response::{Listener as Listening, ReplicaState};
 use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, UnregisterControllerRequest};
@@ -9,7 +10,6 @@ use protocol::{Str, Uuid};
 
 use super::cluster::ask_quorum;
 use crate::cli::ControllerCommand;
-use crate::client::{Client, told};
 use crate::output::Output;
 
 /// Runs the command and returns its output.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use admin::client::{Client, in_words, told, topic_and_partitions};
 use protocol::Str;
 use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use protocol::messages::{DeleteGroupsRequest, ListGroupsRequest, OffsetDeleteRequest};
 
 use crate::cli::GroupCommand;
-use crate::client::{Client, in_words, told, topic_and_partitions};
 use crate::output::Output;
 
 mod describe;

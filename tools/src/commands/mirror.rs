@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use admin::client::{Client, in_words, told};
+use admin::offsets::LATEST;
+use admin::patience::{Deadline, Patience};
 use metadata::Mirror;
 use protocol::messages::alter_configs_request::AlterConfigsResource;
 use protocol::messages::describe_log_dirs_response::MirrorLook;
@@ -15,13 +18,10 @@ use serde_json::Value;
 use wire::client::NamedPartition;
 
 use crate::cli::{EntityKind, MirrorCommand, MirrorCreateArgs};
-use crate::client::{Client, in_words, told};
 use crate::client_config;
 use crate::commands::config as configs;
-use crate::commands::topic::LATEST;
 use crate::mirror_maker;
 use crate::output::Output;
-use crate::patience::{Deadline, Patience};
 
 mod aborting_producer;
 mod access;

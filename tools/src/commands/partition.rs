@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use admin::client::{Client, told, topic_and_partitions};
+use admin::cluster_state::{ClusterState, PartitionState};
+use admin::patience::Patience;
 use protocol::Str;
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
@@ -9,10 +12,7 @@ use protocol::{ErrorCode, messages::elect_leaders_response::PartitionResult};
 use wire::client::NamedPartition;
 
 use crate::cli::{ElectArgs, ElectionType, PartitionCommand, PartitionListArgs};
-use crate::client::{Client, told, topic_and_partitions};
-use crate::cluster_state::{ClusterState, PartitionState};
 use crate::output::Output;
-use crate::patience::Patience;
 
 pub(crate) mod reassign;
 

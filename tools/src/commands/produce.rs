@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, ErrorKind, IsTerminal};
 
+use admin::client::{Client, in_words};
 use protocol::batch::{BatchBuilder, BatchOptions, Compression, RecordHeader, add_sequence};
 use protocol::ids::ProducerId;
 use protocol::{Records, Str};
@@ -13,7 +14,6 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 
 use crate::cli::ProduceArgs;
-use crate::client::{Client, in_words};
 use crate::output::Output;
 use crate::progress::Progress;
 

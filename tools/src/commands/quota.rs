@@ -1,5 +1,7 @@
 //! `weir quota`: lists, sets and deletes the quotas of users, client ids, IP addresses and topics.
 
+use admin::client::{Client, told};
+use admin::pasted;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use protocol::messages::describe_client_quotas_response::EntryData as DescribedQuotas;
 use protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
@@ -7,9 +9,7 @@ use protocol::{ErrorCode, Str};
 use serde_json::{Value, json};
 
 use crate::cli::{QuotaCommand, QuotaEntity};
-use crate::client::{Client, told};
 use crate::output::Output;
-use crate::pasted;
 
 /// The display name of a default entity.
 const DEFAULT: &str = "<default>";

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use admin::client::Client;
 use controller::raft::types::{RaftId, Voter};
 use host::{Fs, Host};
 use metadata::Record;
@@ -18,7 +19,6 @@ use protocol::{ClusterId, Uuid};
 use storage::{LogDir, MetaProperties};
 
 use crate::cli::{FirstControllers, StorageCommand};
-use crate::client::Client;
 use crate::output::Output;
 use crate::server::Plan;
 

@@ -2,6 +2,9 @@
 //!
 //! The client uses SCRAM with `tokenauth=true`, the token id as user name and the HMAC as password.
 
+use admin::client::{Client, told};
+use admin::moment::duration_ms;
+use admin::pasted;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -15,10 +18,7 @@ use protocol::messages::{
 use serde_json::Value;
 
 use crate::cli::TokenCommand;
-use crate::client::{Client, told};
-use crate::moment::duration_ms;
 use crate::output::Output;
-use crate::pasted;
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: TokenCommand) -> Result<Output, String> {

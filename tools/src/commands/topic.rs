@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use admin::client::{Client, in_words, told};
+use admin::cluster_state::log_dirs_with;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
@@ -15,14 +17,12 @@ use serde_json::Value;
 use wire::client::{CallError, ClusterError, NamedPartition};
 
 use crate::cli::TopicCommand;
-use crate::client::{Client, in_words, told};
-use crate::cluster_state::log_dirs_with;
 use crate::output::Output;
 
 pub(crate) mod records;
 pub(crate) mod repair;
 
-pub use records::{EARLIEST, LATEST, timestamp};
+pub use records::timestamp;
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: TopicCommand) -> Result<Output, String> {

@@ -1,12 +1,12 @@
 //! `weir transaction`: list, describe, abort, find hanging transactions.
 
+use admin::client::{Client, in_words, told};
+use admin::moment;
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::{InitProducerIdRequest, ListTransactionsRequest};
 use protocol::{Str, calendar};
 
 use crate::cli::{TransactionAbortArgs, TransactionCommand, TransactionListArgs};
-use crate::client::{Client, in_words, told};
-use crate::moment;
 use crate::output::Output;
 
 pub(crate) mod coordinators;

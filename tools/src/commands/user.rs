@@ -4,6 +4,8 @@ use std::io::Read;
 use std::num::NonZeroU32;
 use std::path::Path;
 
+use admin::client::{Client, told};
+use admin::pasted;
 use bytes::Bytes;
 use host::Host;
 use protocol::messages::alter_user_scram_credentials_request::{
@@ -15,9 +17,7 @@ use protocol::{ErrorCode, Str};
 use wire::{new_salt, salted_password};
 
 use crate::cli::{Mechanism, UserCommand};
-use crate::client::{Client, told};
 use crate::output::Output;
-use crate::pasted;
 
 /// The length of a generated password.
 const PASSWORD_CHARS: usize = 24;

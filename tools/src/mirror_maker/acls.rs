@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use admin::client::Client;
 use metadata::Acl;
 use protocol::access::{Operation, PatternType, Permission, ResourceType};
 
 use super::plan::Flow;
 use super::topics;
-use crate::client::Client;
 use crate::commands::acl;
 
 /// Creates missing ACLs at the target. Does nothing if either cluster has no authorizer.

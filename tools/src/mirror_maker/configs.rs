@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::{Client, told};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -21,7 +22,6 @@ use protocol::{ErrorCode, Str};
 
 use super::plan::Flow;
 use super::topics::remote;
-use crate::client::{Client, told};
 
 /// `ConfigResource.Type` of a topic.
 const TOPIC: i8 = 2;

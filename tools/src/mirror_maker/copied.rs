@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use admin::client::in_words;
 use host::{Host, Instant};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{Cluster, ClusterError, FetchOptions, Fetched, NamedPartition};
@@ -22,7 +23,6 @@ use super::positions::{Known, Position};
 use super::start::Start;
 use super::takeover;
 use super::translation::Translation;
-use crate::client::in_words;
 
 const FETCH_BYTES: i32 = 4 << 20;
 /// The most bytes copied from one partition per turn, so that other partitions make progress.

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use admin::client::Client;
+use admin::offsets::LATEST;
 use futures_util::future::join_all;
 use host::{Host, Instant};
 use protocol::{Str, Uuid};
@@ -21,8 +23,6 @@ use super::positions::Positions;
 use super::topics::{self, Topics};
 use super::translation::Translation;
 use super::{Stopping, acls};
-use crate::client::Client;
-use crate::commands::topic::LATEST;
 
 /// The interval between topic refreshes.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

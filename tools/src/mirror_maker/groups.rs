@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::{Client, in_words};
 use protocol::{Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
 
@@ -9,7 +10,6 @@ use super::copied::CopiedPartition;
 use super::internal::{self, KeyValue};
 use super::metrics::FlowMetrics;
 use super::plan::Flow;
-use crate::client::{Client, in_words};
 use crate::commands::group;
 
 /// A group's source offset and translated offset, by target partition.

@@ -3,12 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use admin::client::{Client, ClientConfig};
 use host::Host;
 
 use super::policy::Policy;
 use super::{Stopping, internal};
-use crate::client::Client;
-use crate::client_config::ClientConfig;
 
 /// The heartbeat of the flow from `source` to `target`. It is written to the target.
 pub(super) struct Heartbeat {

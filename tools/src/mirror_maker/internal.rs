@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin::client::{Client, in_words, told};
+use admin::offsets::{EARLIEST, LATEST};
 use bytes::Bytes;
 use protocol::batch::{BatchBuilder, BatchOptions, Record};
 use protocol::messages::CreateTopicsRequest;
@@ -11,8 +13,6 @@ use protocol::{ErrorCode, Records, Str, bounds};
 use wire::client::FetchOptions;
 
 use super::fetched::{Aborted, Piece, pieces};
-use crate::client::{Client, in_words, told};
-use crate::commands::topic::{EARLIEST, LATEST};
 
 /// Appends a string with a two-byte length prefix, as in Kafka's internal records.
 pub(super) fn put_text(out: &mut Vec<u8>, text: &str) {

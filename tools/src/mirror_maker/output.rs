@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 
+use admin::client::in_words;
 use host::Host;
 use protocol::batch::{Batch, BatchBuilder, BatchOptions, Compression, NO_TIMESTAMP, Record};
 use protocol::{ErrorCode, Str, bounds};
@@ -14,7 +15,6 @@ use wire::client::{Cluster, ClusterError};
 use super::fetched::Piece;
 use super::metrics::FlowMetrics;
 use super::translation::Translation;
-use crate::client::in_words;
 use crate::partition_producer::{BATCH_BYTES_MIN, PACKED_BYTES, PartitionProducer, is_whole};
 
 pub(super) struct Output {

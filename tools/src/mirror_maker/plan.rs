@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use admin::client::ClientConfig;
 use wire::client::ClientSecurity;
 
 use super::heartbeats::Heartbeat;
@@ -12,7 +13,6 @@ use super::policy::Policy;
 use super::properties::{Direction, Properties, Role};
 use super::start::Start;
 use super::{connector, names};
-use crate::client_config::ClientConfig;
 use crate::settings;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -15,6 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::Client;
 use protocol::{Str, Uuid};
 use serde_json::{Value, json};
 use wire::client::NamedPartition;
@@ -23,7 +24,6 @@ use super::copied::is_other;
 use super::epochs::Epochs;
 use super::internal::{self, Entry, KeyValue};
 use super::plan::PositionsTopic;
-use crate::client::Client;
 use crate::commands::produce::murmur2;
 
 const CONNECTOR: &str = "MirrorSourceConnector";

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use admin::client::in_words;
+use admin::offsets::{EARLIEST, LATEST};
 use wire::client::{Cluster, NamedPartition};
-
-use crate::client::in_words;
-use crate::commands::topic::{EARLIEST, LATEST};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {

@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
+use admin::client::in_words;
 use protocol::batch::{NO_TIMESTAMP, Record, TimestampType};
 use protocol::{ErrorCode, Str, bounds};
 use wire::client::{Cluster, ClusterError, FetchOptions, NamedPartition};
 
 use super::fetched::{Piece, pieces};
-use crate::client::in_words;
 
 /// Whether the two records of an offset sync differ. If either was deleted, they are assumed to match.
 pub(super) async fn is_other(

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::{Client, told};
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -13,7 +14,6 @@ use wire::client::NamedPartition;
 
 use super::configs::{self, Refused};
 use super::plan::Flow;
-use crate::client::{Client, told};
 
 /// The maximum number of topics per request.
 const AT_ONCE: usize = 200;

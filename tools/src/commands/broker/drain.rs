@@ -3,17 +3,17 @@
 //! A drained broker can be removed permanently. Running the command again resumes an interrupted drain. `--cancel`
 //! cancels the moves in progress and uncordons the brokers.
 
+use admin::client::Client;
+use admin::cluster_state::{ClusterState, PartitionState};
+use admin::patience::Patience;
 use wire::client::NamedPartition;
 
 use crate::cli::{DrainArgs, EntityKind};
-use crate::client::Client;
-use crate::cluster_state::{ClusterState, PartitionState};
 use crate::commands::cluster::rebalance::Balance;
 use crate::commands::cluster::rebalance::plan;
 use crate::commands::config;
 use crate::commands::partition::reassign;
 use crate::output::Output;
-use crate::patience::Patience;
 
 const CORDONED: &str = "cordoned.log.dirs";
 const ALL: &str = "*";

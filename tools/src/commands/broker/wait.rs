@@ -5,13 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use admin::client::Client;
+use admin::cluster_state::{self, ClusterState, PartitionState};
+use admin::patience::Deadline;
+use admin::words::bytes_in_words;
 use host::Instant;
 use wire::client::NamedPartition;
 
-use crate::client::Client;
-use crate::cluster_state::{self, ClusterState, PartitionState};
-use crate::patience::Deadline;
-use crate::progress::{Progress, bytes_in_words};
+use crate::progress::Progress;
 
 /// Sizes are polled rarely: that takes requests to many brokers and is only for display.
 const BYTES_EVERY: Duration = Duration::from_secs(1);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use admin::client::{Client, told};
 use metadata::MetadataVersion;
 use metadata::features::METADATA_VERSION;
 use protocol::Str;
@@ -11,7 +12,6 @@ use serde_json::Value;
 
 use super::{metadata_version, versions_of};
 use crate::cli::FeaturesCommand;
-use crate::client::{Client, told};
 use crate::output::Output;
 
 /// Kafka's `FeatureUpdate.UpgradeType`.

@@ -7,19 +7,19 @@
 //!
 //! The command stores no state. After an interruption, the next run finds the moves in progress and plans the rest.
 
+use admin::client::Client;
+use admin::cluster_state::{ClusterState, PartitionState};
+use admin::patience::Patience;
+use admin::words::bytes_in_words;
 use serde_json::Value;
 use wire::client::NamedPartition;
 
 use self::loads::Loads;
 use self::plan::{Broker, Measure, Obstacle, Part};
 use crate::cli::{ElectionType, MovePace, RebalanceArgs};
-use crate::client::Client;
-use crate::cluster_state::{ClusterState, PartitionState};
 use crate::commands::partition::ask_for_leaders;
 use crate::commands::partition::reassign::{self, file, file::Assignment};
 use crate::output::Output;
-use crate::patience::Patience;
-use crate::progress::bytes_in_words;
 
 mod loads;
 pub(crate) mod plan;

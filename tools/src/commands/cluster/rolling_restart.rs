@@ -10,17 +10,17 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use admin::client::Client;
+use admin::cluster_state::{self, ClusterState};
+use admin::patience::{Deadline, Patience};
 use serde_json::Value;
 
 use self::nodes::{ClusterNode, Danger, dangers};
 use self::watch::Watch;
 use crate::cli::{RollingRestartArgs, Target};
-use crate::client::Client;
-use crate::cluster_state::{self, ClusterState};
 use crate::commands::broker::wait;
 use crate::operator_command::until_ended;
 use crate::output::Output;
-use crate::patience::{Deadline, Patience};
 use crate::progress::Progress;
 
 mod nodes;

@@ -2,6 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::Client;
+use admin::cluster_state::replica_sizes;
+use admin::offsets::{EARLIEST, LATEST};
+use admin::words::{bytes_in_words, time_in_words};
 use protocol::Str;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
@@ -9,10 +13,6 @@ use wire::client::NamedPartition;
 
 use super::{APPEND, DELETE, Entity, SUBTRACT, ask};
 use crate::cli::EntityKind;
-use crate::client::Client;
-use crate::cluster_state::replica_sizes;
-use crate::commands::topic::{EARLIEST, LATEST};
-use crate::progress::{bytes_in_words, time_in_words};
 
 const POLICY: &str = "cleanup.policy";
 const RETENTION_MS: &str = "retention.ms";

@@ -5,6 +5,8 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::{Client, in_words, told};
+use admin::offsets::{EARLIEST, LATEST};
 use protocol::messages::consumer_group_describe_response::{self as consumer, Assignment};
 use protocol::messages::describe_groups_response as classic;
 use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
@@ -16,8 +18,6 @@ use serde_json::Value;
 use wire::client::{CallError, ClusterError, NamedPartition};
 
 use super::offsets;
-use crate::client::{Client, in_words, told};
-use crate::commands::topic::{EARLIEST, LATEST};
 use crate::output::Output;
 
 /// A group as its coordinator describes it.

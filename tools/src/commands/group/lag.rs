@@ -4,14 +4,14 @@
 
 use std::collections::BTreeSet;
 
+use admin::client::{Client, told};
+use admin::words::time_in_words;
 use protocol::Str;
 use protocol::messages::ListGroupsRequest;
 use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
 use serde_json::Value;
 
-use crate::client::{Client, told};
 use crate::output::Output;
-use crate::progress::time_in_words;
 
 const FINE: &str = "fine";
 

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use admin::client::{Client, in_words, told};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
-
-use crate::client::{Client, in_words, told};
 
 /// Every offset that a group has committed.
 pub(super) async fn committed(client: &Client, name: &str) -> Result<BTreeMap<NamedPartition, i64>, String> {

@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::{Client, in_words, topic_and_partitions};
+use admin::moment;
+use admin::offsets::{EARLIEST, LATEST};
 use protocol::{Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
 
 use super::{describe, every_name, offsets};
 use crate::cli::ResetArgs;
-use crate::client::{Client, in_words, topic_and_partitions};
-use crate::commands::topic::{EARLIEST, LATEST};
-use crate::moment;
 use crate::output::Output;
 use crate::progress::Progress;
 

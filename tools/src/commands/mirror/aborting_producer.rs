@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use admin::client::Client;
 use protocol::batch::{Batch, add_sequence, batches};
 use protocol::ids::ProducerId;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -17,7 +18,6 @@ use protocol::{ErrorCode, Records, Str};
 use wire::client::{ClusterError, FetchOptions, NamedPartition, Node};
 
 use super::transactions::{check, init};
-use crate::client::Client;
 
 /// Request versions of transaction version 1, which every source supports.
 const COORDINATOR_VERSION_MAX: i16 = 3;

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::{Client, told};
 use metadata::Acl;
 use protocol::access::ResourceType;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -14,7 +15,6 @@ use protocol::{ErrorCode, Str};
 
 use super::{fence, source};
 use crate::cli::MirrorAccessArgs;
-use crate::client::{Client, told};
 use crate::commands::acl;
 use crate::output::Output;
 

@@ -19,17 +19,17 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
+use admin::client::{Client, in_words};
+use admin::offsets::{EARLIEST, LATEST};
+use admin::patience::{Deadline, Patience};
 use protocol::batch::{Batch, BatchBuilder, BatchOptions, Compression, Record, batches};
 use protocol::bounds;
 use wire::client::{Cluster, ClusterError, FetchOptions, NamedPartition};
 
 use super::aborting_producer::{AbortingProducer, is_recoverable};
 use super::lost_markers::is_commit;
-use crate::client::{Client, in_words};
-use crate::commands::topic::{EARLIEST, LATEST};
 use crate::mirror_maker::fetched::Aborted;
 use crate::partition_producer::{BATCH_BYTES_MIN, PACKED_BYTES, PartitionProducer, is_whole};
-use crate::patience::{Deadline, Patience};
 
 const FETCH_BYTES: i32 = 4 << 20;
 const STABLE: FetchOptions =

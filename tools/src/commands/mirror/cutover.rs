@@ -17,6 +17,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use admin::client::{Client, in_words};
+use admin::patience::{Deadline, Patience};
 use host::Instant;
 use metadata::Mirror;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
@@ -28,10 +30,8 @@ use super::{
     Ends, all_known, configs, fence, known, lost_markers, mirror, offsets, set_topics, source, topic_changes,
 };
 use crate::cli::{EntityKind, MirrorCutoverArgs};
-use crate::client::{Client, in_words};
 use crate::commands::group;
 use crate::output::Output;
-use crate::patience::{Deadline, Patience};
 
 /// Group offsets are copied every few seconds, so a longer wait does not help.
 const GROUPS_WITHIN: Duration = Duration::from_secs(30);

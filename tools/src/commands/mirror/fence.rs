@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use admin::client::Client;
 use metadata::Acl;
 use metadata::acls::{ANY, AclFilter, MATCH, WILDCARD};
 use protocol::Str;
 use protocol::access::{Operation, PatternType, Permission, ResourceType};
 
-use crate::client::Client;
 use crate::commands::acl;
 
 fn entry(topic: &Str) -> Acl {

@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use admin::client::{Client, in_words};
+use admin::offsets::EARLIEST;
 use protocol::batch::{Batch, ControlRecord, ControlRecordType, batches};
 use protocol::bounds;
 use protocol::messages::describe_producers_response::ProducerState;
@@ -19,8 +21,6 @@ use wire::client::{FetchOptions, NamedPartition};
 
 use super::Ends;
 use super::transactions::{Producers, some_of};
-use crate::client::{Client, in_words};
-use crate::commands::topic::EARLIEST;
 use crate::commands::transaction::open::write_marker;
 
 /// Applications are down during the search.

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::{Client, in_words, told};
+use admin::offsets::EARLIEST;
 use metadata::Mirror;
 use metadata::acls::all_entries;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -15,9 +17,7 @@ use wire::client::{FetchOptions, NamedPartition};
 
 use super::{Known, known, settings, source, transactions};
 use crate::cli::MirrorCreateArgs;
-use crate::client::{Client, in_words, told};
 use crate::commands::group::{self, Listed};
-use crate::commands::topic::EARLIEST;
 use crate::output::Output;
 
 /// The number of bytes fetched to measure the source's throughput.

@@ -11,6 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use admin::client::{Client, in_words};
+use admin::patience::{Deadline, Patience};
 use futures_util::future::join_all;
 use host::Instant;
 use metadata::Mirror;
@@ -22,11 +24,9 @@ use super::carry::Carrier;
 use super::transactions::Producers;
 use super::{fence, known, mirror, offsets, set_topics, source};
 use crate::cli::{EntityKind, MirrorRollbackArgs};
-use crate::client::{Client, in_words};
 use crate::commands::config as configs;
 use crate::commands::group;
 use crate::output::Output;
-use crate::patience::{Deadline, Patience};
 use crate::progress::Progress;
 
 /// The number of partitions copied concurrently.

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use admin::client::{Client, in_words};
+use admin::patience::{Deadline, Patience};
 use metadata::Mirror;
 use metadata::mirrors::{TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -15,17 +17,15 @@ use wire::client::{CallError, ClusterError};
 
 use super::{Known, all_known};
 use crate::cli::EntityKind;
-use crate::client::{Client, in_words};
-use crate::client_config::ClientConfig;
+use crate::client_config;
 use crate::commands::config as configs;
-use crate::patience::{Deadline, Patience};
 
 /// A mirror adds new topics and partitions within seconds.
 const ADDED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Connects to the source cluster configured in `file` and checks that a broker responds.
 pub(super) async fn connect(client: &Client, file: &Path) -> Result<Client, String> {
-    let source = Client::new(client.host.clone(), &ClientConfig::of_file(file)?, false);
+    let source = Client::new(client.host.clone(), &client_config::of_file(file)?, false);
     match source.cluster.refresh(Some(&[])).await {
         Ok(_) => Ok(source),
         Err(ClusterError::Call(CallError::Connect { peer, reason })) => Err(format!(

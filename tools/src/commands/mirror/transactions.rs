@@ -6,15 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use admin::client::{Client, in_words};
+use admin::patience::Deadline;
 use protocol::messages::describe_producers_response::ProducerState;
 use protocol::messages::list_transactions_response::TransactionState;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ListTransactionsRequest};
 use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::{ClusterError, NamedPartition};
 
-use crate::client::{Client, in_words};
 use crate::commands::transaction::{coordinators, open};
-use crate::patience::Deadline;
 
 /// Lower than `transaction.max.timeout.ms` of almost every cluster.
 const TRANSACTION_TIMEOUT_MS: i32 = 30_000;

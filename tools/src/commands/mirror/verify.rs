@@ -10,6 +10,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use admin::client::{Client, in_words};
+use admin::offsets::{EARLIEST, LATEST};
+use admin::patience::Patience;
 use protocol::Str;
 use protocol::batch::{Batch, BatchHeader, batches};
 use serde_json::Value;
@@ -20,12 +23,9 @@ use super::progress_file::{ProgressFile, Verified};
 use super::source::NotCopied;
 use super::{all_known, mirror, source};
 use crate::cli::{EntityKind, MirrorVerifyArgs};
-use crate::client::{Client, in_words};
 use crate::commands::config as configs;
-use crate::commands::topic::{EARLIEST, LATEST};
 use crate::mirror_maker::fetched::Aborted;
 use crate::output::Output;
-use crate::patience::Patience;
 use crate::progress::Progress;
 
 /// The fetch size for each cluster.

@@ -9,6 +9,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::{Client, in_words, told};
+use admin::cluster_state::{self, ClusterState, PartitionState};
+use admin::patience::Patience;
+use admin::words::bytes_in_words;
 use protocol::messages::AlterPartitionReassignmentsRequest;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::{ErrorCode, Str};
@@ -19,11 +23,7 @@ use self::file::{Assignment, Placed};
 use self::plan::Candidate;
 use self::throttle::Throttle;
 use crate::cli::{MovePace, ReassignArgs};
-use crate::client::{Client, in_words, told};
-use crate::cluster_state::{self, ClusterState, PartitionState};
 use crate::output::Output;
-use crate::patience::Patience;
-use crate::progress::bytes_in_words;
 
 pub(crate) mod file;
 mod follow;
@@ -398,7 +398,7 @@ fn row(key: &NamedPartition, replicas: &[i32], target: &[i32], state: &'static s
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_state::BrokerState;
+    use admin::cluster_state::BrokerState;
 
     #[test]
     fn a_broker_that_is_down_gets_no_replica_and_keeps_those_that_it_has() {

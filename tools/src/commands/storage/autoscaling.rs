@@ -1,11 +1,11 @@
 //! `weir storage autoscaling`: shows the disk usage of brokers, the time until disks are full, and volume expansions.
 
+use admin::client::Client;
+use admin::cluster_state;
 use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde_json::Value;
 
-use crate::client::Client;
-use crate::cluster_state;
 use crate::commands::cluster::log_dirs_of;
 use crate::output::Output;
 

@@ -2,19 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use admin::client::{Client, in_words, told};
+use admin::moment;
+use admin::offsets::{EARLIEST, LATEST};
 use protocol::Str;
 use protocol::messages::DeleteRecordsRequest;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use serde_json::Value;
 use wire::client::{ClusterError, NamedPartition};
 
-use crate::client::{Client, in_words, told};
-use crate::moment;
 use crate::output::Output;
 
-/// Special timestamps of ListOffsets.
-pub const LATEST: i64 = -1;
-pub const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 
 /// The DeleteRecords offset that means the high watermark.

@@ -8,6 +8,8 @@
 //! The partition count determines where the offsets of a group are stored, so the coordinator would not find them after
 //! a change. One partition can serve as many groups as fifty, but on a single broker.
 
+use admin::client::{Client, in_words, told};
+use admin::offsets::LATEST;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -21,8 +23,6 @@ use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic, Str};
 use serde_json::Value;
 use wire::client::NamedPartition;
 
-use super::records::LATEST;
-use crate::client::{Client, in_words, told};
 use crate::commands::partition::reassign;
 use crate::output::Output;
 

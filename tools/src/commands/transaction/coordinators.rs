@@ -6,14 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use admin::client::{Client, in_words, told};
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::list_transactions_response::TransactionState as Listed;
 use protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsRequest,
 };
 use protocol::{ErrorCode, InternalTopic, Str};
-
-use crate::client::{Client, in_words, told};
 
 pub(super) const RETRY_WAIT: Duration = Duration::from_millis(100);
 pub(super) const OFFLINE: &str = "a partition of __transaction_state has no leader; \

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use admin::client::{Client, in_words, told, topic_and_partitions};
 use metadata::mirrors::TOPIC_MIRROR;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -18,7 +19,6 @@ use wire::client::NamedPartition;
 
 use super::open::{self, OpenTransactions};
 use super::{OPEN_STATES, coordinators};
-use crate::client::{Client, in_words, told, topic_and_partitions};
 use crate::output::Output;
 
 /// Kafka's `ConfigResource.Type`.

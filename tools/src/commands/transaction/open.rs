@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use admin::client::{Client, in_words, told};
 use protocol::Str;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::ProducerState;
@@ -10,7 +11,6 @@ use protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
 use wire::client::{ClusterError, NamedPartition, Node};
 
 use super::coordinators::RETRY_WAIT;
-use crate::client::{Client, in_words, told};
 
 const PARTITIONS_PER_REQUEST: usize = 500;
 

@@ -3,15 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use admin::client::Client;
+use admin::cluster_state::{ClusterState, PartitionState};
+use admin::offsets::{EARLIEST, LATEST};
 use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::client::{ClusterError, NamedPartition};
 
 use super::plan::{Broker, Part, Partition};
-use crate::client::Client;
-use crate::cluster_state::{ClusterState, PartitionState};
 use crate::commands::cluster::log_dirs_of;
-use crate::commands::topic::records::{EARLIEST, LATEST};
 
 type Offsets = BTreeMap<NamedPartition, Result<i64, ClusterError>>;
 

@@ -11,11 +11,11 @@
 
 use std::collections::BTreeMap;
 
+use admin::client::Client;
+use admin::cluster_state::{BrokerState, ClusterState, PartitionState};
 use protocol::messages::DescribeQuorumResponse;
 
 use super::super::ask_quorum;
-use crate::client::Client;
-use crate::cluster_state::{BrokerState, ClusterState, PartitionState};
 use crate::commands::broker::wait::name_some;
 
 /// A voter counts as caught up if it had the whole log within this time.

@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
+use admin::client::Client;
+use admin::patience::Deadline;
 use host::{Clock, Instant};
 use protocol::Str;
 use protocol::messages::ApiVersionsRequest;
 use wire::client::{Node, Session};
 
 use super::nodes::ClusterNode;
-use crate::client::Client;
-use crate::patience::Deadline;
 
 /// The broker or a proxy may close an idle connection, and an idle connection to a powered-off machine never closes.
 const PING_EVERY: Duration = Duration::from_secs(1);

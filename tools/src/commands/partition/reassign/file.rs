@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use admin::client::Client;
 use protocol::{Str, text_file};
 use serde_json::{Value, json};
 use wire::client::NamedPartition;
-
-use crate::client::Client;
 
 /// Partitions and their target replicas, with the preferred leader first.
 pub(crate) type Assignment = Vec<(NamedPartition, Vec<i32>)>;

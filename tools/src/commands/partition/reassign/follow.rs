@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use admin::client::Client;
+use admin::cluster_state::{self, ClusterState, PartitionState};
+use admin::patience::Patience;
 use wire::client::NamedPartition;
 
 use super::file::Assignment;
 use super::row;
-use crate::client::Client;
-use crate::cluster_state::{self, ClusterState, PartitionState};
 use crate::output::Output;
-use crate::patience::Patience;
 use crate::progress::Progress;
 
 /// The longest expected delay of a broker's metadata behind the controller.

@@ -6,16 +6,16 @@
 
 use std::collections::BTreeMap;
 
+use admin::advice;
+use admin::client::Client;
+use admin::cluster_state;
+use admin::patience::Patience;
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsResponse};
 use protocol::{ErrorCode, Str};
 
 use super::file::Placed;
-use crate::advice;
-use crate::client::Client;
-use crate::cluster_state;
 use crate::output::Output;
-use crate::patience::Patience;
 use crate::progress::Progress;
 
 fn by_broker(wanted: &[Placed]) -> BTreeMap<i32, Vec<&Placed>> {

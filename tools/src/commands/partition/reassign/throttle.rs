@@ -10,12 +10,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::client::Client;
+use admin::cluster_state::{self, ClusterState};
 use protocol::Str;
 
 use super::file::Assignment;
 use crate::cli::EntityKind;
-use crate::client::Client;
-use crate::cluster_state::{self, ClusterState};
 use crate::commands::config;
 use crate::output::Output;
 
@@ -177,7 +177,7 @@ async fn clear_one(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_state::PartitionState;
+    use admin::cluster_state::PartitionState;
 
     fn partition(topic: &'static str, index: i32, replicas: &[i32], adding: &[i32]) -> PartitionState {
         PartitionState {

@@ -2,7 +2,7 @@
 //! untrimmed text as a different name that matches nothing.
 
 /// Trims white space, control characters and zero-width characters.
-pub(crate) fn name(text: &str) -> &str {
+pub fn name(text: &str) -> &str {
     text.trim_matches(|sign: char| {
         sign.is_whitespace()
             || sign.is_control()
@@ -11,11 +11,11 @@ pub(crate) fn name(text: &str) -> &str {
 }
 
 /// The name to delete. Prefers the untrimmed name if it exists, so that entries with white space can be deleted.
-pub(crate) fn existing(text: &str, exists: impl FnOnce(&str) -> bool) -> &str {
+pub fn existing(text: &str, exists: impl FnOnce(&str) -> bool) -> &str {
     if exists(text) { text } else { name(text) }
 }
 
-pub(crate) fn trim(names: &mut [String]) {
+pub fn trim(names: &mut [String]) {
     for text in names {
         *text = name(text).to_owned();
     }

@@ -1,4 +1,4 @@
-//! The cluster client of the commands. It wraps the client of `wire` and turns its errors into messages for the user.
+//! The cluster client. It wraps the client of `wire` and turns its errors into messages for the user.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,10 +7,11 @@ use host::Host;
 use protocol::messages::MetadataResponse;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::{ApiKey, ErrorCode, Request, Str, Uuid};
-use wire::client::{CallError, Cluster, ClusterError, ClusterOptions, ConnectionOptions, Node, NodeOptions};
+use wire::client::{
+    CallError, ClientSecurity, Cluster, ClusterError, ClusterOptions, ConnectionOptions, Node, NodeOptions,
+};
 
 use crate::advice;
-use crate::client_config::ClientConfig;
 
 /// The time-out of requests for optional information.
 const ASIDE_MAX: Duration = Duration::from_secs(3);
@@ -18,21 +19,20 @@ const ASIDE_MAX: Duration = Duration::from_secs(3);
 const NO_CONTROLLER: &str = "no active controller answered in time: a majority of the controllers must be up; their logs show which \
  are unreachable";
 
-/// Runs a command's future on a small runtime of its own.
-pub fn block_on<T: Send + 'static>(
-    command: impl FnOnce(Host) -> Box<dyn Future<Output = Result<T, String>> + Send> + Send + 'static,
-) -> Result<T, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|e| format!("cannot start the async runtime: {e}"))?;
-    let ended = runtime.block_on(async {
-        let host = host::real::host_of_process();
-        let inner = host.clone();
-        host.spawn("command", async move { Box::into_pin(command(inner)).await }).await
-    });
-    ended.unwrap_or_else(|_| Err("the command panicked".to_owned()))
+/// The connection settings of a client.
+#[derive(Clone, Debug)]
+pub struct ClientConfig {
+    /// `host:port` each; at least one.
+    pub bootstrap: Vec<String>,
+    pub client_id: String,
+    /// Limits each request, and also the retries.
+    pub timeout: Duration,
+    pub connect_timeout: Duration,
+    /// `None` means plaintext without authentication.
+    pub security: Option<ClientSecurity>,
 }
 
-/// A client of the cluster that the command line names.
+/// A client of one cluster. Its clones share their connections.
 #[derive(Clone)]
 pub struct Client {
     pub host: Host,
@@ -61,9 +61,13 @@ impl Client {
             allow_auto_topic_creation: create,
             ..Default::default()
         };
-        let bootstrap = config.bootstrap.clone();
+        Client::with_options(host, config.bootstrap.clone(), options)
+    }
+
+    /// A client whose connections all use `options`.
+    pub fn with_options(host: Host, bootstrap: Vec<String>, options: ClusterOptions) -> Client {
         let cluster = Cluster::new(&host, bootstrap.iter().cloned(), options.clone());
-        Client { host, cluster, timeout: config.timeout, bootstrap, options }
+        Client { host, cluster, timeout: options.node.request_timeout, bootstrap, options }
     }
 
     /// The time-out in milliseconds, for request fields.
