@@ -2,24 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin::acls::{
+    AclNames, Policy, all, check_host, check_operation, create, describe, explain, operation_of,
+    principal_of, rules,
+};
 use admin::client::{Client, told};
 use admin::pasted;
-use metadata::acls::{self, Acl, Acls, Authorizer, MATCH, Reason, Requester, WILDCARD};
+use metadata::acls::{self, Acl, MATCH, Requester, WILDCARD};
+use protocol::Str;
 use protocol::access::{Operation, PatternType, Permission, Principal, Resource, ResourceType};
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::{
-    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse, DescribeConfigsRequest,
-};
-use protocol::{ErrorCode, Str};
+use protocol::messages::{DeleteAclsRequest, DescribeAclsRequest};
 
 use crate::cli::{AclChangeArgs, AclCommand, AclPattern, AclResources};
 use crate::output::Output;
 
 mod effects;
 
-/// Kafka's `ConfigResource.Type` of a broker.
-const BROKER: i8 = 4;
 const COLUMNS: [&str; 7] =
     ["resource_type", "resource_name", "pattern_type", "principal", "host", "operation", "permission"];
 
@@ -59,15 +58,6 @@ fn named(resources: &AclResources) -> Vec<(ResourceType, String)> {
     of_names.chain(cluster).collect()
 }
 
-fn principal_of(text: &str) -> Result<Principal, String> {
-    Principal::parse(text).ok_or_else(|| format!("invalid principal {text:?}; did you mean User:{text}?"))
-}
-
-fn operation_of(text: &str) -> Result<Operation, String> {
-    let all = Operation::ALL_OF_THEM.map(Operation::name).join(", ");
-    Operation::from_name(text).ok_or_else(|| format!("unknown operation {text:?}; expected one of {all}"))
-}
-
 fn filters(
     named: &[(ResourceType, String)],
     pattern: AclPattern,
@@ -98,45 +88,10 @@ fn code_of(pattern: AclPattern) -> i8 {
     }
 }
 
-async fn describe(client: &Client, filter: DescribeAclsRequest) -> Result<Vec<Acl>, String> {
-    read(client.call(&filter).await?)
-}
-
-fn read(answer: DescribeAclsResponse) -> Result<Vec<Acl>, String> {
-    told("cannot list ACLs", answer.error_code, answer.error_message.as_ref())?;
-    Ok(acls::described_entries(answer).collect())
-}
-
-async fn all(client: &Client) -> Result<Vec<Acl>, String> {
-    describe(client, acls::all_entries()).await
-}
-
-/// All ACLs of a cluster, or `None` if it has no authorizer.
-pub(crate) async fn all_if_any(client: &Client) -> Result<Option<BTreeSet<Acl>>, String> {
-    let answer = client.call(&acls::all_entries()).await?;
-    match ErrorCode::from_code(answer.error_code) {
-        ErrorCode::SecurityDisabled => Ok(None),
-        _ => read(answer).map(|entries| Some(entries.into_iter().collect())),
-    }
-}
-
-/// Formats an ACL as one line.
-pub(super) fn in_short(acl: &Acl) -> String {
-    let kind = ResourceType::from_code(acl.resource_type).map_or("?", ResourceType::name);
-    let pattern = if acl.pattern_type == PatternType::Prefixed.code() { "*" } else { "" };
-    let operation = Operation::from_code(acl.operation).map_or("?", Operation::name);
-    let permission = Permission::from_code(acl.permission_type).map_or("?", Permission::name);
-    let (name, principal, host) = (&acl.resource_name, &acl.principal, &acl.host);
-    format!("{permission} {operation} on {kind} {name}{pattern} to {principal} from {host}")
-}
-
 fn shown(entries: impl IntoIterator<Item = Acl>) -> Output {
     let mut output = Output::new(&COLUMNS);
     for acl in entries {
-        let kind = ResourceType::from_code(acl.resource_type).map_or("UNKNOWN", ResourceType::name);
-        let pattern = PatternType::from_code(acl.pattern_type).map_or("UNKNOWN", PatternType::name);
-        let operation = Operation::from_code(acl.operation).map_or("UNKNOWN", Operation::name);
-        let permission = Permission::from_code(acl.permission_type).map_or("UNKNOWN", Permission::name);
+        let AclNames { kind, pattern, operation, permission } = AclNames::of(&acl);
         output.row(vec![
             kind.into(),
             acl.resource_name.to_string().into(),
@@ -171,15 +126,7 @@ fn rights(args: &AclChangeArgs) -> Result<BTreeMap<(ResourceType, String), BTree
         if operations.is_empty() && !is_role {
             operations.insert(Operation::All);
         }
-        let senseless = operations.iter().find(|o| **o != Operation::All && !kind.operations().contains(o));
-        if let Some(operation) = senseless {
-            let possible: Vec<&str> = kind.operations().iter().map(|operation| operation.name()).collect();
-            let (kind, operation) = (kind.name(), operation.name());
-            return Err(format!(
-                "operation {operation} does not apply to a {kind}; expected one of ALL, {}",
-                possible.join(", ")
-            ));
-        }
+        operations.iter().try_for_each(|operation| check_operation(kind, *operation))?;
         rights.insert((kind, name), operations);
     }
     if args.idempotent {
@@ -205,11 +152,7 @@ fn subjects(args: &AclChangeArgs) -> Result<Vec<(Principal, Str, Permission)>, S
         let any = [WILDCARD.to_owned()];
         let hosts: &[String] = if hosts.is_empty() { &any } else { hosts };
         for (principal, host) in principals.iter().flat_map(|p| hosts.iter().map(move |host| (p, host))) {
-            if acls::HostPattern::parse(host) == acls::HostPattern::Nowhere {
-                return Err(format!(
-                    "invalid host {host:?}; expected an address such as 10.0.0.1, 10.0.0.0/8 or *"
-                ));
-            }
+            check_host(host)?;
             subjects.push((principal_of(principal)?, Str::from(host.as_str()), permission));
         }
     }
@@ -272,32 +215,6 @@ fn star_hint(name: &str) -> Option<String> {
     Some(format!(
         "{name} does not match names that begin with {prefix}; to match them, use the name {prefix} and add --resource-pattern-type prefixed"
     ))
-}
-
-/// Creates ACLs. Existing ones are unchanged.
-pub(crate) async fn create(client: &Client, entries: &[Acl]) -> Result<(), String> {
-    if entries.is_empty() {
-        return Ok(());
-    }
-    let creations = entries.iter().map(Acl::creation).collect();
-    let answer = client.ask_controller(&CreateAclsRequest { creations, ..Default::default() }).await?;
-    for result in &answer.results {
-        told("cannot create an ACL", result.error_code, result.error_message.as_ref())?;
-    }
-    Ok(())
-}
-
-/// Deletes exactly these ACLs.
-pub(super) async fn delete(client: &Client, entries: &[Acl]) -> Result<(), String> {
-    if entries.is_empty() {
-        return Ok(());
-    }
-    let filters = entries.iter().map(Acl::exact_filter).collect();
-    let answer = client.ask_controller(&DeleteAclsRequest { filters, ..Default::default() }).await?;
-    for result in &answer.filter_results {
-        told("cannot delete an ACL", result.error_code, result.error_message.as_ref())?;
-    }
-    Ok(())
 }
 
 async fn remove(client: &Client, args: AclChangeArgs) -> Result<Output, String> {
@@ -392,30 +309,6 @@ fn matches(filter: &DeleteAclsFilter, acl: &Acl) -> bool {
     filter.matches(acl)
 }
 
-/// Reads the authorizer settings from one broker.
-async fn rules(client: &Client) -> Result<Authorizer, String> {
-    let names = ["authorizer.class.name", "super.users", "allow.everyone.if.no.acl.found"];
-    let brokers = client.metadata(Some(&[])).await?.brokers;
-    let broker = brokers.first().ok_or("no broker is alive")?.node_id;
-    let resource = DescribeConfigsResource {
-        resource_type: BROKER,
-        resource_name: Str::from(broker.to_string()),
-        configuration_keys: Some(names.iter().map(|name| Str::from_static(name)).collect()),
-        ..Default::default()
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let mut settings = BTreeMap::new();
-    for result in client.call_broker(broker, &request).await?.results {
-        told(&format!("broker {broker}"), result.error_code, result.error_message.as_ref())?;
-        let values = result
-            .configs
-            .into_iter()
-            .filter_map(|config| Some((config.name.to_string(), config.value?.to_string())));
-        settings.extend(values);
-    }
-    security::rules(&settings)
-}
-
 async fn check(
     client: &Client,
     (principal, operation): (Principal, Operation),
@@ -427,43 +320,19 @@ async fn check(
             "no resource given; use --topic, --group, --cluster or another resource option".to_owned()
         );
     }
-    let rules = rules(client).await?;
-    let acls = match rules {
-        Authorizer::None => Acls::default(),
-        Authorizer::Standard { .. } => Acls::of(all(client).await?),
-    };
+    let policy = Policy::read(client).await?;
     let mut output = Output::new(&["resource_type", "resource_name", "allowed", "because"]);
     for (kind, name) in named {
         let resource = Resource { resource_type: *kind, name };
-        let reason =
-            acls::reason(&acls, &rules, Requester { principal: &principal, address }, operation, resource);
+        let reason = policy.reason(Requester { principal: &principal, address }, operation, resource);
         output.row(vec![
             kind.name().into(),
             name.as_str().into(),
             reason.is_allowed().into(),
-            in_words(&reason).into(),
+            explain(&reason).into(),
         ]);
     }
     Ok(output)
-}
-
-fn in_words(reason: &Reason<'_>) -> String {
-    match reason {
-        Reason::NoAuthorizer => "authorizer.class.name is not set, so all operations are allowed".to_owned(),
-        Reason::SuperUser => "the principal is in super.users".to_owned(),
-        Reason::NotAmongEntries => "the resource has ACLs, but none allows the operation".to_owned(),
-        Reason::NoEntry { is_allowed } => {
-            format!("the resource has no ACL, and allow.everyone.if.no.acl.found={is_allowed}")
-        }
-        Reason::Entry(acl) => {
-            let permission = if reason.is_allowed() { "allows" } else { "denies" };
-            let operation = Operation::from_code(acl.operation).map_or("?", Operation::name);
-            let pattern =
-                if acl.pattern_type == PatternType::Prefixed.code() { "names beginning with " } else { "" };
-            let (name, principal, host) = (&acl.resource_name, &acl.principal, &acl.host);
-            format!("an ACL {permission} {operation} on {pattern}{name} to {principal} from {host}")
-        }
-    }
 }
 
 #[cfg(test)]

@@ -6,11 +6,9 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, ErrorKind, IsTerminal};
 
-use admin::client::{Client, in_words};
-use protocol::batch::{BatchBuilder, BatchOptions, Compression, RecordHeader, add_sequence};
-use protocol::ids::ProducerId;
-use protocol::{Records, Str};
-use serde_json::Value;
+use admin::Client;
+use admin::producer::{Producer, partition_for_key};
+use protocol::batch::{BatchBuilder, Compression, RecordHeader};
 use tokio::sync::mpsc;
 
 use crate::cli::ProduceArgs;
@@ -52,8 +50,8 @@ pub async fn run(client: Client, args: ProduceArgs) -> Result<Output, String> {
         true => read_lines(args.key_separator.clone(), args.raw),
         false => given_lines(args.values, args.key_separator.as_deref()),
     };
-    let mut sender = Sender::new(client, &args.topic, acks, compression).await?;
-    let mut progress = sender.progress();
+    let mut producer = Producer::new(&client, &args.topic, acks, compression).await?;
+    let mut progress = progress(&client);
     let mut turn = 0;
     while let Some(first) = lines.recv().await {
         let mut batches: BTreeMap<i32, BatchBuilder> = BTreeMap::new();
@@ -63,93 +61,39 @@ pub async fn run(client: Client, args: ProduceArgs) -> Result<Output, String> {
             bytes += line.value.len() + line.key.as_ref().map_or(0, Vec::len);
             count += 1;
             let partition = args.partition.unwrap_or_else(|| match &line.key {
-                Some(key) => partitions[(murmur2(key) & 0x7fff_ffff) as usize % partitions.len()],
+                Some(key) => partitions[partition_for_key(key, partitions.len()) as usize],
                 None => partitions[turn % partitions.len()],
             });
-            let batch = batches.entry(partition).or_insert_with(|| sender.batch(partition));
-            let now_ms = sender.client.host.clock().wall_ms();
+            let batch = batches.entry(partition).or_insert_with(|| producer.batch(partition));
+            let now_ms = client.host.clock().wall_ms();
             batch.append(now_ms, line.key.as_deref(), Some(&line.value), &headers);
             next = if bytes < BATCH_BYTES { lines.try_recv().ok() } else { None };
         }
         turn += 1;
         for (partition, batch) in batches {
-            sender.send(partition, batch).await?;
+            producer.send(partition, batch).await?;
         }
         progress.add(count);
     }
     drop(progress);
-    Ok(sender.output())
+    Ok(summary(&args.topic, &producer))
 }
 
-struct Sender {
-    client: Client,
-    topic: Str,
-    acks: i16,
-    /// With the producer id and epoch, if there is one.
-    options: BatchOptions,
-    sent: BTreeMap<i32, Sent>,
+fn progress(client: &Client) -> Progress {
+    let mut progress = Progress::new(client.host.clock(), "records sent", None);
+    // Interactive input needs no progress line.
+    if std::io::stdin().is_terminal() {
+        progress.hide();
+    }
+    progress
 }
 
-#[derive(Default)]
-struct Sent {
-    records: u64,
-    last_offset: Option<i64>,
-    next_sequence: i32,
-}
-
-impl Sender {
-    async fn new(client: Client, topic: &str, acks: i16, compression: Compression) -> Result<Sender, String> {
-        let mut options = BatchOptions { compression, ..BatchOptions::default() };
-        if acks == -1 {
-            let (id, epoch) = client.cluster.producer_id().await.map_err(in_words)?;
-            (options.producer_id, options.producer_epoch) = (ProducerId(id), epoch);
-        }
-        Ok(Sender { client, topic: Str::from(topic), acks, options, sent: BTreeMap::new() })
+fn summary(topic: &str, producer: &Producer) -> Output {
+    let mut output = Output::new(&["topic", "partition", "records", "last_offset"]);
+    for (partition, sent) in producer.sent() {
+        output.row(vec![topic.into(), (*partition).into(), sent.records.into(), sent.last_offset.into()]);
     }
-
-    fn progress(&self) -> Progress {
-        let mut progress = Progress::new(self.client.host.clock(), "records sent", None);
-        // Interactive input needs no progress line.
-        if std::io::stdin().is_terminal() {
-            progress.hide();
-        }
-        progress
-    }
-
-    /// Starts the next batch of a partition.
-    fn batch(&self, partition: i32) -> BatchBuilder {
-        let mut options = self.options;
-        if options.producer_id != ProducerId::NONE {
-            options.base_sequence = self.sent.get(&partition).map_or(0, |sent| sent.next_sequence);
-        }
-        BatchBuilder::new(options)
-    }
-
-    async fn send(&mut self, partition: i32, batch: BatchBuilder) -> Result<(), String> {
-        let count = batch.record_count();
-        let records = Records::from(batch.finish().to_bytes());
-        let written = self.client.cluster.produce_batch(&self.topic, partition, records, self.acks).await;
-        let written = written.map_err(in_words)?;
-        let sent = self.sent.entry(partition).or_default();
-        sent.records += count as u64;
-        sent.last_offset = written.map(|at| at.base_offset + i64::from(count) - 1);
-        sent.next_sequence = add_sequence(sent.next_sequence, count);
-        Ok(())
-    }
-
-    fn output(&self) -> Output {
-        let mut output = Output::new(&["topic", "partition", "records", "last_offset"]);
-        for (partition, sent) in &self.sent {
-            let row: [Value; 4] = [
-                self.topic.as_str().into(),
-                (*partition).into(),
-                sent.records.into(),
-                sent.last_offset.into(),
-            ];
-            output.row(row.to_vec());
-        }
-        output
-    }
+    output
 }
 
 fn header(text: &str) -> Result<RecordHeader, String> {
@@ -200,41 +144,9 @@ fn split(line: Vec<u8>, separator: Option<&str>) -> Line {
     }
 }
 
-/// The hash by which Kafka's clients choose a partition for a key (Kafka's `Utils.murmur2`).
-pub(crate) fn murmur2(data: &[u8]) -> u32 {
-    const M: u32 = 0x5bd1_e995;
-    let mut h = 0x9747_b28c ^ data.len() as u32;
-    let mut words = data.chunks_exact(4);
-    for word in &mut words {
-        let mut k = u32::from_le_bytes([word[0], word[1], word[2], word[3]]).wrapping_mul(M);
-        k ^= k >> 24;
-        h = h.wrapping_mul(M) ^ k.wrapping_mul(M);
-    }
-    let rest = words.remainder();
-    if !rest.is_empty() {
-        for (i, byte) in rest.iter().enumerate() {
-            h ^= u32::from(*byte) << (8 * i);
-        }
-        h = h.wrapping_mul(M);
-    }
-    h ^= h >> 13;
-    h = h.wrapping_mul(M);
-    h ^ h >> 15
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn keys_go_where_javas_clients_send_them() {
-        // From Kafka's Utils.murmur2, as in its own tests.
-        for (key, hash) in
-            [("21", -973_932_308i32), ("foobar", -790_332_482), ("a-little-bit-long-string", -985_981_536)]
-        {
-            assert_eq!(murmur2(key.as_bytes()) as i32, hash, "{key}");
-        }
-    }
 
     #[test]
     fn a_line_is_split_at_the_first_separator() {

@@ -1,11 +1,9 @@
 //! `weir quota`: lists, sets and deletes the quotas of users, client ids, IP addresses and topics.
 
-use admin::client::{Client, told};
-use admin::pasted;
-use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use protocol::messages::describe_client_quotas_response::EntryData as DescribedQuotas;
-use protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
-use protocol::{ErrorCode, Str};
+use admin::quotas::{alter, describe, parse_change, removal};
+use admin::{Client, pasted};
+use protocol::Str;
+use protocol::messages::alter_client_quotas_request::EntityData;
 use serde_json::{Value, json};
 
 use crate::cli::{QuotaCommand, QuotaEntity};
@@ -17,33 +15,22 @@ const DEFAULT: &str = "<default>";
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: QuotaCommand) -> Result<Output, String> {
     match command {
-        QuotaCommand::List => list(&client).await,
+        QuotaCommand::List => {}
         QuotaCommand::Set { entity, quotas } => {
-            let ops = quotas.iter().map(|text| set(text)).collect::<Result<_, String>>()?;
-            alter(&client, parts(&entity, |_, name| pasted::name(name))?, ops).await
+            let ops = quotas.iter().map(|text| parse_change(text)).collect::<Result<_, String>>()?;
+            alter(&client, parts(&entity, |_, name| pasted::name(name))?, ops).await?;
         }
         QuotaCommand::Delete { entity, quotas } => {
-            let remove = |name: &String| OpData {
-                key: Str::from(pasted::name(name)),
-                remove: true,
-                ..Default::default()
-            };
-            let known = described(&client).await?;
+            let known = describe(&client).await?;
             let is_known = |kind: &str, name: &str| {
                 let mut parts = known.iter().flat_map(|entry| &entry.entity);
                 parts.any(|part| part.entity_type == *kind && part.entity_name.as_deref() == Some(name))
             };
             let parts = parts(&entity, |kind, name| pasted::existing(name, |name| is_known(kind, name)))?;
-            alter(&client, parts, quotas.iter().map(remove).collect()).await
+            alter(&client, parts, quotas.iter().map(|name| removal(pasted::name(name))).collect()).await?;
         }
     }
-}
-
-fn set(text: &str) -> Result<OpData, String> {
-    let wrong = || format!("invalid quota {text:?}; expected e.g. producer_byte_rate=1000000");
-    let (key, value) = text.split_once('=').ok_or_else(wrong)?;
-    let value = value.trim().parse::<f64>().ok().filter(|value| value.is_finite() && *value >= 0.0);
-    Ok(OpData { key: Str::from(key.trim()), value: value.ok_or_else(wrong)?, ..Default::default() })
+    list(&client).await
 }
 
 /// Builds the components of a quota entity. `name_of` maps an entity type and the user's input to a name.
@@ -71,27 +58,9 @@ fn parts(
     if parts.is_empty() { Err(missing.to_owned()) } else { Ok(parts) }
 }
 
-async fn alter(client: &Client, entity: Vec<EntityData>, ops: Vec<OpData>) -> Result<Output, String> {
-    let entry = EntryData { entity, ops, ..Default::default() };
-    let request =
-        AlterClientQuotasRequest { entries: vec![entry], validate_only: false, ..Default::default() };
-    let answer = client.ask_controller(&request).await?;
-    for entry in &answer.entries {
-        told("cannot change quotas", entry.error_code, entry.error_message.as_ref())?;
-    }
-    list(client).await
-}
-
-async fn described(client: &Client) -> Result<Vec<DescribedQuotas>, String> {
-    let answer = client.call(&DescribeClientQuotasRequest::default()).await?;
-    told("cannot list quotas", answer.error_code, answer.error_message.as_ref())?;
-    debug_assert_eq!(answer.error_code, ErrorCode::None.code(), "the error was checked above");
-    Ok(answer.entries.unwrap_or_default())
-}
-
 async fn list(client: &Client) -> Result<Output, String> {
     let mut output = Output::new(&["user", "client_id", "ip", "topic", "quota", "value"]);
-    for entry in described(client).await? {
+    for entry in describe(client).await? {
         let named = |kind: &str| -> Value {
             let part = entry.entity.iter().find(|part| part.entity_type == *kind);
             part.map_or(Value::Null, |part| json!(part.entity_name.as_deref().unwrap_or(DEFAULT)))
@@ -110,18 +79,4 @@ async fn list(client: &Client) -> Result<Output, String> {
         }
     }
     Ok(output)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_quota_is_a_name_and_a_number() {
-        let read = set(" producer_byte_rate = 1e6").expect("read");
-        assert_eq!((read.key.as_str(), read.value), ("producer_byte_rate", 1e6));
-        for bad in ["producer_byte_rate", "a=b", "a=-1", "a=inf"] {
-            assert!(set(bad).is_err(), "{bad}");
-        }
-    }
 }

@@ -4,14 +4,10 @@ use std::collections::BTreeMap;
 
 use admin::client::{Client, in_words, told};
 use admin::cluster_state::log_dirs_with;
-use protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use protocol::messages::delete_topics_request::DeleteTopicState;
+use admin::topics;
+use protocol::messages::DescribeTopicPartitionsRequest;
 use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use protocol::messages::metadata_response::MetadataResponseTopic;
-use protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeTopicPartitionsRequest,
-};
 use protocol::{ErrorCode, Str};
 use serde_json::Value;
 use wire::client::{CallError, ClusterError, NamedPartition};
@@ -63,35 +59,18 @@ async fn create(
     replicas: i16,
     configs: &[String],
 ) -> Result<Output, String> {
-    let config = |text: &String| {
-        let (name, value) =
-            text.split_once('=').ok_or_else(|| format!("--config expects name=value, not {text:?}"))?;
-        Ok(CreatableTopicConfig {
-            name: Str::from(name.trim()),
-            value: Some(Str::from(value.trim())),
-            ..Default::default()
-        })
-    };
-    let topic = CreatableTopic {
-        name: Str::from(name),
-        num_partitions: partitions,
-        replication_factor: replicas,
-        configs: configs.iter().map(config).collect::<Result<_, String>>()?,
-        ..Default::default()
-    };
-    let request =
-        CreateTopicsRequest { topics: vec![topic], timeout_ms: client.timeout_ms(), ..Default::default() };
-    let response = client.call(&request).await?;
+    let configs = configs
+        .iter()
+        .map(|text| text.split_once('=').ok_or_else(|| format!("--config expects name=value, not {text:?}")));
+    let configs = configs.collect::<Result<Vec<_>, String>>()?;
+    let created = topics::create(client, name, partitions, replicas, &configs).await?;
     let mut output = Output::new(TOPIC_COLUMNS);
-    for t in &response.topics {
-        told(&format!("topic {} was not created", t.name), t.error_code, t.error_message.as_ref())?;
-        output.row(vec![
-            t.name.to_string().into(),
-            t.topic_id.to_string().into(),
-            t.num_partitions.into(),
-            t.replication_factor.into(),
-        ]);
-    }
+    output.row(vec![
+        name.into(),
+        created.topic_id.to_string().into(),
+        created.num_partitions.into(),
+        created.replication_factor.into(),
+    ]);
     Ok(output)
 }
 
@@ -234,41 +213,18 @@ async fn eligible_leaders(client: &Client, mut names: Vec<Str>) -> Result<Eligib
 }
 
 async fn alter(client: &Client, name: &str, partitions: i32) -> Result<Output, String> {
-    let topic = CreatePartitionsTopic { name: Str::from(name), count: partitions, ..Default::default() };
-    let request = CreatePartitionsRequest {
-        topics: vec![CreatePartitionsTopic { assignments: None, ..topic }],
-        timeout_ms: client.timeout_ms(),
-        ..Default::default()
-    };
-    let response = client.call(&request).await?;
+    topics::grow(client, name, partitions).await?;
     let mut output = Output::new(&["topic", "partitions"]);
-    for t in &response.results {
-        told(&format!("topic {} was not altered", t.name), t.error_code, t.error_message.as_ref())?;
-        output.row(vec![t.name.as_str().into(), partitions.into()]);
-    }
+    output.row(vec![name.into(), partitions.into()]);
     Ok(output)
 }
 
 async fn delete(client: &Client, names: &[String]) -> Result<Output, String> {
-    let state =
-        |name: &String| DeleteTopicState { name: Some(Str::from(name.as_str())), ..Default::default() };
-    let request = DeleteTopicsRequest {
-        topics: names.iter().map(state).collect(),
-        topic_names: names.iter().map(|n| Str::from(n.as_str())).collect(),
-        timeout_ms: client.timeout_ms(),
-        ..Default::default()
-    };
-    let response = client.call(&request).await?;
     let mut output = Output::new(&["topic", "deleted"]);
-    for t in &response.responses {
-        let name = t.name.as_deref().unwrap_or_default();
-        let what = format!("topic {name} was not deleted");
-        match told(&what, t.error_code, t.error_message.as_ref()) {
-            Ok(()) => output.row(vec![name.into(), true.into()]),
-            Err(why) => {
-                output.row(vec![name.into(), false.into()]);
-                output.failure(why);
-            }
+    for (name, result) in topics::delete(client, names).await? {
+        output.row(vec![name.as_str().into(), result.is_ok().into()]);
+        if let Err(why) = result {
+            output.failure(why);
         }
     }
     Ok(output)

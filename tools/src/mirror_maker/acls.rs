@@ -11,15 +11,14 @@ use protocol::access::{Operation, PatternType, Permission, ResourceType};
 
 use super::plan::Flow;
 use super::topics;
-use crate::commands::acl;
 
 /// Creates missing ACLs at the target. Does nothing if either cluster has no authorizer.
 pub(super) async fn take_over(flow: &Flow, source: &Client, target: &Client) -> Result<(), String> {
-    let Some(there) = acl::all_if_any(source).await? else { return Ok(()) };
-    let Some(here) = acl::all_if_any(target).await? else { return Ok(()) };
+    let Some(there) = admin::acls::all_if_any(source).await? else { return Ok(()) };
+    let Some(here) = admin::acls::all_if_any(target).await? else { return Ok(()) };
     let wanted: BTreeSet<Acl> = there.iter().filter_map(|entry| at_target(flow, entry)).collect();
     let missing: Vec<Acl> = wanted.difference(&here).cloned().collect();
-    acl::create(target, &missing).await
+    admin::acls::create(target, &missing).await
 }
 
 /// The corresponding ACL at the target, or `None` if this ACL is not copied.

@@ -24,7 +24,6 @@ use super::copied::is_other;
 use super::epochs::Epochs;
 use super::internal::{self, Entry, KeyValue};
 use super::plan::PositionsTopic;
-use crate::commands::produce::murmur2;
 
 const CONNECTOR: &str = "MirrorSourceConnector";
 
@@ -171,7 +170,7 @@ impl Positions {
             }
             for name in names {
                 let key = key_of(name, partition, &self.source);
-                let at = (murmur2(&key) & 0x7fff_ffff) as i32 % self.partitions;
+                let at = admin::producer::partition_for_key(&key, self.partitions as usize);
                 records.entry(at).or_default().push((key, value.clone()));
             }
         }

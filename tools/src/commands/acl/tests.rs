@@ -1,6 +1,7 @@
 //! Tests of how options map to ACLs and filters, and of `--dry-run`.
 
 use clap::Parser;
+use metadata::acls::Authorizer;
 
 use super::*;
 use crate::cli::{Cli, Command};

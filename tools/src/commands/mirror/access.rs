@@ -15,7 +15,6 @@ use protocol::{ErrorCode, Str};
 
 use super::{fence, source};
 use crate::cli::MirrorAccessArgs;
-use crate::commands::acl;
 use crate::output::Output;
 
 /// A quota: entity, name, and the value as bits so that it can be compared.
@@ -24,7 +23,7 @@ type Quota = (Vec<(Str, Option<Str>)>, Str, u64);
 pub(super) async fn run(client: &Client, args: MirrorAccessArgs) -> Result<Output, String> {
     let source = source::connect(client, &args.from).await?;
     let mut output = Output::new(&["kind", "what", "change"]);
-    let (there, here) = (acl::all_if_any(&source).await?, acl::all_if_any(client).await?);
+    let (there, here) = (admin::acls::all_if_any(&source).await?, admin::acls::all_if_any(client).await?);
     match (there, here) {
         (None, _) => output.note("the source has no authorizer, so there are no ACLs to copy"),
         (Some(there), None) if !there.is_empty() => output
@@ -62,12 +61,13 @@ async fn take_over_acls(
         false => Vec::new(),
     };
     if !args.dry_run {
-        acl::create(client, &new).await?;
-        acl::delete(client, &gone).await?;
+        admin::acls::create(client, &new).await?;
+        admin::acls::delete(client, &gone).await?;
     }
     for (acls, change) in [(&new, "added"), (&gone, "removed")] {
-        acls.iter()
-            .for_each(|acl| output.row(vec!["permission".into(), acl::in_short(acl).into(), change.into()]));
+        acls.iter().for_each(|acl| {
+            output.row(vec!["permission".into(), admin::acls::in_short(acl).into(), change.into()])
+        });
     }
     Ok(())
 }

@@ -11,8 +11,6 @@ use metadata::acls::{ANY, AclFilter, MATCH, WILDCARD};
 use protocol::Str;
 use protocol::access::{Operation, PatternType, Permission, ResourceType};
 
-use crate::commands::acl;
-
 fn entry(topic: &Str) -> Acl {
     Acl {
         resource_type: ResourceType::Topic.code(),
@@ -45,7 +43,7 @@ fn allows(acl: &Acl, topic: &str) -> bool {
 }
 
 pub(super) async fn put_up(source: &Client, topics: &BTreeSet<Str>) -> Result<(), String> {
-    let Some(all) = acl::all_if_any(source).await? else {
+    let Some(all) = admin::acls::all_if_any(source).await? else {
         return Err("cannot deny writes, because the source has no authorizer: stop its producers and omit --deny-writes"
             .to_owned());
     };
@@ -57,15 +55,15 @@ pub(super) async fn put_up(source: &Client, topics: &BTreeSet<Str>) -> Result<()
              --operation all --topic {topic}`, or omit --deny-writes"
         ));
     }
-    acl::create(source, &topics.iter().map(entry).collect::<Vec<_>>()).await
+    admin::acls::create(source, &topics.iter().map(entry).collect::<Vec<_>>()).await
 }
 
 /// Removes the fences and returns the topics that had one.
 pub(super) async fn take_away(source: &Client, topics: &BTreeSet<Str>) -> Result<BTreeSet<Str>, String> {
     // A user who cannot list ACLs has not created a fence. Another user's fence causes an error on the first write.
-    let Ok(Some(all)) = acl::all_if_any(source).await else { return Ok(BTreeSet::new()) };
+    let Ok(Some(all)) = admin::acls::all_if_any(source).await else { return Ok(BTreeSet::new()) };
     let fenced: BTreeSet<Str> = topics.iter().filter(|topic| all.contains(&entry(topic))).cloned().collect();
-    acl::delete(source, &fenced.iter().map(entry).collect::<Vec<_>>()).await?;
+    admin::acls::delete(source, &fenced.iter().map(entry).collect::<Vec<_>>()).await?;
     Ok(fenced)
 }
 

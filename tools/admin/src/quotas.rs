@@ -1,0 +1,52 @@
+//! Reads and changes the quotas of users, client ids, IP addresses and topics.
+
+use protocol::Str;
+use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use protocol::messages::describe_client_quotas_response::EntryData as DescribedQuotas;
+use protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+
+use crate::client::{Client, told};
+
+/// Parses `name=value`.
+pub fn parse_change(text: &str) -> Result<OpData, String> {
+    let wrong = || format!("invalid quota {text:?}; expected e.g. producer_byte_rate=1000000");
+    let (key, value) = text.split_once('=').ok_or_else(wrong)?;
+    let value = value.trim().parse::<f64>().ok().filter(|value| value.is_finite() && *value >= 0.0);
+    Ok(OpData { key: Str::from(key.trim()), value: value.ok_or_else(wrong)?, ..Default::default() })
+}
+
+/// The change that deletes a quota.
+pub fn removal(name: &str) -> OpData {
+    OpData { key: Str::from(name), remove: true, ..Default::default() }
+}
+
+pub async fn alter(client: &Client, entity: Vec<EntityData>, ops: Vec<OpData>) -> Result<(), String> {
+    let entry = EntryData { entity, ops, ..Default::default() };
+    let request =
+        AlterClientQuotasRequest { entries: vec![entry], validate_only: false, ..Default::default() };
+    let answer = client.ask_controller(&request).await?;
+    for entry in &answer.entries {
+        told("cannot change quotas", entry.error_code, entry.error_message.as_ref())?;
+    }
+    Ok(())
+}
+
+pub async fn describe(client: &Client) -> Result<Vec<DescribedQuotas>, String> {
+    let answer = client.call(&DescribeClientQuotasRequest::default()).await?;
+    told("cannot list quotas", answer.error_code, answer.error_message.as_ref())?;
+    Ok(answer.entries.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_is_a_name_and_a_number() {
+        let read = parse_change(" producer_byte_rate = 1e6").expect("read");
+        assert_eq!((read.key.as_str(), read.value), ("producer_byte_rate", 1e6));
+        for bad in ["producer_byte_rate", "a=b", "a=-1", "a=inf"] {
+            assert!(parse_change(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Creates and deletes topics, and adds partitions.
+
+use protocol::Str;
+use protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::create_topics_response::CreatableTopicResult;
+use protocol::messages::delete_topics_request::DeleteTopicState;
+use protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
+
+use crate::client::{Client, told};
+
+/// Creates a topic. For `partitions` and `replicas`, -1 selects the cluster's default.
+pub async fn create(
+    client: &Client,
+    name: &str,
+    partitions: i32,
+    replicas: i16,
+    configs: &[(&str, &str)],
+) -> Result<CreatableTopicResult, String> {
+    let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
+        name: Str::from(name.trim()),
+        value: Some(Str::from(value.trim())),
+        ..Default::default()
+    };
+    let topic = CreatableTopic {
+        name: Str::from(name),
+        num_partitions: partitions,
+        replication_factor: replicas,
+        configs: configs.iter().map(config).collect(),
+        ..Default::default()
+    };
+    let request =
+        CreateTopicsRequest { topics: vec![topic], timeout_ms: client.timeout_ms(), ..Default::default() };
+    let response = client.call(&request).await?;
+    let created = response.topics.into_iter().next().ok_or("the response does not contain the topic")?;
+    told(&format!("topic {name} was not created"), created.error_code, created.error_message.as_ref())?;
+    Ok(created)
+}
+
+/// Adds partitions until the topic has `partitions` of them.
+pub async fn grow(client: &Client, name: &str, partitions: i32) -> Result<(), String> {
+    let topic = CreatePartitionsTopic { name: Str::from(name), count: partitions, ..Default::default() };
+    let request = CreatePartitionsRequest {
+        topics: vec![CreatePartitionsTopic { assignments: None, ..topic }],
+        timeout_ms: client.timeout_ms(),
+        ..Default::default()
+    };
+    let response = client.call(&request).await?;
+    let what = format!("topic {name} was not altered");
+    response.results.iter().try_for_each(|t| told(&what, t.error_code, t.error_message.as_ref()))
+}
+
+/// Deletes topics and returns the result for each.
+pub async fn delete(client: &Client, names: &[String]) -> Result<Vec<(Str, Result<(), String>)>, String> {
+    let state =
+        |name: &String| DeleteTopicState { name: Some(Str::from(name.as_str())), ..Default::default() };
+    let request = DeleteTopicsRequest {
+        topics: names.iter().map(state).collect(),
+        topic_names: names.iter().map(|n| Str::from(n.as_str())).collect(),
+        timeout_ms: client.timeout_ms(),
+        ..Default::default()
+    };
+    let response = client.call(&request).await?;
+    let results = response.responses.into_iter().map(|t| {
+        let name = t.name.unwrap_or_default();
+        let result = told(&format!("topic {name} was not deleted"), t.error_code, t.error_message.as_ref());
+        (name, result)
+    });
+    Ok(results.collect())
+}

@@ -1,0 +1,89 @@
+//! Lists, creates and deletes SCRAM users. Only the salted password is sent to the cluster.
+
+use std::num::NonZeroU32;
+
+use host::Host;
+use protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+pub use protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult as User;
+use protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+use protocol::scram::ScramMechanism;
+use protocol::{ErrorCode, Str};
+use wire::{new_salt, salted_password};
+
+use crate::client::{Client, told};
+use crate::pasted;
+
+pub const DEFAULT_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("it is not 0");
+/// The length of a generated password.
+const PASSWORD_CHARS: usize = 24;
+
+pub async fn list(client: &Client) -> Result<Vec<User>, String> {
+    let answer = client.call(&DescribeUserScramCredentialsRequest { users: None }).await?;
+    told("cannot list users", answer.error_code, answer.error_message.as_ref())?;
+    Ok(answer.results.into_iter().filter(|user| user.error_code == ErrorCode::None.code()).collect())
+}
+
+/// Salts a password for each mechanism. This takes milliseconds of CPU time.
+pub fn credentials(
+    host: &Host,
+    name: &str,
+    password: &str,
+    mechanisms: &[ScramMechanism],
+    iterations: NonZeroU32,
+) -> Vec<ScramCredentialUpsertion> {
+    let credential = |mechanism: &ScramMechanism| {
+        let salt = new_salt(host);
+        ScramCredentialUpsertion {
+            name: Str::from(name),
+            mechanism: mechanism.code(),
+            iterations: iterations.get().cast_signed(),
+            salted_password: salted_password(*mechanism, password, &salt, iterations).into(),
+            salt,
+            ..Default::default()
+        }
+    };
+    mechanisms.iter().map(credential).collect()
+}
+
+/// Creates a user or replaces its credentials.
+pub async fn set(client: &Client, credentials: Vec<ScramCredentialUpsertion>) -> Result<(), String> {
+    // Kafka accepts only one mechanism per user in a request.
+    for credential in credentials {
+        let name = credential.name.clone();
+        let request = AlterUserScramCredentialsRequest { upsertions: vec![credential], ..Default::default() };
+        alter(client, &name, request).await?;
+    }
+    Ok(())
+}
+
+/// Deletes all credentials of a user. Returns the name, which is trimmed unless it exists as given.
+pub async fn delete<'a>(client: &Client, name: &'a str) -> Result<&'a str, String> {
+    let users = list(client).await?;
+    let name = pasted::existing(name, |name| users.iter().any(|user| user.user == *name));
+    let found = users.into_iter().find(|user| user.user == *name);
+    let found = found.ok_or_else(|| format!("there is no user {name}; see `weir user list`"))?;
+    for info in found.credential_infos {
+        let deletion = ScramCredentialDeletion {
+            name: Str::from(name),
+            mechanism: info.mechanism,
+            ..Default::default()
+        };
+        let request = AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() };
+        alter(client, name, request).await?;
+    }
+    Ok(name)
+}
+
+async fn alter(client: &Client, name: &str, request: AlterUserScramCredentialsRequest) -> Result<(), String> {
+    let answer = client.ask_controller(&request).await?;
+    let what = format!("user {name}");
+    answer.results.iter().try_for_each(|result| told(&what, result.error_code, result.error_message.as_ref()))
+}
+
+pub fn generate_password(host: &Host) -> String {
+    const SIGNS: &[u8] = b"abcdefghijkmnopqrstuvwxyzABCDEFGHJKLMNPQRSTUVWXYZ23456789";
+    let sign = |_| char::from(SIGNS[host.entropy().below(SIGNS.len() as u64) as usize]);
+    (0..PASSWORD_CHARS).map(sign).collect()
+}
