@@ -13,8 +13,10 @@ weir.http.address=0.0.0.0:9644
 default.replication.factor={{ $replicas }}
 offsets.topic.replication.factor={{ $replicas }}
 transaction.state.log.replication.factor={{ $replicas }}
+share.coordinator.state.topic.replication.factor={{ $replicas }}
 min.insync.replicas={{ max 1 (sub $replicas 1) }}
 transaction.state.log.min.isr={{ max 1 (sub $replicas 1) }}
+share.coordinator.state.topic.min.isr={{ max 1 (sub $replicas 1) }}
 {{- if contains "broker" .set.roles }}
 {{ include "weir.brokerProperties" . }}
 {{- else }}{{ include "weir.providers" (dict "root" $root "names" list) }}

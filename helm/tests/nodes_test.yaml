@@ -23,18 +23,24 @@ tests:
     asserts:
       - matchRegex: {path: 'data["100.properties"]', pattern: "transaction.state.log.replication.factor=1\n"}
       - matchRegex: {path: 'data["100.properties"]', pattern: "transaction.state.log.min.isr=1\n"}
+      - matchRegex: {path: 'data["100.properties"]', pattern: "share.coordinator.state.topic.replication.factor=1\n"}
+      - matchRegex: {path: 'data["100.properties"]', pattern: "share.coordinator.state.topic.min.isr=1\n"}
   - it: the transaction log fits two brokers
     template: settings.yaml
     set: {broker.replicas: 2}
     asserts:
       - matchRegex: {path: 'data["100.properties"]', pattern: "transaction.state.log.replication.factor=2\n"}
       - matchRegex: {path: 'data["100.properties"]', pattern: "transaction.state.log.min.isr=1\n"}
+      - matchRegex: {path: 'data["100.properties"]', pattern: "share.coordinator.state.topic.replication.factor=2\n"}
+      - matchRegex: {path: 'data["100.properties"]', pattern: "share.coordinator.state.topic.min.isr=1\n"}
   - it: the transaction log fits five brokers
     template: settings.yaml
     set: {broker.replicas: 5}
     asserts:
       - matchRegex: {path: 'data["100.properties"]', pattern: "transaction.state.log.replication.factor=3\n"}
       - matchRegex: {path: 'data["100.properties"]', pattern: "transaction.state.log.min.isr=2\n"}
+      - matchRegex: {path: 'data["100.properties"]', pattern: "share.coordinator.state.topic.replication.factor=3\n"}
+      - matchRegex: {path: 'data["100.properties"]', pattern: "share.coordinator.state.topic.min.isr=2\n"}
   - it: each broker has its own external port
     template: settings.yaml
     set: {external: {type: NodePort, host: kafka.example.com, hosts: {"101": 192.0.2.7}}}

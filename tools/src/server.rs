@@ -29,7 +29,7 @@ use audit::AuditSettings;
 mod audit;
 mod former_dirs;
 mod kubernetes;
-pub(crate) mod transaction_log;
+pub(crate) mod state_topics;
 mod volume_claim;
 mod volume_command;
 mod web;
@@ -107,6 +107,8 @@ const ALONE: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("transaction.state.log.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
 ];
 
 /// The cluster id for an unformatted node. Kafka has no such setting, because it requires formatting.
@@ -139,7 +141,7 @@ impl Plan {
         let mut values = settings.values.clone();
         name_node(&mut values);
         if settings.no_file {
-            transaction_log::follow_offsets_topic(&mut values);
+            state_topics::follow_offsets_topic(&mut values);
         }
         settings.fill_in(&mut values, ALONE);
         let configs = Configs::parse(config::server(), &values).map_err(|e| e.to_string())?;
@@ -184,8 +186,8 @@ impl Plan {
         };
         let (http, audit) = (HttpConfig::of(&configs), AuditSettings::of(&configs)?);
         let is_broker = roles.iter().any(|r| r == "broker");
-        if is_broker && let Some(advice) = transaction_log::advice(&configs) {
-            write_note(&advice);
+        if is_broker {
+            state_topics::advice(&configs).for_each(|advice| write_note(&advice));
         }
         let broker = match is_broker {
             true => Some(BrokerConfig::from_server(configs).map_err(|e| e.to_string())?),

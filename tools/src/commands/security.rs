@@ -24,7 +24,7 @@ use rcgen::{
 
 use crate::cli::SecurityCommand;
 use crate::output::Output;
-use crate::server::transaction_log;
+use crate::server::state_topics;
 
 const AUTHORITY: &str = "weir authority";
 /// The principal of every node, and of the administrator.
@@ -263,7 +263,9 @@ fn server_properties(dir: &Path, at: usize, nodes: &[Node], cluster_id: &str) ->
         format!("log.dirs={data}"),
         format!("offsets.topic.replication.factor={copies}"),
         format!("transaction.state.log.replication.factor={copies}"),
-        format!("transaction.state.log.min.isr={}", transaction_log::min_isr(copies)),
+        format!("transaction.state.log.min.isr={}", state_topics::min_isr(copies)),
+        format!("share.coordinator.state.topic.replication.factor={copies}"),
+        format!("share.coordinator.state.topic.min.isr={}", state_topics::min_isr(copies)),
         format!("default.replication.factor={copies}"),
         String::new(),
         "# Clients authenticate with a password (SCRAM), nodes with certificates.".to_owned(),
@@ -357,6 +359,8 @@ mod tests {
             "log.dirs=weir-data-2",
             "transaction.state.log.replication.factor=3",
             "transaction.state.log.min.isr=2",
+            "share.coordinator.state.topic.replication.factor=3",
+            "share.coordinator.state.topic.min.isr=2",
             "weir.http.address=127.0.0.1:9645",
         ] {
             assert!(text.lines().any(|other| other == line), "{line} is not in {text}");
