@@ -1,9 +1,10 @@
-//! FindCoordinator (key 10): returns the broker that coordinates a group or a transactional id.
+//! FindCoordinator (key 10): returns the broker that coordinates a group, a transactional id or a share-partition.
 //!
 //! The first request starts the creation of the internal topic and gets a retriable error.
 
 use std::sync::Arc;
 
+use coordinator::share_state::ShareKey;
 use metadata::Image;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -33,8 +34,7 @@ pub async fn handle(
             Err(error) => (error, (-1, Str::default(), -1)),
         };
         let words = match request.key_type {
-            SHARE => "this cluster does not serve share groups yet",
-            GROUP | TRANSACTION => "",
+            GROUP | TRANSACTION | SHARE => "",
             _ => "unknown coordinator type",
         };
         let (key, error_code, error_message) = (key.clone(), error.code(), Some(Str::from_static(words)));
@@ -73,7 +73,14 @@ fn find(
         GROUP => return Err(ErrorCode::GroupAuthorizationFailed),
         TRANSACTION if may_describe(Resource::transactional_id(key)) => InternalTopic::TransactionState,
         TRANSACTION => return Err(ErrorCode::TransactionalIdAuthorizationFailed),
+        SHARE if cx.version < 6 => return Err(ErrorCode::InvalidRequest),
+        SHARE if cx.allowed(Operation::ClusterAction, Resource::CLUSTER) => InternalTopic::ShareGroupState,
+        SHARE => return Err(ErrorCode::ClusterAuthorizationFailed),
         _ => return Err(ErrorCode::InvalidRequest),
+    };
+    let key = match kind {
+        SHARE => &ShareKey::parse(key).ok_or(ErrorCode::InvalidRequest)?.to_string(),
+        _ => key,
     };
     let Some(Location { leader, .. }) = locate(image, topic, key) else {
         broker.auto_creation.start(&Requester::Broker, vec![Str::from_static(topic.name())]);
