@@ -37,6 +37,22 @@ OWN_FIELDS = {
         ("TimeMs", "int64", "0+", "-1"),
     ],
     "ConsumerGroupMetadataValue": [("EmptySince", "int64", "0+", "-1")],
+    # The codes are in src/history.rs. A null name asks for the newest value of every series of that measure.
+    "DescribeClusterRequest": [
+        ("SeriesQueries", "[]SeriesQuery", "0+", None, ["Measure int8 0+", "Name string 0+ null=0+"]),
+        ("IncludeProblems", "bool", "0+", "false"),
+    ],
+    "DescribeClusterResponse": [
+        ("SampleIntervalMs", "int32", "0+", "-1"),
+        ("Series", "[]Series", "0+", None, ["Measure int8 0+", "Name string 0+", "NewestFirst []float64 0+"]),
+        (
+            "Problems",
+            "[]Problem",
+            "0+",
+            None,
+            ["Kind int8 0+", "Name string 0+", "Detail string 0+", "AgeMs int64 0+"],
+        ),
+    ],
     "DescribeLogDirsPartition": [
         ("DirtyBytes", "int64", "2+", "-1"),
         ("Mirror", "string", "2+", None),
@@ -84,6 +100,26 @@ OWN_FIELDS = {
             ],
         ),
     ],
+    "DescribeShareGroupOffsetsRequest": [("InFlight", "bool", "0+", "false")],
+    "DescribeShareGroupOffsetsResponsePartition": [
+        (
+            "InFlight",
+            "[]InFlightRange",
+            "0+",
+            None,
+            [
+                "FirstOffset int64 0+",
+                "LastOffset int64 0+",
+                "State string 0+",
+                "DeliveryCount int16 0+",
+                "MemberId string 0+",
+                "RemainingMs int64 0+",
+            ],
+        )
+    ],
+    "StateBatch": [("Cause", "int8", "0+", "0")],
+    "StreamsGroupMetadataValue": [("EmptySince", "int64", "0+", "-1")],
+    "StreamsGroupTopologyValue": [("Description", "bytes", "0+", "null")],
     "PartitionData of FetchResponse": [("AppendMarks", "[]int64", "12+", None)],
     "ListOffsetsPartition": [("UnreadOffsets", "[]int64", "6+", None)],
     "ListOffsetsPartitionResponse": [
@@ -151,7 +187,8 @@ def own_lines(name: str, message: str, depth: int) -> list[str]:
     lines = []
     fields = OWN_FIELDS.get(name, []) + OWN_FIELDS.get(f"{name} of {message}", [])
     for tag, (field, kind, versions, default, *struct) in enumerate(fields, OWN_TAGS_FROM):
-        words = [field, kind, versions, f"tag={tag}:{versions}"]
+        words = [field, kind, versions] + (["null=" + versions] if default == "null" else [])
+        words.append(f"tag={tag}:{versions}")
         words += [] if default is None else ["default=" + default]
         lines.append("  " * depth + " ".join(words + ["ignorable"]))
         lines += ["  " * (depth + 1) + line for line in (struct[0] if struct else [])]

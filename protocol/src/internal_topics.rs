@@ -79,6 +79,7 @@ impl InternalTopic {
             }
             InternalTopic::ShareGroupState => {
                 configs.push(("compression.type", "producer".to_owned()));
+                configs.push(("min.insync.replicas", server("share.coordinator.state.topic.min.isr")));
                 configs.push(("retention.ms", "-1".to_owned()));
                 configs.push(("segment.bytes", server("share.coordinator.state.topic.segment.bytes")));
             }

@@ -14,6 +14,7 @@ pub mod codec;
 pub mod config;
 mod error;
 pub mod header;
+pub mod history;
 pub mod ids;
 mod internal_topics;
 pub mod messages;

@@ -23,4 +23,16 @@ pub struct Broken {
     pub ignores_last_stable_offset: bool,
     /// The offsets of a transaction are visible before its commit.
     pub shows_offsets_early: bool,
+    /// A member of a share group acquires records that another member holds.
+    pub shares_records_twice: bool,
+    /// A leader confirms acknowledgements before the share coordinator has stored them.
+    pub acknowledges_before_write: bool,
+    /// A record is archived although the write to the dead-letter queue failed.
+    pub drops_dead_letters: bool,
+    /// The share coordinator accepts writes from former leaders.
+    pub ignores_share_epochs: bool,
+    /// A member of a streams group gets a task before the previous owner has released it.
+    pub activates_tasks_early: bool,
+    /// The assignor of streams groups ignores the current owners of tasks.
+    pub forgets_task_owners: bool,
 }

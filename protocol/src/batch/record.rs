@@ -47,6 +47,7 @@ pub struct RecordIter {
     read: i32,
     /// Set after an error, or after the check for trailing bytes.
     ended: bool,
+    headers_max: usize,
 }
 
 impl RecordIter {
@@ -58,13 +59,29 @@ impl RecordIter {
             Compression::None => batch.payload.clone(),
             compression => decompress(compression, &batch.payload, decompressed_bytes_max)?.into(),
         };
-        Ok(RecordIter { header: batch.header, records, position: 0, read: 0, ended: false })
+        Ok(RecordIter {
+            header: batch.header,
+            records,
+            position: 0,
+            read: 0,
+            ended: false,
+            headers_max: usize::MAX,
+        })
+    }
+
+    /// Omits the headers of a record after the first `headers_max`. A header of two bytes takes 100 bytes of memory.
+    pub fn with_headers_max(self, headers_max: usize) -> RecordIter {
+        RecordIter { headers_max, ..self }
     }
 
     fn record(&mut self) -> Result<Record, Malformed> {
         let mut spans = Vec::new();
         let mut source = Slice::new(&self.records, self.position);
-        let shape = walk_record(&mut source, |key, value| spans.push((key, value)))?;
+        let shape = walk_record(&mut source, |key, value| {
+            if spans.len() < self.headers_max {
+                spans.push((key, value));
+            }
+        })?;
         self.position = source.position();
         let slice = |span: Option<Span>| span.map(|span| self.records.slice(span));
         let header = |(key, value): (Span, Option<Span>)| RecordHeader {

@@ -30,4 +30,4 @@ pub use table::{
     Definitions, Synonym, broker_quota, client_metrics, group, group_synonym, ip, is_without_effect, mirror,
     server, topic, topic_quota, topic_synonyms, user,
 };
-pub use value::{ConfigError, Value};
+pub use value::{ConfigError, Value, duration_ms};

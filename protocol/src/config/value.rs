@@ -246,7 +246,7 @@ fn is_offset_reset(text: &str) -> bool {
 }
 
 /// The milliseconds of an ISO 8601 duration of days, hours, minutes and seconds, such as `P1DT2H` or `PT0.5S`.
-fn duration_ms(text: &str) -> Option<i64> {
+pub fn duration_ms(text: &str) -> Option<i64> {
     let upper = text.to_ascii_uppercase();
     let (days, time) = match upper.strip_prefix('P')?.split_once('T') {
         Some((_, "")) => return None,

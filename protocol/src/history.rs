@@ -1,0 +1,116 @@
+//! The codes in Weir's fields of DescribeCluster, which report a broker's recent measurements and current problems.
+//!
+//! **Invariant:** a released code keeps its meaning. Readers skip codes that they do not know.
+
+/// A quantity that brokers sample. Traffic is per second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Measure {
+    BytesIn = 0,
+    BytesOut = 1,
+    RecordsIn = 2,
+    ProduceMedianMs = 3,
+    ProduceP99Ms = 4,
+    /// The usage of the broker's fullest volume.
+    DiskUsedPercent = 5,
+    /// How fast that volume fills, in percentage points per hour.
+    DiskGrowthPercent = 6,
+    /// The sum over the groups that the broker coordinates.
+    Lag = 7,
+    TopicBytesIn = 8,
+    TopicBytesOut = 9,
+    TopicRecordsIn = 10,
+    /// The size of the partitions that the broker leads.
+    TopicSizeBytes = 11,
+    GroupLag = 12,
+    /// The number of partitions that the broker leads.
+    Leaders = 13,
+    Groups = 14,
+}
+
+/// What is wrong, from the most to the least urgent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProblemKind {
+    NoController = 0,
+    NoLeader = 1,
+    UnderMinIsr = 2,
+    LogDirOffline = 3,
+    LogDirFull = 4,
+    BrokerOffline = 5,
+    UnderReplicated = 6,
+    LogDirFillsUp = 7,
+    CertificateExpires = 8,
+    MirrorFails = 9,
+    TransactionBlocks = 10,
+    GroupBehind = 11,
+}
+
+/// What the name of a series or problem refers to. A user needs the right to describe it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    Cluster,
+    Topic,
+    Group,
+}
+
+impl Measure {
+    pub fn from_code(code: i8) -> Option<Measure> {
+        use Measure::*;
+        let all = [
+            BytesIn,
+            BytesOut,
+            RecordsIn,
+            ProduceMedianMs,
+            ProduceP99Ms,
+            DiskUsedPercent,
+            DiskGrowthPercent,
+            Lag,
+            TopicBytesIn,
+            TopicBytesOut,
+            TopicRecordsIn,
+            TopicSizeBytes,
+            GroupLag,
+            Leaders,
+            Groups,
+        ];
+        all.into_iter().find(|measure| *measure as i8 == code)
+    }
+
+    pub fn scope(self) -> Scope {
+        use Measure::*;
+        match self {
+            TopicBytesIn | TopicBytesOut | TopicRecordsIn | TopicSizeBytes => Scope::Topic,
+            GroupLag => Scope::Group,
+            _ => Scope::Cluster,
+        }
+    }
+}
+
+impl ProblemKind {
+    pub fn from_code(code: i8) -> Option<ProblemKind> {
+        use ProblemKind::*;
+        let all = [
+            NoController,
+            NoLeader,
+            UnderMinIsr,
+            LogDirOffline,
+            LogDirFull,
+            BrokerOffline,
+            UnderReplicated,
+            LogDirFillsUp,
+            CertificateExpires,
+            MirrorFails,
+            TransactionBlocks,
+            GroupBehind,
+        ];
+        all.into_iter().find(|kind| *kind as i8 == code)
+    }
+
+    pub fn scope(self) -> Scope {
+        use ProblemKind::*;
+        match self {
+            NoLeader | UnderMinIsr | UnderReplicated | TransactionBlocks => Scope::Topic,
+            GroupBehind => Scope::Group,
+            _ => Scope::Cluster,
+        }
+    }
+}
