@@ -29,8 +29,8 @@ use crate::cluster::auto_creation::AutoCreation;
 use crate::cluster::controller_link::{self, ControllerLink};
 use crate::cluster::metadata_cache::MetadataCache;
 use crate::cluster::producer_ids::ProducerIds;
-use crate::coordinators::GroupCoordinator;
 use crate::disks::log_dirs::LogDirs;
+use crate::group_coordinator::GroupCoordinator;
 use crate::group_lag::GroupLag;
 use crate::maintenance::log_cleaner::LogCleaner;
 use crate::maintenance::log_dir_moves::LogDirMoves;
@@ -40,11 +40,16 @@ use crate::metrics::Metrics;
 use crate::metrics::telemetry::Telemetry;
 use crate::mirrors::Mirrors;
 use crate::monitoring::collect::QuorumSource;
+use crate::monitoring::console_users::ConsoleUsers;
+use crate::monitoring::history::History;
+use crate::monitoring::http::HttpPort;
 use crate::replication::isr_changes::IsrChanges;
 use crate::replication::local_logs::LocalLogs;
 use crate::replication::replicas::Replicas;
 use crate::replication::replication_quotas::ReplicationQuotas;
 use crate::settings::config::BrokerConfig;
+use crate::share_partitions::SharePartitions;
+use crate::share_state::StateClient;
 use crate::transactions::{MarkerWriter, TransactionCoordinator, Verifier};
 
 pub use start::check_security;
@@ -61,6 +66,8 @@ pub struct Broker {
     pub isr_changes: Arc<IsrChanges>,
     pub groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
+    pub(crate) share_state: Arc<StateClient>,
+    pub(crate) share_partitions: Arc<SharePartitions>,
     pub(crate) verifier: Verifier,
     pub(crate) marker_writer: MarkerWriter,
     pub link: Arc<ControllerLink>,
@@ -69,7 +76,7 @@ pub struct Broker {
     pub replication_quotas: Arc<ReplicationQuotas>,
     pub(crate) client_quotas: Arc<ClientQuotas>,
     /// How this broker authenticates to other brokers; None if no authentication is required.
-    link_security: Option<ClientSecurity>,
+    pub link_security: Option<ClientSecurity>,
     pub telemetry: Arc<Telemetry>,
     quorum: Arc<OnceLock<QuorumSource>>,
     pub producer_ids: ProducerIds,
@@ -77,13 +84,15 @@ pub struct Broker {
     pub log_cleaner: Arc<LogCleaner>,
     pub log_dir_moves: LogDirMoves,
     pub(crate) group_lag: Arc<GroupLag>,
+    pub(crate) history: Arc<History>,
     pub(crate) storage_autoscaling: Arc<StorageAutoscaling>,
     pub(crate) mirrors: Arc<Mirrors>,
     /// The supported APIs, which ApiVersions lists.
     pub table: Arc<Table<Broker>>,
     endpoints: Vec<Endpoint>,
     addresses: Vec<SocketAddr>,
-    http_address: Option<SocketAddr>,
+    pub http: Option<HttpPort>,
+    pub(crate) console_users: ConsoleUsers,
     lifecycle: Arc<Lifecycle>,
     tasks: Mutex<Vec<Task<()>>>,
 }
@@ -114,7 +123,15 @@ impl Broker {
     }
 
     pub fn http_addr(&self) -> Option<SocketAddr> {
-        self.http_address
+        self.http.as_ref().map(|port| port.address)
+    }
+
+    /// Opens an in-memory connection to the inter-broker listener. None until the broker serves clients.
+    pub fn connect(&self) -> Option<host::Stream> {
+        let servers = self.lifecycle.servers();
+        let server =
+            servers.iter().find(|server| server.listener().name == self.config.inter_broker_listener)?;
+        Some(server.connect_in_memory())
     }
 
     /// Resolves with an error message when all log dirs have failed or the cluster rejects this broker.
@@ -150,7 +167,9 @@ impl Broker {
             task.abort();
         }
         self.mirrors.stop();
+        self.share_partitions.close();
         self.transactions.close();
+        self.share_state.coordinator.close();
         self.groups.close();
         self.replicas.close().await;
         // Applying metadata opens and recovers the logs. Until then, the files on disk are more accurate than memory.

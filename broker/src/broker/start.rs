@@ -19,14 +19,16 @@ use crate::cluster::auto_creation::AutoCreation;
 use crate::cluster::controller_link::{ControllerEndpoints, ControllerLink, Identity};
 use crate::cluster::metadata_cache::MetadataCache;
 use crate::cluster::producer_ids::ProducerIds;
-use crate::coordinators::{GroupCoordinator, Groups};
 use crate::disks::log_dirs::LogDirs;
 use crate::dispatch;
+use crate::group_coordinator::{GroupCoordinator, Groups};
 use crate::group_lag::GroupLag;
 use crate::maintenance::expected_time;
 use crate::maintenance::log_dir_moves::LogDirMoves;
 use crate::metrics::telemetry::Telemetry;
 use crate::metrics::{Metrics, Watcher};
+use crate::monitoring::console_users::ConsoleUsers;
+use crate::monitoring::history::History;
 use crate::monitoring::http;
 use crate::replication::isr_changes::IsrChanges;
 use crate::replication::local_logs::LocalLogs;
@@ -34,8 +36,21 @@ use crate::replication::replica_fetchers::{FetcherContext, ReplicaFetchers};
 use crate::replication::replicas::Replicas;
 use crate::replication::replication_quotas::ReplicationQuotas;
 use crate::settings::config::{BrokerConfig, Listener};
+use crate::share_partitions::SharePartitions;
+use crate::share_state::StateClient;
 use crate::start_error::StartError;
 use crate::transactions::{MarkerWriter, TransactionCoordinator, Transactions, Verifier};
+
+/// The components on which the others are built.
+struct Base {
+    logs: LocalLogs,
+    link: Arc<ControllerLink>,
+    to_brokers: Option<ClientSecurity>,
+    metrics: Arc<Metrics>,
+    telemetry: Arc<Telemetry>,
+    replication_quotas: Arc<ReplicationQuotas>,
+    client_quotas: Arc<ClientQuotas>,
+}
 
 impl Broker {
     /// Opens the log dirs, binds the ports and starts to join the cluster. `ready` waits until it has joined.
@@ -56,16 +71,34 @@ impl Broker {
         let bound = listeners::bind(host, &config, &shared, &mut security).await?;
         let http = http::bind(config.http.as_ref(), &mut security).await?;
         let endpoints = endpoints(&config.listeners, &bound);
-        let identity = identity(host, &config, &log_dirs, endpoints.clone());
+        let identity = identity(host, &config, &log_dirs, endpoints);
         let link = Arc::new(ControllerLink::new(host, identity, &controllers, links.to_controllers));
         let quotas = Arc::new(ReplicationQuotas::new(host.clock(), &config.server));
         let to_brokers = links.to_brokers;
         let logs = local_logs(host, config, (metadata, log_dirs), (&link, &to_brokers), &quotas, &metrics);
-        let groups = Arc::new(GroupCoordinator::new(Groups::new(&logs.config.server), &logs));
+        let base =
+            Base { logs, link, to_brokers, metrics, telemetry, replication_quotas: quotas, client_quotas };
+        let broker = Broker::assemble(base, &bound, http.as_ref(), &security);
+        broker.start_tasks(bound, http, shared.quotas, security);
+        Ok(broker)
+    }
+
+    /// Creates the remaining components. None of them can fail or does any work yet.
+    fn assemble(
+        base: Base,
+        bound: &[Bound],
+        http: Option<&http::Bound>,
+        security: &NodeSecurity,
+    ) -> Arc<Broker> {
+        let Base { logs, link, to_brokers, metrics, telemetry, replication_quotas, client_quotas } = base;
+        let host = &logs.host;
+        let auto_creation = Arc::new(AutoCreation::new(host, logs.config.server.clone(), link.clone()));
+        let share_state = Arc::new(StateClient::new(&logs, &auto_creation, to_brokers.clone(), &metrics));
+        let groups = Arc::new(GroupCoordinator::new(Groups::new(&logs, &share_state), &logs));
         let marker_writer = MarkerWriter { logs: logs.clone(), groups: Arc::clone(&groups) };
         let kind = Transactions::new(marker_writer.clone(), to_brokers.clone(), metrics.transactions.clone());
         let transactions = Arc::new(TransactionCoordinator::new(kind, &logs));
-        let broker = Arc::new(Broker {
+        Arc::new(Broker {
             host: host.clone(),
             config: Arc::clone(&logs.config),
             cluster_id: Str::from(logs.log_dirs.cluster_id.as_str()),
@@ -75,33 +108,35 @@ impl Broker {
             fetch_sessions: Arc::new(FetchSessions::new(host, session_slots(&logs.config))),
             isr_changes: Arc::new(IsrChanges::new(Arc::clone(&metrics.replication))),
             producer_ids: ProducerIds::new(Arc::clone(&link)),
-            auto_creation: Arc::new(AutoCreation::new(host, logs.config.server.clone(), link.clone())),
+            share_partitions: SharePartitions::new(&logs, &share_state, &link, to_brokers.clone(), &metrics),
             log_cleaner: Arc::default(),
             log_dir_moves: LogDirMoves::default(),
             group_lag: Arc::new(GroupLag::new(logs.clone(), groups.clone(), to_brokers.clone())),
+            history: History::new(&logs),
             storage_autoscaling: Arc::default(),
             mirrors: Arc::default(),
             table: Arc::new(dispatch::table()),
             addresses: bound.iter().map(Bound::local_addr).collect(),
-            http_address: http.as_ref().map(http::Bound::local_addr),
+            http: http.map(http::Bound::port),
+            console_users: ConsoleUsers::new(&logs, &link, security),
             lifecycle: Arc::new(Lifecycle::new(Arc::clone(&link), Arc::clone(&logs.metadata))),
             verifier: Verifier::new(&logs, Arc::clone(&transactions), to_brokers.clone()),
             link_security: to_brokers,
             tasks: Mutex::default(),
             quorum: Arc::default(),
-            endpoints,
+            endpoints: link.identity.endpoints.clone(),
             logs,
             groups,
             transactions,
             marker_writer,
+            share_state,
+            auto_creation,
             link,
             metrics,
             telemetry,
-            replication_quotas: quotas,
+            replication_quotas,
             client_quotas,
-        });
-        broker.start_tasks(bound, http, shared.quotas, security);
-        Ok(broker)
+        })
     }
 }
 

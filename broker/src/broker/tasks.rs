@@ -24,6 +24,7 @@ use crate::monitoring::audit_topic::{self, AuditContext};
 use crate::monitoring::collect::{BrokerSources, Sources};
 use crate::monitoring::{http, internal_topics, open_transactions, overridden_settings};
 use crate::replication::isr_changes;
+use crate::share_state::pruning;
 use crate::transactions::hanging;
 
 impl Broker {
@@ -39,7 +40,7 @@ impl Broker {
         self.start_listener_tasks(bound, quotas, security);
         self.start_replication_tasks();
         self.start_maintenance_tasks();
-        self.start_monitoring_tasks();
+        self.start_monitoring_tasks(certificates.clone());
         self.keep_running("mirrors", async |b| mirrors::run(&b.mirrors, b.mirror_context()).await);
         if let Some(http) = http {
             self.spawn("http", http.serve(self.host.clone(), self.metric_sources(certificates)));
@@ -48,14 +49,19 @@ impl Broker {
 
     fn start_cluster_tasks(self: &Arc<Self>) {
         let (link, metadata) = (&self.link, &self.metadata);
-        let followers =
-            (Arc::clone(&self.replicas), Arc::clone(&self.groups), Arc::clone(&self.transactions));
+        let followers = (
+            Arc::clone(&self.replicas),
+            Arc::clone(&self.groups),
+            Arc::clone(&self.transactions),
+            Arc::clone(&self.share_state.coordinator),
+        );
         let apply = move |before: Arc<Image>, image: Arc<Image>, changes: Changes| {
-            let (replicas, groups, transactions) = followers.clone();
+            let (replicas, groups, transactions, share_coordinator) = followers.clone();
             async move {
                 replicas.apply(&before, &image, &changes).await;
                 groups.follow(&before, &image, &changes);
                 transactions.update_shards(&before, &image, &changes);
+                share_coordinator.update_shards(&before, &image, &changes);
             }
         };
         self.spawn("metadata follower", controller_link::follow(link.clone(), metadata.clone(), apply));
@@ -121,6 +127,7 @@ impl Broker {
         self.keep_running("hanging transactions", async |b| {
             hanging::run(&b.marker_writer, &b.transactions, b.link_security.clone()).await;
         });
+        self.keep_running("share state pruning", async |b| pruning::run(&b.share_state.coordinator).await);
         self.keep_running("log cleaner", async |b| {
             log_cleaner::run(&b.logs, &b.log_cleaner, &b.log_dir_moves).await;
         });
@@ -139,9 +146,16 @@ impl Broker {
         });
     }
 
-    fn start_monitoring_tasks(self: &Arc<Self>) {
+    fn start_monitoring_tasks(self: &Arc<Self>, certificates: NodeCertificates) {
         self.spawn("metrics", Arc::clone(&self.metrics).run());
         self.keep_running("group lag", async |b| b.group_lag.run().await);
+        self.keep_running("history", move |b| {
+            let certificates = certificates.clone();
+            async move {
+                b.ready().await;
+                b.history.run(&b.broker_sources(), &b.link, &certificates).await;
+            }
+        });
         self.keep_running("open transactions", async |b| open_transactions::watch(&b.logs).await);
         self.keep_running("internal topics", async |b| {
             internal_topics::watch(b.host.clock(), &b.config, &b.metadata).await;
@@ -179,19 +193,27 @@ impl Broker {
     }
 
     pub(crate) fn metric_sources(&self, certificates: NodeCertificates) -> Sources {
-        let broker = BrokerSources {
+        Sources {
+            broker: Some(Arc::new(self.broker_sources())),
+            quorum: Arc::clone(&self.quorum),
+            certificates,
+        }
+    }
+
+    fn broker_sources(&self) -> BrokerSources {
+        BrokerSources {
             logs: self.logs.clone(),
             advertised: self.endpoints.clone(),
             lifecycle: Arc::clone(&self.lifecycle),
             metrics: Arc::clone(&self.metrics),
             telemetry: Arc::clone(&self.telemetry),
+            share_partitions: Arc::clone(&self.share_partitions),
             fetch_sessions: Arc::clone(&self.fetch_sessions),
             log_cleaner: Arc::clone(&self.log_cleaner),
             storage_autoscaling: Arc::clone(&self.storage_autoscaling),
             group_lag: Arc::clone(&self.group_lag),
             mirrors: Arc::clone(&self.mirrors),
-        };
-        Sources { broker: Some(Arc::new(broker)), quorum: Arc::clone(&self.quorum), certificates }
+        }
     }
 
     /// Calls `apply` now and after every change of dynamic settings or quotas.

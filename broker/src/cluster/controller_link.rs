@@ -105,6 +105,7 @@ pub struct ControllerLink {
     active: watch::Sender<i32>,
     /// The last controller that accepted a heartbeat, which only the active one does.
     proven: watch::Sender<Option<i32>>,
+    proven_at: Mutex<Instant>,
     /// The epoch of the current registration; -1 before the first.
     broker_epoch: AtomicI64,
     /// This broker has the metadata of its own registration, and its partitions are open.
@@ -162,6 +163,7 @@ impl ControllerLink {
             lines: Mutex::new(lines),
             active: watch::Sender::new(first),
             proven: watch::Sender::new(None),
+            proven_at: Mutex::new(host.clock().now()),
             broker_epoch: AtomicI64::new(-1),
             caught_up: AtomicBool::new(false),
             beat_now: Notify::new(),
@@ -238,6 +240,7 @@ impl ControllerLink {
         self.active.send_replace(id);
         // Notify every time: a call may have started since the last notification.
         self.proven.send_replace(Some(id));
+        *self.proven_at.lock().expect("no code that holds this lock panics") = self.host.clock().now();
     }
 
     /// Awaits a call, but fails it as soon as another controller proves to be active. A hung machine does not close its
@@ -266,6 +269,12 @@ impl ControllerLink {
         let known: Vec<i32> = self.known().keys().copied().filter(|other| *other != id).collect();
         let named: Vec<i32> = known.iter().copied().filter(|other| *other >= 0).collect();
         if named.is_empty() { known } else { named }
+    }
+
+    /// The time since a controller last accepted a heartbeat.
+    pub(crate) fn unanswered_for(&self) -> Duration {
+        let proven_at = *self.proven_at.lock().expect("no code that holds this lock panics");
+        self.host.clock().now() - proven_at
     }
 
     /// Node id and epoch of this broker's registration.

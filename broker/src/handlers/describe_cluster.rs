@@ -1,13 +1,17 @@
 //! DescribeCluster (key 60): the brokers of the cluster, with their addresses for the client's listener.
+//!
+//! Weir's own fields add this broker's recent measurements and problems.
 
 use std::sync::Arc;
 
+use protocol::history::Scope;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource, ResourceType};
 
 use crate::broker::Broker;
+use crate::monitoring::history::QUERIES_MAX;
 
 /// Endpoint types of a request.
 const BROKERS: i8 = 1;
@@ -33,6 +37,10 @@ pub async fn handle(
             let message = format!("Unsupported endpoint type {other}");
             return Reply::Now(refused(ErrorCode::UnsupportedEndpointType, message));
         }
+    }
+    if request.series_queries.len() > QUERIES_MAX {
+        let message = format!("A request may have at most {QUERIES_MAX} series queries");
+        return Reply::Now(refused(ErrorCode::InvalidRequest, message));
     }
     let image = broker.metadata.current();
     let listener = &cx.listener().name;
@@ -63,5 +71,29 @@ pub async fn handle(
             0
         };
     }
+    add_history(&broker, &cx, &request, &mut response);
     Reply::Now(response)
+}
+
+fn add_history(
+    broker: &Broker,
+    cx: &Context,
+    request: &DescribeClusterRequest,
+    response: &mut DescribeClusterResponse,
+) {
+    let may_see = |scope: Scope, name: &str| {
+        let resource = match scope {
+            Scope::Cluster => Resource::CLUSTER,
+            Scope::Topic => Resource::topic(name),
+            Scope::Group => Resource::group(name),
+        };
+        cx.allowed(Operation::Describe, resource)
+    };
+    for query in &request.series_queries {
+        response.sample_interval_ms = broker.history.interval.as_millis() as i32;
+        response.series.extend(broker.history.series(query, may_see));
+    }
+    if request.include_problems {
+        response.problems = broker.history.problems(may_see);
+    }
 }

@@ -48,6 +48,12 @@ fn blockers(logs: &LocalLogs) -> Vec<Blocker> {
     all
 }
 
+/// The partitions whose readers have waited for a transaction for a long time, with that time, longest first.
+pub(super) fn blocked_partitions(logs: &LocalLogs) -> impl Iterator<Item = (Arc<Partition>, Duration)> {
+    let old = blockers(logs).into_iter().take_while(|blocker| blocker.age >= SERIES_FROM);
+    old.map(|blocker| (blocker.partition, blocker.age))
+}
+
 pub(super) async fn write(logs: &LocalLogs, pages: &mut Pages) -> Result<(), ReaderGone> {
     let all = blockers(logs);
     let late = late_age(logs);
