@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use tests::history::transactions::{Event, FinalState, Kind, check, summary};
 use tests::process::runtimes;
-use tests::sim::transactions::connections::Endpoints;
+use tests::sim::connections::Endpoints;
 use tests::sim::transactions::consumer::final_state;
 
 use super::cluster::{BROKERS, Cluster, PARTITIONS};

@@ -10,11 +10,15 @@
 pub mod chaos;
 pub mod client;
 pub mod committer;
+pub mod connections;
+pub mod findings;
 pub mod invariants;
 pub mod members;
 pub mod producer;
 pub mod security;
 pub mod seeds;
+pub mod shares;
+pub mod streams;
 pub mod topics;
 pub mod transactions;
 pub mod voters;
@@ -117,6 +121,20 @@ struct Running {
     active: Option<(i32, i32)>,
 }
 
+/// Lets clients look up leader epochs that responses do not contain.
+struct LeaderEpochs(Arc<Mutex<Running>>);
+
+impl LeaderEpochs {
+    /// None while the broker is down or changes the epoch.
+    fn at(&self, broker: i32, topic_id: Uuid, partition: i32) -> Option<i32> {
+        let running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let metadata = &running.brokers.get(&broker)?.metadata;
+        let [applied, current] = [metadata.applied(), metadata.current()]
+            .map(|image| image.topics.partition(topic_id, partition).map(|partition| partition.leader_epoch));
+        applied.filter(|_| applied == current)
+    }
+}
+
 /// See the module.
 pub struct Cluster {
     pub world: World,
@@ -201,6 +219,10 @@ impl Cluster {
     /// The brokers whose programs run.
     pub fn live_brokers(&self) -> BTreeMap<i32, Arc<Broker>> {
         self.running().brokers.clone()
+    }
+
+    fn leader_epochs(&self) -> LeaderEpochs {
+        LeaderEpochs(Arc::clone(&self.running))
     }
 
     /// The programs that have failed since it was asked last, and why.

@@ -10,7 +10,7 @@ use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::{CreateAclsRequest, DeleteTopicsRequest};
 use tests::sim::chaos::transactions::STATE_TOPIC;
-use tests::sim::transactions::connections::{Connections, Endpoints, PATIENCE, Route};
+use tests::sim::connections::{Connections, Endpoints, PATIENCE, Route};
 use tests::sim::transactions::consumer;
 use tests::sim::transactions::producer::{GroupMetadata, Library, Producer, Writes};
 use tests::sim::{Broken, Cluster, Layout, security};

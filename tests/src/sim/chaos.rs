@@ -16,8 +16,11 @@
 //! | `/ 16 % 2` | all connections must authenticate |
 //! | `/ 32 % 2` | the leader sets the record timestamps (`LogAppendTime`) |
 
+mod aimed;
 mod clocks;
 mod faults;
+pub mod shares;
+pub mod streams;
 pub mod transactions;
 
 use std::collections::BTreeMap;

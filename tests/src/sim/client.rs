@@ -109,6 +109,10 @@ impl Client {
         self.host.clock().sleep(duration).await;
     }
 
+    pub async fn pause_up_to(&self, millis: u64) {
+        self.pause(Duration::from_millis(self.below(millis))).await;
+    }
+
     fn any_broker(&self) -> &str {
         let at = self.host.entropy().below(self.brokers.len() as u64) as usize;
         &self.brokers[at].1

@@ -1,10 +1,14 @@
-//! Selects the seeds of a simulation test, and runs one.
+//! Selects the seeds of a simulation test, and runs them.
+#![allow(clippy::print_stdout)] // The test harness shows the output of a failed test.
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::ops::Range;
 
 use super::Broken;
 use super::chaos::Outcome;
+
+type Run = fn(u64, Broken) -> Outcome;
 
 /// `WEIR_SIM_SEED` alone, with logs as `RUST_LOG` selects them, or the first `WEIR_SIM_SEEDS` seeds.
 pub fn selected(default_count: u64) -> Range<u64> {
@@ -12,7 +16,8 @@ pub fn selected(default_count: u64) -> Range<u64> {
     match number("WEIR_SIM_SEED") {
         Some(seed) => {
             let filter = tracing_subscriber::EnvFilter::from_default_env();
-            tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+            // Another test of the same program may have installed it.
+            drop(tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init());
             seed..seed + 1
         }
         None => 0..number("WEIR_SIM_SEEDS").unwrap_or(default_count),
@@ -20,7 +25,7 @@ pub fn selected(default_count: u64) -> Range<u64> {
 }
 
 /// Runs a seed, and reports a panic as a violated guarantee.
-pub fn outcome(run: fn(u64, Broken) -> Outcome, seed: u64, broken: Broken) -> Outcome {
+pub fn outcome(run: Run, seed: u64, broken: Broken) -> Outcome {
     std::panic::catch_unwind(|| run(seed, broken)).unwrap_or_else(|panic| {
         let message = panic
             .downcast_ref::<String>()
@@ -29,4 +34,40 @@ pub fn outcome(run: fn(u64, Broken) -> Outcome, seed: u64, broken: Broken) -> Ou
         let broken = vec![format!("panic: {}", message.unwrap_or_default())];
         Outcome { trace: 0, broken, happened: BTreeMap::new() }
     })
+}
+
+/// Asserts that no selected seed violates a guarantee, and that each event in `progress` is frequent enough on average.
+pub fn check(run: Run, default_count: u64, progress: &[&'static str], per_seed_min: usize) {
+    let (seeds, mut failed, mut happened) = (selected(default_count), Vec::new(), BTreeMap::new());
+    for seed in seeds.clone() {
+        let outcome = outcome(run, seed, Broken::default());
+        if !outcome.broken.is_empty() {
+            // The test harness would hold back `eprintln!` until the last seed.
+            writeln!(std::io::stderr(), "WEIR_SIM_SEED={seed}: {:#?}", outcome.broken)
+                .expect("stderr is open");
+            failed.push(seed);
+        }
+        for (what, times) in outcome.happened {
+            *happened.entry(what).or_insert(0) += times;
+        }
+    }
+    let count = seeds.count();
+    println!("{count} seeds: {happened:#?}");
+    assert!(failed.is_empty(), "failed seeds: {failed:?}");
+    if count >= default_count as usize {
+        assert!(happened.values().all(|times| *times > 0), "an expected event never happened");
+        for what in progress {
+            assert!(*happened.get(what).unwrap_or(&0) >= count * per_seed_min, "too rare: {what}");
+        }
+    }
+}
+
+/// Asserts that one of the first `count` seeds reports the injected bug as the expected violation.
+pub fn find(run: Run, count: u64, broker: broker::Broken, violation: &str) {
+    let shows = |seed| {
+        let outcome = outcome(run, seed, Broken { broker, ..Default::default() });
+        println!("seed {seed}: {:#?}", outcome.broken);
+        outcome.broken.iter().any(|line| line.starts_with(violation))
+    };
+    assert!((0..count).any(shows), "no seed shows: {violation}");
 }

@@ -2,7 +2,6 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `connections` | routing, retries and delayed requests |
 //! | `producer` | a producer for transaction versions 1 and 2 |
 //! | `consumer` | `read_committed` fetches and committed offsets |
 //! | `member` | group membership with both protocols |
@@ -16,7 +15,6 @@
 //! - A group coordinator that has not yet learned of its replacement returns old offsets. A worker therefore takes its
 //!   start offsets only from a broker that has just acknowledged a write to the offsets topic.
 
-pub mod connections;
 pub mod consumer;
 mod member;
 pub mod producer;

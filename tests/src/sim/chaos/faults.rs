@@ -49,7 +49,7 @@ const FAULTS: &[Fault] = &[
     fault(2, "all clocks were set right", Chaos::set_clocks_right),
     fault(1, "two brokers were cut from each other", |chaos| chaos.cut_two_brokers(true)),
     fault(1, "a broker was cut from another one", |chaos| chaos.cut_two_brokers(false)),
-    fault(1, "a broker was cut from all controllers", Chaos::cut_broker_from_controllers),
+    fault(1, "a broker was cut from all controllers", |chaos| chaos.cut_from_controllers(chaos.a_broker())),
     fault(1, "the active controller's process died", Chaos::kill_active_controller),
     fault(1, "a controller lost power", |chaos| chaos.crash(chaos.a_controller(), CrashKind::Power)),
     fault(1, "a controller lost its disk", Chaos::take_disk_of_controller),
@@ -288,8 +288,8 @@ impl Chaos {
         }
     }
 
-    fn cut_broker_from_controllers(&mut self) -> bool {
-        let broker = self.cluster.machine(self.a_broker());
+    pub(super) fn cut_from_controllers(&mut self, id: i32) -> bool {
+        let broker = self.cluster.machine(id);
         self.cluster.controllers.iter().for_each(|(_, controller)| self.cut(broker, controller, true));
         true
     }

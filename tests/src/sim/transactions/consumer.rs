@@ -10,8 +10,8 @@ use protocol::messages::{FetchRequest, OffsetFetchRequest};
 use protocol::{ErrorCode, Records, Str, Uuid};
 use wire::client::Node;
 
-use super::connections::{Endpoints, PATIENCE, Route, call, checked};
 use crate::history::transactions::{FinalState, Record};
+use crate::sim::connections::{Endpoints, PATIENCE, Route, call, checked};
 
 pub const BYTES_MAX: i32 = 1 << 20;
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::Node;
 
-use super::connections::{Connections, Route, call, checked};
 use super::consumer::{self, BYTES_MAX};
 use super::producer::GroupMetadata;
 use crate::group_sim::member::Protocol;
 use crate::group_sim::{PARTITIONS, TOPIC, requests};
 use crate::history::transactions::Record;
+use crate::sim::connections::{Connections, Route, call, checked};
 
 const SESSION_MS: i32 = 1500;
 

@@ -17,9 +17,9 @@ use protocol::messages::{
 use protocol::{ApiKey, ErrorCode, Request, Str, Uuid};
 use wire::client::Node;
 
-use super::connections::{Connections, Endpoints, PATIENCE, Route, call, checked};
 use crate::history::transactions::Record;
 use crate::sim::client::{produce_request, produced};
+use crate::sim::connections::{Connections, Endpoints, PATIENCE, Route, call, checked};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Library {

@@ -10,12 +10,12 @@ use std::time::Duration;
 use protocol::ErrorCode;
 use tokio::sync::Notify;
 
-use super::connections::PATIENCE;
 use super::member::Member;
 use super::producer::{Producer, Writes};
 use super::workload::{self, Workload};
 use crate::group_sim::{PARTITIONS, TOPIC};
 use crate::history::transactions::Event;
+use crate::sim::connections::PATIENCE;
 
 /// `transaction.timeout.ms`. A fail-over takes about as long, so it ends some transactions and not others.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);

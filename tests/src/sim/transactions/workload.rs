@@ -10,7 +10,6 @@ use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::{ErrorCode, Uuid};
 use tokio::sync::Notify;
 
-use super::connections::{Endpoints, PATIENCE, Route};
 use super::consumer::{self, BYTES_MAX};
 use super::member::Member;
 use super::producer::{Library, Producer};
@@ -18,6 +17,7 @@ use super::worker::{TIMEOUT, Worker};
 use crate::group_sim::member::Protocol;
 use crate::group_sim::{GROUP, PARTITIONS, TOPIC};
 use crate::history::transactions::Event;
+use crate::sim::connections::{Endpoints, PATIENCE, Route};
 
 pub const COMMITTED: [&str; 2] =
     ["a version 1 transaction was committed", "a version 2 transaction was committed"];

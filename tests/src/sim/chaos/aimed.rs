@@ -1,0 +1,132 @@
+//! The steps of runs that aim faults at the brokers on which their workload depends.
+
+use protocol::Uuid;
+
+use super::{Chaos, LIMIT, Outcome, RECOVERY_MAX};
+use crate::sim::connections::Endpoints;
+use crate::sim::findings::Findings;
+use crate::sim::{Cluster, Layout, invariants};
+
+/// Returns false if the fault is not allowed now.
+type Strike = fn(&mut Chaos, i32) -> bool;
+
+const AIMED_FAULTS: [(&str, Strike); 6] = [
+    ("a broker's process died during a request", Chaos::kill),
+    ("a broker lost power during a request", Chaos::cut_power),
+    ("a broker was paused during a request", Chaos::pause),
+    ("a broker was isolated during a request", Chaos::isolate),
+    ("a broker died with unreplicated records", Chaos::kill_ahead_of_follower),
+    ("several brokers lost power during a request", |chaos, _| chaos.cut_power_of_several()),
+];
+
+/// | seeds | |
+/// |---|---|
+/// | `% 3` | three brokers, or four for a third of the seeds |
+/// | `% 2` | `weir.flush.on.acknowledge`: all brokers may lose power together |
+/// | `% 5` | for a fifth of the seeds, all connections must authenticate |
+pub(super) fn layout(seed: u64, settings: &'static [(&'static str, &'static str)]) -> Layout {
+    Layout {
+        controllers: 3,
+        brokers: if seed % 3 == 2 { 4 } else { 3 },
+        flushes: seed % 2 == 1,
+        is_secured: seed % 5 == 4,
+        expires: true,
+        settings,
+        ..Layout::default()
+    }
+}
+
+impl Chaos {
+    pub(super) fn with_aimed_faults(cluster: Cluster) -> Chaos {
+        let client = Endpoints::of(&cluster).connect().client;
+        let (witness, stopped) = Default::default();
+        let struck = AIMED_FAULTS.map(|(name, _)| (name, 0)).into();
+        Chaos { cluster, client, members: None, witness, stopped, struck }
+    }
+
+    pub(super) fn create_topic(&self, name: &'static str, partitions: i32) -> Uuid {
+        let admin = self.client.clone();
+        let create = async move { admin.create_topic(name, partitions, (3, 2), RECOVERY_MAX).await };
+        assert_eq!(self.cluster.world.block_on(LIMIT, create), Ok(true), "a healthy cluster creates topics");
+        self.client.promises().topics[name]
+    }
+
+    /// Moves leaders and replicas until `recover`. Each topic comes with its number of partitions.
+    pub(super) fn move_replicas(&self, topics: &[(&'static str, i32)]) {
+        let host = self.cluster.world.host();
+        drop(host.spawn("elector", self.client.clone().elect_for_ever()));
+        for &(topic, partitions) in topics {
+            drop(host.spawn("mover", self.client.clone().move_for_ever(topic, partitions)));
+        }
+    }
+
+    /// The leader, then the others in election order.
+    pub(super) fn in_sync_replicas(&self, name: &str, index: i32) -> Vec<i32> {
+        let image = self.cluster.committed().expect("a topic was created").image;
+        let Some(partition) = image.topics.by_name(name).and_then(|topic| topic.partition(index)) else {
+            return Vec::new();
+        };
+        let mut in_sync: Vec<i32> =
+            partition.replicas.iter().copied().filter(|id| partition.isr.contains(id)).collect();
+        in_sync.sort_by_key(|id| *id != partition.leader);
+        in_sync
+    }
+
+    pub(super) fn strike_a_leader(&mut self, topics: &[(&str, i32)]) {
+        let (topic, partitions) = topics[self.below(topics.len() as u64) as usize];
+        if let Some(&leader) = self.in_sync_replicas(topic, self.below(partitions as u64) as i32).first() {
+            self.strike(leader);
+        }
+    }
+
+    pub(super) fn strike(&mut self, broker: i32) {
+        let (name, strike) = AIMED_FAULTS[self.below(AIMED_FAULTS.len() as u64) as usize];
+        if strike(self, broker) {
+            tracing::info!("{:?} {name}: {broker}", self.cluster.world.now());
+            *self.struck.entry(name).or_default() += 1;
+        }
+    }
+
+    /// Only clients still reach the broker, so it does not learn of its replacement.
+    fn isolate(&mut self, id: i32) -> bool {
+        let others =
+            self.cluster.brokers.iter().chain(&self.cluster.controllers).filter(|(other, _)| *other != id);
+        others.for_each(|(_, other)| self.cluster.world.partition(self.cluster.machine(id), other));
+        true
+    }
+
+    /// The broker's last requests reach all brokers but one, which may become the next leader.
+    fn kill_ahead_of_follower(&mut self, id: i32) -> bool {
+        let others: Vec<_> = self.cluster.brokers.iter().filter(|(other, _)| *other != id).collect();
+        let (_, follower) = others[self.below(others.len() as u64) as usize];
+        self.cluster.world.partition(self.cluster.machine(id), follower);
+        self.let_pass(self.millis(300));
+        self.cut_power(id)
+    }
+
+    /// Adds a random fault to the aimed one, and usually repairs both.
+    pub(super) fn finish_round(&mut self) {
+        self.let_pass(self.millis(2500));
+        self.fault();
+        self.let_pass(self.millis(1000));
+        if self.below(4) > 0 {
+            self.cluster.world.heal_all();
+            self.cluster.world.set_losses(0);
+            while self.bring_back() {}
+        }
+        self.let_pass(self.millis(1000));
+    }
+
+    /// Ends all faults. Returns the replicas that do not catch up.
+    pub(super) fn recover(&mut self) -> Vec<String> {
+        self.heal();
+        self.client.stop();
+        self.wait(RECOVERY_MAX, |chaos| invariants::in_sync::lacking(&chaos.cluster))
+    }
+
+    pub(super) fn outcome(&self, Findings { mut broken, mut happened }: Findings) -> Outcome {
+        broken.extend(self.witness.broken.iter().cloned());
+        happened.extend(&self.struck);
+        Outcome { trace: self.cluster.world.trace_hash(), broken, happened }
+    }
+}
