@@ -26,8 +26,8 @@ mod verification;
 pub use append_times::{AppendMark, AppendTime};
 pub use cleaner::{CleanedSegment, Cleaning, CleaningRules, CleaningStats, CleaningStep};
 pub use log::{
-    AppendError, Appended, Cleanable, CleaningLags, Flush, FoundTimestamp, LeaderBatch, Log, LogConfig,
-    LogFiles, OpenError, Origin, Read, ReadError, ReadLimits, Retention, Slice,
+    AppendError, Appended, BatchList, Cleanable, CleaningLags, Flush, FoundTimestamp, LeaderBatch,
+    ListedBatch, Log, LogConfig, LogFiles, OpenError, Origin, Read, ReadError, ReadLimits, Retention, Slice,
 };
 pub use log_dirs::{
     CheckpointKind, CleanShutdown, FoundLogs, LogCheckpoint, LogDir, LogDirError, MetaProperties,

@@ -49,6 +49,9 @@ pub(crate) struct Segment {
     is_longer: bool,
     /// Whether the warning about future timestamps was logged for this segment.
     pub(crate) told_of_future: bool,
+    /// The offset and position after the batch that was listed last. Share groups make many small consecutive reads,
+    /// which then need no index search.
+    pub(crate) listed_end: Option<(i64, u64)>,
 }
 
 /// Which of a segment's files exist.
@@ -96,6 +99,7 @@ impl Segment {
             written_since_ms: None,
             is_longer: false,
             told_of_future: false,
+            listed_end: None,
         }
     }
 
@@ -176,6 +180,9 @@ impl Segment {
 
     /// The first batch whose last offset is not below `offset`.
     pub(crate) fn locate(&mut self, fs: &Fs, offset: i64) -> io::Result<Option<Located>> {
+        if let Some((_, position)) = self.listed_end.filter(|(end, _)| *end == offset) {
+            return self.batch_at(fs, position);
+        }
         self.offset_index.check(fs, self.size_bytes)?;
         let from = self.offset_index.lookup(fs, offset)?;
         self.first(fs, from, |located| located.header.last_offset().0 >= offset)
@@ -246,7 +253,7 @@ impl Segment {
     /// A power failure must not restore removed records among their replacements.
     pub(crate) fn truncate(&mut self, fs: &Fs, position: u64) -> io::Result<i64> {
         self.log_file(fs)?.set_len(position)?;
-        self.size_bytes = position;
+        (self.size_bytes, self.listed_end) = (position, None);
         let last_entry = self.offset_index.keep_sound(fs, i64::MAX, position)?;
         let mut next = self.base_offset;
         self.scan(fs, last_entry.map_or(0, |(_, position)| position), |located| {
@@ -309,7 +316,7 @@ impl Segment {
 
     /// Resets the in-memory state to `position` at the start of a recovery.
     pub(crate) fn restart_at(&mut self, fs: &Fs, position: u64) -> io::Result<()> {
-        self.size_bytes = position;
+        (self.size_bytes, self.listed_end) = (position, None);
         self.bytes_since_index_entry = 0;
         (self.max_timestamp, self.first_timestamp, self.timestamps_known) = (None, None, false);
         self.load_timestamps(fs)

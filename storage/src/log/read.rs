@@ -68,14 +68,19 @@ impl Log {
         if from >= limits.upper {
             return Ok(nothing);
         }
+        let Some((at, first)) = self.first_batch_from(fs, from)? else { return Ok(nothing) };
+        Ok(self.slice(fs, at, &first, limits)?.map_or(nothing, Read::Local))
+    }
+
+    /// The batch that holds `from`, or the next one, and the index of its segment.
+    pub(super) fn first_batch_from(&mut self, fs: &Fs, from: Offset) -> io::Result<Option<(usize, Located)>> {
         // If the offset is in a gap at the end of a segment, continue with the next segment.
         for at in self.segment_of(from.0)..self.segments.len() {
             if let Some(first) = self.locate(fs, at, from.0)? {
-                let slice = self.slice(fs, at, &first, limits)?;
-                return Ok(slice.map_or(nothing, Read::Local));
+                return Ok(Some((at, first)));
             }
         }
-        Ok(nothing)
+        Ok(None)
     }
 
     /// Leaves out the last batch of a slice if the slice holds only a part of it. Readers discard such a part.

@@ -1,0 +1,77 @@
+//! Lists the batches of an offset range without loading their records. Share groups choose among them.
+
+use std::ops::Range;
+
+use host::{File, Fs};
+use protocol::batch::{BatchHeader, HEADER_BYTES};
+use protocol::ids::Offset;
+
+use super::{Log, ReadError, ReadLimits};
+use crate::scan::{self, LOOKUP_BYTES, Located};
+
+/// A batch and its position in a segment.
+#[derive(Clone, Copy, Debug)]
+pub struct ListedBatch {
+    pub header: BatchHeader,
+    pub position: u64,
+    /// When the leader appended the batch, by its wall clock.
+    pub appended_ms: i64,
+}
+
+/// Consecutive batches of one segment.
+#[derive(Clone, Debug)]
+pub struct BatchList {
+    /// Set if there are batches.
+    pub file: Option<File>,
+    pub batches: Vec<ListedBatch>,
+    /// The list is complete below this offset: offsets that are in none of its batches have no records.
+    pub end: Offset,
+}
+
+impl Log {
+    /// Lists the batches that overlap `offsets`, up to the limits or the end of a segment.
+    ///
+    /// # Errors
+    /// `OutOfRange` if the range starts outside of the local log.
+    pub fn list_batches(
+        &mut self,
+        fs: &Fs,
+        offsets: Range<Offset>,
+        limits: ReadLimits,
+    ) -> Result<BatchList, ReadError> {
+        let from = offsets.start;
+        let (start, end) = (self.log_start_offset.max(self.local_log_start_offset), self.log_end_offset);
+        if !(start..=end).contains(&from.0) {
+            return Err(ReadError::OutOfRange { offset: from.0, start, end });
+        }
+        let Some((at, first)) = self.first_batch_from(fs, from)? else {
+            return Ok(BatchList { file: None, batches: Vec::new(), end: limits.upper.max(from) });
+        };
+        let file = self.segments[at].log_file(fs)?.clone();
+        let (mut batches, mut end) = (Vec::new(), from);
+        let mut visit = |batch: Located| {
+            let Located { header, position } = batch;
+            end = end.max(header.base_offset.min(limits.upper));
+            let fits = batch.end() - first.position <= limits.bytes_max
+                || (limits.at_least_one && batches.is_empty());
+            if !fits || header.base_offset >= offsets.end || header.next_offset() > limits.upper {
+                return false;
+            }
+            let appended_ms = self.append_times.at(header.base_offset).of(header.max_timestamp);
+            batches.push(ListedBatch { header, position, appended_ms });
+            end = header.next_offset();
+            end < offsets.end
+        };
+        if visit(first) {
+            // Reading ahead pays only if one read covers several headers.
+            let read_bytes =
+                if first.header.size_bytes() > LOOKUP_BYTES / 2 { HEADER_BYTES } else { LOOKUP_BYTES };
+            scan::headers(&file, first.end(), self.segments[at].size_bytes, read_bytes, visit)?;
+        }
+        if let Some(ListedBatch { header, position, .. }) = batches.last() {
+            self.segments[at].listed_end =
+                Some((header.next_offset().0, position + header.size_bytes() as u64));
+        }
+        Ok(BatchList { file: Some(file), batches, end })
+    }
+}
