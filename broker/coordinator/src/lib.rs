@@ -7,6 +7,8 @@
 
 mod groups;
 mod machine;
+pub mod share_partition;
+pub mod share_state;
 mod timers;
 mod transactions;
 
@@ -16,12 +18,24 @@ use protocol::Str;
 
 pub use groups::check::{check_consumer_heartbeat, check_group_id, check_join};
 pub use groups::classic::{ClassicGroup, State};
-pub use groups::config::{ConsumerRanges, GroupConfig, MigrationPolicy};
+pub use groups::config::{GroupConfig, MigrationPolicy};
 pub use groups::consumer::assignor::Assignor;
-pub use groups::consumer::{ClientRights, ConsumerGroup, ConsumerSettings, ConsumerState, Refusal};
+pub use groups::consumer::{ClientRights, ConsumerGroup, ConsumerState};
 pub use groups::offsets::{OffsetAndMetadata, Offsets, TopicPartition};
-pub use groups::operation::{Commit, ConsumerHeartbeat, Fetch, FetchedOffset, GroupOperation, Join};
+pub use groups::operation::{
+    Commit, ConsumerHeartbeat, Fetch, FetchedOffset, GroupOperation, Join, Presence,
+};
+pub use groups::refusal::Refusal;
 pub use groups::shard::{GroupMeasure, GroupShard, MeasuredPage};
+pub use groups::share::check_share_heartbeat;
+pub use groups::share::operation::{
+    DeletedTopics, PartitionErrors, ShareHeartbeat, ShareOperation, ShareStateChange, StartOffsets,
+};
+pub use groups::streams::{
+    StreamsConfig, StreamsDeadline, StreamsHeartbeat, StreamsOperation, StreamsResponse,
+    check_streams_description, check_streams_topics,
+};
+pub use groups::timing::TimingConfig;
 pub use groups::turn::Deadline;
 pub use machine::{Effects, Entry, Machine, Moment, Producer, Response, Ticket};
 pub use timers::Timers;

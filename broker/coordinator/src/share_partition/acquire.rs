@@ -1,0 +1,151 @@
+//! Chooses the records for a fetch and locks them.
+//!
+//! ```text
+//!   wanted    the offsets that a fetch would get; the caller lists their batches in the log, without a lock
+//!   acquire   chooses again among these batches, because another member may have been faster
+//! ```
+
+use std::ops::Range;
+
+use protocol::Str;
+
+use super::{Delivery, DeliverySettings, RecordState, SharePartition};
+
+/// An acquisition extends to the end of a batch, but never further than this from the start offset. The state then fits
+/// one record of the share coordinator even if every offset differs from its neighbours.
+pub(super) const OFFSETS_IN_FLIGHT_MAX: i64 = 20_000;
+
+/// How many records a fetch asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct Demand {
+    pub records_max: i64,
+    /// Never exceed `records_max` (KIP-1206). Otherwise the member also gets the rest of the last batch.
+    pub is_strict: bool,
+    /// The preferred size of an acquired range.
+    pub range_records: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acquired {
+    pub offsets: Range<i64>,
+    pub delivery_count: i16,
+}
+
+impl SharePartition {
+    /// The span of the offsets below `end` that a fetch would acquire now.
+    pub fn wanted(&self, end: i64, demand: Demand, settings: &DeliverySettings) -> Option<Range<i64>> {
+        let chosen = self.choose(0..end, &[], demand, settings);
+        Some(chosen.first()?.offsets.start..chosen.last()?.offsets.end)
+    }
+
+    /// Locks records of `batches` for a member. The caller has skipped the offsets between the batches.
+    pub fn acquire(
+        &mut self,
+        member: &Str,
+        batches: &[Range<i64>],
+        demand: Demand,
+        settings: &DeliverySettings,
+        now_ms: i64,
+    ) -> Vec<Acquired> {
+        let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Vec::new() };
+        let chosen = self.choose(first.start..last.end, batches, demand, settings);
+        let state = settings.locked(member, now_ms);
+        for Acquired { offsets, delivery_count } in &chosen {
+            self.ranges.update(offsets.clone(), |delivery| {
+                if delivery.count == 0 {
+                    delivery.first_delivery = offsets.clone();
+                }
+                (delivery.state, delivery.count) = (state.clone(), *delivery_count);
+            });
+            self.end_offset = self.end_offset.max(end_of_batch(batches, offsets.end));
+        }
+        chosen
+    }
+
+    fn choose(
+        &self,
+        within: Range<i64>,
+        batches: &[Range<i64>],
+        demand: Demand,
+        settings: &DeliverySettings,
+    ) -> Vec<Acquired> {
+        let (mut chosen, mut missing) = (Vec::new(), demand.records_max);
+        let available = self.ranges.within(within).filter(|(_, delivery)| is_available(delivery, settings));
+        for (Range { start, mut end }, delivery) in available {
+            let isolated = isolated_records_max(delivery, settings);
+            if missing <= 0 || (isolated.is_some() && !chosen.is_empty()) {
+                break;
+            }
+            let (enough, delivery_count) = (start.saturating_add(missing), delivery.count.saturating_add(1));
+            if demand.is_strict {
+                end = end.min(enough);
+            }
+            if let Some(records_max) = isolated {
+                return vec![Acquired {
+                    offsets: start..end.min(start.saturating_add(records_max)),
+                    delivery_count,
+                }];
+            }
+            if delivery.count > 0 {
+                chosen.push(Acquired { offsets: start..end, delivery_count });
+            } else {
+                let lock_limit = self.start_offset().saturating_add(settings.record_locks_max);
+                if start >= lock_limit {
+                    break;
+                }
+                let (batches, limit) = (if demand.is_strict { &[] } else { batches }, enough.min(lock_limit));
+                end = end.min(end_of_batch(batches, limit));
+                end = end.min(self.start_offset().saturating_add(OFFSETS_IN_FLIGHT_MAX));
+                push_first_deliveries(&mut chosen, start..end, batches, demand.range_records);
+            }
+            missing -= end - start;
+        }
+        chosen
+    }
+}
+
+fn is_available(delivery: &Delivery, settings: &DeliverySettings) -> bool {
+    match delivery.state {
+        RecordState::Available => true,
+        RecordState::Acquired { .. } => settings.shares_records_twice && delivery.count == 1,
+        _ => false,
+    }
+}
+
+/// Records that have used half of their deliveries may include a poison record. They are delivered apart from others,
+/// half as many each time, and alone on the last attempt. Returns None for other records.
+fn isolated_records_max(delivery: &Delivery, settings: &DeliverySettings) -> Option<i64> {
+    let threshold = ((settings.delivery_count_max + 1) / 2).max(2);
+    if delivery.count < threshold {
+        return None;
+    }
+    if delivery.count >= settings.delivery_count_max - 1 {
+        return Some(1);
+    }
+    let records = delivery.first_delivery.end - delivery.first_delivery.start;
+    Some((records >> (delivery.count - threshold + 1)).max(1))
+}
+
+/// Rounds the end of a range up to the end of its last batch.
+fn end_of_batch(batches: &[Range<i64>], end: i64) -> i64 {
+    let last = batches.get(batches.partition_point(|batch| batch.end < end));
+    last.filter(|batch| batch.start < end).map_or(end, |batch| batch.end)
+}
+
+/// Divides new records at batch boundaries into ranges of about `range_records`.
+fn push_first_deliveries(
+    chosen: &mut Vec<Acquired>,
+    offsets: Range<i64>,
+    batches: &[Range<i64>],
+    range_records: i64,
+) {
+    let mut start = offsets.start;
+    let later = &batches[batches.partition_point(|batch| batch.start <= start)..];
+    for batch in later.iter().take_while(|batch| batch.start < offsets.end) {
+        if batch.start - start >= range_records {
+            chosen.push(Acquired { offsets: start..batch.start, delivery_count: 1 });
+            start = batch.start;
+        }
+    }
+    chosen.push(Acquired { offsets: start..offsets.end, delivery_count: 1 });
+}
