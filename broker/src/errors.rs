@@ -2,6 +2,7 @@
 //!
 //! **Invariant:** the matches are exhaustive, so a new error does not compile until it has a code here.
 
+use coordinator::share_partition::AcknowledgeError;
 use protocol::ErrorCode;
 use protocol::batch::BatchError;
 use storage::ProducerError;
@@ -103,6 +104,15 @@ impl Coded for DeleteRecordsError {
             DeleteRecordsError::OutOfRange => ErrorCode::OffsetOutOfRange,
             DeleteRecordsError::Io(_) => ErrorCode::KafkaStorageError,
             DeleteRecordsError::Disk(error) => error.code(),
+        }
+    }
+}
+
+impl Coded for AcknowledgeError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            AcknowledgeError::NotHeld(_) | AcknowledgeError::RenewDisabled => ErrorCode::InvalidRecordState,
+            AcknowledgeError::NotDelivered(_) => ErrorCode::InvalidRequest,
         }
     }
 }

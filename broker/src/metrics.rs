@@ -10,7 +10,10 @@ mod counters;
 pub(crate) mod exposition;
 mod histogram;
 pub(crate) mod names;
+mod recent_durations;
 mod requests;
+mod share_state;
+mod shares;
 pub mod telemetry;
 pub(crate) mod topics;
 mod totals;
@@ -31,6 +34,8 @@ pub use counters::{Counter, Gauge, Held};
 pub use exposition::MetricsText;
 use histogram::{Histogram, Window};
 use requests::Requests;
+pub use share_state::ShareStateMetrics;
+pub use shares::ShareMetrics;
 pub use transactions::TransactionMetrics;
 
 /// The counters of one topic.
@@ -44,6 +49,10 @@ pub struct TopicCounters {
     pub failed_produce_requests: Counter,
     pub fetch_requests: Counter,
     pub failed_fetch_requests: Counter,
+    pub share_fetches: Counter,
+    pub failed_share_fetches: Counter,
+    pub share_acknowledgements: Counter,
+    pub failed_share_acknowledgements: Counter,
     pub invalid_magic: Counter,
     pub invalid_crc: Counter,
     pub invalid_sequence: Counter,
@@ -54,7 +63,7 @@ pub struct TopicCounters {
 }
 
 impl TopicCounters {
-    fn all(&self) -> [&Counter; 14] {
+    fn all(&self) -> [&Counter; 18] {
         [
             &self.messages_in,
             &self.bytes_in,
@@ -64,6 +73,10 @@ impl TopicCounters {
             &self.failed_produce_requests,
             &self.fetch_requests,
             &self.failed_fetch_requests,
+            &self.share_fetches,
+            &self.failed_share_fetches,
+            &self.share_acknowledgements,
+            &self.failed_share_acknowledgements,
             &self.invalid_magic,
             &self.invalid_crc,
             &self.invalid_sequence,
@@ -94,7 +107,7 @@ impl TopicCounters {
 /// The counters of one topic, shared by its partitions on this broker.
 #[derive(Debug)]
 pub struct TopicMetrics {
-    topic: Str,
+    pub(crate) topic: Str,
     counters: TopicCounters,
     shared: Arc<Shared>,
 }
@@ -155,6 +168,7 @@ struct Shared {
 #[derive(Debug, Default)]
 pub struct Waiting {
     pub fetch: Arc<Gauge>,
+    pub share_fetch: Arc<Gauge>,
     pub produce: Arc<Gauge>,
     pub produce_expires: Counter,
 }
@@ -183,6 +197,8 @@ pub struct Metrics {
     pub waiting: Waiting,
     pub replication: Arc<Replication>,
     pub transactions: Arc<TransactionMetrics>,
+    pub share_state: Arc<ShareStateMetrics>,
+    pub shares: Arc<ShareMetrics>,
     busy: Mutex<BusySample>,
 }
 
@@ -203,6 +219,8 @@ impl Metrics {
             host: host.clone(),
             shared: Arc::new(shared),
             topics: Mutex::default(),
+            share_state: Arc::new(ShareStateMetrics::new(Arc::clone(&window))),
+            shares: Arc::new(ShareMetrics::new(Arc::clone(&window))),
             transactions: Arc::new(TransactionMetrics::new(Arc::clone(&window))),
             requests: Requests::new(window),
             waiting: Waiting::default(),
@@ -228,9 +246,14 @@ impl Metrics {
     }
 
     /// The topics of this broker, in the order of their names.
-    fn topics(&self) -> Vec<Arc<TopicMetrics>> {
+    pub(crate) fn topics(&self) -> Vec<Arc<TopicMetrics>> {
         let topics = self.topics.lock().expect("no code that holds this lock panics");
         topics.values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// The median and the 99th percentile of the time of recent produce requests. None if there were none.
+    pub(crate) fn produce_latency_ms(&self) -> Option<(f64, f64)> {
+        self.requests.latency_ms(protocol::ApiKey::Produce)
     }
 
     /// Rotates the histogram window periodically.
@@ -240,6 +263,8 @@ impl Metrics {
             self.shared.window.turn(|window| {
                 self.requests.clear(window);
                 self.transactions.clear(window);
+                self.shares.clear(window);
+                self.share_state.clear(window);
                 self.shared.flushes.clear(window);
             });
             if let Some(busy) = self.host.busy() {

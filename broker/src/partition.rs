@@ -22,6 +22,7 @@ mod flushing;
 mod follower;
 mod followers;
 mod isr;
+mod listing;
 mod measure;
 mod mirrored;
 mod read;
@@ -229,7 +230,7 @@ impl Partition {
 
     /// Parks a fetch until records beyond `seen` are readable, or wakes it if they already are. `place` is the index of
     /// this partition in the fetch.
-    fn park(
+    pub(crate) fn park(
         self: &Arc<Self>,
         (parked, place): (&Arc<Parked>, usize),
         isolation: Isolation,
@@ -267,7 +268,7 @@ impl Partition {
 
 /// The entry of a fetch among the waiters. Dropping it removes the entry.
 #[derive(Debug)]
-struct ParkGuard {
+pub(crate) struct ParkGuard {
     partition: Arc<Partition>,
     id: u64,
 }

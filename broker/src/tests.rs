@@ -20,6 +20,8 @@ mod moving_logs;
 mod producing;
 mod quotas;
 mod restarting;
+mod share_state;
+mod sharing;
 mod telemetry;
 mod transactions;
 

@@ -12,6 +12,9 @@
 
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
+use super::exposition::Pages;
+use super::names::Summary;
+
 const PER_DOUBLING: u64 = 4;
 /// Up to 2^35: nine hours in microseconds, 34 GB in bytes.
 const BUCKETS: usize = 34 * PER_DOUBLING as usize;
@@ -84,6 +87,15 @@ impl Histogram {
     /// The number of nonzero values in both windows.
     pub(crate) fn recorded(&self) -> u64 {
         self.counts().iter().sum()
+    }
+
+    /// Writes a histogram of microseconds in milliseconds. `count` is the number of values since the start.
+    pub(crate) fn write_ms(&self, pages: &mut Pages, name: &Summary, count: u64) {
+        pages.family(&name.quantiles);
+        for ((quantile, _), micros) in QUANTILES.iter().zip(self.quantiles(self.recorded())) {
+            pages.sample(&[("quantile", quantile)], micros * 1e-3);
+        }
+        pages.single(&name.count, count as f64);
     }
 
     /// The quantiles of `total` values. `total` includes the zeros.

@@ -6,9 +6,13 @@
 //! with `weir_`.
 
 mod groups;
+mod share_state;
+mod shares;
 mod transactions;
 
 pub(crate) use groups::*;
+pub(crate) use share_state::*;
+pub(crate) use shares::*;
 pub(crate) use transactions::*;
 
 /// The Prometheus metric type.

@@ -133,6 +133,14 @@ impl Requests {
         self.slots[slot].get_or_init(|| Box::new(ApiMetrics::new(name)))
     }
 
+    /// The median and the 99th percentile of the total time of recent requests. None if there were none.
+    pub(crate) fn latency_ms(&self, key: ApiKey) -> Option<(f64, f64)> {
+        let total = &self.slots.get(usize::try_from(key.code()).ok()?)?.get()?.total;
+        let recorded = total.recorded();
+        let [median, .., high, _] = total.quantiles(recorded);
+        (recorded > 0).then_some((median * MS, high * MS))
+    }
+
     /// Empties a window of all histograms.
     pub(crate) fn clear(&self, window: usize) {
         self.asked().for_each(|api| api.histograms().iter().for_each(|histogram| histogram.clear(window)));

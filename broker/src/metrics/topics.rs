@@ -6,7 +6,7 @@ use crate::metrics::{Counter, Metrics, TopicCounters};
 
 type Selector = fn(&TopicCounters) -> &Counter;
 
-const BY_TOPIC: [(&Name, Selector); 12] = [
+const BY_TOPIC: [(&Name, Selector); 16] = [
     (&names::TOPIC_MESSAGES_IN, |topic| &topic.messages_in),
     (&names::TOPIC_BYTES_IN, |topic| &topic.bytes_in),
     (&names::TOPIC_BYTES_OUT, |topic| &topic.bytes_out),
@@ -15,6 +15,10 @@ const BY_TOPIC: [(&Name, Selector); 12] = [
     (&names::TOPIC_FAILED_PRODUCE_REQUESTS, |topic| &topic.failed_produce_requests),
     (&names::TOPIC_FETCH_REQUESTS, |topic| &topic.fetch_requests),
     (&names::TOPIC_FAILED_FETCH_REQUESTS, |topic| &topic.failed_fetch_requests),
+    (&names::TOPIC_SHARE_FETCHES, |topic| &topic.share_fetches),
+    (&names::TOPIC_FAILED_SHARE_FETCHES, |topic| &topic.failed_share_fetches),
+    (&names::TOPIC_SHARE_ACKNOWLEDGEMENTS, |topic| &topic.share_acknowledgements),
+    (&names::TOPIC_FAILED_SHARE_ACKNOWLEDGEMENTS, |topic| &topic.failed_share_acknowledgements),
     (&names::TOPIC_INVALID_MAGIC, |topic| &topic.invalid_magic),
     (&names::TOPIC_INVALID_CRC, |topic| &topic.invalid_crc),
     (&names::TOPIC_INVALID_SEQUENCE, |topic| &topic.invalid_sequence),

@@ -1,15 +1,20 @@
 //! Writes the counters of the whole broker: requests, flushes, delayed operations and ISR changes.
 
 use super::exposition::{Pages, ReaderGone};
-use super::histogram::QUANTILES;
-use super::{Metrics, Shared, names};
+use super::{Metrics, names};
 
 impl Metrics {
     pub(crate) async fn write(&self, pages: &mut Pages) -> Result<(), ReaderGone> {
         self.requests.write(pages).await?;
-        self.shared.write_flushes(pages);
+        self.shared.flushes.write_ms(pages, &names::LOG_FLUSH, self.shared.flush_count.get());
         self.transactions.write(pages);
-        let waiting = [("Fetch", &self.waiting.fetch), ("Produce", &self.waiting.produce)];
+        self.share_state.write(pages);
+        self.shares.write(pages).await?;
+        let waiting = [
+            ("Fetch", &self.waiting.fetch),
+            ("Produce", &self.waiting.produce),
+            ("ShareFetch", &self.waiting.share_fetch),
+        ];
         for name in [&names::PURGATORY_SIZE, &names::PURGATORY_DELAYED] {
             pages.family(name);
             for (operation, gauge) in &waiting {
@@ -21,16 +26,5 @@ impl Metrics {
         pages.single(&names::ISR_EXPANDS, self.replication.isr_expands.get() as f64);
         pages.single(&names::FAILED_ISR_UPDATES, self.replication.failed_isr_updates.get() as f64);
         Ok(())
-    }
-}
-
-impl Shared {
-    fn write_flushes(&self, pages: &mut Pages) {
-        pages.family(&names::LOG_FLUSH.quantiles);
-        let told = self.flushes.quantiles(self.flushes.recorded());
-        for ((quantile, _), value) in QUANTILES.iter().zip(told) {
-            pages.sample(&[("quantile", quantile)], value * 1e-3);
-        }
-        pages.single(&names::LOG_FLUSH.count, self.flush_count.get() as f64);
     }
 }

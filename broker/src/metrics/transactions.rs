@@ -1,19 +1,12 @@
 //! The counters of transaction verification, of markers and of the transaction coordinator.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::exposition::Pages;
-use super::histogram::{Histogram, QUANTILES, Window};
+use super::histogram::{Histogram, Window};
+use super::recent_durations::RecentDurations;
 use super::{Counter, Gauge, names};
-
-/// The shard loads of one window.
-#[derive(Clone, Copy, Debug, Default)]
-struct Loads {
-    count: u32,
-    total: Duration,
-    longest: Duration,
-}
 
 #[derive(Debug, Default)]
 pub struct TransactionMetrics {
@@ -23,7 +16,7 @@ pub struct TransactionMetrics {
     verifications: Counter,
     verification_failures: Counter,
     verification_times: Histogram,
-    loads: Mutex<[Loads; 2]>,
+    loads: RecentDurations,
 }
 
 impl TransactionMetrics {
@@ -41,32 +34,18 @@ impl TransactionMetrics {
 
     /// Records the load of a partition of `__transaction_state`.
     pub fn loaded(&self, took: Duration) {
-        let loads = &mut self.loads()[self.window.open()];
-        *loads =
-            Loads { count: loads.count + 1, total: loads.total + took, longest: loads.longest.max(took) };
-    }
-
-    fn loads(&self) -> MutexGuard<'_, [Loads; 2]> {
-        self.loads.lock().expect("no code that holds this lock panics")
+        self.loads.record(self.window.open(), took);
     }
 
     pub(super) fn clear(&self, window: usize) {
         self.verification_times.clear(window);
-        self.loads()[window] = Loads::default();
+        self.loads.clear(window);
     }
 
     pub(super) fn write(&self, pages: &mut Pages) {
-        pages.family(&names::VERIFICATION_TIME.quantiles);
-        let micros = self.verification_times.quantiles(self.verification_times.recorded());
-        for ((quantile, _), micros) in QUANTILES.iter().zip(micros) {
-            pages.sample(&[("quantile", quantile)], micros * 1e-3);
-        }
-        pages.single(&names::VERIFICATION_TIME.count, self.verifications.get() as f64);
+        self.verification_times.write_ms(pages, &names::VERIFICATION_TIME, self.verifications.get());
         pages.single(&names::VERIFICATION_FAILURES, self.verification_failures.get() as f64);
         pages.single(&names::MARKERS_WITHOUT_LEADER, self.markers_without_leader.get() as f64);
-        let [one, other] = *self.loads();
-        let average = (one.total + other.total) / (one.count + other.count).max(1);
-        pages.single(&names::TRANSACTION_LOAD_MAX, one.longest.max(other.longest).as_secs_f64() * 1e3);
-        pages.single(&names::TRANSACTION_LOAD_AVERAGE, average.as_secs_f64() * 1e3);
+        self.loads.write(pages, &names::TRANSACTION_LOAD_MAX, &names::TRANSACTION_LOAD_AVERAGE);
     }
 }

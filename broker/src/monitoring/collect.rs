@@ -12,6 +12,7 @@ mod msk;
 mod node;
 mod partitions;
 mod quorum;
+mod shares;
 mod volumes;
 
 use std::sync::atomic::Ordering;
@@ -31,6 +32,7 @@ use crate::metrics::telemetry::Telemetry;
 use crate::metrics::{Metrics, names, topics};
 use crate::mirrors::Mirrors;
 use crate::replication::local_logs::LocalLogs;
+use crate::share_partitions::SharePartitions;
 
 /// The components of a node that the metrics and probes report on.
 #[derive(Clone, Default)]
@@ -49,6 +51,7 @@ pub(crate) struct BrokerSources {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) fetch_sessions: Arc<FetchSessions>,
+    pub(crate) share_partitions: Arc<SharePartitions>,
     pub(crate) log_cleaner: Arc<LogCleaner>,
     pub(crate) storage_autoscaling: Arc<StorageAutoscaling>,
     pub(crate) group_lag: Arc<GroupLag>,
@@ -96,6 +99,7 @@ pub(crate) async fn write(host: &Host, sources: &Sources, mut pages: Pages) -> R
         super::open_transactions::write(&broker.logs, pages).await?;
         cluster::write(broker, pages).await?;
         groups::write(broker, pages).await?;
+        shares::write(&broker.share_partitions, pages).await?;
         clients::write(&broker.telemetry, pages).await?;
     }
     pages.end().await

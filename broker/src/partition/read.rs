@@ -40,6 +40,15 @@ pub enum ReadError {
     Disk(#[from] DiskGone),
 }
 
+impl From<storage::ReadError> for ReadError {
+    fn from(error: storage::ReadError) -> ReadError {
+        match error {
+            storage::ReadError::OutOfRange { .. } => ReadError::OutOfRange,
+            storage::ReadError::Io(error) => ReadError::Io(error),
+        }
+    }
+}
+
 /// The parameters of a read from one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
@@ -210,14 +219,10 @@ impl Partition {
             bytes_max: request.bytes_max,
             at_least_one: request.at_least_one,
         };
-        let slice = match log.read(fs, request.offset, limits) {
-            Ok(Read::Local(slice)) if request.whole_batches => {
-                log.without_partial_batch(fs, slice).map_err(ReadError::Io)?
-            }
-            Ok(Read::Local(slice)) => slice,
-            Ok(Read::Remote) => return Err(ReadError::Remote),
-            Err(storage::ReadError::OutOfRange { .. }) => return Err(ReadError::OutOfRange),
-            Err(storage::ReadError::Io(error)) => return Err(ReadError::Io(error)),
+        let slice = match log.read(fs, request.offset, limits)? {
+            Read::Local(slice) if request.whole_batches => log.without_partial_batch(fs, slice)?,
+            Read::Local(slice) => slice,
+            Read::Remote => return Err(ReadError::Remote),
         };
         if request.isolation == Isolation::ReadCommitted {
             fetched.aborted = Some(log.aborted_in_slice(fs, request.offset, &slice)?);

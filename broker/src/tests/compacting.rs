@@ -10,7 +10,7 @@ use super::disk::SMALL_SEGMENTS;
 use super::*;
 
 /// A large record, always of the same key.
-fn update() -> Bytes {
+pub(super) fn update() -> Bytes {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.append(0, Some(b"key"), Some("x".repeat(104_000).as_bytes()), &[]);
     batch.finish().to_bytes()

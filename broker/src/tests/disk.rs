@@ -14,7 +14,7 @@ use super::*;
 
 impl Rig {
     /// Leaves `bytes` free on the disk and waits until the broker notices.
-    async fn leave_free(&self, bytes: u64) {
+    pub(super) async fn leave_free(&self, bytes: u64) {
         const LARGE: u64 = 1 << 40;
         for capacity_bytes in [LARGE, 0] {
             let room = &self.broker.log_dirs.all().next().unwrap().room;

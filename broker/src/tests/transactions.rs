@@ -35,7 +35,7 @@ const COORDINATOR: &[(&str, &str)] = &[
 const TIME_MS: i64 = 1_767_225_600_000;
 
 /// One record in epoch 0. Its timestamp is `TIME_MS` plus the producer id.
-fn data(id: i64, base_sequence: i32) -> Batch {
+pub(super) fn data(id: i64, base_sequence: i32) -> Batch {
     let (producer_id, rest) = (ProducerId(id), BatchOptions::default());
     let mut builder = BatchBuilder::new(BatchOptions {
         producer_id,
@@ -48,7 +48,7 @@ fn data(id: i64, base_sequence: i32) -> Batch {
     builder.finish()
 }
 
-fn marker(id: i64, commit: bool) -> Batch {
+pub(super) fn marker(id: i64, commit: bool) -> Batch {
     end_transaction_batch(commit, ProducerId(id), 0, 0, TIME_MS)
 }
 
@@ -57,7 +57,7 @@ fn replica(rig: &Rig) -> Arc<Partition> {
 }
 
 /// Appends to `t` without a coordinator.
-async fn append(rig: &Rig, all: impl IntoIterator<Item = Batch>) {
+pub(super) async fn append(rig: &Rig, all: impl IntoIterator<Item = Batch>) {
     for batch in all {
         assert_eq!(try_append(rig, batch).await, ErrorCode::None);
     }
@@ -92,7 +92,7 @@ fn summary(data: &PartitionData) -> (i64, usize, Vec<i64>) {
     (data.last_stable_offset, count, aborted.collect())
 }
 
-async fn elect(rig: &Rig, partition: &Partition, leader: i32) {
+pub(super) async fn elect(rig: &Rig, partition: &Partition, leader: i32) {
     let (topic_id, epoch) = (partition.id.topic_id, partition.leader_epoch());
     let change = PartitionChangeRecord { topic_id, partition_id: 0, leader, ..Default::default() };
     rig.controller.append(vec![Record::from(change)]);

@@ -2,26 +2,20 @@
 
 use std::time::Duration;
 
-use security::{ClientQuotas, Rate};
-
 use super::Fetch;
 use crate::clients::fetch_sessions::PartitionRequest;
+use crate::handlers::consumer_quotas;
 use crate::partition::Partition;
 use crate::partition::read_set::{Entry, ReadSet};
 
 impl Fetch {
-    /// The bytes per second that the strictest quota of the consumer or its topics allows. A response holds no more
-    /// than that, so that one response does not throttle the consumer for long.
+    /// The size limit that the quotas of a consumer set for its response.
     pub(super) fn quota_bytes(&self, entries: &[Entry<PartitionRequest>]) -> Option<u64> {
-        let limits = &self.image.client_quotas;
-        if self.follower.is_some() || limits.is_empty() {
+        if self.follower.is_some() {
             return None;
         }
-        let of_client = ClientQuotas::limit(limits, &self.cx, Rate::ConsumerBytes);
         let topics = entries.iter().filter_map(|entry| Some(&entry.partition.as_ref().ok()?.topic));
-        let of_topics =
-            topics.filter_map(|topic| ClientQuotas::topic_limit(limits, topic, Rate::ConsumerBytes));
-        of_client.into_iter().chain(of_topics.reduce(f64::min)).map(|rate| rate as u64).min()
+        consumer_quotas::bytes_max(&self.cx, &self.image, topics)
     }
 
     /// Whether replication of this partition counts against the leader's throttle.
@@ -53,13 +47,8 @@ impl Fetch {
             }
         }
         let bytes = if self.follower.is_none() { set.bytes() } else { 0 };
-        let now = self.broker.host.clock().now();
-        let (quotas, limits) = (&self.broker.client_quotas, &self.image.client_quotas);
-        let of_client = quotas.charge(limits, &self.cx, now, Rate::ConsumerBytes, bytes as f64);
-        if self.follower.is_some() || limits.is_empty() {
-            return of_client;
-        }
-        let topics = set.bytes_by_partition().map(|(partition, bytes)| (&partition.topic, bytes));
-        of_client.max(quotas.charge_topics(limits, &self.cx, now, Rate::ConsumerBytes, topics))
+        let partitions = set.bytes_by_partition().filter(|_| self.follower.is_none());
+        let by_topic = partitions.map(|(partition, bytes)| (&partition.topic, bytes));
+        consumer_quotas::charge(&self.broker, &self.cx, &self.image, bytes, by_topic)
     }
 }

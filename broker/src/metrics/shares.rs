@@ -1,0 +1,99 @@
+//! The counters of share groups at partition leaders.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
+use protocol::Str;
+
+use super::exposition::{Pages, ReaderGone};
+use super::histogram::{Histogram, Window};
+use super::names::Name;
+use super::{Counter, names};
+
+/// The dead-letter counters restart when more groups than this have used them.
+const GROUPS_MAX: usize = 10_000;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct DeadLetterCounts {
+    records: u64,
+    writes: u64,
+    failed_writes: u64,
+}
+
+type Selector = fn(&DeadLetterCounts) -> u64;
+
+const BY_GROUP: [(&Name, Selector); 3] = [
+    (&names::DEAD_LETTER_RECORDS, |counts| counts.records),
+    (&names::DEAD_LETTER_WRITES, |counts| counts.writes),
+    (&names::DEAD_LETTER_FAILED_WRITES, |counts| counts.failed_writes),
+];
+
+#[derive(Debug, Default)]
+pub struct ShareMetrics {
+    pub session_evictions: Counter,
+    window: Arc<Window>,
+    acknowledged: [Counter; AcknowledgeType::ALL.len()],
+    loads: Counter,
+    load_times: Histogram,
+    dead_letters: Mutex<BTreeMap<Str, DeadLetterCounts>>,
+}
+
+impl ShareMetrics {
+    pub(super) fn new(window: Arc<Window>) -> ShareMetrics {
+        ShareMetrics { window, ..ShareMetrics::default() }
+    }
+
+    pub fn acknowledged(&self, acknowledgements: &[Acknowledgement]) {
+        for Acknowledgement { offsets, kind } in acknowledgements {
+            self.acknowledged[*kind as usize].inc_by(offsets.end.abs_diff(offsets.start));
+        }
+    }
+
+    /// Records the load of a share-partition.
+    pub fn loaded(&self, took: Duration) {
+        self.loads.inc();
+        // The histogram does not record zeros.
+        self.load_times.record(self.window.open(), (took.as_micros() as u64).max(1));
+    }
+
+    /// Records a write to a dead-letter topic. `records` is None if it failed.
+    pub fn wrote_dead_letters(&self, group_id: &Str, records: Option<u64>) {
+        let mut by_group = self.dead_letters();
+        if by_group.len() > GROUPS_MAX {
+            by_group.clear();
+        }
+        let counts = by_group.entry(group_id.clone()).or_default();
+        counts.records += records.unwrap_or(0);
+        counts.writes += 1;
+        counts.failed_writes += u64::from(records.is_none());
+    }
+
+    fn dead_letters(&self) -> MutexGuard<'_, BTreeMap<Str, DeadLetterCounts>> {
+        self.dead_letters.lock().expect("no code that holds this lock panics")
+    }
+
+    pub(super) fn clear(&self, window: usize) {
+        self.load_times.clear(window);
+    }
+
+    pub(super) async fn write(&self, pages: &mut Pages) -> Result<(), ReaderGone> {
+        pages.family(&names::SHARE_ACKNOWLEDGED);
+        // As in Kafka, gaps are not reported.
+        for (kind, count) in ["Accept", "Release", "Reject", "Renew"].iter().zip(&self.acknowledged[1..]) {
+            pages.sample(&[("ackType", kind)], count.get() as f64);
+        }
+        self.load_times.write_ms(pages, &names::SHARE_PARTITION_LOAD_TIME, self.loads.get());
+        pages.single(&names::SHARE_SESSION_EVICTIONS, self.session_evictions.get() as f64);
+        let by_group = self.dead_letters().clone();
+        for (name, value) in BY_GROUP {
+            pages.family(name);
+            for (group_id, counts) in &by_group {
+                pages.sample(&[("group", group_id)], value(counts) as f64);
+                pages.turn().await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,217 @@
+//! Acquires the records of one queue for a fetch. Only batch headers are read; the response refers to file regions.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use coordinator::share_partition::{Acquired, DeliverySettings, Demand};
+use host::Instant;
+use protocol::ids::Offset;
+use protocol::{Chunk, ErrorCode, Records, Region, Str};
+use storage::{BatchList, ListedBatch};
+
+use super::lease::LEASE;
+use super::{ONE_RECORD, Queue, State};
+use crate::errors::Coded;
+use crate::partition::read_set::Limits;
+use crate::partition::waiters::{Isolation, Parked};
+use crate::partition::{Offsets, ParkGuard, ReadError, ReadRequest};
+use crate::share_partitions::lock;
+
+/// Limits the reads of one attempt that find only aborted records, or records that other members take first.
+const READS_MAX: usize = 16;
+
+/// A fetch with the rest of its budget.
+#[derive(Clone, Copy)]
+pub(crate) struct Request<'a> {
+    pub(crate) member_id: &'a Str,
+    pub(crate) settings: &'a DeliverySettings,
+    pub(crate) arrived: Instant,
+    pub(crate) demand: Demand,
+    pub(crate) bytes_max: u64,
+    /// The first batch may exceed `bytes_max`.
+    pub(crate) at_least_one: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Delivered {
+    pub(crate) acquired: Vec<Acquired>,
+    /// The batches that contain the acquired records.
+    pub(crate) records: Records,
+}
+
+fn isolation(settings: &DeliverySettings) -> Isolation {
+    if settings.reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
+}
+
+fn offsets_of(batch: &ListedBatch) -> Range<i64> {
+    batch.header.base_offset.0..batch.header.next_offset().0
+}
+
+impl Queue {
+    /// The span of the visible offsets that a fetch would acquire.
+    pub(super) fn wanted(
+        &self,
+        state: &State,
+        offsets: &Offsets,
+        demand: Demand,
+        settings: &DeliverySettings,
+    ) -> Option<Range<i64>> {
+        let hidden =
+            state.delay.hidden(settings.delay_ms, self.clock()).map_or(i64::MAX, |(offset, _)| offset);
+        state.machine.as_ref()?.wanted(
+            offsets.readable_end(isolation(settings)).0.min(hidden),
+            demand,
+            settings,
+        )
+    }
+
+    /// Starts to renew the lease if the request needs that, and returns how long to wait for it. A partition that is new
+    /// in its session always gets a write, which fails if an operator has changed the offsets.
+    pub(crate) fn request_lease(&self, request: &Request<'_>, is_new: bool) -> Option<Instant> {
+        let mut state = lock(&self.state);
+        let time = if is_new { request.arrived + LEASE } else { request.arrived };
+        let has_records =
+            || self.wanted(&state, &self.partition.offsets(), ONE_RECORD, request.settings).is_some();
+        if self.is_closed()
+            || state.lease.covers(time)
+            || !(is_new || state.machine.is_none() || has_records())
+        {
+            return None;
+        }
+        self.write_due.notify_one();
+        Some(state.lease.request(time, self.clock().now()))
+    }
+
+    /// Waits a limited time for the load and the lease.
+    pub(crate) async fn wait_for_lease(&self, request: &Request<'_>, is_new: bool) {
+        loop {
+            let changed = self.lease_changed.notified();
+            let Some(deadline) = self.request_lease(request, is_new) else { return };
+            if deadline <= self.clock().now() || self.clock().timeout_at(deadline, changed).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Skips deleted records, and returns the offsets to read for a request.
+    fn plan(&self, request: &Request<'_>) -> Result<Option<Range<i64>>, ErrorCode> {
+        let offsets = self.check_open()?;
+        let mut state = lock(&self.state);
+        if let Some(machine) =
+            state.machine.as_mut().filter(|machine| machine.start_offset() < offsets.log_start.0)
+        {
+            machine.skip(0..offsets.log_start.0);
+            self.write_due.notify_one();
+        }
+        let wanted = self.wanted(&state, &offsets, request.demand, request.settings);
+        Ok(wanted.filter(|_| state.lease.covers(request.arrived)))
+    }
+
+    /// Cancellation is safe: the records are locked after the last wait.
+    pub(crate) async fn acquire(&self, request: &Request<'_>) -> Result<Delivered, ErrorCode> {
+        let Request { bytes_max, at_least_one, .. } = *request;
+        let limits = Limits { isolation: isolation(request.settings), bytes_max, at_least_one };
+        for _ in 0..READS_MAX {
+            let Some(wanted) = self.plan(request)? else { break };
+            let list =
+                match self.partition.list_batches(Offset(wanted.start)..Offset(wanted.end), limits).await {
+                    Ok(list) if list.end.0 == wanted.start => break,
+                    Ok(list) => list,
+                    // The log start has moved since the plan.
+                    Err(ReadError::OutOfRange) => continue,
+                    Err(error) => return Err(self.read_failed(&error)),
+                };
+            self.check_open()?;
+            if let Some(delivered) = self.acquire_listed(wanted.start, list, request) {
+                return Ok(delivered);
+            }
+        }
+        Ok(Delivered::default())
+    }
+
+    fn acquire_listed(&self, from: i64, mut list: BatchList, request: &Request<'_>) -> Option<Delivered> {
+        let (settings, state) = (request.settings, &mut *lock(&self.state));
+        let machine = state.machine.as_mut()?;
+        if settings.delay_ms > 0 {
+            let undelivered = machine.end_offset()..self.partition.offsets().log_end.0;
+            state.delay.truncate(&mut list, undelivered, settings.delay_ms, self.clock());
+        }
+        let batches: Vec<Range<i64>> = list.batches.iter().map(offsets_of).collect();
+        let gap_starts = std::iter::once(from).chain(batches.iter().map(|batch| batch.end));
+        let gap_ends = batches.iter().map(|batch| batch.start).chain([list.end.0]);
+        for (start, end) in gap_starts.zip(gap_ends).filter(|(start, end)| start < end) {
+            machine.skip(start..end);
+        }
+        let acquired = machine.acquire(request.member_id, &batches, request.demand, settings, self.now_ms());
+        self.after_change(state, settings);
+        let records = regions(list, &acquired)?;
+        Some(Delivered { acquired, records })
+    }
+
+    /// The size of the log from the first available record on, for `min_bytes`.
+    pub(crate) async fn available_bytes(&self, request: &Request<'_>) -> Result<u64, ErrorCode> {
+        let Some(wanted) = self.plan(request)? else { return Ok(0) };
+        let read = self.partition.read(ReadRequest {
+            offset: Offset(wanted.start),
+            leader_epoch: -1,
+            last_fetched_epoch: -1,
+            isolation: isolation(request.settings),
+            follower: None,
+            leader_only: true,
+            bytes_max: request.bytes_max,
+            at_least_one: true,
+            whole_batches: false,
+        });
+        read.await.map(|fetched| fetched.records.len()).map_err(|error| error.code())
+    }
+
+    fn read_failed(&self, error: &ReadError) -> ErrorCode {
+        if let ReadError::Io(error) = error {
+            self.partition.operation_failed(&self.logs.log_dirs, error);
+        }
+        error.code()
+    }
+
+    /// Wakes a fetch when records are appended or become available.
+    pub(crate) fn park(&self, parked: &Arc<Parked>, settings: &DeliverySettings) -> Option<ParkGuard> {
+        let fetches = &mut lock(&self.state).fetches;
+        if fetches.len() == fetches.capacity() {
+            fetches.retain(|fetch| fetch.strong_count() > 0);
+        }
+        fetches.push(Arc::downgrade(parked));
+        self.partition.park((parked, 0), isolation(settings), &self.partition.offsets())
+    }
+
+    /// When a fetch that got nothing must try again even without a wake-up, in milliseconds from now.
+    pub(crate) fn retry_in_ms(&self, request: &Request<'_>) -> Option<i64> {
+        if matches!(self.plan(request), Ok(Some(_))) {
+            // The last attempt ended at `READS_MAX`.
+            return Some(1);
+        }
+        let (_, visible_ms) = lock(&self.state).delay.hidden(request.settings.delay_ms, self.clock())?;
+        Some(visible_ms - self.now_ms())
+    }
+}
+
+/// The batches that contain acquired records, with adjacent batches in one region. None if there are none.
+fn regions(list: BatchList, acquired: &[Acquired]) -> Option<Records> {
+    let (source, mut chunks) = (Arc::new(list.file?), Vec::new());
+    for batch in &list.batches {
+        let (offsets, length) = (offsets_of(batch), batch.header.size_bytes() as u64);
+        let next = acquired.get(acquired.partition_point(|range| range.offsets.end <= offsets.start));
+        if next.is_none_or(|range| range.offsets.start >= offsets.end) {
+            continue;
+        }
+        match chunks.last_mut() {
+            Some(Chunk::Region(last)) if last.position + last.length == batch.position => {
+                last.length += length
+            }
+            _ => chunks.push(Chunk::Region(Region {
+                source: source.clone(),
+                position: batch.position,
+                length,
+            })),
+        }
+    }
+    (!chunks.is_empty()).then(|| Records::from(chunks))
+}

@@ -1,0 +1,259 @@
+//! The task of a queue. It loads the state and then runs three loops, none of which waits for another.
+//!
+//! ```text
+//!   write_changes        one write at a time; changes that arrive meanwhile share the next one
+//!   watch_deadlines      ends locks and back-offs; ends the task when the queue is closed or unused
+//!   write_dead_letters   retries until the dead-letter topic has the records
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::share_partition::{DeadLetters, DeliverySettings, OffsetReset, SharePartition, Version};
+use coordinator::share_state::ShareState;
+use protocol::ErrorCode;
+use tokio::sync::oneshot;
+
+use super::lease::LEASE;
+use super::{Queue, WriteResult, complete};
+use crate::errors::Coded;
+use crate::partition::OffsetQuery;
+use crate::partition::waiters::Isolation;
+use crate::share_partitions::{SharePartitions, lock};
+
+const RETRY_WAIT: Duration = Duration::from_millis(100);
+const DEAD_LETTER_RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
+const DEAD_LETTER_RANGES_MAX: usize = 1000;
+/// How often a queue without requests checks that this broker still leads its partition.
+const CHECK_INTERVAL_MS: i64 = 10_000;
+
+struct QueueTask {
+    shares: Arc<SharePartitions>,
+    queue: Arc<Queue>,
+}
+
+/// Also runs after a panic, so that the next fetch loads the queue again.
+impl Drop for QueueTask {
+    fn drop(&mut self) {
+        self.shares.remove(&self.queue);
+    }
+}
+
+pub(crate) async fn run(shares: Arc<SharePartitions>, queue: Arc<Queue>, leader_epoch: i32) {
+    let task = QueueTask { shares, queue };
+    let store = async {
+        Box::pin(task.load(leader_epoch)).await?;
+        task.write_changes().await
+    };
+    // Cancellation is safe: the share coordinator has every confirmed change, and the next load repeats the rest.
+    tokio::select! {
+        biased;
+        () = task.watch_deadlines() => {}
+        Err(error) = store => task.queue.close(error),
+        () = task.write_dead_letters() => {}
+    }
+}
+
+/// The error that clients get for an error of the share coordinator.
+fn client_error(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => ErrorCode::NotLeaderOrFollower,
+        ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::GroupIdNotFound => error,
+        _ => ErrorCode::UnknownServerError,
+    }
+}
+
+impl QueueTask {
+    fn settings(&self) -> Arc<DeliverySettings> {
+        self.shares.settings(&self.queue.key.group_id)
+    }
+
+    async fn load(&self, leader_epoch: i32) -> Result<(), ErrorCode> {
+        let (queue, clock) = (&self.queue, self.queue.clock());
+        let began = clock.now();
+        let stored = loop {
+            match self.read_state(leader_epoch).await {
+                Err(ErrorCode::CoordinatorNotAvailable | ErrorCode::OffsetNotAvailable) => {
+                    clock.sleep(RETRY_WAIT).await
+                }
+                result => break result?,
+            }
+        };
+        let machine = SharePartition::load(&stored, &self.settings(), queue.now_ms());
+        lock(&queue.state).machine = Some(machine);
+        queue.timer_due.notify_one();
+        self.shares.metrics.loaded(clock.now() - began);
+        Ok(())
+    }
+
+    async fn read_state(&self, leader_epoch: i32) -> Result<ShareState, ErrorCode> {
+        let mut stored = self.shares.state.read(&self.queue.key, leader_epoch).await.map_err(client_error)?;
+        if stored.start_offset < 0 {
+            stored.start_offset = self.reset_offset().await?;
+        } else if leader_epoch > 0 {
+            // The read has fenced the previous leader, but its lease may still run.
+            self.queue.clock().sleep(LEASE).await;
+        }
+        Ok(ShareState { leader_epoch, ..stored })
+    }
+
+    /// Applies `share.auto.offset.reset`.
+    async fn reset_offset(&self) -> Result<i64, ErrorCode> {
+        let found = match self.settings().offset_reset {
+            OffsetReset::Earliest => self.find_offset(OffsetQuery::Earliest).await?,
+            OffsetReset::Latest => self.find_offset(OffsetQuery::Latest).await?,
+            OffsetReset::ByDuration { ms } => {
+                // The end is read first, so that a record that arrives during the search is not skipped.
+                let end = self.find_offset(OffsetQuery::Latest).await?;
+                let since_ms = self.queue.clock().wall_ms().saturating_sub(ms).max(0);
+                self.find_offset(OffsetQuery::At(since_ms)).await?.or(end)
+            }
+        };
+        found.ok_or(ErrorCode::OffsetNotAvailable)
+    }
+
+    async fn find_offset(&self, query: OffsetQuery) -> Result<Option<i64>, ErrorCode> {
+        let Queue { partition, logs, .. } = &*self.queue;
+        let bytes_max = logs.settings(partition, &logs.metadata.current()).decompressed_record_bytes_max;
+        let found = partition.find_offset(query, -1, Isolation::ReadUncommitted, bytes_max).await;
+        Ok(found.map_err(|error| error.code())?.map(|found| found.offset.0))
+    }
+
+    /// Returns only if the share coordinator rejects a write.
+    async fn write_changes(&self) -> Result<(), ErrorCode> {
+        let (queue, mut stored_start) = (&self.queue, -1);
+        loop {
+            let Some((change, version, acknowledgements)) = self.begin_write() else {
+                queue.write_due.notified().await;
+                continue;
+            };
+            let result = self.write(change, &mut stored_start).await.map_err(client_error);
+            lock(&queue.state).lease.end_write(result.is_ok());
+            match result {
+                Ok(()) => self.mark_stored(version),
+                Err(ErrorCode::CoordinatorNotAvailable) => queue.clock().sleep(RETRY_WAIT).await,
+                Err(error) => queue.close(error),
+            }
+            complete(acknowledgements, result);
+            if let Some(error) = queue.closed.get() {
+                return Err(*error);
+            }
+        }
+    }
+
+    /// `stored_start` is the start offset of the last successful write.
+    async fn write(&self, change: ShareState, stored_start: &mut i64) -> WriteResult {
+        let (queue, coordinator, start_offset) = (&self.queue, &self.shares.state, change.start_offset);
+        let was_unused = lock(&queue.state).was_unused;
+        if was_unused {
+            // A group that was deleted and created again repeats its state epochs, so they do not fence this write.
+            if Box::pin(coordinator.summary(&queue.key)).await?.start_offset < *stored_start {
+                return Err(ErrorCode::FencedStateEpoch);
+            }
+            lock(&queue.state).was_unused = false;
+        }
+        coordinator.write(&queue.key, change).await?;
+        *stored_start = start_offset;
+        Ok(())
+    }
+
+    /// The next write and the acknowledgements that wait for it, if one is needed.
+    fn begin_write(&self) -> Option<(ShareState, Version, Vec<oneshot::Sender<WriteResult>>)> {
+        let mut state = lock(&self.queue.state);
+        let machine = state.machine.as_ref()?;
+        if machine.is_stored() && !state.lease.is_requested() {
+            complete(std::mem::take(&mut state.acknowledgements), Ok(()));
+            return None;
+        }
+        let (change, version) = machine.changes();
+        state.lease.begin_write(self.queue.clock().now());
+        Some((change, version, std::mem::take(&mut state.acknowledgements)))
+    }
+
+    fn mark_stored(&self, version: Version) {
+        let queue = &self.queue;
+        queue.change(&self.settings(), |machine| {
+            machine.mark_stored(version);
+            if machine.dead_letters().next().is_some() {
+                queue.dead_letters_due.notify_one();
+            }
+        });
+        queue.lease_changed.notify_waiters();
+        self.shares.close_if_unused(queue);
+    }
+
+    async fn watch_deadlines(&self) {
+        let queue = &self.queue;
+        while queue.check_open().is_ok() {
+            let (settings, now_ms) = (self.settings(), queue.now_ms());
+            let timed_out = queue.change(&settings, |machine| machine.expire(&settings, now_ms));
+            queue.lock_timeouts.inc_by(timed_out.unwrap_or(0) as u64);
+            self.shares.close_if_unused(queue);
+            let wait_ms = {
+                let mut state = lock(&queue.state);
+                let deadline_ms = state.machine.as_ref().and_then(SharePartition::deadline_ms);
+                state.timer_ms = deadline_ms.unwrap_or(i64::MAX).clamp(now_ms, now_ms + CHECK_INTERVAL_MS);
+                state.timer_ms - now_ms
+            };
+            // The time-out and the notification lead to the same checks.
+            let _ = queue
+                .clock()
+                .timeout(Duration::from_millis(wait_ms as u64), queue.timer_due.notified())
+                .await;
+        }
+    }
+
+    async fn write_dead_letters(&self) {
+        let (queue, mut wait, mut last_warning) = (&self.queue, RETRY_WAIT, String::new());
+        loop {
+            let letters =
+                queue.inspect(|machine| machine.dead_letters().take(DEAD_LETTER_RANGES_MAX).collect());
+            let letters: Vec<DeadLetters> = letters.unwrap_or_default();
+            if letters.is_empty() {
+                queue.dead_letters_due.notified().await;
+                continue;
+            }
+            let Err(reason) = Box::pin(self.write_and_archive(&letters)).await else {
+                (wait, last_warning) = (RETRY_WAIT, String::new());
+                continue;
+            };
+            // The first failure is usually a leader election.
+            if wait > RETRY_WAIT && reason != last_warning {
+                let (group, topic, partition) =
+                    (&queue.key.group_id, &queue.partition.topic, queue.key.partition);
+                tracing::warn!(%group, %topic, partition, reason, "cannot write to the dead-letter queue; retrying");
+                last_warning = reason;
+            }
+            queue.clock().sleep(wait).await;
+            wait = (wait * 2).min(DEAD_LETTER_RETRY_WAIT_MAX);
+            // This write fails and ends the retries if the group was deleted.
+            let now = queue.clock().now();
+            lock(&queue.state).lease.request(now, now);
+            queue.write_due.notify_one();
+        }
+    }
+
+    /// Writes as many of the letters as fit one batch.
+    async fn write_and_archive(&self, letters: &[DeadLetters]) -> Result<(), String> {
+        let (queue, settings) = (&self.queue, self.settings());
+        // If the operator has turned the dead-letter queue off, all records are archived without a write.
+        let mut end = i64::MAX;
+        if let Some(topic) = &settings.dead_letter_topic {
+            let written =
+                self.shares.dead_letters.write(queue, letters, topic, settings.copies_dead_letters).await;
+            let records = written.as_ref().ok().map(|written| written.records);
+            self.shares.metrics.wrote_dead_letters(&queue.key.group_id, records);
+            if written.is_ok() || !queue.logs.config.broken.drops_dead_letters {
+                end = written.map_err(|error| format!("{topic}: {error}"))?.end_offset;
+            }
+        }
+        queue.change(&settings, |machine| {
+            for DeadLetters { offsets, .. } in letters {
+                machine.archive(offsets.start..offsets.end.min(end));
+            }
+        });
+        Ok(())
+    }
+}

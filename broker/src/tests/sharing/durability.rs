@@ -1,0 +1,88 @@
+//! Tests the writes to the share coordinator, fencing and reloads.
+
+use coordinator::share_partition::Acknowledgement;
+
+use super::*;
+
+#[test]
+fn concurrent_acknowledgements_share_one_write() {
+    with_share(&[], &[], async |share: Share| {
+        share.produce(100).await;
+        let mut a = share.member("a").await;
+        a.fetch().await;
+        let (shares, state_log) = (&share.rig.broker.share_partitions, share.replica(STATE_TOPIC));
+        let (queue, settings, before) =
+            (shares.all().remove(0), shares.settings(&"g".into()), state_log.offsets().log_end);
+        let mut writes = Vec::new();
+        for offset in 0..100 {
+            let accept = Acknowledgement { offsets: offset..offset + 1, kind: Accept };
+            writes.push(queue.acknowledge(&"a".into(), &[accept], &settings).unwrap().wait());
+        }
+        assert_eq!(futures_util::future::join_all(writes).await, [Ok(()); 100]);
+        assert_eq!((state_log.offsets().log_end - before, share.stored_start().await), (1, 100));
+    });
+}
+
+#[test]
+fn nothing_is_confirmed_or_delivered_while_the_share_coordinator_is_down() {
+    with_share(&[], &[], async |share: Share| {
+        share.produce(1).await;
+        let mut a = share.member("a").await;
+        a.fetch().await;
+        elect(&share.rig, &share.replica(STATE_TOPIC), -1).await;
+        for _ in 0..2 {
+            assert_eq!(a.acknowledge(0, 0, &[Accept]).await, ErrorCode::CoordinatorNotAvailable);
+        }
+        share.produce(1).await;
+        assert_eq!(a.fetch().await, []);
+        elect(&share.rig, &share.replica(STATE_TOPIC), 1).await;
+        a.request.max_wait_ms = 20_000;
+        assert_eq!(a.fetch().await, [(1, 1, 1)]);
+        assert_eq!(share.stored_start().await, 1);
+    });
+}
+
+#[test]
+fn a_leader_that_does_not_know_of_its_successor_delivers_nothing() {
+    with_share(&[], &[], async |share: Share| {
+        let mut a = share.member("a").await;
+        a.fetch().await;
+        share.produce(1).await;
+        share.rig.broker.share_state.read(&share.key("g"), 1).await.unwrap();
+        share.rig.sleep(1).await;
+        assert_eq!(a.fetch_error().await, ErrorCode::NotLeaderOrFollower);
+    });
+}
+
+#[test]
+fn a_leader_change_ends_a_waiting_fetch_and_repeats_only_unfinished_records() {
+    with_share(&[], &[], async |share: Share| {
+        share.produce(3).await;
+        let (mut a, replica) = (share.member("a").await, share.replica("t"));
+        a.fetch().await;
+        a.acknowledge(1, 1, &[Accept]).await;
+        a.request.max_wait_ms = 20_000;
+        let resign = async {
+            share.rig.sleep(2).await;
+            elect(&share.rig, &replica, -1).await;
+        };
+        assert_eq!(tokio::join!(share.timed(a.fetch_error()), resign).0, (ErrorCode::NotLeaderOrFollower, 2));
+        elect(&share.rig, &replica, 1).await;
+        assert_eq!(a.fetch().await, [(0, 0, 1), (2, 2, 1)]);
+    });
+}
+
+#[test]
+fn a_queue_that_outlives_its_group_does_not_overwrite_a_new_group_of_that_name() {
+    with_share(&[], &[("weir.share.redelivery.backoff.ms", "600000")], async |share: Share| {
+        share.produce(3).await;
+        let (mut a, mut b) = (share.member("a").await, share.member("b").await);
+        a.fetch().await;
+        a.request.share_session_epoch = -1;
+        a.acknowledge(0, 1, &[Accept]).await;
+        share.rig.broker.share_state.delete(&share.key("g")).await.unwrap();
+        share.add_group("g", &[]).await;
+        assert_eq!(b.fetch_error().await, ErrorCode::NotLeaderOrFollower);
+        assert_eq!(b.fetch().await, [(0, 2, 1)]);
+    });
+}
