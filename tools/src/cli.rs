@@ -27,9 +27,9 @@ pub use acl::{AclArgs, AclChangeArgs, AclCommand, AclPattern, AclResources};
 pub use audit::{AuditArgs, AuditCommand};
 pub use broker::{BrokerArgs, BrokerCommand, BrokerIds, DrainArgs};
 pub use cluster::{ClusterArgs, ClusterCommand, FeaturesCommand, RebalanceArgs, RollingRestartArgs};
-pub use config::{ConfigArgs, ConfigCommand, EntityKind};
+pub use config::{ConfigArgs, ConfigCommand, EntityArg};
 pub use controller::{ControllerArgs, ControllerCommand};
-pub use group::{GroupArgs, GroupCommand, ResetArgs};
+pub use group::{GroupArgs, GroupCommand, GroupDescribeArgs, ResetArgs};
 pub use mirror::{
     MirrorAccessArgs, MirrorArgs, MirrorCommand, MirrorCreateArgs, MirrorCutoverArgs, MirrorRollbackArgs,
     MirrorRunArgs, MirrorVerifyArgs,
@@ -203,14 +203,21 @@ pub struct ConsumeArgs {
     /// Read only this partition. Default: all
     #[arg(short, long)]
     pub partition: Option<i32>,
+    /// Join this consumer group, continue at its committed offsets, and commit the printed records
+    #[arg(short, long, value_name = "NAME", conflicts_with = "partition")]
+    pub group: Option<String>,
+    /// Join this share group, and accept the printed records
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["partition", "group", "read_committed"])]
+    pub share: Option<String>,
     /// Start position: earliest, latest, an offset, a time (2026-11-24T10:00:00Z), or @ followed by milliseconds since
-    /// 1970
+    /// 1970. In a group, it applies only to partitions without an offset
     #[arg(short, long, default_value = "latest")]
     pub from: String,
     /// Exit after this number of records
     #[arg(short = 'n', long, value_name = "COUNT")]
     pub max: Option<u64>,
-    /// Exit at the end offsets that the partitions had when the command started
+    /// Exit at the end offsets that the partitions had when the command started. In a group, exit when the whole group
+    /// has reached them
     #[arg(short = 'e', long)]
     pub exit_at_end: bool,
     /// Do not show records of open and aborted transactions

@@ -5,6 +5,7 @@
 
 use std::io::Write;
 
+use admin::Remarks;
 use serde_json::{Map, Value};
 
 /// `-o`.
@@ -28,8 +29,7 @@ pub struct Output {
     only_json: usize,
     has_heads: bool,
     rows: Vec<Vec<Value>>,
-    notes: Vec<String>,
-    failures: Vec<String>,
+    pub remarks: Remarks,
 }
 
 impl Output {
@@ -41,8 +41,7 @@ impl Output {
             only_json: 0,
             has_heads: true,
             rows: Vec::new(),
-            notes: Vec::new(),
-            failures: Vec::new(),
+            remarks: Remarks::default(),
         }
     }
 
@@ -79,24 +78,22 @@ impl Output {
 
     /// Adds a note for standard error.
     pub fn note(&mut self, text: impl Into<String>) {
-        self.notes.push(text.into());
+        self.remarks.note(text);
     }
 
     pub fn notes(&self) -> &[String] {
-        &self.notes
+        &self.remarks.notes
     }
 
     /// Records the failure of one item. The other items are still shown, and the command fails.
     pub fn failure(&mut self, text: impl Into<String>) {
-        let text = text.into();
-        if !self.failures.contains(&text) {
-            self.failures.push(text);
-        }
+        self.remarks.failure(text);
     }
 
     /// All failures, if there are any.
     pub fn failed(&self) -> Result<(), String> {
-        if self.failures.is_empty() { Ok(()) } else { Err(self.failures.join("\nweir: ")) }
+        let failures = &self.remarks.failures;
+        if failures.is_empty() { Ok(()) } else { Err(failures.join("\nweir: ")) }
     }
 
     pub fn write(&self, format: Format, out: &mut dyn Write) -> std::io::Result<()> {

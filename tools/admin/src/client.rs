@@ -8,7 +8,8 @@ use protocol::messages::MetadataResponse;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::{ApiKey, ErrorCode, Request, Str, Uuid};
 use wire::client::{
-    CallError, ClientSecurity, Cluster, ClusterError, ClusterOptions, ConnectionOptions, Node, NodeOptions,
+    CallError, ClientSecurity, Cluster, ClusterError, ClusterOptions, ConnectionOptions, HUNG, Node,
+    NodeOptions,
 };
 
 use crate::advice;
@@ -70,6 +71,12 @@ impl Client {
         Client { host, cluster, timeout: options.node.request_timeout, bootstrap, options }
     }
 
+    /// A client with its own connections that also retries refused ones, for work that must survive a broker restart.
+    pub fn reconnecting(&self) -> Client {
+        let options = ClusterOptions { retry_unconnected: true, ..self.options.clone() };
+        Client::with_options(self.host.clone(), self.bootstrap.clone(), options)
+    }
+
     /// The time-out in milliseconds, for request fields.
     pub fn timeout_ms(&self) -> i32 {
         i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)
@@ -85,7 +92,10 @@ impl Client {
     pub async fn ask_controller<R: Request>(&self, request: &R) -> Result<R::Response, String> {
         // Use separate connections: responses are ordered, so an abandoned request would block the next one.
         let brokers = self.cluster.view().brokers.values().cloned().collect::<Vec<_>>();
-        let all = brokers.into_iter().chain(self.bootstrap.iter().cloned());
+        let mut all = [brokers, self.bootstrap.clone()].concat();
+        if self.options.prefers_bootstrap {
+            all.rotate_right(self.bootstrap.len());
+        }
         let apart = Cluster::new(&self.host, all, self.options.clone());
         // Cancellation is safe: it closes the connections.
         let asked = self.host.clock().timeout(self.timeout, Box::pin(apart.call_any(request, true))).await;
@@ -165,6 +175,11 @@ impl Client {
 /// Turns an error into a message with advice.
 pub fn in_words(error: ClusterError) -> String {
     match error {
+        ClusterError::Call(CallError::Connect { peer, reason } | CallError::Closed { peer, reason })
+            if *reason == *HUNG =>
+        {
+            format!("the broker at {peer} does not respond")
+        }
         ClusterError::Call(CallError::Connect { peer, reason }) => {
             format!(
                 "cannot connect to {peer} ({reason}); check that the broker is running and that -b is correct"

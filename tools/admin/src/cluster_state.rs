@@ -156,16 +156,30 @@ impl ClusterState {
         ClusterState::of(client, brokers, topics).await
     }
 
+    /// Reads all topics without `min.insync.replicas`. That is faster, and needs no permission to describe configs.
+    pub async fn without_configs(client: &Client) -> Result<ClusterState, String> {
+        let brokers = brokers(client).await?;
+        Ok(ClusterState::new(brokers, &client.metadata(None).await?.topics, &BTreeMap::new()))
+    }
+
     async fn of(
         client: &Client,
         brokers: BTreeMap<i32, BrokerState>,
         topics: Vec<MetadataResponseTopic>,
     ) -> Result<ClusterState, String> {
         let min_isrs = min_isrs(client, topics.iter().filter_map(|t| t.name.clone()).collect()).await?;
+        Ok(ClusterState::new(brokers, &topics, &min_isrs))
+    }
+
+    fn new(
+        brokers: BTreeMap<i32, BrokerState>,
+        topics: &[MetadataResponseTopic],
+        min_isrs: &BTreeMap<Str, usize>,
+    ) -> ClusterState {
         let mut partitions: Vec<PartitionState> =
-            topics.iter().flat_map(|topic| partitions_of(topic, &min_isrs)).collect();
+            topics.iter().flat_map(|topic| partitions_of(topic, min_isrs)).collect();
         partitions.sort_by(|a, b| (&a.topic, a.index).cmp(&(&b.topic, b.index)));
-        Ok(ClusterState { brokers, partitions })
+        ClusterState { brokers, partitions }
     }
 
     /// Adds the running reassignments, as reported by the controller.
@@ -190,6 +204,32 @@ impl ClusterState {
     pub fn replicas_of(&self, broker: i32) -> impl Iterator<Item = &PartitionState> {
         self.partitions.iter().filter(move |p| p.replicas.contains(&broker))
     }
+}
+
+/// The replica and leader counts of a broker.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Share {
+    pub leaders: usize,
+    /// The number of partitions for which it is the first replica.
+    pub preferred_leaders: usize,
+    pub replicas: usize,
+    pub out_of_sync: usize,
+}
+
+pub fn share(state: &ClusterState, broker: i32) -> Share {
+    let mut share = Share::default();
+    for p in state.replicas_of(broker) {
+        share.replicas += 1;
+        share.leaders += usize::from(p.leader == Some(broker));
+        share.preferred_leaders += usize::from(p.replicas.first() == Some(&broker));
+        share.out_of_sync += usize::from(!p.isr.contains(&broker));
+    }
+    share
+}
+
+pub fn registered(state: &ClusterState, id: i32) -> Result<&BrokerState, String> {
+    let unknown = || format!("broker {id} is not registered; see `weir broker list`");
+    state.brokers.get(&id).ok_or_else(unknown)
 }
 
 fn partitions_of(topic: &MetadataResponseTopic, min_isrs: &BTreeMap<Str, usize>) -> Vec<PartitionState> {

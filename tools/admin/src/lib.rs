@@ -3,16 +3,30 @@
 
 pub mod acls;
 pub mod advice;
+pub mod balance;
+mod broadcast;
 pub mod client;
 pub mod cluster_state;
+pub mod configs;
+pub mod elections;
+pub mod fetched;
+pub mod groups;
+pub mod log_dirs;
+pub mod mirrors;
 pub mod moment;
 pub mod offsets;
 pub mod pasted;
 pub mod patience;
 pub mod producer;
+pub mod quorum;
 pub mod quotas;
+pub mod reassignments;
+mod remarks;
 pub mod topics;
+pub mod transactions;
 pub mod users;
 pub mod words;
 
+pub use broadcast::{Responses, each_broker};
 pub use client::Client;
+pub use remarks::Remarks;

@@ -1,6 +1,20 @@
-//! The special timestamps of ListOffsets.
+//! Looks up the offsets of partitions by time.
+
+use std::collections::BTreeMap;
+
+use wire::client::NamedPartition;
+
+use crate::client::{Client, in_words};
 
 /// Selects the log start offset.
 pub const EARLIEST: i64 = -2;
 /// Selects the offset after the last readable record.
 pub const LATEST: i64 = -1;
+
+pub type Offsets = BTreeMap<NamedPartition, i64>;
+
+/// The first offsets at or after a time, or -1 where all records are older. Fails if any partition fails.
+pub async fn at(client: &Client, partitions: &[NamedPartition], timestamp: i64) -> Result<Offsets, String> {
+    let found = client.cluster.offsets_for(partitions.to_vec(), timestamp).await;
+    found.into_iter().map(|(key, offset)| Ok((key, offset.map_err(in_words)?))).collect()
+}

@@ -93,7 +93,8 @@ pub struct RebalanceArgs {
     #[command(flatten)]
     pub pace: MovePace,
     /// Allowed deviation of a broker from its fair share
-    #[arg(long, value_name = "PERCENT", default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=100))]
+    #[arg(long, value_name = "PERCENT", default_value_t = admin::balance::TOLERANCE_PERCENT)]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..=100))]
     pub tolerance: u8,
     /// Save the plan to this file, for `weir partition reassign --file` or kafka-reassign-partitions
     #[arg(long, value_name = "FILE")]

@@ -1,5 +1,6 @@
 //! Options of `weir config`.
 
+use admin::configs::EntityKind;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::Target;
@@ -14,7 +15,7 @@ pub struct ConfigArgs {
 
 /// The types of entities that have configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum EntityKind {
+pub enum EntityArg {
     #[value(alias = "topics")]
     Topic,
     /// A broker id, or `default` for the cluster-wide defaults
@@ -27,12 +28,24 @@ pub enum EntityKind {
     Mirror,
 }
 
+impl From<EntityArg> for EntityKind {
+    fn from(arg: EntityArg) -> EntityKind {
+        match arg {
+            EntityArg::Topic => EntityKind::Topic,
+            EntityArg::Broker => EntityKind::Broker,
+            EntityArg::Group => EntityKind::Group,
+            EntityArg::ClientMetrics => EntityKind::ClientMetrics,
+            EntityArg::Mirror => EntityKind::Mirror,
+        }
+    }
+}
+
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
     /// Show the configs that are set, and their sources
     Describe {
         /// Type of the entity
-        kind: EntityKind,
+        kind: EntityArg,
         /// Name of the entity; for a broker, its id or `default`. Default: all entities of the type
         name: Option<String>,
         /// Include configs that have their default value
@@ -45,7 +58,7 @@ pub enum ConfigCommand {
     /// Set configs; `name+=item` and `name-=item` change a list
     Set {
         /// Type of the entity
-        kind: EntityKind,
+        kind: EntityArg,
         /// Name of the entity; for a broker, its id or `default`
         name: String,
         /// Configs to set
@@ -58,7 +71,7 @@ pub enum ConfigCommand {
     /// Delete configs, restoring their defaults
     Delete {
         /// Type of the entity
-        kind: EntityKind,
+        kind: EntityArg,
         /// Name of the entity; for a broker, its id or `default`
         name: String,
         /// Configs to delete

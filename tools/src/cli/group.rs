@@ -16,25 +16,16 @@ pub struct GroupArgs {
 pub enum GroupCommand {
     /// List groups
     List {
-        /// Only groups of this type (classic, consumer); may be repeated
+        /// Only groups of this type (classic, consumer, share, streams); may be repeated
         #[arg(long = "type", value_name = "TYPE")]
         types: Vec<String>,
         /// Only groups in this state (Stable, Empty, PreparingRebalance, ...); may be repeated
         #[arg(long = "state", value_name = "STATE")]
         states: Vec<String>,
     },
-    /// Show the offsets and lag, the members or the state of groups
-    Describe {
-        /// Group ids. Default: all groups
-        names: Vec<String>,
-        /// Show the members and their assignments
-        #[arg(long, conflicts_with = "state")]
-        members: bool,
-        /// Show state, coordinator and epochs
-        #[arg(long)]
-        state: bool,
-    },
-    /// Show the lag of consumer groups, as records and as age
+    /// Show the offsets and lag, the members, the state, the topology or the records in flight of groups
+    Describe(GroupDescribeArgs),
+    /// Show the lag of groups, as records and as age
     Lag {
         /// Group ids. Default: all groups
         names: Vec<String>,
@@ -50,7 +41,7 @@ pub enum GroupCommand {
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Delete the offsets of a group for topics that it is not subscribed to
+    /// Delete the offsets of a group for topics that it is not subscribed to. A share group must have no members
     DeleteOffsets {
         /// Group id
         name: String,
@@ -58,6 +49,24 @@ pub enum GroupCommand {
         #[arg(short, long = "topic", required = true, value_name = "TOPIC[:P,P]")]
         topics: Vec<String>,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct GroupDescribeArgs {
+    /// Group ids. Default: all groups
+    pub names: Vec<String>,
+    /// Show the members with their partitions and tasks
+    #[arg(long, group = "view")]
+    pub members: bool,
+    /// Show state, coordinator and epochs
+    #[arg(long, group = "view")]
+    pub state: bool,
+    /// Show the sources, processors, stores and sinks of streams groups
+    #[arg(long, group = "view")]
+    pub topology: bool,
+    /// Show the unfinished records of share groups, and the members that hold them
+    #[arg(long, group = "view")]
+    pub in_flight: bool,
 }
 
 #[derive(Debug, Args)]
@@ -71,6 +80,9 @@ pub struct ResetArgs {
     /// Reset all groups
     #[arg(long, group = "whose")]
     pub all_groups: bool,
+    /// If the group does not exist, create it as a share group
+    #[arg(long, conflicts_with = "all_groups")]
+    pub share: bool,
     /// A topic, optionally with partitions, e.g. orders:0,2; may be repeated
     #[arg(short, long = "topic", group = "what", value_name = "TOPIC[:P,P]")]
     pub topics: Vec<String>,

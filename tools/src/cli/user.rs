@@ -48,7 +48,7 @@ pub enum UserCommand {
         #[arg(long = "mechanism", value_enum)]
         mechanisms: Vec<Mechanism>,
         /// SCRAM iterations, 4096 to 16384
-        #[arg(long, default_value_t = 8192)]
+        #[arg(long, default_value_t = admin::users::DEFAULT_ITERATIONS.get())]
         iterations: u32,
     },
     /// Delete a user

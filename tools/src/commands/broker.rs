@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 use admin::client::{Client, in_words, told};
-use admin::cluster_state::{BrokerState, ClusterState};
+use admin::cluster_state::{ClusterState, registered, share};
+use admin::log_dirs::log_dirs_of;
 use admin::patience::Patience;
+use admin::quorum::ask_quorum;
 use protocol::Str;
 use protocol::messages::UnregisterBrokerRequest;
 use serde_json::Value;
 
-use super::cluster::{LOG_DIR_COLUMNS, ask_quorum, log_dirs_of, newest_version, sums, versions_of};
+use super::cluster::{LOG_DIR_COLUMNS, newest_version, sums, versions_of};
 use crate::cli::{BrokerCommand, BrokerIds};
 use crate::output::Output;
 use crate::progress::Progress;
@@ -37,27 +39,6 @@ pub async fn run(client: Client, patience: Patience, command: BrokerCommand) -> 
     }
 }
 
-/// The replica and leader counts of a broker.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Share {
-    leaders: usize,
-    /// The number of partitions for which it is the first replica.
-    preferred_leaders: usize,
-    replicas: usize,
-    out_of_sync: usize,
-}
-
-fn share(state: &ClusterState, broker: i32) -> Share {
-    let mut share = Share::default();
-    for p in state.replicas_of(broker) {
-        share.replicas += 1;
-        share.leaders += usize::from(p.leader == Some(broker));
-        share.preferred_leaders += usize::from(p.replicas.first() == Some(&broker));
-        share.out_of_sync += usize::from(!p.isr.contains(&broker));
-    }
-    share
-}
-
 async fn list(client: &Client) -> Result<Output, String> {
     let state = ClusterState::read(client, None, None).await?;
     let columns = ["broker", "address", "rack", "fenced", "leaders", "replicas", "out_of_sync"];
@@ -75,11 +56,6 @@ async fn list(client: &Client) -> Result<Output, String> {
         ]);
     }
     Ok(output)
-}
-
-fn registered(state: &ClusterState, id: i32) -> Result<&BrokerState, String> {
-    let unknown = || format!("broker {id} is not registered; see `weir broker list`");
-    state.brokers.get(&id).ok_or_else(unknown)
 }
 
 async fn describe(client: &Client, id: i32) -> Result<Output, String> {
@@ -171,7 +147,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use admin::cluster_state::PartitionState;
+    use admin::cluster_state::{BrokerState, PartitionState, Share};
 
     fn state(is_fenced: bool, replicas: &[i32]) -> ClusterState {
         let broker = BrokerState { host: "h".to_owned(), port: 9092, rack: None, is_fenced };

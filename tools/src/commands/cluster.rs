@@ -4,18 +4,15 @@ use std::collections::BTreeMap;
 
 use admin::advice;
 use admin::client::{Client, in_words, told};
+use admin::log_dirs::{self, log_dirs_of};
 use admin::patience::Patience;
+use admin::quorum::{ask_quorum, leader, metadata_log};
 use metadata::MetadataVersion;
 use metadata::features::METADATA_VERSION;
-use protocol::ids::METADATA_TOPIC;
+use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use protocol::messages::describe_quorum_response::ReplicaState;
-use protocol::messages::{
-    ApiVersionsResponse, DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
-    DescribeQuorumResponse,
-};
-use protocol::{ErrorCode, Str};
+use protocol::messages::{ApiVersionsResponse, DescribeClusterRequest};
 use serde_json::Value;
 
 use crate::cli::{ClusterArgs, ClusterCommand};
@@ -92,12 +89,6 @@ async fn describe(client: &Client) -> Result<Output, String> {
     Ok(output)
 }
 
-/// The active controller.
-fn leader(quorum: &DescribeQuorumResponse) -> Option<i32> {
-    let log = quorum.topics.iter().flat_map(|topic| &topic.partitions).next()?;
-    Some(log.leader_id).filter(|id| *id >= 0)
-}
-
 /// The newest metadata version that a broker supports.
 pub(super) fn newest_version(versions: &ApiVersionsResponse) -> Value {
     let feature = versions.supported_features.iter().find(|f| f.name == *METADATA_VERSION);
@@ -117,27 +108,9 @@ fn metadata_version(level: i16) -> Value {
     }
 }
 
-/// Sends DescribeQuorum to the active controller.
-pub(super) async fn ask_quorum(client: &Client) -> Result<DescribeQuorumResponse, String> {
-    let partition = PartitionData { partition_index: 0, ..Default::default() };
-    let topic = TopicData {
-        topic_name: Str::from_static(METADATA_TOPIC),
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-    let answer = client.ask_controller(&request).await?;
-    told("cannot describe the quorum", answer.error_code, answer.error_message.as_ref())?;
-    let partition = answer.topics.first().and_then(|t| t.partitions.first());
-    let partition = partition.ok_or("the DescribeQuorum response is empty")?;
-    told("cannot describe the quorum", partition.error_code, partition.error_message.as_ref())?;
-    Ok(answer)
-}
-
 async fn quorum(client: &Client) -> Result<Output, String> {
     let answer = ask_quorum(client).await?;
-    let partition = answer.topics.first().and_then(|t| t.partitions.first());
-    let partition = partition.ok_or("the DescribeQuorum response is empty")?;
+    let partition = metadata_log(&answer)?;
     let addresses: BTreeMap<i32, Vec<String>> = answer
         .nodes
         .iter()
@@ -242,13 +215,6 @@ pub(super) const LOG_DIR_COLUMNS: &[&str] = &[
     "state",
 ];
 
-pub(super) async fn log_dirs_of(client: &Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>, String> {
-    let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-    let answer = client.call_broker(broker, &request).await?;
-    told(&format!("cannot describe the log directories of broker {broker}"), answer.error_code, None)?;
-    Ok(answer.results)
-}
-
 /// A row of `LOG_DIR_COLUMNS`.
 pub(super) fn sums(broker: i32, dir: &DescribeLogDirsResult) -> Vec<Value> {
     let error = ErrorCode::from_code(dir.error_code);
@@ -263,18 +229,8 @@ pub(super) fn sums(broker: i32, dir: &DescribeLogDirsResult) -> Vec<Value> {
         known(dir.total_bytes).into(),
         (error != ErrorCode::None).then(|| error.to_string()).into(),
         all().filter_map(|p| known(p.dirty_bytes)).reduce(|a, b| a + b).into(),
-        state(dir).into(),
+        log_dirs::state(dir).into(),
     ]
-}
-
-/// The state of a log dir. `released` means that its disk can be removed.
-fn state(dir: &DescribeLogDirsResult) -> &'static str {
-    match (dir.error_code, dir.is_released, dir.is_cordoned) {
-        (0, true, _) => "released",
-        (0, false, true) => "cordoned",
-        (0, false, false) => "online",
-        _ => "offline",
-    }
 }
 
 fn add_partitions(output: &mut Output, broker: i32, dir: &DescribeLogDirsResult, topics: &[String]) {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use admin::client::{Client, told};
+use admin::quorum::ask_quorum;
 use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::describe_quorum_response::{Listener as Listening, ReplicaState};
 use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, UnregisterControllerRequest};
 use protocol::{Str, Uuid};
 
-use super::cluster::ask_quorum;
 use crate::cli::ControllerCommand;
 use crate::output::Output;
 

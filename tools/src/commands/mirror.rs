@@ -1,46 +1,34 @@
 //! `weir mirror`: plan, create, list, describe, pause, resume, delete, access, cut over, roll back, verify.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use admin::client::{Client, in_words, told};
-use admin::offsets::LATEST;
-use admin::patience::{Deadline, Patience};
-use metadata::Mirror;
+use admin::configs::{self, EntityKind};
+use admin::mirrors::{self, cutover, ends, known, left_out, settings_of};
+use admin::patience::Patience;
+use protocol::messages::AlterConfigsRequest;
 use protocol::messages::alter_configs_request::AlterConfigsResource;
 use protocol::messages::describe_log_dirs_response::MirrorLook;
-use protocol::messages::{
-    AlterConfigsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest,
-    incremental_alter_configs_request,
-};
 use protocol::{Str, config};
 use serde_json::Value;
-use wire::client::NamedPartition;
+use wire::client::{CallError, ClusterError};
 
-use crate::cli::{EntityKind, MirrorCommand, MirrorCreateArgs};
+use crate::cli::{MirrorCommand, MirrorCreateArgs, MirrorCutoverArgs};
 use crate::client_config;
-use crate::commands::config as configs;
 use crate::mirror_maker;
 use crate::output::Output;
 
 mod aborting_producer;
 mod access;
 mod carry;
-mod cutover;
-mod fence;
 mod keys;
-mod lost_markers;
 mod plan;
 mod progress_file;
 mod rollback;
-mod source;
-mod transactions;
 mod verify;
 
-const TOPIC: i8 = 2;
-/// Kafka's `AlterConfigOp.OpType`.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 /// The interval between the two samples that give the copy rate.
 const RATE_OVER: Duration = Duration::from_secs(1);
 
@@ -61,7 +49,7 @@ pub async fn run(client: Client, patience: Patience, command: MirrorCommand) -> 
             output.row(vec![name.into(), true.into()]);
             Ok(output)
         }
-        MirrorCommand::Cutover(args) => cutover::run(&client, patience, args).await,
+        MirrorCommand::Cutover(args) => cut_over(&client, patience, args).await,
         MirrorCommand::Run(args) => {
             crate::server::log_to_stderr();
             mirror_maker::run(&client.host, &args.file, &args.clusters, args.metrics.as_deref()).await?;
@@ -70,108 +58,6 @@ pub async fn run(client: Client, patience: Patience, command: MirrorCommand) -> 
         MirrorCommand::Rollback(args) => rollback::run(&client, patience, args).await,
         MirrorCommand::Verify(args) => verify::run(&client, patience, args).await,
     }
-}
-
-/// A mirrored partition, as reported by its leader.
-struct Copied {
-    leader: i32,
-    mirror: Str,
-    state: Str,
-    obstacle: Str,
-    source_end: i64,
-    behind_ms: i64,
-}
-
-/// End offsets by partition.
-type Ends = BTreeMap<NamedPartition, i64>;
-
-/// The mirror state reported by all brokers.
-#[derive(Default)]
-struct Known {
-    copies: BTreeMap<NamedPartition, Copied>,
-    /// The brokers' reports by mirror name.
-    looks: BTreeMap<Str, Vec<MirrorLook>>,
-    /// Errors of live brokers that did not respond. The partitions that they lead are missing from `copies`.
-    silent: Vec<String>,
-}
-
-impl Known {
-    /// The mirrored partitions, limited to `topics` if any are given.
-    fn partitions(&self, mirror: &str, topics: &[String]) -> Result<Vec<NamedPartition>, String> {
-        let is_asked = |topic: &Str| topics.is_empty() || topics.iter().any(|asked| **asked == **topic);
-        let asked =
-            self.copies.iter().filter(|((topic, _), copy)| *copy.mirror == *mirror && is_asked(topic));
-        let (found, returned): (Vec<_>, Vec<_>) = asked.partition(|(_, copy)| *copy.state != *"returned");
-        if let Some(((topic, _), _)) = returned.first().filter(|_| !topics.is_empty() || found.is_empty()) {
-            return Err(format!(
-                "topic {topic} was rolled back: delete it in this cluster to mirror it again"
-            ));
-        }
-        let found: Vec<NamedPartition> = found.into_iter().map(|(key, _)| key.clone()).collect();
-        let lacking = topics.iter().find(|topic| !found.iter().any(|(name, _)| **name == ***topic));
-        match lacking {
-            Some(topic) => Err(format!("mirror {mirror} has no copy of topic {topic}")),
-            None if found.is_empty() => Err(format!(
-                "mirror {mirror} has no mirrored topics: none was created yet, or all were cut over; see `weir mirror list`"
-            )),
-            None => Ok(found),
-        }
-    }
-}
-
-/// Like `known`, but retries until every live broker has responded.
-async fn all_known(client: &Client, deadline: &Deadline) -> Result<Known, String> {
-    let clock = client.host.clock();
-    loop {
-        let begun = clock.now();
-        let known = known(client).await?;
-        let Some(why) = known.silent.first() else { return Ok(known) };
-        if !deadline.pause(clock, clock.now() - begun).await {
-            return Err(why.clone());
-        }
-    }
-}
-
-async fn known(client: &Client) -> Result<Known, String> {
-    let brokers: Vec<i32> = client.metadata(None).await?.brokers.iter().map(|b| b.node_id).collect();
-    let mut known = Known::default();
-    for leader in brokers {
-        let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-        let answer = match client.call_broker(leader, &request).await {
-            Ok(answer) => answer,
-            Err(why) => {
-                known.silent.push(why);
-                continue;
-            }
-        };
-        told(&format!("cannot describe the log directories of broker {leader}"), answer.error_code, None)?;
-        for look in answer.mirrors {
-            known.looks.entry(look.name.detached()).or_default().push(look);
-        }
-        for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
-            for p in topic.partitions.iter().filter(|p| !p.mirror.is_empty()) {
-                let copied = Copied {
-                    leader,
-                    mirror: p.mirror.detached(),
-                    state: p.mirror_state.detached(),
-                    obstacle: p.mirror_obstacle.detached(),
-                    source_end: p.source_end_offset,
-                    behind_ms: p.mirror_behind_ms,
-                };
-                known.copies.insert((topic.name.detached(), p.partition_index), copied);
-            }
-        }
-    }
-    Ok(known)
-}
-
-/// The configs set for a mirror. Secrets are None.
-async fn settings_of(client: &Client, name: &str) -> Result<BTreeMap<String, Option<String>>, String> {
-    let set = configs::set_values(client, EntityKind::Mirror, name).await?;
-    if set.is_empty() {
-        return Err(format!("there is no mirror {name}; see `weir mirror list`"));
-    }
-    Ok(set)
 }
 
 async fn create(client: &Client, patience: Patience, args: MirrorCreateArgs) -> Result<Output, String> {
@@ -230,14 +116,6 @@ fn settings(args: &MirrorCreateArgs) -> Result<BTreeMap<String, String>, String>
     Ok(settings)
 }
 
-/// Notes about everything that is not copied.
-fn left_out(looks: &[MirrorLook]) -> Vec<String> {
-    let refused = looks.iter().flat_map(|look| &look.refused);
-    let refused = refused.map(|refused| format!("topic {} is not copied: {}", refused.topic, refused.reason));
-    let obstacles = looks.iter().map(|look| look.access_obstacle.as_str()).filter(|why| !why.is_empty());
-    refused.chain(obstacles.map(str::to_owned)).collect()
-}
-
 /// Waits until the broker that manages the mirror's topics has contacted the source, and returns its report.
 async fn first_look(client: &Client, patience: Patience, name: &str) -> Result<MirrorLook, String> {
     const USUAL: Duration = Duration::from_secs(30);
@@ -274,9 +152,7 @@ async fn delete(client: &Client, name: &str) -> Result<(), String> {
 }
 
 async fn set_paused(client: &Client, name: String, is_paused: bool) -> Result<Output, String> {
-    settings_of(client, &name).await?;
-    let value = if is_paused { "true" } else { "false" };
-    configs::change(client, EntityKind::Mirror, &name, &[("paused", Some(value))]).await?;
+    mirrors::set_paused(client, &name, is_paused).await?;
     let mut output = Output::new(&["mirror", "paused"]);
     output.row(vec![name.into(), is_paused.into()]);
     Ok(output)
@@ -297,41 +173,19 @@ async fn list(client: &Client) -> Result<Output, String> {
     ]);
     known.silent.iter().for_each(|why| output.failure(why));
     for name in names {
-        let settings = settings_of(client, &name).await?;
-        let copies: Vec<_> = known.copies.iter().filter(|(_, copy)| *copy.mirror == *name).collect();
-        let topics: BTreeSet<&Str> = copies.iter().map(|((topic, _), _)| topic).collect();
-        let looks = known.looks.get(name.as_str()).map(Vec::as_slice).unwrap_or_default();
-        let failure = looks.iter().map(|look| &look.failure).find(|failure| !failure.is_empty());
-        let stopped = copies.iter().find(|(_, copy)| *copy.state == *"diverged");
-        let is_returned = !copies.is_empty() && copies.iter().all(|(_, copy)| *copy.state == *"returned");
-        let is_paused = settings.get("paused").is_some_and(|value| value.as_deref() == Some("true"));
-        let state = match (is_paused, failure, stopped) {
-            (true, ..) => "paused",
-            (_, Some(_), _) => "unreachable",
-            (_, _, Some(_)) => "diverged",
-            _ if is_returned => "returned",
-            _ => "copying",
-        };
-        let obstacle = failure.or(stopped.map(|(_, copy)| &copy.obstacle));
+        let summary = known.summary(&name, &settings_of(client, &name).await?);
         output.row(vec![
-            name.as_str().into(),
-            settings.get("bootstrap.servers").cloned().flatten().into(),
-            state.into(),
-            topics.len().into(),
-            copies.len().into(),
-            copies.iter().map(|(_, copy)| copy.behind_ms.max(0) / 1000).max().into(),
-            looks.iter().map(|look| look.refused.len()).sum::<usize>().into(),
-            obstacle.map(|why| why.as_str()).into(),
+            name.into(),
+            summary.source.into(),
+            summary.state.into(),
+            summary.topics.into(),
+            summary.partitions.into(),
+            summary.behind_ms.map(|ms| ms / 1000).into(),
+            summary.refused_topics.into(),
+            summary.obstacle.as_deref().into(),
         ]);
     }
     Ok(output)
-}
-
-/// The local end offsets of a mirror's partitions.
-async fn ends(client: &Client, known: &Known, name: &str) -> BTreeMap<NamedPartition, i64> {
-    let own = known.copies.iter().filter(|(_, copy)| *copy.mirror == *name).map(|(key, _)| key.clone());
-    let ends = client.cluster.offsets_for(own, LATEST).await;
-    ends.into_iter().filter_map(|(key, end)| Some((key, end.ok()?))).collect()
 }
 
 async fn describe(client: &Client, name: &str) -> Result<Output, String> {
@@ -347,7 +201,7 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
     let mut rows = Vec::new();
     for (key, copy) in known.copies.iter().filter(|(_, copy)| *copy.mirror == *name) {
         let end = after.get(key).copied();
-        let lag = end.filter(|_| copy.source_end >= 0).map(|end| (copy.source_end - end).max(0));
+        let lag = end.and_then(|end| copy.lag(end));
         records_left += lag.unwrap_or(0);
         records_per_second += end.zip(before.get(key)).map_or(0, |(end, before)| (end - before).max(0));
         rows.push(vec![
@@ -383,52 +237,35 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
     Ok(output)
 }
 
-async fn offsets(client: &Client, partitions: &[NamedPartition]) -> Result<Ends, String> {
-    let found = client.cluster.offsets_for(partitions.iter().cloned(), LATEST).await;
-    found.into_iter().map(|(key, end)| Ok((key, end.map_err(in_words)?))).collect()
+/// Connects to the source cluster configured in `file` and checks that a broker responds.
+async fn connect_source(client: &Client, file: &Path) -> Result<Client, String> {
+    let source = Client::new(client.host.clone(), &client_config::of_file(file)?, false);
+    match source.cluster.refresh(Some(&[])).await {
+        Ok(_) => Ok(source),
+        Err(ClusterError::Call(CallError::Connect { peer, reason })) => Err(format!(
+            "cannot connect to the source at {peer} ({reason}): check that the broker is running and that bootstrap.servers in {} is correct",
+            file.display()
+        )),
+        Err(error) => Err(format!("the source in {}: {}", file.display(), in_words(error))),
+    }
 }
 
-/// The mirror, without its secrets.
-async fn mirror(client: &Client, name: &str) -> Result<Mirror, String> {
-    let settings = settings_of(client, name).await?;
-    let told =
-        settings.iter().filter_map(|(name, value)| Some((Str::from(name.as_str()), value.as_deref()?)));
-    let values = told.filter(|(name, _)| config::mirror().get(name).is_some());
-    let values = values.map(|(name, value)| (name, Str::from(value))).collect();
-    Mirror::parse(name, &values).map_err(|error| error.to_string())
-}
-
-/// Changes configs of all topics in one step.
-async fn set_topics(
-    client: &Client,
-    topics: &BTreeSet<Str>,
-    configs: &[(&'static str, Option<&str>)],
-) -> Result<(), String> {
-    let request = topic_changes(topics, configs);
-    // The request is idempotent, so it can be retried.
-    let answer = client.cluster.call_any(&request, true).await.map_err(in_words)?;
-    answer.responses.iter().try_for_each(|answer| {
-        told(&format!("topic {}", answer.resource_name), answer.error_code, answer.error_message.as_ref())
-    })
-}
-
-fn topic_changes(
-    topics: &BTreeSet<Str>,
-    configs: &[(&'static str, Option<&str>)],
-) -> IncrementalAlterConfigsRequest {
-    let config =
-        |(name, value): &(&'static str, Option<&str>)| incremental_alter_configs_request::AlterableConfig {
-            name: Str::from_static(name),
-            config_operation: if value.is_some() { SET } else { DELETE },
-            value: value.map(Str::from),
-            ..Default::default()
-        };
-    let resource = |topic: &Str| incremental_alter_configs_request::AlterConfigsResource {
-        resource_type: TOPIC,
-        resource_name: topic.clone(),
-        configs: configs.iter().map(config).collect(),
-        ..Default::default()
+async fn cut_over(client: &Client, patience: Patience, args: MirrorCutoverArgs) -> Result<Output, String> {
+    let MirrorCutoverArgs { name, from, topics, deny_writes, still, without_groups, .. } = args;
+    let source = match from {
+        Some(file) => Some(connect_source(client, &file).await?),
+        None => None,
     };
-    let resources = topics.iter().map(resource).collect();
-    IncrementalAlterConfigsRequest { resources, ..Default::default() }
+    let options =
+        cutover::Options { name, source, topics, deny_writes, still_seconds: still, without_groups };
+    let outcome = cutover::run(client, patience, options).await?;
+    let facts = vec![("producers_waited_ms", outcome.waited_ms.into())];
+    let mut output = Output::about("topics", facts, &["topic", "partitions", "records"]);
+    for topic in &outcome.topics {
+        let of_topic = outcome.ends.iter().filter(|((name, _), _)| name == topic);
+        let (count, sum) = of_topic.fold((0, 0), |(count, sum), (_, end)| (count + 1, sum + end));
+        output.row(vec![topic.as_str().into(), count.into(), sum.into()]);
+    }
+    output.remarks.notes = outcome.notes;
+    Ok(output)
 }

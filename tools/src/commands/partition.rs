@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use admin::client::{Client, told, topic_and_partitions};
 use admin::cluster_state::{ClusterState, PartitionState};
+use admin::elections::{Election, ask_for_leaders};
 use admin::patience::Patience;
-use protocol::Str;
-use protocol::messages::elect_leaders_request::TopicPartitions;
-use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use protocol::{ErrorCode, messages::elect_leaders_response::PartitionResult};
 use wire::client::NamedPartition;
 
@@ -106,7 +104,11 @@ async fn elect(client: &Client, args: &ElectArgs) -> Result<Output, String> {
             Some(read(client, &args.topics).await?.partitions.iter().map(PartitionState::key).collect())
         }
     };
-    let answer = ask_for_leaders(client, args.election, wanted.as_deref()).await?;
+    let election = match args.election {
+        ElectionType::Preferred => Election::Preferred,
+        ElectionType::Unclean => Election::Unclean,
+    };
+    let answer = ask_for_leaders(client, election, wanted.as_deref()).await?;
     let mut output = Output::new(&["topic", "partition", "result"]);
     for topic in &answer.replica_election_results {
         let mut partitions: Vec<_> = topic.partition_result.iter().collect();
@@ -123,28 +125,6 @@ async fn elect(client: &Client, args: &ElectArgs) -> Result<Output, String> {
     Ok(output)
 }
 
-/// Sends ElectLeaders for the given partitions, or for all.
-pub(super) async fn ask_for_leaders(
-    client: &Client,
-    election: ElectionType,
-    wanted: Option<&[NamedPartition]>,
-) -> Result<ElectLeadersResponse, String> {
-    let election_type = match election {
-        ElectionType::Preferred => 0,
-        ElectionType::Unclean => 1,
-    };
-    let request = ElectLeadersRequest {
-        election_type,
-        topic_partitions: wanted.map(by_topic),
-        timeout_ms: client.timeout_ms(),
-        ..Default::default()
-    };
-    // The request is idempotent, so it can be retried.
-    let answer = client.ask_controller(&request).await?;
-    told("no leader was elected", answer.error_code, None)?;
-    Ok(answer)
-}
-
 fn election_result(topic: &str, result: &PartitionResult) -> (&'static str, Option<String>) {
     match ErrorCode::from_code(result.error_code) {
         ErrorCode::None => ("elected", None),
@@ -154,13 +134,4 @@ fn election_result(topic: &str, result: &PartitionResult) -> (&'static str, Opti
             ("failed", told(&what, result.error_code, result.error_message.as_ref()).err())
         }
     }
-}
-
-fn by_topic(wanted: &[NamedPartition]) -> Vec<TopicPartitions> {
-    let mut topics: std::collections::BTreeMap<Str, Vec<i32>> = Default::default();
-    for (topic, index) in wanted {
-        topics.entry(topic.clone()).or_default().push(*index);
-    }
-    let topic = |(topic, partitions)| TopicPartitions { topic, partitions, ..Default::default() };
-    topics.into_iter().map(topic).collect()
 }

@@ -1,20 +1,15 @@
 //! `weir transaction`: list, describe, abort, find hanging transactions.
 
-use admin::client::{Client, in_words, told};
+use admin::client::Client;
 use admin::moment;
-use protocol::messages::describe_transactions_response::TransactionState;
-use protocol::messages::{InitProducerIdRequest, ListTransactionsRequest};
+use admin::transactions::hanging::{self, Finding, Status};
+use admin::transactions::{self, IDLE_STATES, OPEN_STATES, coordinators, partition_names};
+use protocol::messages::ListTransactionsRequest;
 use protocol::{Str, calendar};
+use wire::client::NamedPartition;
 
 use crate::cli::{TransactionAbortArgs, TransactionCommand, TransactionListArgs};
 use crate::output::Output;
-
-pub(crate) mod coordinators;
-mod hanging;
-pub(crate) mod open;
-
-const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
-const IDLE_STATES: [&str; 3] = ["Empty", "CompleteCommit", "CompleteAbort"];
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: TransactionCommand) -> Result<Output, String> {
@@ -25,9 +20,9 @@ pub async fn run(client: Client, command: TransactionCommand) -> Result<Output, 
         TransactionCommand::Abort(TransactionAbortArgs { topic, partition, start_offset, .. }) => {
             let place = topic.map(Str::from).zip(partition).zip(start_offset);
             let (partition, start_offset) = place.expect("clap requires all three without an id");
-            hanging::abort(&client, partition, start_offset).await
+            abort_hanging(&client, partition, start_offset).await
         }
-        TransactionCommand::FindHanging { topics, all } => hanging::find(&client, &topics, all).await,
+        TransactionCommand::FindHanging { topics, all } => find_hanging(&client, &topics, all).await,
     }
 }
 
@@ -107,34 +102,69 @@ async fn describe(client: &Client, ids: &[String]) -> Result<Output, String> {
     Ok(output)
 }
 
-fn partition_names(state: &TransactionState) -> Vec<String> {
-    let topics = state.topics.iter();
-    let mut all: Vec<_> = topics.flat_map(|t| t.partitions.iter().map(|index| (&t.topic, *index))).collect();
-    all.sort_unstable();
-    all.iter().map(|(topic, index)| format!("{topic}-{index}")).collect()
-}
-
-/// Takes over the id as a new producer would. The coordinator grants that after the open transaction has ended.
 async fn fence(client: &Client, id: &str) -> Result<Output, String> {
-    // InitProducerId would create an id that does not exist.
-    let (_, before) = coordinators::describe(client, id).await?;
-    let request = InitProducerIdRequest {
-        transactional_id: Some(before.transactional_id.clone()),
-        // The producer's own time-out may exceed a `transaction.max.timeout.ms` that was lowered since.
-        transaction_timeout_ms: before.transaction_timeout_ms.min(client.timeout_ms()),
-        ..Default::default()
-    };
-    let call =
-        client.cluster.call_transaction_coordinator(&before.transactional_id, &request, |r| r.error_code);
-    let (_, response) = call.await.map_err(in_words)?;
-    told(&format!("cannot fence transactional id {id:?}"), response.error_code, None)?;
+    let before = transactions::fence(client, id).await?;
     let mut output = Output::new(&["transactional_id", "producer_id", "state_before", "fenced"]);
     let state = before.transaction_state.as_str();
     output.row(vec![id.into(), before.producer_id.into(), state.into(), true.into()]);
-    if state == "PrepareCommit" {
-        output.note("the transaction was not aborted: its producer had already committed it");
-    } else if IDLE_STATES.contains(&state) {
-        output.note("no transaction was open");
+    transactions::not_aborted(&before).into_iter().for_each(|why| output.note(why));
+    Ok(output)
+}
+
+async fn find_hanging(client: &Client, topics: &[String], all: bool) -> Result<Output, String> {
+    let mut failures = Vec::new();
+    let findings = hanging::find(client, topics, &mut failures).await?;
+    let mut output = Output::new(&[
+        "topic",
+        "partition",
+        "start_offset",
+        "producer_id",
+        "producer_epoch",
+        "last_timestamp",
+        "status",
+        "transactional_id",
+    ]);
+    for finding in findings.iter().filter(|finding| all || finding.status == Status::Hanging) {
+        let Finding { partition: (topic, index), producer, status, owner } = finding;
+        output.row(vec![
+            topic.as_str().into(),
+            (*index).into(),
+            producer.current_txn_start_offset.into(),
+            producer.producer_id.into(),
+            producer.producer_epoch.into(),
+            (producer.last_timestamp >= 0).then(|| calendar::in_utc(producer.last_timestamp)).into(),
+            status.name().into(),
+            owner.as_ref().map(|(id, _)| id.as_str()).into(),
+        ]);
     }
+    if findings.iter().any(|finding| finding.status == Status::Hanging) {
+        output.note(
+            "`weir transaction abort --topic TOPIC --partition N --start-offset OFFSET` aborts a hanging transaction",
+        );
+    } else if failures.is_empty() {
+        let has_more = !all && !findings.is_empty();
+        output.note(format!(
+            "no transaction is hanging{}",
+            if has_more { "; --all shows the open ones" } else { "" }
+        ));
+    }
+    failures.into_iter().for_each(|why| output.failure(why));
+    Ok(output)
+}
+
+async fn abort_hanging(
+    client: &Client,
+    (topic, index): NamedPartition,
+    start_offset: i64,
+) -> Result<Output, String> {
+    let producer_id = hanging::abort(client, (topic.clone(), index), start_offset).await?;
+    let mut output = Output::new(&["topic", "partition", "start_offset", "producer_id", "aborted"]);
+    output.row(vec![
+        topic.as_str().into(),
+        index.into(),
+        start_offset.into(),
+        producer_id.into(),
+        true.into(),
+    ]);
     Ok(output)
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, in_words};
+use admin::groups;
 use protocol::{Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
 
@@ -10,7 +11,6 @@ use super::copied::CopiedPartition;
 use super::internal::{self, KeyValue};
 use super::metrics::FlowMetrics;
 use super::plan::Flow;
-use crate::commands::group;
 
 /// A group's source offset and translated offset, by target partition.
 type Translated = BTreeMap<NamedPartition, (i64, CommittedOffset)>;
@@ -33,11 +33,11 @@ impl Groups {
         metrics: &FlowMetrics,
         (checkpoints, commits): (bool, bool),
     ) -> Result<(), String> {
-        let groups = group::listed(source, &[], &[]).await?;
+        let groups = groups::listed(source, &[], &[]).await?;
         let with_members: Vec<String> = match commits {
             true => {
-                let here = group::listed(target, &[], &[]).await?.into_iter();
-                here.filter(group::Listed::has_members).map(|group| group.name).collect()
+                let here = groups::listed(target, &[], &[]).await?.into_iter();
+                here.filter(groups::Listed::has_members).map(|group| group.name).collect()
             }
             false => Vec::new(),
         };
@@ -93,7 +93,7 @@ impl Groups {
         ahead.retain(|key, at| own.get(key).is_none_or(|own| own.offset < at.offset));
         match ahead.is_empty() {
             true => Ok(()),
-            false => group::commit_offsets(target, group, &ahead, topic_names).await,
+            false => groups::offsets::commit(target, group, &ahead, topic_names).await,
         }
     }
 

@@ -12,12 +12,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use admin::client::{Client, in_words};
+use admin::quorum::ask_quorum;
 use bytes::Bytes;
 use host::{Fs, OpenMode};
 use protocol::batch::batches;
 use wire::client::{MetadataFetched, MetadataLog, MetadataLogError};
 
-use super::ask_quorum;
 use crate::output::Output;
 
 /// Reads the log from the active controller, and writes the files into `directory`.

@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use admin::client::Client;
+use admin::mirrors::transactions::{check, init};
 use protocol::batch::{Batch, add_sequence, batches};
 use protocol::ids::ProducerId;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -16,8 +17,6 @@ use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData
 use protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, ProduceRequest};
 use protocol::{ErrorCode, Records, Str};
 use wire::client::{ClusterError, FetchOptions, NamedPartition, Node};
-
-use super::transactions::{check, init};
 
 /// Request versions of transaction version 1, which every source supports.
 const COORDINATOR_VERSION_MAX: i16 = 3;

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, told};
+use admin::mirrors::fence;
 use metadata::Acl;
 use protocol::access::ResourceType;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -13,7 +14,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Str};
 
-use super::{fence, source};
+use super::connect_source;
 use crate::cli::MirrorAccessArgs;
 use crate::output::Output;
 
@@ -21,7 +22,7 @@ use crate::output::Output;
 type Quota = (Vec<(Str, Option<Str>)>, Str, u64);
 
 pub(super) async fn run(client: &Client, args: MirrorAccessArgs) -> Result<Output, String> {
-    let source = source::connect(client, &args.from).await?;
+    let source = connect_source(client, &args.from).await?;
     let mut output = Output::new(&["kind", "what", "change"]);
     let (there, here) = (admin::acls::all_if_any(&source).await?, admin::acls::all_if_any(client).await?);
     match (there, here) {

@@ -20,6 +20,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use admin::client::{Client, in_words};
+use admin::mirrors::lost_markers::is_commit;
 use admin::offsets::{EARLIEST, LATEST};
 use admin::patience::{Deadline, Patience};
 use protocol::batch::{Batch, BatchBuilder, BatchOptions, Compression, Record, batches};
@@ -27,7 +28,6 @@ use protocol::bounds;
 use wire::client::{Cluster, ClusterError, FetchOptions, NamedPartition};
 
 use super::aborting_producer::{AbortingProducer, is_recoverable};
-use super::lost_markers::is_commit;
 use crate::mirror_maker::fetched::Aborted;
 use crate::partition_producer::{BATCH_BYTES_MIN, PACKED_BYTES, PartitionProducer, is_whole};
 

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, in_words, told};
+use admin::groups::{self, Listed};
+use admin::mirrors::{Known, known, source, transactions};
 use admin::offsets::EARLIEST;
 use metadata::Mirror;
 use metadata::acls::all_entries;
@@ -15,9 +17,8 @@ use protocol::messages::{
 use protocol::{ApiKey, ErrorCode, Str, config};
 use wire::client::{FetchOptions, NamedPartition};
 
-use super::{Known, known, settings, source, transactions};
+use super::{connect_source, settings};
 use crate::cli::MirrorCreateArgs;
-use crate::commands::group::{self, Listed};
 use crate::output::Output;
 
 /// The number of bytes fetched to measure the source's throughput.
@@ -30,7 +31,7 @@ pub(super) async fn run(client: &Client, args: MirrorCreateArgs) -> Result<Outpu
     let values =
         settings(&args)?.into_iter().map(|(name, value)| (Str::from(name), Str::from(value))).collect();
     let mirror = Mirror::parse("plan", &values).map_err(|error| error.to_string())?;
-    let source = source::connect(client, &args.from).await?;
+    let source = connect_source(client, &args.from).await?;
     let there = source.metadata(None).await?.topics;
     let wanted: Vec<&MetadataResponseTopic> =
         there.iter().filter(|topic| source::is_wanted(&mirror, topic)).collect();
@@ -204,9 +205,9 @@ async fn left_out(
             "the passwords of {users} users cannot be copied; create the users with `weir user set`"
         ));
     }
-    let groups = group::listed(source, &[], &[]).await?.into_iter();
+    let groups = groups::listed(source, &[], &[]).await?.into_iter();
     let (copied, others): (Vec<_>, Vec<_>) =
-        groups.filter(|group| mirror.has_group(&group.name)).partition(Listed::has_offsets);
+        groups.filter(|group| mirror.has_group(&group.name)).partition(Listed::has_positions);
     notes.push(format!("{} groups would be copied with their offsets", copied.len()));
     let mut by_protocol: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     others.iter().for_each(|group| by_protocol.entry(group.protocol()).or_default().push(&group.name));

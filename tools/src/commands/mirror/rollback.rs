@@ -12,6 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin::client::{Client, in_words};
+use admin::configs::{self, EntityKind};
+use admin::groups;
+use admin::mirrors::transactions::Producers;
+use admin::mirrors::{cutover, fence, known, mirror, offsets, set_topics};
 use admin::patience::{Deadline, Patience};
 use futures_util::future::join_all;
 use host::Instant;
@@ -21,11 +25,8 @@ use protocol::Str;
 use wire::client::NamedPartition;
 
 use super::carry::Carrier;
-use super::transactions::Producers;
-use super::{fence, known, mirror, offsets, set_topics, source};
-use crate::cli::{EntityKind, MirrorRollbackArgs};
-use crate::commands::config as configs;
-use crate::commands::group;
+use super::connect_source;
+use crate::cli::MirrorRollbackArgs;
 use crate::output::Output;
 use crate::progress::Progress;
 
@@ -52,7 +53,7 @@ pub(super) async fn run(
     if mirror.is_paused {
         return Err(format!("mirror {0} is paused: run `weir mirror resume {0}` first", args.name));
     }
-    let source = source::connect(client, &args.from).await?;
+    let source = connect_source(client, &args.from).await?;
     let partitions = cut_over(client, &mirror, &args.topics).await?;
     let topics: BTreeSet<Str> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
     // The rollback needs the write permission that the cutover denied.
@@ -76,7 +77,7 @@ async fn roll_back(
     let clock = client.host.clock();
     let before = offsets(source, partitions).await?;
     clock.sleep(STILL).await;
-    if let Some(why) = super::cutover::moved(&before, &offsets(source, partitions).await?) {
+    if let Some(why) = cutover::moved(&before, &offsets(source, partitions).await?) {
         return Err(why);
     }
     let producer = source.cluster.producer_id().await.map_err(in_words)?;
@@ -293,17 +294,23 @@ async fn groups(
     output: &mut Output,
 ) -> Result<(), String> {
     let topic_names = source.topic_names().await?;
-    let listed = group::listed(client, &[], &[]).await?;
-    for group in listed.iter().filter(|group| group.has_offsets() && mirror.has_group(&group.name)) {
-        let name = Str::from(group.name.as_str());
-        let mut committed = client.cluster.committed_offsets(&name).await.map_err(in_words)?;
+    let listed = groups::listed(client, &[], &[]).await?;
+    for group in listed.iter().filter(|group| group.has_positions() && mirror.has_group(&group.name)) {
+        let name = &group.name;
+        let mut committed = group.positions(client).await?;
         committed.retain(|(topic, _), _| topics.contains(topic));
         // Leader epochs differ between the clusters.
         committed.values_mut().for_each(|committed| committed.leader_epoch = -1);
         if committed.is_empty() {
             continue;
         }
-        if let Err(why) = group::commit_offsets(source, &group.name, &committed, &topic_names).await {
+        let copied = if group.is_share() {
+            let starts = committed.into_iter().map(|(partition, start)| (partition, start.offset)).collect();
+            groups::share_offsets::alter(source, name, &starts).await
+        } else {
+            groups::offsets::commit(source, name, &committed, &topic_names).await
+        };
+        if let Err(why) = copied {
             output.failure(format!("cannot copy the offsets of group {name} to the source: {why}"));
         }
         if group.has_members() {

@@ -11,6 +11,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use admin::client::{Client, in_words};
+use admin::configs::{self, EntityKind};
+use admin::mirrors::source::NotCopied;
+use admin::mirrors::{all_known, mirror, source};
 use admin::offsets::{EARLIEST, LATEST};
 use admin::patience::Patience;
 use protocol::Str;
@@ -18,12 +21,10 @@ use protocol::batch::{Batch, BatchHeader, batches};
 use serde_json::Value;
 use wire::client::{Cluster, FetchOptions, Fetched, NamedPartition};
 
+use super::connect_source;
 use super::keys::Keys;
 use super::progress_file::{ProgressFile, Verified};
-use super::source::NotCopied;
-use super::{all_known, mirror, source};
-use crate::cli::{EntityKind, MirrorVerifyArgs};
-use crate::commands::config as configs;
+use crate::cli::MirrorVerifyArgs;
 use crate::mirror_maker::fetched::Aborted;
 use crate::output::Output;
 use crate::progress::Progress;
@@ -37,7 +38,7 @@ pub(super) async fn run(
     args: MirrorVerifyArgs,
 ) -> Result<Output, String> {
     let clock = client.host.clock();
-    let source = source::connect(client, &args.from).await?;
+    let source = connect_source(client, &args.from).await?;
     let deadline = patience.deadline(clock.now());
     let (known, not_copied) =
         match configs::set_values(client, EntityKind::Mirror, &args.name).await?.is_empty() {

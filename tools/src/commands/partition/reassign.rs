@@ -7,21 +7,20 @@
 //! execute: set log_dirs and throttle ─ start the moves ─ follow (ListPartitionReassignments, bytes copied)
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use admin::client::{Client, in_words, told};
+use admin::client::Client;
 use admin::cluster_state::{self, ClusterState, PartitionState};
 use admin::patience::Patience;
+use admin::reassignments::throttle::{self, Throttle};
+use admin::reassignments::{self, Assignment, alter, refuse_down};
 use admin::words::bytes_in_words;
-use protocol::messages::AlterPartitionReassignmentsRequest;
-use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use protocol::{ErrorCode, Str};
+use protocol::Str;
 use serde_json::Value;
 use wire::client::NamedPartition;
 
-use self::file::{Assignment, Placed};
+use self::file::Placed;
 use self::plan::Candidate;
-use self::throttle::Throttle;
 use crate::cli::{MovePace, ReassignArgs};
 use crate::output::Output;
 
@@ -29,7 +28,6 @@ pub(crate) mod file;
 mod follow;
 mod log_dirs;
 mod plan;
-mod throttle;
 
 pub(super) async fn run(client: &Client, patience: Patience, args: &ReassignArgs) -> Result<Output, String> {
     let mut state = ClusterState::read(client, None, None).await?;
@@ -89,7 +87,7 @@ async fn verify_or_cancel(
         let mut output = follow::moving(client, patience, state, wanted, args.wait).await?;
         let is_moving = log_dirs::follow(client, patience, &placed, args.wait, &mut output).await?;
         if !args.preserve_throttles && !is_moving {
-            throttle::clear_if_done(client, topics.iter(), &mut output).await;
+            throttle::clear_if_done(client, topics.iter(), &mut output.remarks).await;
         }
         return Ok(output);
     }
@@ -99,7 +97,7 @@ async fn verify_or_cancel(
         output.note(format!("cancelled moves between log directories: {stay}"));
     }
     if !args.preserve_throttles && output.failed().is_ok() {
-        throttle::clear(client, topics.iter(), &mut output).await;
+        throttle::clear(client, topics.iter(), &mut output.remarks).await;
     }
     Ok(output)
 }
@@ -175,22 +173,6 @@ async fn planned(
     let current: Vec<Vec<i32>> = keys.iter().map(|key| settled(state, key).unwrap_or_default()).collect();
     let new = plan::plan(&current, &candidates, args.replication_factor)?;
     Ok((keys.into_iter().zip(new).collect(), Vec::new()))
-}
-
-/// Rejects new replicas on a broker that is down, because the move would block until it returns. The broker may keep
-/// its existing replicas.
-fn refuse_down(state: &ClusterState, plan: &Assignment) -> Result<(), String> {
-    for ((topic, index), replicas) in plan {
-        let present = state.partition(topic, *index);
-        let has = |id: &i32| present.is_some_and(|p| p.replicas.contains(id) && !p.adding.contains(id));
-        let is_down = |id: &i32| state.brokers.get(id).is_none_or(|broker| broker.is_fenced);
-        if let Some(id) = replicas.iter().find(|id| is_down(id) && !has(id)) {
-            return Err(format!(
-                "broker {id} is down and cannot take a replica of {topic}-{index}; `weir broker list` shows the live brokers"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Raises the replication factor of a topic using live brokers. Returns once the reassignment has started.
@@ -299,7 +281,7 @@ async fn execute(
     throttle.set(client, state, bytes_per_second).await.map_err(stays)?;
     let carried_out = carry_out(client, patience, pace, state, changed, placed).await;
     let (mut output, is_moving) = carried_out.map_err(stays)?;
-    throttle.end(client, is_moving, &mut output).await;
+    throttle.end(client, is_moving, &mut output.remarks).await;
     Ok(output)
 }
 
@@ -312,9 +294,7 @@ async fn carry_out(
     changed: &Assignment,
     placed: &[Placed],
 ) -> Result<(Output, bool), String> {
-    let targets: Vec<(NamedPartition, Option<Vec<i32>>)> =
-        changed.iter().map(|(key, new)| (key.clone(), Some(new.clone()))).collect();
-    let refused = alter(client, &targets).await?;
+    let refused = reassignments::start(client, changed).await?;
     let begun: Assignment = changed.iter().filter(|(key, _)| !refused.contains_key(key)).cloned().collect();
     let mut output = match pace.no_wait {
         true => follow::begun(state, &begun),
@@ -351,75 +331,7 @@ pub(crate) async fn cancel(
     Ok(output)
 }
 
-/// Sets target replicas; `None` cancels a move. Returns an error message for each rejected partition.
-async fn alter(
-    client: &Client,
-    targets: &[(NamedPartition, Option<Vec<i32>>)],
-) -> Result<BTreeMap<NamedPartition, String>, String> {
-    if targets.is_empty() {
-        return Ok(BTreeMap::new());
-    }
-    let mut topics: BTreeMap<Str, Vec<ReassignablePartition>> = BTreeMap::new();
-    for ((topic, index), replicas) in targets {
-        let partition = ReassignablePartition {
-            partition_index: *index,
-            replicas: replicas.clone(),
-            ..Default::default()
-        };
-        topics.entry(topic.clone()).or_default().push(partition);
-    }
-    let topic = |(name, partitions)| ReassignableTopic { name, partitions, ..Default::default() };
-    let request = AlterPartitionReassignmentsRequest {
-        timeout_ms: client.timeout_ms(),
-        topics: topics.into_iter().map(topic).collect(),
-        ..Default::default()
-    };
-    let answer = client.cluster.call_any(&request, false).await.map_err(in_words)?;
-    told("nothing was reassigned", answer.error_code, answer.error_message.as_ref())?;
-    let mut refused = BTreeMap::new();
-    for topic in answer.responses {
-        for p in topic.partitions {
-            // The move completed before it could be cancelled.
-            let is_over = ErrorCode::from_code(p.error_code) == ErrorCode::NoReassignmentInProgress;
-            let what = format!("partition {}-{}", topic.name, p.partition_index);
-            if let (false, Err(why)) = (is_over, told(&what, p.error_code, p.error_message.as_ref())) {
-                refused.insert((topic.name.clone(), p.partition_index), why);
-            }
-        }
-    }
-    Ok(refused)
-}
-
 /// The output row of one move.
 fn row(key: &NamedPartition, replicas: &[i32], target: &[i32], state: &'static str) -> Vec<Value> {
     vec![key.0.as_str().into(), key.1.into(), replicas.to_vec().into(), target.to_vec().into(), state.into()]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use admin::cluster_state::BrokerState;
-
-    #[test]
-    fn a_broker_that_is_down_gets_no_replica_and_keeps_those_that_it_has() {
-        let broker = |is_fenced| BrokerState { host: "h".to_owned(), port: 9092, rack: None, is_fenced };
-        let partition = |index, replicas: &[i32], adding: &[i32]| PartitionState {
-            topic: Str::from_static("t"),
-            index,
-            replicas: replicas.to_vec(),
-            adding: adding.to_vec(),
-            ..Default::default()
-        };
-        let state = ClusterState {
-            brokers: BTreeMap::from([(1, broker(false)), (2, broker(false)), (3, broker(true))]),
-            partitions: vec![partition(0, &[1, 3], &[]), partition(1, &[3, 1], &[3])],
-        };
-        let plan = |index, replicas: &[i32]| vec![((Str::from_static("t"), index), replicas.to_vec())];
-        assert_eq!(refuse_down(&state, &plan(0, &[2, 3])), Ok(()));
-        for (index, replicas) in [(1, [2, 3]), (0, [1, 9])] {
-            let refused =
-                refuse_down(&state, &plan(index, &replicas)).expect_err("it cannot be copied there");
-            assert!(refused.contains(&format!("broker {} is down", replicas[1])), "{refused}");
-        }
-    }
 }

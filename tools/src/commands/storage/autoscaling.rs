@@ -2,11 +2,11 @@
 
 use admin::client::Client;
 use admin::cluster_state;
+use admin::log_dirs::log_dirs_of;
 use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde_json::Value;
 
-use crate::commands::cluster::log_dirs_of;
 use crate::output::Output;
 
 pub(super) async fn run(client: &Client, history: bool, dry_run: bool) -> Result<Output, String> {

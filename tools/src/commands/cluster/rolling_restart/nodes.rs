@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 
 use admin::client::Client;
 use admin::cluster_state::{BrokerState, ClusterState, PartitionState};
+use admin::quorum::ask_quorum;
 use protocol::messages::DescribeQuorumResponse;
 
-use super::super::ask_quorum;
 use crate::commands::broker::wait::name_some;
 
 /// A voter counts as caught up if it had the whole log within this time.

@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use admin::client::Client;
+use admin::reassignments::Assignment;
 use protocol::{Str, text_file};
 use serde_json::{Value, json};
 use wire::client::NamedPartition;
-
-/// Partitions and their target replicas, with the preferred leader first.
-pub(crate) type Assignment = Vec<(NamedPartition, Vec<i32>)>;
 
 /// A replica with a target log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]

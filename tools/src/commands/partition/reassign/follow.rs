@@ -9,15 +9,12 @@ use std::time::Duration;
 use admin::client::Client;
 use admin::cluster_state::{self, ClusterState, PartitionState};
 use admin::patience::Patience;
+use admin::reassignments::{Assignment, read_topics, seen};
 use wire::client::NamedPartition;
 
-use super::file::Assignment;
 use super::row;
 use crate::output::Output;
 use crate::progress::Progress;
-
-/// The longest expected delay of a broker's metadata behind the controller.
-const SEEN_WITHIN: Duration = Duration::from_secs(2);
 
 /// Stop waiting if the cluster does not respond for this long. The reassignment continues.
 const SILENT_MAX: Duration = Duration::from_secs(30);
@@ -206,31 +203,6 @@ fn refuse_otherwise(
 }
 
 async fn leaders(client: &Client, targets: &Assignment) -> Result<BTreeMap<NamedPartition, i32>, String> {
-    let state = read(client, targets).await?;
+    let state = read_topics(client, targets).await?;
     Ok(state.partitions.iter().filter_map(|p| Some((p.key(), p.leader?))).collect())
-}
-
-async fn read(client: &Client, targets: &Assignment) -> Result<ClusterState, String> {
-    let names: BTreeSet<String> = targets.iter().map(|(key, _)| key.0.to_string()).collect();
-    ClusterState::read_existing(client, &names.into_iter().collect::<Vec<_>>()).await
-}
-
-/// Reads the partitions from a broker, waiting briefly if its metadata is behind the controller.
-async fn seen(
-    client: &Client,
-    targets: &Assignment,
-    still: &BTreeSet<NamedPartition>,
-) -> Result<ClusterState, String> {
-    let clock = client.host.clock();
-    let deadline = Patience { asked: Some(SEEN_WITHIN) }.deadline(clock.now());
-    loop {
-        let looked = clock.now();
-        let state = read(client, targets).await?;
-        let is_there = |(key, target): &(NamedPartition, Vec<i32>)| {
-            still.contains(key) || state.partition(&key.0, key.1).is_none_or(|p| p.replicas == *target)
-        };
-        if targets.iter().all(is_there) || !deadline.pause(clock, clock.now() - looked).await {
-            return Ok(state);
-        }
-    }
 }

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 
 /// A broker and its capacity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Broker {
+pub struct Broker {
     pub id: i32,
     /// A broker without a rack counts as a rack of its own.
     pub rack: Option<String>,
@@ -31,7 +31,7 @@ pub(crate) struct Broker {
 
 /// The role of a broker in a plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Part {
+pub enum Part {
     #[default]
     Shares,
     /// The broker is down or cordoned. It keeps its replicas and gets no new ones.
@@ -42,7 +42,7 @@ pub(crate) enum Part {
 
 /// A partition and the load of each of its replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Partition {
+pub struct Partition {
     /// The preferred leader first.
     pub replicas: Vec<i32>,
     pub bytes: u64,
@@ -52,7 +52,7 @@ pub(crate) struct Partition {
 
 /// A quantity to balance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Measure {
+pub enum Measure {
     Bytes,
     Written,
     Replicas,
@@ -72,7 +72,7 @@ const FREE_PART: u64 = 20;
 
 /// Why a replica cannot be placed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Obstacle {
+pub enum Obstacle {
     /// Every eligible broker already has a replica of this partition.
     TooFewBrokers { partition: usize },
     /// The broker lacks the disk space for its new replicas.
@@ -80,11 +80,7 @@ pub(crate) enum Obstacle {
 }
 
 /// Returns new replicas for each partition. `tolerance` is the allowed deviation from a broker's share, such as 0.1.
-pub(crate) fn plan(
-    brokers: &[Broker],
-    partitions: &[Partition],
-    tolerance: f64,
-) -> Result<Vec<Vec<i32>>, Obstacle> {
+pub fn plan(brokers: &[Broker], partitions: &[Partition], tolerance: f64) -> Result<Vec<Vec<i32>>, Obstacle> {
     let mut planning = Planning::new(brokers, partitions, tolerance);
     planning.empty_those_who_leave()?;
     planning.level(OF_REPLICAS);
@@ -94,7 +90,7 @@ pub(crate) fn plan(
 }
 
 /// Moves only the replicas of the brokers being drained.
-pub(crate) fn drain(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, Obstacle> {
+pub fn drain(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, Obstacle> {
     let mut planning = Planning::new(brokers, partitions, 0.0);
     planning.empty_those_who_leave()?;
     planning.refuse_full()?;
@@ -102,7 +98,7 @@ pub(crate) fn drain(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<
 }
 
 /// The load of a broker under the given assignment.
-pub(crate) fn has(partitions: &[Partition], replicas: &[Vec<i32>], broker: i32, measure: Measure) -> u64 {
+pub fn has(partitions: &[Partition], replicas: &[Vec<i32>], broker: i32, measure: Measure) -> u64 {
     let held = partitions.iter().zip(replicas).filter(|(_, ids)| match measure {
         Measure::Leaders | Measure::Led => ids.first() == Some(&broker),
         _ => ids.contains(&broker),

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use admin::client::Client;
 use metadata::Acl;
 use metadata::acls::{ANY, AclFilter, MATCH, WILDCARD};
 use protocol::Str;
 use protocol::access::{Operation, PatternType, Permission, ResourceType};
+
+use crate::client::Client;
 
 fn entry(topic: &Str) -> Acl {
     Acl {
@@ -24,7 +25,7 @@ fn entry(topic: &Str) -> Acl {
 }
 
 /// Whether an ACL has the form of a fence. Such ACLs are not copied, because producers must write to the target.
-pub(super) fn is_fence(acl: &Acl) -> bool {
+pub fn is_fence(acl: &Acl) -> bool {
     acl.resource_name != *WILDCARD && *acl == entry(&acl.resource_name)
 }
 
@@ -42,8 +43,8 @@ fn allows(acl: &Acl, topic: &str) -> bool {
     concerns.matches(acl)
 }
 
-pub(super) async fn put_up(source: &Client, topics: &BTreeSet<Str>) -> Result<(), String> {
-    let Some(all) = admin::acls::all_if_any(source).await? else {
+pub async fn put_up(source: &Client, topics: &BTreeSet<Str>) -> Result<(), String> {
+    let Some(all) = crate::acls::all_if_any(source).await? else {
         return Err("cannot deny writes, because the source has no authorizer: stop its producers and omit --deny-writes"
             .to_owned());
     };
@@ -55,15 +56,15 @@ pub(super) async fn put_up(source: &Client, topics: &BTreeSet<Str>) -> Result<()
              --operation all --topic {topic}`, or omit --deny-writes"
         ));
     }
-    admin::acls::create(source, &topics.iter().map(entry).collect::<Vec<_>>()).await
+    crate::acls::create(source, &topics.iter().map(entry).collect::<Vec<_>>()).await
 }
 
 /// Removes the fences and returns the topics that had one.
-pub(super) async fn take_away(source: &Client, topics: &BTreeSet<Str>) -> Result<BTreeSet<Str>, String> {
+pub async fn take_away(source: &Client, topics: &BTreeSet<Str>) -> Result<BTreeSet<Str>, String> {
     // A user who cannot list ACLs has not created a fence. Another user's fence causes an error on the first write.
-    let Ok(Some(all)) = admin::acls::all_if_any(source).await else { return Ok(BTreeSet::new()) };
+    let Ok(Some(all)) = crate::acls::all_if_any(source).await else { return Ok(BTreeSet::new()) };
     let fenced: BTreeSet<Str> = topics.iter().filter(|topic| all.contains(&entry(topic))).cloned().collect();
-    admin::acls::delete(source, &fenced.iter().map(entry).collect::<Vec<_>>()).await?;
+    crate::acls::delete(source, &fenced.iter().map(entry).collect::<Vec<_>>()).await?;
     Ok(fenced)
 }
 

@@ -2,17 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::client::Client;
-use admin::cluster_state::replica_sizes;
-use admin::offsets::{EARLIEST, LATEST};
-use admin::words::{bytes_in_words, time_in_words};
 use protocol::Str;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use wire::client::NamedPartition;
 
-use super::{APPEND, DELETE, Entity, SUBTRACT, ask};
-use crate::cli::EntityKind;
+use super::{APPEND, DELETE, Entity, EntityKind, SUBTRACT, ask};
+use crate::client::Client;
+use crate::cluster_state::replica_sizes;
+use crate::offsets::{EARLIEST, LATEST};
+use crate::words::{bytes_in_words, time_in_words};
 
 const POLICY: &str = "cleanup.policy";
 const RETENTION_MS: &str = "retention.ms";
@@ -57,7 +56,7 @@ impl Rules {
 }
 
 /// Notes about the records that a change deletes. Errors are ignored here, because the change itself reports them.
-pub(super) async fn of_change(client: &Client, entity: &Entity, changes: &[AlterableConfig]) -> Vec<String> {
+pub async fn of_change(client: &Client, entity: &Entity, changes: &[AlterableConfig]) -> Vec<String> {
     if entity.kind == EntityKind::Broker {
         let topics_own = |change: &AlterableConfig| OF_BROKERS.iter().find(|(name, _)| change.name == **name);
         let of_topics: BTreeSet<&str> =

@@ -2,26 +2,43 @@
 
 use std::collections::BTreeMap;
 
-use admin::client::{Client, in_words, told};
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
 
+use crate::client::{Client, in_words, told};
+use crate::offsets::Offsets;
+
 /// Every offset that a group has committed.
-pub(super) async fn committed(client: &Client, name: &str) -> Result<BTreeMap<NamedPartition, i64>, String> {
+pub async fn committed(client: &Client, name: &str) -> Result<Offsets, String> {
     let found = client.cluster.committed_offsets(&Str::from(name)).await.map_err(in_words)?;
     Ok(found.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect())
 }
 
 /// Commits offsets for a group without members. Returns the first error.
-pub(crate) async fn commit(
+pub async fn commit(
     client: &Client,
     name: &str,
     offsets: &BTreeMap<NamedPartition, CommittedOffset>,
     topic_names: &BTreeMap<Uuid, Str>,
 ) -> Result<(), String> {
-    let group = Str::from(name);
+    let code = send(client, &request(name, offsets, topic_names)).await?;
+    told(&format!("cannot commit all offsets of group {name}"), code.code(), None)
+}
+
+/// Offsets without leader epochs and metadata.
+pub fn plain(offsets: Offsets) -> BTreeMap<NamedPartition, CommittedOffset> {
+    let committed = |offset| CommittedOffset { offset, leader_epoch: -1, metadata: Str::default() };
+    offsets.into_iter().map(|(partition, offset)| (partition, committed(offset))).collect()
+}
+
+/// A member of the group must add its id and epoch.
+pub fn request(
+    name: &str,
+    offsets: &BTreeMap<NamedPartition, CommittedOffset>,
+    topic_names: &BTreeMap<Uuid, Str>,
+) -> OffsetCommitRequest {
     let ids: BTreeMap<&Str, Uuid> = topic_names.iter().map(|(id, name)| (name, *id)).collect();
     let mut topics: BTreeMap<Str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
     for ((topic, partition_index), committed) in offsets {
@@ -40,15 +57,20 @@ pub(crate) async fn commit(
         partitions,
         ..Default::default()
     };
-    let request = OffsetCommitRequest {
-        group_id: group.clone(),
+    OffsetCommitRequest {
+        group_id: Str::from(name),
         topics: topics.into_iter().map(topic).collect(),
         ..Default::default()
-    };
+    }
+}
+
+/// Returns the first error of any partition.
+pub async fn send(client: &Client, request: &OffsetCommitRequest) -> Result<ErrorCode, String> {
     let code_of = |answer: &OffsetCommitResponse| {
         let codes = answer.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
         codes.into_iter().find(|code| *code != ErrorCode::None.code()).unwrap_or_default()
     };
-    let answer = client.cluster.call_coordinator(&group, &request, code_of).await.map_err(in_words)?;
-    told(&format!("cannot commit all offsets of group {name}"), code_of(&answer), None)
+    let answer =
+        client.cluster.call_coordinator(&request.group_id, request, code_of).await.map_err(in_words)?;
+    Ok(ErrorCode::from_code(code_of(&answer)))
 }

@@ -6,15 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin::client::{Client, in_words};
-use admin::patience::Deadline;
 use protocol::messages::describe_producers_response::ProducerState;
 use protocol::messages::list_transactions_response::TransactionState;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ListTransactionsRequest};
 use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::{ClusterError, NamedPartition};
 
-use crate::commands::transaction::{coordinators, open};
+use crate::client::{Client, in_words};
+use crate::patience::Deadline;
+use crate::transactions::{coordinators, open};
 
 /// Lower than `transaction.max.timeout.ms` of almost every cluster.
 const TRANSACTION_TIMEOUT_MS: i32 = 30_000;
@@ -22,42 +22,38 @@ const NAMES_MAX: usize = 5;
 
 /// The transactional producers that have written to some partitions, by producer id and partition.
 #[derive(Debug, Default)]
-pub(super) struct Producers(pub(super) BTreeMap<(i64, NamedPartition), ProducerState>);
+pub struct Producers(pub BTreeMap<(i64, NamedPartition), ProducerState>);
 
 impl Producers {
     /// Returns None if the user may not read the topics.
-    pub(super) async fn read(
-        client: &Client,
-        partitions: &[NamedPartition],
-    ) -> Result<Option<Producers>, String> {
-        let mut failures = Vec::new();
-        let found = open::producers(client, partitions.to_vec(), &mut failures).await;
+    pub async fn read(client: &Client, partitions: &[NamedPartition]) -> Result<Option<Producers>, String> {
+        let (found, mut errors) = open::producers(client, partitions).await;
         let by_id = found.into_iter().map(|(partition, state)| ((state.producer_id, partition), state));
-        match failures.pop() {
+        match errors.pop() {
             None => Ok(Some(Producers(by_id.collect()))),
-            Some(why) if why.contains(&ErrorCode::TopicAuthorizationFailed.to_string()) => Ok(None),
-            Some(why) => Err(why),
+            Some(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(None),
+            Some(error) => Err(in_words(error)),
         }
     }
 
     /// The open transactions, once for each of their partitions.
-    pub(super) fn open(&self) -> impl Iterator<Item = (&NamedPartition, &ProducerState)> {
+    pub fn open(&self) -> impl Iterator<Item = (&NamedPartition, &ProducerState)> {
         let all = self.0.iter().map(|((_, partition), state)| (partition, state));
         all.filter(|(_, state)| state.current_txn_start_offset >= 0)
     }
 
-    pub(super) fn open_ids(&self) -> BTreeSet<i64> {
+    pub fn open_ids(&self) -> BTreeSet<i64> {
         self.open().map(|(_, state)| state.producer_id).collect()
     }
 
     /// The topics that have received a transactional batch or a marker since `before` was read.
-    pub(super) fn written_since(&self, before: &Producers) -> BTreeSet<&Str> {
+    pub fn written_since(&self, before: &Producers) -> BTreeSet<&Str> {
         let changed = self.0.iter().filter(|(key, state)| before.0.get(*key) != Some(*state));
         changed.map(|((_, (topic, _)), _)| topic).collect()
     }
 
     /// Aborts the open transactions through their coordinators, which fences the producers. Returns notes for the user.
-    pub(super) async fn abort_open(&self, cluster: &Client) -> Result<Vec<String>, String> {
+    pub async fn abort_open(&self, cluster: &Client) -> Result<Vec<String>, String> {
         let (mut aborted, mut denied) = (Vec::new(), Vec::new());
         for listed in list(cluster, &self.open_ids()).await? {
             if listed.transaction_state == *"Ongoing" {
@@ -79,7 +75,7 @@ impl Producers {
     }
 
     /// Waits until the transactions that are ending now have all their markers, including those of group offsets.
-    pub(super) async fn await_markers(&self, cluster: &Client, deadline: &Deadline) -> Result<(), String> {
+    pub async fn await_markers(&self, cluster: &Client, deadline: &Deadline) -> Result<(), String> {
         let mut ids = self.0.keys().map(|(id, _)| *id).collect();
         loop {
             let mut ending = list(cluster, &ids).await?;
@@ -93,7 +89,7 @@ impl Producers {
     }
 
     /// Fails if the source may have committed an open transaction. Otherwise returns a name for each of them.
-    pub(super) async fn check_undecided(&self, source: &Client) -> Result<Vec<String>, String> {
+    pub async fn check_undecided(&self, source: &Client) -> Result<Vec<String>, String> {
         let mut unknown = self.open_ids();
         let listed = list(source, &unknown).await?;
         if let Some(ending) = listed.iter().find(|listed| is_ending(listed)) {
@@ -167,7 +163,7 @@ async fn list(cluster: &Client, producer_ids: &BTreeSet<i64>) -> Result<Vec<Tran
 }
 
 /// Whether all reachable brokers serve a request.
-pub(super) async fn supports(cluster: &Client, key: ApiKey) -> Result<bool, String> {
+pub async fn supports(cluster: &Client, key: ApiKey) -> Result<bool, String> {
     for broker in cluster.metadata(Some(&[])).await?.brokers {
         if cluster.broker(broker.node_id)?.session().await.is_ok_and(|session| session.version(key).is_err())
         {
@@ -178,7 +174,7 @@ pub(super) async fn supports(cluster: &Client, key: ApiKey) -> Result<bool, Stri
 }
 
 /// Takes over a transactional id and waits until its open transaction is aborted. Also returns the coordinator's id.
-pub(super) async fn init(cluster: &Client, id: &Str) -> Result<(i32, InitProducerIdResponse), ClusterError> {
+pub async fn init(cluster: &Client, id: &Str) -> Result<(i32, InitProducerIdResponse), ClusterError> {
     let request = InitProducerIdRequest {
         transactional_id: Some(id.clone()),
         transaction_timeout_ms: TRANSACTION_TIMEOUT_MS,
@@ -189,12 +185,12 @@ pub(super) async fn init(cluster: &Client, id: &Str) -> Result<(i32, InitProduce
     check(id, response.error_code).map(|()| (broker_id, response))
 }
 
-pub(super) fn check(transactional_id: &Str, code: i16) -> Result<(), ClusterError> {
+pub fn check(transactional_id: &Str, code: i16) -> Result<(), ClusterError> {
     ClusterError::check(|| format!("transactional id {transactional_id}"), code, None)
 }
 
 /// The first few names, for a message.
-pub(super) fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String {
+pub fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String {
     let mut names = names.into_iter();
     let some: Vec<String> = names.by_ref().take(NAMES_MAX).map(|name| name.to_string()).collect();
     match names.count() {

@@ -8,24 +8,21 @@
 
 use std::collections::BTreeSet;
 
-use admin::client::{Client, in_words, told, topic_and_partitions};
 use metadata::mirrors::TOPIC_MIRROR;
+use protocol::Str;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_producers_response::ProducerState;
 use protocol::messages::describe_transactions_response::TransactionState;
-use protocol::{Str, calendar};
 use wire::client::NamedPartition;
 
 use super::open::{self, OpenTransactions};
 use super::{OPEN_STATES, coordinators};
-use crate::output::Output;
-
-/// Kafka's `ConfigResource.Type`.
-const TOPIC: i8 = 2;
+use crate::client::{Client, in_words, told, topic_and_partitions};
+use crate::configs::{EntityKind, type_of};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Status {
+pub enum Status {
     /// A coordinator will end it.
     Active,
     /// The topic is a copy, and the marker will come from the source cluster.
@@ -34,7 +31,7 @@ enum Status {
 }
 
 impl Status {
-    fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Status::Active => "active",
             Status::Mirrored => "mirrored",
@@ -44,57 +41,25 @@ impl Status {
 }
 
 /// An open transaction of one partition.
-struct Finding {
-    partition: NamedPartition,
-    producer: ProducerState,
-    status: Status,
+pub struct Finding {
+    pub partition: NamedPartition,
+    pub producer: ProducerState,
+    pub status: Status,
     /// The transactional id that uses the producer id, with its current epoch.
-    owner: Option<(Str, i16)>,
+    pub owner: Option<(Str, i16)>,
 }
 
-pub(super) async fn find(client: &Client, topics: &[String], all: bool) -> Result<Output, String> {
-    let mut failures = Vec::new();
-    let open = open::read(client, selected(client, topics).await?, &mut failures).await;
-    let findings = examine(client, open, &mut failures).await?;
-    let mut output = Output::new(&[
-        "topic",
-        "partition",
-        "start_offset",
-        "producer_id",
-        "producer_epoch",
-        "last_timestamp",
-        "status",
-        "transactional_id",
-    ]);
-    for finding in findings.iter().filter(|finding| all || finding.status == Status::Hanging) {
-        let Finding { partition: (topic, index), producer, status, owner } = finding;
-        output.row(vec![
-            topic.as_str().into(),
-            (*index).into(),
-            producer.current_txn_start_offset.into(),
-            producer.producer_id.into(),
-            producer.producer_epoch.into(),
-            (producer.last_timestamp >= 0).then(|| calendar::in_utc(producer.last_timestamp)).into(),
-            status.name().into(),
-            owner.as_ref().map(|(id, _)| id.as_str()).into(),
-        ]);
-    }
-    if findings.iter().any(|finding| finding.status == Status::Hanging) {
-        output.note(
-            "`weir transaction abort --topic TOPIC --partition N --start-offset OFFSET` aborts a hanging transaction",
-        );
-    } else if failures.is_empty() {
-        let has_more = !all && !findings.is_empty();
-        output.note(format!(
-            "no transaction is hanging{}",
-            if has_more { "; --all shows the open ones" } else { "" }
-        ));
-    }
-    failures.into_iter().for_each(|why| output.failure(why));
-    Ok(output)
+/// The open transactions of the topics (`orders` or `orders:0,2`). Unreadable partitions are added to `failures`.
+pub async fn find(
+    client: &Client,
+    topics: &[String],
+    failures: &mut Vec<String>,
+) -> Result<Vec<Finding>, String> {
+    let open = open::read(client, selected(client, topics).await?, failures).await;
+    examine(client, open, failures).await
 }
 
-/// The partitions that `--topic` selects. Without it, all partitions including those of internal topics.
+/// The partitions of the topics. Without topics, all partitions including those of internal topics.
 async fn selected(client: &Client, topics: &[String]) -> Result<Vec<NamedPartition>, String> {
     let mut partitions = BTreeSet::new();
     if topics.is_empty() {
@@ -166,7 +131,7 @@ fn will_end(state: &TransactionState, (topic, index): &NamedPartition) -> bool {
 /// Those of the topics that a mirror writes.
 async fn copies(client: &Client, topics: BTreeSet<Str>) -> Result<BTreeSet<Str>, String> {
     let resource = |resource_name| DescribeConfigsResource {
-        resource_type: TOPIC,
+        resource_type: type_of(EntityKind::Topic),
         resource_name,
         configuration_keys: Some(vec![Str::from_static(TOPIC_MIRROR)]),
         ..Default::default()
@@ -186,11 +151,12 @@ async fn copies(client: &Client, topics: BTreeSet<Str>) -> Result<BTreeSet<Str>,
     Ok(copies)
 }
 
-pub(super) async fn abort(
+/// Aborts a hanging transaction in one partition, and returns its producer id.
+pub async fn abort(
     client: &Client,
     (topic, index): NamedPartition,
     start_offset: i64,
-) -> Result<Output, String> {
+) -> Result<i64, String> {
     let mut failures = Vec::new();
     let mut open =
         open::read(client, existing(client, &topic, Some(vec![index])).await?, &mut failures).await;
@@ -207,16 +173,7 @@ pub(super) async fn abort(
         return Err(format!("the transaction was not aborted: {why}"));
     }
     open::write_marker(client, &finding.partition, &finding.producer, false).await?;
-    let mut output = Output::new(&["topic", "partition", "start_offset", "producer_id", "aborted"]);
-    let producer_id = finding.producer.producer_id;
-    output.row(vec![
-        topic.as_str().into(),
-        index.into(),
-        start_offset.into(),
-        producer_id.into(),
-        true.into(),
-    ]);
-    Ok(output)
+    Ok(finding.producer.producer_id)
 }
 
 /// The reason why a marker could abort one part of a transaction that commits elsewhere.

@@ -1,54 +1,37 @@
-//! Connects to the source of a mirror and finds its topics and partitions that are not mirrored.
+//! Finds the topics and partitions of a source that are not mirrored.
 //!
 //! Commands that compare the clusters start from the metadata of the source, because a topic that is missing entirely
 //! does not appear in the local mirror state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::time::Duration;
 
-use admin::client::{Client, in_words};
-use admin::patience::{Deadline, Patience};
 use metadata::Mirror;
 use metadata::mirrors::{TOPIC_MIRROR, TOPIC_SOURCE_ID};
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::{ErrorCode, Str};
-use wire::client::{CallError, ClusterError};
 
 use super::{Known, all_known};
-use crate::cli::EntityKind;
-use crate::client_config;
-use crate::commands::config as configs;
+use crate::client::Client;
+use crate::configs::{self, EntityKind};
+use crate::patience::{Deadline, Patience};
 
 /// A mirror adds new topics and partitions within seconds.
 const ADDED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Connects to the source cluster configured in `file` and checks that a broker responds.
-pub(super) async fn connect(client: &Client, file: &Path) -> Result<Client, String> {
-    let source = Client::new(client.host.clone(), &client_config::of_file(file)?, false);
-    match source.cluster.refresh(Some(&[])).await {
-        Ok(_) => Ok(source),
-        Err(ClusterError::Call(CallError::Connect { peer, reason })) => Err(format!(
-            "cannot connect to the source at {peer} ({reason}): check that the broker is running and that bootstrap.servers in {} is correct",
-            file.display()
-        )),
-        Err(error) => Err(format!("the source in {}: {}", file.display(), in_words(error))),
-    }
-}
-
 /// Whether a mirror copies a topic of its source.
-pub(super) fn is_wanted(mirror: &Mirror, topic: &MetadataResponseTopic) -> bool {
+pub fn is_wanted(mirror: &Mirror, topic: &MetadataResponseTopic) -> bool {
     let is_there = topic.error_code == ErrorCode::None.code() && !topic.partitions.is_empty();
     is_there && !topic.is_internal && topic.name.as_ref().is_some_and(|name| mirror.has_topic(name))
 }
 
 /// One message for each source topic that is not fully mirrored.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct NotCopied {
+pub struct NotCopied {
     /// The mirror is expected to copy these.
-    pub(super) missing: Vec<String>,
+    pub missing: Vec<String>,
     /// Topics that the mirror skips because local topics have the same names.
-    pub(super) clashes: Vec<String>,
+    pub clashes: Vec<String>,
     /// The mirror has reported a reason, so waiting does not help.
     is_refused: bool,
 }
@@ -96,7 +79,7 @@ impl NotCopied {
 
 /// Returns the mirror state that the leaders report, and the source topics that are not fully mirrored. Waits while the
 /// mirror may still add them.
-pub(super) async fn compare(
+pub async fn compare(
     client: &Client,
     source: &Client,
     mirror: &Mirror,
@@ -163,7 +146,7 @@ async fn counterpart(client: &Client, topic: &Str) -> Result<Counterpart, String
     })
 }
 
-pub(super) async fn was_cut_over(client: &Client, topic: &Str) -> Result<bool, String> {
+pub async fn was_cut_over(client: &Client, topic: &Str) -> Result<bool, String> {
     Ok(counterpart(client, topic).await? == Counterpart::CutOver)
 }
 

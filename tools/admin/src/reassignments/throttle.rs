@@ -10,14 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::client::Client;
-use admin::cluster_state::{self, ClusterState};
 use protocol::Str;
 
-use super::file::Assignment;
-use crate::cli::EntityKind;
-use crate::commands::config;
-use crate::output::Output;
+use super::Assignment;
+use crate::Remarks;
+use crate::client::Client;
+use crate::cluster_state::{self, ClusterState};
+use crate::configs::{self, EntityKind};
 
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
@@ -39,11 +38,11 @@ struct Moves {
 
 /// The throttled replicas by topic.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Throttle(BTreeMap<Str, Moves>);
+pub struct Throttle(BTreeMap<Str, Moves>);
 
 impl Throttle {
     /// Covers both new and running moves, because a topic has one list for all its partitions.
-    pub(super) fn new(state: &ClusterState, begins: &Assignment) -> Throttle {
+    pub fn new(state: &ClusterState, begins: &Assignment) -> Throttle {
         let targets: BTreeMap<_, _> = begins.iter().map(|(key, target)| (key, target)).collect();
         let mut topics: BTreeMap<Str, Moves> = BTreeMap::new();
         for p in &state.partitions {
@@ -63,7 +62,7 @@ impl Throttle {
         Throttle(topics)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -74,7 +73,7 @@ impl Throttle {
 
     /// Sets the throttle before the moves start. Skips brokers that are down: they copy nothing and cannot be
     /// configured.
-    pub(super) async fn set(
+    pub async fn set(
         &self,
         client: &Client,
         state: &ClusterState,
@@ -84,22 +83,22 @@ impl Throttle {
             let (sources, destinations) = (listed(&moves.sources), listed(&moves.destinations));
             let changes =
                 [(LEADER_REPLICAS, Some(sources.as_str())), (FOLLOWER_REPLICAS, Some(destinations.as_str()))];
-            config::change(client, EntityKind::Topic, topic, &changes).await?;
+            configs::change(client, EntityKind::Topic, topic, &changes).await?;
         }
         let rate = bytes_per_second.to_string();
         let is_up = |id: &i32| state.brokers.get(id).is_some_and(|broker| !broker.is_fenced);
         for id in self.brokers().into_iter().filter(is_up) {
             let changes = [(LEADER_RATE, Some(rate.as_str())), (FOLLOWER_RATE, Some(rate.as_str()))];
-            config::change(client, EntityKind::Broker, &id.to_string(), &changes).await?;
+            configs::change(client, EntityKind::Broker, &id.to_string(), &changes).await?;
         }
         Ok(())
     }
 
     /// Clears the throttle after the move, or explains how to clear it later. `is_moving` refers to log directory
     /// moves.
-    pub(super) async fn end(&self, client: &Client, is_moving: bool, output: &mut Output) {
-        if is_moving || !clear_if_done(client, self.0.keys(), output).await {
-            output.note(
+    pub async fn end(&self, client: &Client, is_moving: bool, remarks: &mut Remarks) {
+        if is_moving || !clear_if_done(client, self.0.keys(), remarks).await {
+            remarks.note(
                 "the throttle stays while replicas are moving: to clear it afterwards, run `weir partition \
                  reassign --verify` with the same topics or file",
             );
@@ -115,24 +114,24 @@ fn listed(replicas: &Replicas) -> String {
 }
 
 /// Clears the throttles, unless any reassignment is running in the cluster. In that case returns false.
-pub(super) async fn clear_if_done<'a>(
+pub async fn clear_if_done<'a>(
     client: &Client,
     topics: impl Iterator<Item = &'a Str>,
-    output: &mut Output,
+    remarks: &mut Remarks,
 ) -> bool {
     match cluster_state::reassignments(client).await {
         Ok(ongoing) if !ongoing.is_empty() => return false,
-        Ok(_) => clear(client, topics, output).await,
-        Err(why) => output.failure(format!("the throttles were not cleared: {why}")),
+        Ok(_) => clear(client, topics, remarks).await,
+        Err(why) => remarks.failure(format!("the throttles were not cleared: {why}")),
     }
     true
 }
 
 /// Clears the throttles of the topics and of all brokers, because there is no record of which brokers were involved.
-pub(super) async fn clear<'a>(client: &Client, topics: impl Iterator<Item = &'a Str>, output: &mut Output) {
+pub async fn clear<'a>(client: &Client, topics: impl Iterator<Item = &'a Str>, remarks: &mut Remarks) {
     let brokers = match cluster_state::brokers(client).await {
         Ok(brokers) => brokers,
-        Err(why) => return output.failure(format!("the throttles were not cleared: {why}")),
+        Err(why) => return remarks.failure(format!("the throttles were not cleared: {why}")),
     };
     let (up, down): (Vec<i32>, Vec<i32>) = brokers.keys().copied().partition(|id| !brokers[id].is_fenced);
     let of_topics = topics.map(|topic| (EntityKind::Topic, topic.to_string()));
@@ -146,13 +145,13 @@ pub(super) async fn clear<'a>(client: &Client, topics: impl Iterator<Item = &'a 
         match clear_one(client, kind, &name, configs).await {
             Ok(true) => cleared.push(format!("{word} {name}")),
             Ok(false) => {}
-            Err(why) => output.failure(format!("the throttle of {word} {name} was not cleared: {why}")),
+            Err(why) => remarks.failure(format!("the throttle of {word} {name} was not cleared: {why}")),
         }
     }
     if !cleared.is_empty() {
-        output.note(format!("throttles are cleared: {}", cleared.join(", ")));
+        remarks.note(format!("throttles are cleared: {}", cleared.join(", ")));
         for id in down {
-            output.note(format!(
+            remarks.note(format!(
                 "broker {id} is down, so any throttle on it remains; run --verify when it is back"
             ));
         }
@@ -166,10 +165,10 @@ async fn clear_one(
     name: &str,
     configs: &[&'static str],
 ) -> Result<bool, String> {
-    let own = config::own(client, kind, name, configs).await?;
+    let own = configs::own(client, kind, name, configs).await?;
     let changes: Vec<(&str, Option<&str>)> = own.iter().map(|name| (name.as_str(), None)).collect();
     if !changes.is_empty() {
-        config::change(client, kind, name, &changes).await?;
+        configs::change(client, kind, name, &changes).await?;
     }
     Ok(!changes.is_empty())
 }
@@ -177,7 +176,7 @@ async fn clear_one(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use admin::cluster_state::PartitionState;
+    use crate::cluster_state::PartitionState;
 
     fn partition(topic: &'static str, index: i32, replicas: &[i32], adding: &[i32]) -> PartitionState {
         PartitionState {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admin::client::{Client, in_words, told};
+use futures_util::future::join_all;
 use protocol::Str;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::ProducerState;
@@ -10,57 +10,57 @@ use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableT
 use protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
 use wire::client::{ClusterError, NamedPartition, Node};
 
-use super::coordinators::RETRY_WAIT;
+use super::retried;
+use crate::client::{Client, in_words, told};
 
 const PARTITIONS_PER_REQUEST: usize = 500;
 
 /// Open transactions by partition and start offset.
-pub(crate) type OpenTransactions = BTreeMap<(NamedPartition, i64), ProducerState>;
+pub type OpenTransactions = BTreeMap<(NamedPartition, i64), ProducerState>;
 type Responses = BTreeMap<NamedPartition, Result<Vec<ProducerState>, ClusterError>>;
 
 /// Those of `producers` that have an open transaction.
-pub(crate) async fn read(
+pub async fn read(
     client: &Client,
     partitions: Vec<NamedPartition>,
     failures: &mut Vec<String>,
 ) -> OpenTransactions {
-    let all = producers(client, partitions, failures).await.into_iter();
-    let open = all.filter(|(_, producer)| producer.current_txn_start_offset >= 0);
+    let (all, errors) = producers(client, &partitions).await;
+    failures.extend(errors.into_iter().map(in_words));
+    let open = all.into_iter().filter(|(_, producer)| producer.current_txn_start_offset >= 0);
     open.map(|(partition, producer)| ((partition, producer.current_txn_start_offset), producer)).collect()
 }
 
-/// The transactional producers of the partitions. Waits for leader elections, and adds a message to `failures` for each
+/// The transactional producers of the partitions. Waits for leader elections, and returns an error for each
 /// partition that cannot be read.
-pub(crate) async fn producers(
+pub async fn producers(
     client: &Client,
-    mut partitions: Vec<NamedPartition>,
-    failures: &mut Vec<String>,
-) -> Vec<(NamedPartition, ProducerState)> {
-    let clock = client.host.clock();
-    let deadline = clock.now() + client.timeout;
-    let mut found = Vec::new();
-    while !partitions.is_empty() {
-        let mut responses = Responses::new();
-        let by_leader = client.cluster.by_leader(std::mem::take(&mut partitions), true, &mut responses).await;
-        for (leader, led) in by_leader.values() {
-            for chunk in led.chunks(PARTITIONS_PER_REQUEST) {
-                describe_producers(&leader.node, chunk, &mut responses).await;
-            }
-        }
-        for (partition, response) in responses {
-            match response {
-                Ok(producers) => {
-                    found.extend(producers.into_iter().map(|p| (partition.clone(), p)));
-                }
-                Err(error) if error.is_retriable() && clock.now() < deadline => partitions.push(partition),
-                Err(error) => failures.push(in_words(error)),
-            }
-        }
-        if !partitions.is_empty() {
-            clock.sleep(RETRY_WAIT).await;
+    partitions: &[NamedPartition],
+) -> (Vec<(NamedPartition, ProducerState)>, Vec<ClusterError>) {
+    let is_transient =
+        |all: &Responses| all.values().any(|r| r.as_ref().is_err_and(ClusterError::is_retriable));
+    let (mut found, mut errors) = (Vec::new(), Vec::new());
+    for (partition, response) in retried(client, || ask_leaders(client, partitions), is_transient).await {
+        match response {
+            Ok(producers) => found.extend(producers.into_iter().map(|p| (partition.clone(), p))),
+            Err(error) => errors.push(error),
         }
     }
-    found
+    (found, errors)
+}
+
+async fn ask_leaders(client: &Client, partitions: &[NamedPartition]) -> Responses {
+    let mut responses = Responses::new();
+    let by_leader = client.cluster.by_leader(partitions.to_vec(), true, &mut responses).await;
+    let calls = by_leader.into_values().map(|(leader, led)| async move {
+        let mut responses = Responses::new();
+        for chunk in led.chunks(PARTITIONS_PER_REQUEST) {
+            describe_producers(&leader.node, chunk, &mut responses).await;
+        }
+        responses
+    });
+    responses.extend(join_all(calls).await.into_iter().flatten());
+    responses
 }
 
 async fn describe_producers(leader: &Node, partitions: &[NamedPartition], responses: &mut Responses) {
@@ -87,7 +87,7 @@ async fn describe_producers(leader: &Node, partitions: &[NamedPartition], respon
 }
 
 /// Ends an open transaction without its coordinator. There is no retry, because `producer` would be outdated.
-pub(crate) async fn write_marker(
+pub async fn write_marker(
     client: &Client,
     (topic, index): &NamedPartition,
     producer: &ProducerState,

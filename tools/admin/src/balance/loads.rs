@@ -3,22 +3,22 @@
 
 use std::collections::BTreeMap;
 
-use admin::client::Client;
-use admin::cluster_state::{ClusterState, PartitionState};
-use admin::offsets::{EARLIEST, LATEST};
 use protocol::ErrorCode;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::client::{ClusterError, NamedPartition};
 
 use super::plan::{Broker, Part, Partition};
-use crate::commands::cluster::log_dirs_of;
+use crate::client::Client;
+use crate::cluster_state::{ClusterState, PartitionState};
+use crate::log_dirs::log_dirs_of;
+use crate::offsets::{EARLIEST, LATEST};
 
 type Offsets = BTreeMap<NamedPartition, Result<i64, ClusterError>>;
 
 const TRAFFIC_SECONDS: i64 = 600;
 
 #[derive(Debug, Default)]
-pub(crate) struct Loads {
+pub struct Loads {
     pub brokers: Vec<Broker>,
     /// In the order of `ClusterState::partitions`.
     pub partitions: Vec<Partition>,

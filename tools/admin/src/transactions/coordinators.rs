@@ -4,9 +4,7 @@
 //! Their transactions would appear to be hanging, so `of_producers` fails in these cases.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use admin::client::{Client, in_words, told};
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::list_transactions_response::TransactionState as Listed;
 use protocol::messages::{
@@ -14,20 +12,23 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, InternalTopic, Str};
 
-pub(super) const RETRY_WAIT: Duration = Duration::from_millis(100);
-pub(super) const OFFLINE: &str = "a partition of __transaction_state has no leader; \
+use super::{OPEN_STATES, retried};
+use crate::client::{Client, in_words, told};
+use crate::each_broker;
+
+pub const OFFLINE: &str = "a partition of __transaction_state has no leader; \
     `weir topic describe __transaction_state --unavailable` shows it";
 
 /// The leader of a partition of `__transaction_state`.
 #[derive(PartialEq, Eq)]
-pub(crate) struct Leader {
+pub struct Leader {
     /// -1 if the partition is offline.
-    pub(crate) broker_id: i32,
+    pub broker_id: i32,
     epoch: i32,
 }
 
 /// The leaders in partition order. Empty if the cluster has never had a transactional producer.
-pub(crate) async fn leaders(client: &Client) -> Result<Vec<Leader>, String> {
+pub async fn leaders(client: &Client) -> Result<Vec<Leader>, String> {
     let name = InternalTopic::TransactionState.name();
     let topics = client.metadata(Some(&[name.to_owned()])).await?.topics;
     let mut topic = topics.into_iter().next().ok_or_else(|| format!("the broker did not describe {name}"))?;
@@ -39,25 +40,27 @@ pub(crate) async fn leaders(client: &Client) -> Result<Vec<Leader>, String> {
 }
 
 /// The matching ids of one broker. Waits while it loads them.
-pub(crate) async fn list(
+pub async fn list(
     client: &Client,
     broker_id: i32,
     request: &ListTransactionsRequest,
 ) -> Result<Vec<Listed>, String> {
-    let clock = client.host.clock();
-    let deadline = clock.now() + client.timeout;
-    loop {
-        let response = client.call_broker(broker_id, request).await?;
-        if !ErrorCode::from_code(response.error_code).is_retriable() || clock.now() >= deadline {
-            told(&format!("cannot list the transactions of broker {broker_id}"), response.error_code, None)?;
-            return Ok(response.transaction_states);
-        }
-        clock.sleep(RETRY_WAIT).await;
-    }
+    let call = || client.call_broker(broker_id, request);
+    let response = retried(client, call, |r| r.as_ref().is_ok_and(|r| is_retriable(r.error_code))).await?;
+    check_list(broker_id, response.error_code)?;
+    Ok(response.transaction_states)
+}
+
+fn check_list(broker_id: i32, code: i16) -> Result<(), String> {
+    told(&format!("cannot list the transactions of broker {broker_id}"), code, None)
+}
+
+fn is_retriable(code: i16) -> bool {
+    ErrorCode::from_code(code).is_retriable()
 }
 
 /// The coordinator's broker id and the state of an id that must exist.
-pub(crate) async fn describe(client: &Client, id: &str) -> Result<(i32, TransactionState), String> {
+pub async fn describe(client: &Client, id: &str) -> Result<(i32, TransactionState), String> {
     if id.is_empty() {
         return Err("the transactional id is empty".to_owned());
     }
@@ -72,8 +75,30 @@ pub(crate) async fn describe(client: &Client, id: &str) -> Result<(i32, Transact
     Ok((broker_id, state))
 }
 
+/// The open transactions, oldest first. Adds a message to `failures` for each broker whose transactions are missing.
+pub async fn open(client: &Client, failures: &mut Vec<String>) -> Result<Vec<TransactionState>, String> {
+    let request = ListTransactionsRequest {
+        state_filters: OPEN_STATES.map(Str::from_static).to_vec(),
+        ..Default::default()
+    };
+    let responses = each_broker(client, &request).await?;
+    failures.extend(responses.silent);
+    let mut found = Vec::new();
+    for (broker_id, response) in responses.received {
+        failures.extend(check_list(broker_id, response.error_code).err());
+        let ids = response.transaction_states.into_iter().map(|listed| listed.transactional_id).collect();
+        match describe_at(client, broker_id, ids).await {
+            Ok(states) => found.extend(states),
+            Err(why) => failures.push(why),
+        }
+    }
+    found.retain(|state| OPEN_STATES.contains(&state.transaction_state.as_str()));
+    found.sort_by_key(|state| state.transaction_start_time_ms);
+    Ok(found)
+}
+
 /// The transactional ids that use these producer ids, by producer id.
-pub(crate) async fn of_producers(
+pub async fn of_producers(
     client: &Client,
     producer_ids: BTreeSet<i64>,
 ) -> Result<BTreeMap<i64, TransactionState>, String> {
@@ -107,18 +132,18 @@ async fn describe_at(
     ids: Vec<Str>,
 ) -> Result<Vec<TransactionState>, String> {
     let request = DescribeTransactionsRequest { transactional_ids: ids, ..Default::default() };
-    let clock = client.host.clock();
-    let deadline = clock.now() + client.timeout;
-    loop {
-        let mut states = client.call_broker(broker_id, &request).await?.transaction_states;
-        states.retain(|state| state.error_code != ErrorCode::TransactionalIdNotFound.code());
-        let code = states.iter().map(|state| state.error_code).find(|code| *code != 0).unwrap_or(0);
-        match ErrorCode::from_code(code) {
-            ErrorCode::TransactionalIdAuthorizationFailed => {
-                return Err("this requires the Describe permission on all transactional ids".to_owned());
-            }
-            error if error.is_retriable() && clock.now() < deadline => clock.sleep(RETRY_WAIT).await,
-            _ => return told(&format!("the coordinator on broker {broker_id}"), code, None).map(|()| states),
-        }
+    let call = || client.call_broker(broker_id, &request);
+    let response = retried(client, call, |r| r.as_ref().is_ok_and(|r| is_retriable(first_error(r)))).await?;
+    let code = first_error(&response);
+    if code == ErrorCode::TransactionalIdAuthorizationFailed.code() {
+        return Err("this requires the Describe permission on all transactional ids".to_owned());
     }
+    told(&format!("the coordinator on broker {broker_id}"), code, None)?;
+    Ok(response.transaction_states.into_iter().filter(|state| state.error_code == 0).collect())
+}
+
+/// An id that does not exist is no error.
+fn first_error(response: &DescribeTransactionsResponse) -> i16 {
+    let mut codes = response.transaction_states.iter().map(|state| state.error_code);
+    codes.find(|code| ![0, ErrorCode::TransactionalIdNotFound.code()].contains(code)).unwrap_or(0)
 }

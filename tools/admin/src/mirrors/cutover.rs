@@ -1,4 +1,4 @@
-//! `weir mirror cutover`: turns mirrored topics into ordinary, writable topics.
+//! The cut-over turns mirrored topics into ordinary, writable topics.
 //!
 //! ```text
 //! fenced     with --deny-writes: the source denies writes                   fence.rs
@@ -14,27 +14,24 @@
 //! with its own markers cannot follow the source any more. The command can be repeated after any failure. It changes
 //! the source only with --deny-writes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use admin::client::{Client, in_words};
-use admin::patience::{Deadline, Patience};
 use host::Instant;
 use metadata::Mirror;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
 use protocol::{ApiKey, ErrorCode, Str};
-use wire::client::{CommittedOffset, NamedPartition};
+use wire::client::NamedPartition;
 
+use super::groups;
 use super::transactions::{self, Producers};
 use super::{
-    Ends, all_known, configs, fence, known, lost_markers, mirror, offsets, set_topics, source, topic_changes,
+    Ends, all_known, fence, known, lost_markers, mirror, offsets, set_topics, source, topic_changes,
 };
-use crate::cli::{EntityKind, MirrorCutoverArgs};
-use crate::commands::group;
-use crate::output::Output;
+use crate::client::{Client, in_words};
+use crate::configs::{self, EntityKind};
+use crate::patience::{Deadline, Patience};
 
-/// Group offsets are copied every few seconds, so a longer wait does not help.
-const GROUPS_WITHIN: Duration = Duration::from_secs(30);
 /// Limits how long producers are blocked while brokers apply the change.
 const HELD_WITHIN: Duration = Duration::from_secs(30);
 const STILL_SECONDS: u64 = 5;
@@ -43,10 +40,32 @@ const STILL_FENCED_SECONDS: u64 = 1;
 /// Transactional producers that still write after this many rounds of `settle` make the cutover fail.
 const SETTLE_ROUNDS_MAX: usize = 3;
 
+/// The options of `weir mirror cutover`.
+#[derive(Default)]
+pub struct Options {
+    /// The name of the mirror.
+    pub name: String,
+    /// None if the source cluster is lost.
+    pub source: Option<Client>,
+    /// Empty for all topics of the mirror.
+    pub topics: Vec<String>,
+    pub deny_writes: bool,
+    pub still_seconds: Option<u64>,
+    pub without_groups: bool,
+}
+
+pub struct Outcome {
+    /// How long local producers were blocked.
+    pub waited_ms: u64,
+    pub topics: BTreeSet<Str>,
+    pub ends: Ends,
+    pub notes: Vec<String>,
+}
+
 /// Topics that are cut over together.
 struct Cutover<'a> {
     client: &'a Client,
-    args: &'a MirrorCutoverArgs,
+    options: &'a Options,
     deadline: Deadline,
     /// None if the source cluster is lost.
     source: Option<(Client, Mirror)>,
@@ -57,13 +76,9 @@ struct Cutover<'a> {
     notes: Vec<String>,
 }
 
-pub(super) async fn run(
-    client: &Client,
-    patience: Patience,
-    args: MirrorCutoverArgs,
-) -> Result<Output, String> {
+pub async fn run(client: &Client, patience: Patience, options: Options) -> Result<Outcome, String> {
     let clock = client.host.clock();
-    let mut cutover = Cutover::new(client, &args, patience.deadline(clock.now())).await?;
+    let mut cutover = Cutover::new(client, &options, patience.deadline(clock.now())).await?;
     let checked = if cutover.is_decided().await? { Ok(clock.now()) } else { cutover.stop_copying().await };
     let begun = match checked {
         Ok(begun) => begun,
@@ -81,50 +96,43 @@ pub(super) async fn run(
     let ends = cutover.end_transactions().await.map_err(unfinished)?;
     set_topics(client, &cutover.topics, &[(TOPIC_MIRROR, None), (TOPIC_END, None)]).await?;
     let waited_ms = u64::try_from((clock.now() - begun).as_millis()).unwrap_or(u64::MAX);
-    let facts = vec![("producers_waited_ms", waited_ms.into())];
-    let mut output = Output::about("topics", facts, &["topic", "partitions", "records"]);
-    for topic in &cutover.topics {
-        let of_topic = ends.iter().filter(|((name, _), _)| name == topic);
-        let (count, sum) = of_topic.fold((0, 0), |(count, sum), (_, end)| (count + 1, sum + end));
-        output.row(vec![topic.as_str().into(), count.into(), sum.into()]);
-    }
-    cutover.notes.into_iter().for_each(|note| output.note(note));
-    output.note("these topics are now writable in this cluster: switch their clients to it");
-    Ok(output)
+    cutover
+        .notes
+        .push("these topics are now writable in this cluster: switch their clients to it".to_owned());
+    Ok(Outcome { waited_ms, topics: cutover.topics, ends, notes: cutover.notes })
 }
 
 impl<'a> Cutover<'a> {
     /// Finds the mirrored partitions and checks that no topic or partition of the source is missing.
     async fn new(
         client: &'a Client,
-        args: &'a MirrorCutoverArgs,
+        options: &'a Options,
         deadline: Deadline,
     ) -> Result<Cutover<'a>, String> {
         let (mut source, mut notes) = (None, Vec::new());
-        let known = match &args.from {
+        let known = match &options.source {
             None => all_known(client, &deadline).await?,
-            Some(file) => {
-                let (of_file, mirror) =
-                    (source::connect(client, file).await?, mirror(client, &args.name).await?);
+            Some(cluster) => {
+                let mirror = mirror(client, &options.name).await?;
                 let (known, not_copied) =
-                    source::compare(client, &of_file, &mirror, &args.topics, &deadline).await?;
+                    source::compare(client, cluster, &mirror, &options.topics, &deadline).await?;
                 // Topics that are not mirrored fail below with a more specific error.
                 if let (Some(why), Ok(_)) =
-                    (not_copied.missing.first(), known.partitions(&args.name, &args.topics))
+                    (not_copied.missing.first(), known.partitions(&options.name, &options.topics))
                 {
                     return Err(format!(
                         "nothing was cut over: {why}. See `weir mirror describe {}` for the cause, or use --topic to cut over individual topics",
-                        args.name
+                        options.name
                     ));
                 }
                 notes = not_copied.clashes;
-                source = Some((of_file, mirror));
+                source = Some((cluster.clone(), mirror));
                 known
             }
         };
-        let partitions = known.partitions(&args.name, &args.topics)?;
+        let partitions = known.partitions(&options.name, &options.topics)?;
         let topics = partitions.iter().map(|(topic, _)| topic.clone()).collect();
-        Ok(Cutover { client, args, deadline, source, partitions, topics, producers: None, notes })
+        Ok(Cutover { client, options, deadline, source, partitions, topics, producers: None, notes })
     }
 
     /// Whether an earlier run has passed all checks and failed afterwards.
@@ -178,9 +186,9 @@ impl<'a> Cutover<'a> {
     async fn prepare(&mut self) -> Result<Instant, String> {
         let clock = self.client.host.clock();
         let Some((source, mirror)) = &self.source else { return Ok(clock.now()) };
-        let usual = if self.args.deny_writes { STILL_FENCED_SECONDS } else { STILL_SECONDS };
-        let seconds = Duration::from_secs(self.args.still.unwrap_or(usual));
-        if self.args.deny_writes && !mirror.forwards_produce {
+        let usual = if self.options.deny_writes { STILL_FENCED_SECONDS } else { STILL_SECONDS };
+        let seconds = Duration::from_secs(self.options.still_seconds.unwrap_or(usual));
+        if self.options.deny_writes && !mirror.forwards_produce {
             fence::put_up(source, &self.topics).await?;
         }
         let ends = match mirror.forwards_produce {
@@ -189,13 +197,13 @@ impl<'a> Cutover<'a> {
         };
         copied(self.client, &ends, &self.deadline).await?;
         let mut notes = Vec::new();
-        let is_fenced = self.args.deny_writes && !mirror.forwards_produce;
+        let is_fenced = self.options.deny_writes && !mirror.forwards_produce;
         let mut producers = self.settle(source, is_fenced, &mut notes).await?;
-        if !self.args.without_groups {
-            notes.extend(groups_copied(self.client, source, mirror, &self.topics).await?);
+        if !self.options.without_groups {
+            notes.extend(groups::await_copied(self.client, source, mirror, &self.topics).await?);
         }
         let begun = clock.now();
-        if self.args.deny_writes && mirror.forwards_produce {
+        if self.options.deny_writes && mirror.forwards_produce {
             // Hold local producers first, because the fence would also deny their forwarded records.
             set_topics(self.client, &self.topics, &[(TOPIC_END, Some("waiting"))]).await?;
             reached(
@@ -212,8 +220,8 @@ impl<'a> Cutover<'a> {
                 .as_ref()
                 .zip(before)
                 .is_some_and(|(now, before)| !now.written_since(&before).is_empty());
-            if has_changed && !self.args.without_groups {
-                groups_copied(self.client, source, mirror, &self.topics).await?;
+            if has_changed && !self.options.without_groups {
+                groups::await_copied(self.client, source, mirror, &self.topics).await?;
             }
         }
         self.producers = producers;
@@ -307,7 +315,7 @@ impl<'a> Cutover<'a> {
 
     /// Removes the fence first, because forwarding of produce requests to the source resumes afterwards.
     async fn undo(&self) -> Result<(), String> {
-        if let (true, Some((source, _))) = (self.args.deny_writes, &self.source) {
+        if let (true, Some((source, _))) = (self.options.deny_writes, &self.source) {
             fence::take_away(source, &self.topics).await?;
             // Wait for the ACL change to reach all source brokers.
             self.client.host.clock().sleep(Duration::from_secs(STILL_FENCED_SECONDS)).await;
@@ -323,7 +331,7 @@ fn left_behind(here: &Ends, there: &Ends) -> Option<String> {
 }
 
 /// An error message for topics whose end offsets have changed.
-pub(super) fn moved(before: &Ends, now: &Ends) -> Option<String> {
+pub fn moved(before: &Ends, now: &Ends) -> Option<String> {
     let moved = before.iter().filter(|(key, end)| now.get(*key) != Some(*end));
     in_words_of_writers(&moved.map(|((topic, _), _)| topic).collect())
 }
@@ -376,94 +384,6 @@ async fn copied(client: &Client, ends: &Ends, deadline: &Deadline) -> Result<(),
     }
 }
 
-/// Waits until groups have the same offsets here as at the source. Returns notes on groups that have moved here
-/// already.
-async fn groups_copied(
-    client: &Client,
-    source: &Client,
-    mirror: &Mirror,
-    topics: &BTreeSet<Str>,
-) -> Result<Vec<String>, String> {
-    let here = group::listed(client, &[], &[]).await?;
-    // A group has a protocol only if members have joined it.
-    let moved: BTreeSet<&str> =
-        here.iter().filter(|group| !group.protocol().is_empty()).map(|group| group.name.as_str()).collect();
-    let mut groups = group::listed(source, &[], &[]).await?;
-    groups.retain(|group| group.has_offsets() && mirror.has_group(&group.name));
-    let clock = client.host.clock();
-    let deadline = Patience { asked: Some(GROUPS_WITHIN) }.deadline(clock.now());
-    let mut notes = Vec::new();
-    for group in groups {
-        let (has_moved, group) = (moved.contains(group.name.as_str()), Str::from(group.name));
-        loop {
-            let begun = clock.now();
-            let mut there = source.cluster.committed_offsets(&group).await.map_err(in_words)?;
-            there.retain(|(topic, _), _| topics.contains(topic));
-            let here = client.cluster.committed_offsets(&group).await.map_err(in_words)?;
-            let Some(difference) = GroupDifference::of(&there, &here) else { break };
-            if has_moved {
-                notes.extend(difference.note(&group));
-                break;
-            }
-            if !deadline.pause(clock, clock.now() - begun).await {
-                // A client that assigns its partitions itself commits without being a member.
-                match difference.here > difference.there {
-                    true => break,
-                    false => return Err(difference.obstacle(&group)),
-                }
-            }
-        }
-    }
-    Ok(notes)
-}
-
-/// A partition whose committed offset differs between the clusters, preferably one where the source is ahead.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct GroupDifference {
-    partition: NamedPartition,
-    there: i64,
-    /// The local committed offset, or -1 if there is none.
-    here: i64,
-}
-
-impl GroupDifference {
-    fn of(
-        there: &BTreeMap<NamedPartition, CommittedOffset>,
-        here: &BTreeMap<NamedPartition, CommittedOffset>,
-    ) -> Option<GroupDifference> {
-        let all = there.iter().map(|(partition, committed)| GroupDifference {
-            partition: partition.clone(),
-            there: committed.offset,
-            here: here.get(partition).map_or(-1, |here| here.offset),
-        });
-        all.filter(|one| one.here != one.there).min_by_key(|one| one.here > one.there)
-    }
-
-    /// A note if a group that already runs in this cluster is behind its offset at the source.
-    fn note(&self, group: &Str) -> Option<String> {
-        let ((topic, partition), there, here) = (&self.partition, self.there, self.here);
-        (here < there).then(|| match here {
-            -1 => format!(
-                "group {group} already runs in this cluster and has no committed offset for {topic}-{partition}; its offset at the source is {there}"
-            ),
-            _ => format!(
-                "group {group} already runs in this cluster and continues at offset {here} of \
-                 {topic}-{partition}; its offset at the source is {there}"
-            ),
-        })
-    }
-
-    fn obstacle(&self, group: &Str) -> String {
-        let ((topic, partition), there, here) = (&self.partition, self.there, self.here);
-        let here = if here < 0 { "none".to_owned() } else { here.to_string() };
-        format!(
-            "group {group} has committed offset {there} of {topic}-{partition} at the source, but the copy \
-             has {here}: check the broker logs of this cluster, or use --without-groups to cut over without \
-             waiting for groups"
-        )
-    }
-}
-
 /// Waits until all partitions report `state`.
 async fn reached(
     client: &Client,
@@ -487,30 +407,5 @@ async fn reached(
             };
             return Err(format!("timed out waiting for mirroring of {}-{} to stop: {why}", open.0, open.1));
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn offsets(all: &[(i32, i64)]) -> BTreeMap<NamedPartition, CommittedOffset> {
-        let committed = |offset| CommittedOffset { offset, leader_epoch: -1, metadata: Str::default() };
-        all.iter().map(|(partition, offset)| ((Str::from("t"), *partition), committed(*offset))).collect()
-    }
-
-    #[test]
-    fn a_group_that_is_further_here_needs_no_word_and_one_that_is_behind_does() {
-        let found = |there: &[_], here: &[_]| GroupDifference::of(&offsets(there), &offsets(here));
-        assert_eq!(found(&[(0, 5)], &[(0, 5), (1, 7)]), None);
-        let further = found(&[(0, 5)], &[(0, 9)]).expect("they differ");
-        assert_eq!((further.here, further.note(&Str::from("g"))), (9, None));
-        let behind = found(&[(0, 5), (1, 8)], &[(0, 9), (1, 2)]).expect("they differ");
-        assert_eq!((behind.partition.1, behind.there, behind.here), (1, 8, 2), "the one that matters");
-        assert!(
-            behind.note(&Str::from("g")).is_some_and(|note| note.contains("continues at offset 2 of t-1"))
-        );
-        let lacking = found(&[(0, 5)], &[]).expect("they differ");
-        assert!(lacking.obstacle(&Str::from("g")).contains("the copy has none"));
     }
 }

@@ -12,8 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use admin::client::{Client, in_words};
-use admin::offsets::EARLIEST;
 use protocol::batch::{Batch, ControlRecord, ControlRecordType, batches};
 use protocol::bounds;
 use protocol::messages::describe_producers_response::ProducerState;
@@ -21,7 +19,9 @@ use wire::client::{FetchOptions, NamedPartition};
 
 use super::Ends;
 use super::transactions::{Producers, some_of};
-use crate::commands::transaction::open::write_marker;
+use crate::client::{Client, in_words};
+use crate::offsets::EARLIEST;
+use crate::transactions::open::write_marker;
 
 /// Applications are down during the search.
 const SEARCH_WITHIN: Duration = Duration::from_secs(30);
@@ -32,11 +32,7 @@ const FIRST_OFFSETS: i64 = 1_000;
 type Transaction = (i64, i32);
 
 /// Commits the open transactions that another partition proves to be committed. Returns notes for the user.
-pub(super) async fn complete(
-    client: &Client,
-    producers: &Producers,
-    ends: &Ends,
-) -> Result<Vec<String>, String> {
+pub async fn complete(client: &Client, producers: &Producers, ends: &Ends) -> Result<Vec<String>, String> {
     let mut outcomes = BTreeMap::new();
     // Cancellation is safe: the outcomes that were found so far are correct.
     let searched =
@@ -155,7 +151,7 @@ impl Scan {
 }
 
 /// Whether a batch is a commit or an abort marker. None if it is neither.
-pub(super) fn is_commit(batch: &Batch) -> Option<bool> {
+pub fn is_commit(batch: &Batch) -> Option<bool> {
     let marker = Some(batch).filter(|batch| batch.header.is_control())?;
     let record = marker.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX).ok()?.next()?.ok()?;
     match ControlRecord::read(&record).ok()??.kind() {

@@ -1,0 +1,274 @@
+//! Reads and changes the configs of topics, brokers, groups, client metrics subscriptions and mirrors.
+
+pub mod effects;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::Str;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
+use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+};
+
+use crate::client::{Client, told};
+
+/// Kafka's `AlterConfigOp.OpType`.
+pub const SET: i8 = 0;
+pub const DELETE: i8 = 1;
+pub const APPEND: i8 = 2;
+pub const SUBTRACT: i8 = 3;
+
+/// The entity name of the cluster-wide broker defaults.
+const ALL_BROKERS: &str = "default";
+
+/// The values of Kafka's `ConfigSource` that are used here.
+pub const DYNAMIC_TOPIC_CONFIG: i8 = 1;
+const DYNAMIC_BROKER_CONFIG: i8 = 2;
+pub const DEFAULT_CONFIG: i8 = 5;
+/// A Weir extension.
+const DYNAMIC_MIRROR_CONFIG: i8 = 100;
+/// The sources of configs that are set on the entity itself.
+const OWN_SOURCES: [i8; 3] = [DYNAMIC_TOPIC_CONFIG, DYNAMIC_BROKER_CONFIG, DYNAMIC_MIRROR_CONFIG];
+
+/// Weir's extension of Kafka's `ConfigResource.Type`.
+pub const MIRROR: i8 = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntityKind {
+    Topic,
+    Broker,
+    Group,
+    ClientMetrics,
+    Mirror,
+}
+
+/// A config resource, such as a topic or a broker.
+pub struct Entity {
+    pub kind: EntityKind,
+    pub name: String,
+}
+
+impl Entity {
+    /// Kafka's `ConfigResource.Type`.
+    fn resource_type(&self) -> i8 {
+        type_of(self.kind)
+    }
+
+    fn resource_name(&self) -> Str {
+        if self.is_all_brokers() { Str::default() } else { Str::from(self.name.as_str()) }
+    }
+
+    fn is_all_brokers(&self) -> bool {
+        self.kind == EntityKind::Broker && self.name == ALL_BROKERS
+    }
+
+    /// The broker to query, or None for any. Only a broker itself can report its static configuration.
+    fn broker(&self) -> Result<Option<i32>, String> {
+        if self.kind != EntityKind::Broker || self.is_all_brokers() {
+            return Ok(None);
+        }
+        let id = self.name.parse().map_err(|_| {
+            format!(
+                "invalid broker id {:?}; use an id from `weir cluster describe`, or `default` for all brokers",
+                self.name
+            )
+        });
+        id.map(Some)
+    }
+}
+
+impl std::fmt::Display for Entity {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", word(self.kind), self.name)
+    }
+}
+
+pub fn type_of(kind: EntityKind) -> i8 {
+    match kind {
+        EntityKind::Topic => 2,
+        EntityKind::Broker => 4,
+        EntityKind::ClientMetrics => 16,
+        EntityKind::Group => 32,
+        EntityKind::Mirror => MIRROR,
+    }
+}
+
+pub fn word(kind: EntityKind) -> &'static str {
+    match kind {
+        EntityKind::Topic => "topic",
+        EntityKind::Broker => "broker",
+        EntityKind::ClientMetrics => "client-metrics",
+        EntityKind::Group => "group",
+        EntityKind::Mirror => "mirror",
+    }
+}
+
+/// Describes `keys` of one entity, or all its configs. A broker must be known from earlier metadata.
+pub async fn ask(
+    client: &Client,
+    entity: &Entity,
+    keys: Option<Vec<Str>>,
+) -> Result<Vec<DescribeConfigsResult>, String> {
+    let resource = DescribeConfigsResource {
+        resource_type: entity.resource_type(),
+        resource_name: entity.resource_name(),
+        configuration_keys: keys,
+        ..Default::default()
+    };
+    let request =
+        DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, ..Default::default() };
+    let answer = match entity.broker()? {
+        Some(id) => client.call_broker(id, &request).await?,
+        None => client.call(&request).await?,
+    };
+    Ok(answer.results)
+}
+
+/// Which of these configs are set dynamically on the topic or broker.
+pub async fn own(
+    client: &Client,
+    kind: EntityKind,
+    name: &str,
+    configs: &[&'static str],
+) -> Result<Vec<Str>, String> {
+    let entity = Entity { kind, name: name.to_owned() };
+    let keys = configs.iter().map(|name| Str::from_static(name)).collect();
+    let mut found = Vec::new();
+    for result in ask(client, &entity, Some(keys)).await? {
+        told(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
+        let is_own = |c: &DescribeConfigsResourceResult| OWN_SOURCES.contains(&c.config_source);
+        found.extend(result.configs.into_iter().filter(is_own).map(|c| c.name));
+    }
+    Ok(found)
+}
+
+/// The configs set on the entity itself. Secrets are `None`.
+pub async fn set_values(
+    client: &Client,
+    kind: EntityKind,
+    name: &str,
+) -> Result<BTreeMap<String, Option<String>>, String> {
+    let entity = Entity { kind, name: name.to_owned() };
+    let mut found = BTreeMap::new();
+    for result in ask(client, &entity, None).await? {
+        told(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
+        let own = result.configs.into_iter().filter(|c| OWN_SOURCES.contains(&c.config_source));
+        found.extend(own.map(|c| (c.name.to_string(), c.value.map(|value| value.to_string()))));
+    }
+    Ok(found)
+}
+
+/// The names of all entities of a kind that exists only as configs.
+pub async fn names(client: &Client, kind: EntityKind) -> Result<Vec<String>, String> {
+    let all = every_entity(client, kind, Vec::new()).await?;
+    Ok(all.into_iter().map(|entity| entity.name).collect())
+}
+
+/// Sets configs of one entity. `None` deletes a config.
+pub async fn change(
+    client: &Client,
+    kind: EntityKind,
+    name: &str,
+    changes: &[(&str, Option<&str>)],
+) -> Result<(), String> {
+    let entity = Entity { kind, name: name.to_owned() };
+    let operation = |value: &Option<&str>| if value.is_some() { SET } else { DELETE };
+    let configs = changes.iter().map(|(name, value)| alterable(name, operation(value), *value)).collect();
+    send(client, &entity, configs, false).await
+}
+
+pub async fn every_entity(
+    client: &Client,
+    kind: EntityKind,
+    mut brokers: Vec<String>,
+) -> Result<Vec<Entity>, String> {
+    let names: BTreeSet<String> = match kind {
+        EntityKind::Topic => {
+            let topics = client.metadata(None).await?.topics;
+            topics.iter().filter_map(|t| t.name.as_ref().map(Str::to_string)).collect()
+        }
+        EntityKind::Broker => {
+            brokers.push(ALL_BROKERS.to_owned());
+            brokers.into_iter().collect()
+        }
+        EntityKind::Group | EntityKind::ClientMetrics | EntityKind::Mirror => {
+            let request =
+                ListConfigResourcesRequest { resource_types: vec![type_of(kind)], ..Default::default() };
+            let answer = client.call(&request).await?;
+            told("cannot list config resources", answer.error_code, None)?;
+            answer.config_resources.iter().map(|r| r.resource_name.to_string()).collect()
+        }
+    };
+    Ok(names.into_iter().map(|name| Entity { kind, name }).collect())
+}
+
+/// Kafka's `DescribeConfigsResponse.ConfigSource`.
+pub fn source(code: i8) -> &'static str {
+    match code {
+        DYNAMIC_TOPIC_CONFIG => "DYNAMIC_TOPIC_CONFIG",
+        DYNAMIC_BROKER_CONFIG => "DYNAMIC_BROKER_CONFIG",
+        3 => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+        4 => "STATIC_BROKER_CONFIG",
+        DEFAULT_CONFIG => "DEFAULT_CONFIG",
+        6 => "DYNAMIC_BROKER_LOGGER_CONFIG",
+        7 => "DYNAMIC_CLIENT_METRICS_CONFIG",
+        8 => "DYNAMIC_GROUP_CONFIG",
+        DYNAMIC_MIRROR_CONFIG => "DYNAMIC_MIRROR_CONFIG",
+        _ => "UNKNOWN",
+    }
+}
+
+pub fn alterable(name: &str, config_operation: i8, value: Option<&str>) -> AlterableConfig {
+    AlterableConfig {
+        name: Str::from(name),
+        config_operation,
+        value: value.map(Str::from),
+        ..Default::default()
+    }
+}
+
+pub async fn send(
+    client: &Client,
+    entity: &Entity,
+    configs: Vec<AlterableConfig>,
+    dry_run: bool,
+) -> Result<(), String> {
+    let resource = AlterConfigsResource {
+        resource_type: entity.resource_type(),
+        resource_name: entity.resource_name(),
+        configs,
+        ..Default::default()
+    };
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![resource],
+        validate_only: dry_run,
+        ..Default::default()
+    };
+    let answer = match entity.broker()? {
+        Some(id) => {
+            client.metadata(Some(&[])).await?;
+            client.call_broker(id, &request).await?
+        }
+        None => client.call(&request).await?,
+    };
+    for result in &answer.responses {
+        let what = format!("{entity} was not changed");
+        told(&what, result.error_code, result.error_message.as_ref())?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_brokers_have_no_name_on_the_wire_and_only_they() {
+        let entity = |kind| Entity { kind, name: ALL_BROKERS.to_owned() };
+        assert_eq!(entity(EntityKind::Broker).resource_name(), "");
+        assert_eq!(entity(EntityKind::Topic).resource_name(), "default");
+        assert!(Entity { kind: EntityKind::Broker, name: "one".to_owned() }.broker().is_err());
+    }
+}

@@ -1,0 +1,146 @@
+//! Groups of all four types: classic, consumer, share and streams.
+
+pub mod describe;
+pub mod in_flight;
+pub mod lag;
+pub mod offsets;
+pub mod positions;
+pub mod reset;
+pub mod share_offsets;
+pub mod topology;
+
+use std::collections::BTreeMap;
+
+use protocol::Str;
+use protocol::messages::list_groups_response::ListedGroup;
+use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest};
+use wire::client::{CommittedOffset, NamedPartition};
+
+use crate::client::{Client, in_words, told};
+use crate::each_broker;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum GroupType {
+    #[default]
+    Classic,
+    Consumer,
+    Share,
+    Streams,
+}
+
+impl GroupType {
+    pub fn name(self) -> &'static str {
+        match self {
+            GroupType::Classic => "classic",
+            GroupType::Consumer => "consumer",
+            GroupType::Share => "share",
+            GroupType::Streams => "streams",
+        }
+    }
+}
+
+/// A group as a broker lists it.
+pub struct Listed {
+    pub name: String,
+    /// `classic`, `consumer` and so on. None if the broker does not report group types.
+    pub kind: Option<String>,
+    protocol: String,
+    pub state: Option<String>,
+    pub coordinator: i32,
+}
+
+impl Listed {
+    /// Other protocols, such as those of share groups, Connect and the schema registry, commit no offsets.
+    pub fn has_offsets(&self) -> bool {
+        matches!(self.protocol.as_str(), "consumer" | "streams" | "")
+    }
+
+    pub fn is_share(&self) -> bool {
+        self.protocol == GroupType::Share.name()
+    }
+
+    /// Whether the group has committed offsets or start offsets, which a mirror copies.
+    pub fn has_positions(&self) -> bool {
+        self.has_offsets() || self.is_share()
+    }
+
+    /// Reads these offsets of the group from any cluster.
+    pub async fn positions(
+        &self,
+        cluster: &Client,
+    ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, String> {
+        match self.is_share() {
+            true => share_offsets::read(cluster, &self.name).await.map(offsets::plain),
+            false => {
+                cluster.cluster.committed_offsets(&Str::from(self.name.as_str())).await.map_err(in_words)
+            }
+        }
+    }
+
+    /// `share`, `streams`, `connect` and so on.
+    pub fn protocol(&self) -> &str {
+        &self.protocol
+    }
+
+    /// Brokers before Kafka 2.6 do not report the state.
+    pub fn has_members(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| !["Empty", "Dead"].contains(&state.as_str()))
+    }
+}
+
+/// The responses of all brokers to ListGroups.
+#[derive(Default)]
+pub struct Listing {
+    /// Sorted by name, each with the id of its coordinator.
+    pub groups: Vec<(i32, ListedGroup)>,
+    /// A message for each broker whose groups are missing.
+    pub missing: Vec<String>,
+}
+
+impl Listing {
+    pub async fn read(client: &Client, request: &ListGroupsRequest) -> Result<Listing, String> {
+        let responses = each_broker(client, request).await?;
+        let mut listing = Listing { groups: Vec::new(), missing: responses.silent };
+        for (id, response) in responses.received {
+            let listed = told(&format!("cannot list the groups of broker {id}"), response.error_code, None);
+            listing.missing.extend(listed.err());
+            listing.groups.extend(response.groups.into_iter().map(|group| (id, group)));
+        }
+        listing.groups.sort_unstable_by(|a, b| a.1.group_id.cmp(&b.1.group_id));
+        Ok(listing)
+    }
+
+    /// Fails if any groups are missing.
+    pub fn complete(self) -> Result<Vec<(i32, ListedGroup)>, String> {
+        self.missing.into_iter().next().map_or(Ok(self.groups), Err)
+    }
+}
+
+/// The groups of every broker, by name.
+pub async fn listed(client: &Client, types: &[String], states: &[String]) -> Result<Vec<Listed>, String> {
+    let texts = |all: &[String]| all.iter().map(|t| Str::from(t.as_str())).collect();
+    let request =
+        ListGroupsRequest { types_filter: texts(types), states_filter: texts(states), ..Default::default() };
+    let known = |text: &Str| Some(text.to_string()).filter(|text| !text.is_empty());
+    let listed = |(coordinator, group): (i32, ListedGroup)| Listed {
+        name: group.group_id.to_string(),
+        kind: known(&group.group_type),
+        protocol: group.protocol_type.to_string(),
+        state: known(&group.group_state),
+        coordinator,
+    };
+    Ok(Listing::read(client, &request).await?.complete()?.into_iter().map(listed).collect())
+}
+
+/// Deletes a group without members, including its offsets.
+pub async fn delete(client: &Client, name: &str) -> Result<(), String> {
+    let group = Str::from(name);
+    let request = DeleteGroupsRequest { groups_names: vec![group.clone()], ..Default::default() };
+    let code_of = |response: &DeleteGroupsResponse| response.results.first().map_or(0, |r| r.error_code);
+    let response = client.cluster.call_coordinator(&group, &request, code_of).await.map_err(in_words)?;
+    told(&format!("group {name} was not deleted"), code_of(&response), None)
+}
+
+pub fn not_found(name: &str) -> String {
+    format!("group {name} does not exist; see `weir group list`")
+}

@@ -1,0 +1,237 @@
+//! The state of mirrors, as the leaders of their copies report it.
+
+pub mod cutover;
+pub mod fence;
+mod groups;
+pub mod lost_markers;
+pub mod source;
+pub mod transactions;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::Mirror;
+use protocol::messages::describe_log_dirs_response::MirrorLook;
+use protocol::messages::{
+    DescribeLogDirsRequest, IncrementalAlterConfigsRequest, incremental_alter_configs_request,
+};
+use protocol::{Str, config};
+use wire::client::NamedPartition;
+
+use crate::client::{Client, in_words, told};
+use crate::configs::{self, DELETE, EntityKind, SET};
+use crate::each_broker;
+use crate::offsets::{self, LATEST};
+use crate::patience::Deadline;
+
+/// A mirrored partition, as reported by its leader.
+pub struct Copied {
+    pub leader: i32,
+    pub mirror: Str,
+    pub state: Str,
+    pub obstacle: Str,
+    pub source_end: i64,
+    pub behind_ms: i64,
+}
+
+impl Copied {
+    /// The records that remain to be copied if the copy ends at `end`. None if the source has not responded yet.
+    pub fn lag(&self, end: i64) -> Option<i64> {
+        (self.source_end >= 0).then(|| (self.source_end - end).max(0))
+    }
+}
+
+/// The state of a whole mirror.
+pub struct Summary {
+    /// The bootstrap servers of the source.
+    pub source: Option<String>,
+    pub state: &'static str,
+    pub topics: usize,
+    pub partitions: usize,
+    pub behind_ms: Option<i64>,
+    pub refused_topics: usize,
+    pub obstacle: Option<Str>,
+}
+
+/// End offsets by partition.
+pub type Ends = BTreeMap<NamedPartition, i64>;
+
+/// The mirror state reported by all brokers.
+#[derive(Default)]
+pub struct Known {
+    pub copies: BTreeMap<NamedPartition, Copied>,
+    /// The brokers' reports by mirror name.
+    pub looks: BTreeMap<Str, Vec<MirrorLook>>,
+    /// Errors of live brokers that did not respond. The partitions that they lead are missing from `copies`.
+    pub silent: Vec<String>,
+}
+
+impl Known {
+    /// `settings` is the result of `settings_of`.
+    pub fn summary(&self, name: &str, settings: &BTreeMap<String, Option<String>>) -> Summary {
+        let copies: Vec<_> = self.copies.iter().filter(|(_, copy)| *copy.mirror == *name).collect();
+        let topics: BTreeSet<&Str> = copies.iter().map(|((topic, _), _)| topic).collect();
+        let looks = self.looks.get(name).map(Vec::as_slice).unwrap_or_default();
+        let failure = looks.iter().map(|look| &look.failure).find(|failure| !failure.is_empty());
+        let stopped = copies.iter().find(|(_, copy)| *copy.state == *"diverged");
+        let is_returned = !copies.is_empty() && copies.iter().all(|(_, copy)| *copy.state == *"returned");
+        let is_paused = settings.get("paused").is_some_and(|value| value.as_deref() == Some("true"));
+        let state = match (is_paused, failure, stopped) {
+            (true, ..) => "paused",
+            (_, Some(_), _) => "unreachable",
+            (_, _, Some(_)) => "diverged",
+            _ if is_returned => "returned",
+            _ => "copying",
+        };
+        let obstacle = failure.or(stopped.map(|(_, copy)| &copy.obstacle));
+        Summary {
+            source: settings.get("bootstrap.servers").cloned().flatten(),
+            state,
+            topics: topics.len(),
+            partitions: copies.len(),
+            behind_ms: copies.iter().map(|(_, copy)| copy.behind_ms.max(0)).max(),
+            refused_topics: looks.iter().map(|look| look.refused.len()).sum(),
+            obstacle: obstacle.cloned(),
+        }
+    }
+
+    /// The mirrored partitions, limited to `topics` if any are given.
+    pub fn partitions(&self, mirror: &str, topics: &[String]) -> Result<Vec<NamedPartition>, String> {
+        let is_asked = |topic: &Str| topics.is_empty() || topics.iter().any(|asked| **asked == **topic);
+        let asked =
+            self.copies.iter().filter(|((topic, _), copy)| *copy.mirror == *mirror && is_asked(topic));
+        let (found, returned): (Vec<_>, Vec<_>) = asked.partition(|(_, copy)| *copy.state != *"returned");
+        if let Some(((topic, _), _)) = returned.first().filter(|_| !topics.is_empty() || found.is_empty()) {
+            return Err(format!(
+                "topic {topic} was rolled back: delete it in this cluster to mirror it again"
+            ));
+        }
+        let found: Vec<NamedPartition> = found.into_iter().map(|(key, _)| key.clone()).collect();
+        let lacking = topics.iter().find(|topic| !found.iter().any(|(name, _)| **name == ***topic));
+        match lacking {
+            Some(topic) => Err(format!("mirror {mirror} has no copy of topic {topic}")),
+            None if found.is_empty() => Err(format!(
+                "mirror {mirror} has no mirrored topics: none was created yet, or all were cut over; see `weir mirror list`"
+            )),
+            None => Ok(found),
+        }
+    }
+}
+
+/// Like `known`, but retries until every live broker has responded.
+pub async fn all_known(client: &Client, deadline: &Deadline) -> Result<Known, String> {
+    let clock = client.host.clock();
+    loop {
+        let begun = clock.now();
+        let known = known(client).await?;
+        let Some(why) = known.silent.first() else { return Ok(known) };
+        if !deadline.pause(clock, clock.now() - begun).await {
+            return Err(why.clone());
+        }
+    }
+}
+
+pub async fn known(client: &Client) -> Result<Known, String> {
+    client.metadata(None).await?; // Loads the leaders, for the offset requests that usually follow.
+    let responses =
+        each_broker(client, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await?;
+    let mut known = Known { silent: responses.silent, ..Known::default() };
+    for (leader, answer) in responses.received {
+        told(&format!("cannot describe the log directories of broker {leader}"), answer.error_code, None)?;
+        for look in answer.mirrors {
+            known.looks.entry(look.name.detached()).or_default().push(look);
+        }
+        for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
+            for p in topic.partitions.iter().filter(|p| !p.mirror.is_empty()) {
+                let copied = Copied {
+                    leader,
+                    mirror: p.mirror.detached(),
+                    state: p.mirror_state.detached(),
+                    obstacle: p.mirror_obstacle.detached(),
+                    source_end: p.source_end_offset,
+                    behind_ms: p.mirror_behind_ms,
+                };
+                known.copies.insert((topic.name.detached(), p.partition_index), copied);
+            }
+        }
+    }
+    Ok(known)
+}
+
+/// The configs set for a mirror. Secrets are None.
+pub async fn settings_of(client: &Client, name: &str) -> Result<BTreeMap<String, Option<String>>, String> {
+    let set = configs::set_values(client, EntityKind::Mirror, name).await?;
+    if set.is_empty() {
+        return Err(format!("there is no mirror {name}; see `weir mirror list`"));
+    }
+    Ok(set)
+}
+
+pub async fn set_paused(client: &Client, name: &str, is_paused: bool) -> Result<(), String> {
+    settings_of(client, name).await?;
+    let value = if is_paused { "true" } else { "false" };
+    configs::change(client, EntityKind::Mirror, name, &[("paused", Some(value))]).await
+}
+
+/// Notes about everything that is not copied.
+pub fn left_out(looks: &[MirrorLook]) -> Vec<String> {
+    let refused = looks.iter().flat_map(|look| &look.refused);
+    let refused = refused.map(|refused| format!("topic {} is not copied: {}", refused.topic, refused.reason));
+    let obstacles = looks.iter().map(|look| look.access_obstacle.as_str()).filter(|why| !why.is_empty());
+    refused.chain(obstacles.map(str::to_owned)).collect()
+}
+
+/// The local end offsets of a mirror's partitions.
+pub async fn ends(client: &Client, known: &Known, name: &str) -> BTreeMap<NamedPartition, i64> {
+    let own = known.copies.iter().filter(|(_, copy)| *copy.mirror == *name).map(|(key, _)| key.clone());
+    let ends = client.cluster.offsets_for(own, LATEST).await;
+    ends.into_iter().filter_map(|(key, end)| Some((key, end.ok()?))).collect()
+}
+
+pub async fn offsets(client: &Client, partitions: &[NamedPartition]) -> Result<Ends, String> {
+    offsets::at(client, partitions, LATEST).await
+}
+
+/// The mirror, without its secrets.
+pub async fn mirror(client: &Client, name: &str) -> Result<Mirror, String> {
+    let settings = settings_of(client, name).await?;
+    let told =
+        settings.iter().filter_map(|(name, value)| Some((Str::from(name.as_str()), value.as_deref()?)));
+    let values = told.filter(|(name, _)| config::mirror().get(name).is_some());
+    let values = values.map(|(name, value)| (name, Str::from(value))).collect();
+    Mirror::parse(name, &values).map_err(|error| error.to_string())
+}
+
+/// Changes configs of all topics in one step.
+pub async fn set_topics(
+    client: &Client,
+    topics: &BTreeSet<Str>,
+    configs: &[(&'static str, Option<&str>)],
+) -> Result<(), String> {
+    let request = topic_changes(topics, configs);
+    // The request is idempotent, so it can be retried.
+    let answer = client.cluster.call_any(&request, true).await.map_err(in_words)?;
+    answer.responses.iter().try_for_each(|answer| {
+        told(&format!("topic {}", answer.resource_name), answer.error_code, answer.error_message.as_ref())
+    })
+}
+
+fn topic_changes(
+    topics: &BTreeSet<Str>,
+    configs: &[(&'static str, Option<&str>)],
+) -> IncrementalAlterConfigsRequest {
+    let config =
+        |(name, value): &(&'static str, Option<&str>)| incremental_alter_configs_request::AlterableConfig {
+            name: Str::from_static(name),
+            config_operation: if value.is_some() { SET } else { DELETE },
+            value: value.map(Str::from),
+            ..Default::default()
+        };
+    let resource = |topic: &Str| incremental_alter_configs_request::AlterConfigsResource {
+        resource_type: configs::type_of(EntityKind::Topic),
+        resource_name: topic.clone(),
+        configs: configs.iter().map(config).collect(),
+        ..Default::default()
+    };
+    let resources = topics.iter().map(resource).collect();
+    IncrementalAlterConfigsRequest { resources, ..Default::default() }
+}

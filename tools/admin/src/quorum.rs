@@ -1,0 +1,41 @@
+//! Describes the quorum of the controllers.
+
+use protocol::Str;
+use protocol::ids::METADATA_TOPIC;
+use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_response};
+
+use crate::client::{Client, told};
+
+pub fn request() -> DescribeQuorumRequest {
+    let partition = PartitionData { partition_index: 0, ..Default::default() };
+    let topic = TopicData {
+        topic_name: Str::from_static(METADATA_TOPIC),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    DescribeQuorumRequest { topics: vec![topic], ..Default::default() }
+}
+
+/// The state of the metadata log, or the error in the response.
+pub fn metadata_log(
+    response: &DescribeQuorumResponse,
+) -> Result<&describe_quorum_response::PartitionData, String> {
+    told("cannot describe the quorum", response.error_code, response.error_message.as_ref())?;
+    let log = response.topics.first().and_then(|t| t.partitions.first());
+    let log = log.ok_or("the DescribeQuorum response is empty")?;
+    told("cannot describe the quorum", log.error_code, log.error_message.as_ref())?;
+    Ok(log)
+}
+
+/// Sends DescribeQuorum to the active controller.
+pub async fn ask_quorum(client: &Client) -> Result<DescribeQuorumResponse, String> {
+    let response = client.ask_controller(&request()).await?;
+    metadata_log(&response)?;
+    Ok(response)
+}
+
+/// The active controller.
+pub fn leader(quorum: &DescribeQuorumResponse) -> Option<i32> {
+    Some(metadata_log(quorum).ok()?.leader_id).filter(|id| *id >= 0)
+}

@@ -1,0 +1,137 @@
+//! Starts and cancels moves of replicas between brokers.
+
+pub mod throttle;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use protocol::messages::AlterPartitionReassignmentsRequest;
+use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use protocol::{ErrorCode, Str};
+use wire::client::NamedPartition;
+
+use crate::client::{Client, in_words, told};
+use crate::cluster_state::ClusterState;
+use crate::patience::Patience;
+
+/// The longest expected delay of a broker's metadata behind the controller.
+const SEEN_WITHIN: Duration = Duration::from_secs(2);
+
+/// Partitions and their target replicas, with the preferred leader first.
+pub type Assignment = Vec<(NamedPartition, Vec<i32>)>;
+
+/// Rejects new replicas on a broker that is down, because the move would block until it returns. The broker may keep
+/// its existing replicas.
+pub fn refuse_down(state: &ClusterState, plan: &Assignment) -> Result<(), String> {
+    for ((topic, index), replicas) in plan {
+        let present = state.partition(topic, *index);
+        let has = |id: &i32| present.is_some_and(|p| p.replicas.contains(id) && !p.adding.contains(id));
+        let is_down = |id: &i32| state.brokers.get(id).is_none_or(|broker| broker.is_fenced);
+        if let Some(id) = replicas.iter().find(|id| is_down(id) && !has(id)) {
+            return Err(format!(
+                "broker {id} is down and cannot take a replica of {topic}-{index}; `weir broker list` shows the live brokers"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Starts moves. Returns an error message for each rejected partition.
+pub async fn start(client: &Client, moves: &Assignment) -> Result<BTreeMap<NamedPartition, String>, String> {
+    let targets: Vec<_> = moves.iter().map(|(key, new)| (key.clone(), Some(new.clone()))).collect();
+    alter(client, &targets).await
+}
+
+/// Sets target replicas; `None` cancels a move. Returns an error message for each rejected partition.
+pub async fn alter(
+    client: &Client,
+    targets: &[(NamedPartition, Option<Vec<i32>>)],
+) -> Result<BTreeMap<NamedPartition, String>, String> {
+    if targets.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let mut topics: BTreeMap<Str, Vec<ReassignablePartition>> = BTreeMap::new();
+    for ((topic, index), replicas) in targets {
+        let partition = ReassignablePartition {
+            partition_index: *index,
+            replicas: replicas.clone(),
+            ..Default::default()
+        };
+        topics.entry(topic.clone()).or_default().push(partition);
+    }
+    let topic = |(name, partitions)| ReassignableTopic { name, partitions, ..Default::default() };
+    let request = AlterPartitionReassignmentsRequest {
+        timeout_ms: client.timeout_ms(),
+        topics: topics.into_iter().map(topic).collect(),
+        ..Default::default()
+    };
+    let answer = client.cluster.call_any(&request, false).await.map_err(in_words)?;
+    told("nothing was reassigned", answer.error_code, answer.error_message.as_ref())?;
+    let mut refused = BTreeMap::new();
+    for topic in answer.responses {
+        for p in topic.partitions {
+            // The move completed before it could be cancelled.
+            let is_over = ErrorCode::from_code(p.error_code) == ErrorCode::NoReassignmentInProgress;
+            let what = format!("partition {}-{}", topic.name, p.partition_index);
+            if let (false, Err(why)) = (is_over, told(&what, p.error_code, p.error_message.as_ref())) {
+                refused.insert((topic.name.clone(), p.partition_index), why);
+            }
+        }
+    }
+    Ok(refused)
+}
+
+/// The state of the topics that have a partition in `targets`.
+pub async fn read_topics(client: &Client, targets: &Assignment) -> Result<ClusterState, String> {
+    let names: BTreeSet<String> = targets.iter().map(|(key, _)| key.0.to_string()).collect();
+    ClusterState::read_existing(client, &names.into_iter().collect::<Vec<_>>()).await
+}
+
+/// Reads the partitions from a broker, waiting briefly if its metadata is behind the controller.
+pub async fn seen(
+    client: &Client,
+    targets: &Assignment,
+    still: &BTreeSet<NamedPartition>,
+) -> Result<ClusterState, String> {
+    let clock = client.host.clock();
+    let deadline = Patience { asked: Some(SEEN_WITHIN) }.deadline(clock.now());
+    loop {
+        let looked = clock.now();
+        let state = read_topics(client, targets).await?;
+        let is_there = |(key, target): &(NamedPartition, Vec<i32>)| {
+            still.contains(key) || state.partition(&key.0, key.1).is_none_or(|p| p.replicas == *target)
+        };
+        if targets.iter().all(is_there) || !deadline.pause(clock, clock.now() - looked).await {
+            return Ok(state);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster_state::{BrokerState, PartitionState};
+
+    #[test]
+    fn a_broker_that_is_down_gets_no_replica_and_keeps_those_that_it_has() {
+        let broker = |is_fenced| BrokerState { host: "h".to_owned(), port: 9092, rack: None, is_fenced };
+        let partition = |index, replicas: &[i32], adding: &[i32]| PartitionState {
+            topic: Str::from_static("t"),
+            index,
+            replicas: replicas.to_vec(),
+            adding: adding.to_vec(),
+            ..Default::default()
+        };
+        let state = ClusterState {
+            brokers: BTreeMap::from([(1, broker(false)), (2, broker(false)), (3, broker(true))]),
+            partitions: vec![partition(0, &[1, 3], &[]), partition(1, &[3, 1], &[3])],
+        };
+        let plan = |index, replicas: &[i32]| vec![((Str::from_static("t"), index), replicas.to_vec())];
+        assert_eq!(refuse_down(&state, &plan(0, &[2, 3])), Ok(()));
+        for (index, replicas) in [(1, [2, 3]), (0, [1, 9])] {
+            let refused =
+                refuse_down(&state, &plan(index, &replicas)).expect_err("it cannot be copied there");
+            assert!(refused.contains(&format!("broker {} is down", replicas[1])), "{refused}");
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Finds open transactions at partition leaders and coordinators, and aborts them.
+
+pub mod coordinators;
+pub mod hanging;
+pub mod open;
+
+use protocol::messages::InitProducerIdRequest;
+use protocol::messages::describe_transactions_response::TransactionState;
+
+use crate::client::{Client, in_words, told};
+use crate::patience::Patience;
+
+pub const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
+pub const IDLE_STATES: [&str; 3] = ["Empty", "CompleteCommit", "CompleteAbort"];
+
+/// Takes over the id as a new producer would. The coordinator grants that after the open transaction has ended.
+/// Returns the state before.
+pub async fn fence(client: &Client, id: &str) -> Result<TransactionState, String> {
+    // InitProducerId would create an id that does not exist.
+    let (_, before) = coordinators::describe(client, id).await?;
+    let request = InitProducerIdRequest {
+        transactional_id: Some(before.transactional_id.clone()),
+        // The producer's own time-out may exceed a `transaction.max.timeout.ms` that was lowered since.
+        transaction_timeout_ms: before.transaction_timeout_ms.min(client.timeout_ms()),
+        ..Default::default()
+    };
+    let call =
+        client.cluster.call_transaction_coordinator(&before.transactional_id, &request, |r| r.error_code);
+    let (_, response) = call.await.map_err(in_words)?;
+    told(&format!("cannot fence transactional id {id:?}"), response.error_code, None)?;
+    Ok(before)
+}
+
+/// The reason why `fence` has aborted nothing, given its result.
+pub fn not_aborted(before: &TransactionState) -> Option<&'static str> {
+    match before.transaction_state.as_str() {
+        "PrepareCommit" => Some("the transaction was not aborted: its producer had already committed it"),
+        state => IDLE_STATES.contains(&state).then_some("no transaction was open"),
+    }
+}
+
+pub fn partition_names(state: &TransactionState) -> Vec<String> {
+    let topics = state.topics.iter();
+    let mut all: Vec<_> = topics.flat_map(|t| t.partitions.iter().map(|index| (&t.topic, *index))).collect();
+    all.sort_unstable();
+    all.iter().map(|(topic, index)| format!("{topic}-{index}")).collect()
+}
+
+/// Repeats `attempt` while its result is transient, up to the client's time-out. Returns the last result.
+async fn retried<F: Future>(
+    client: &Client,
+    attempt: impl Fn() -> F,
+    is_transient: impl Fn(&F::Output) -> bool,
+) -> F::Output {
+    let clock = client.host.clock();
+    let deadline = Patience { asked: Some(client.timeout) }.deadline(clock.now());
+    loop {
+        let begun = clock.now();
+        let result = attempt().await;
+        if !is_transient(&result) || !deadline.pause(clock, clock.now() - begun).await {
+            return result;
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! `weir group delete-offsets`: deletes committed offsets, or the state of a share group for whole topics.
+
+use std::collections::BTreeMap;
+
+use admin::client::{Client, in_words, told, topic_and_partitions};
+use admin::groups::describe::describe;
+use admin::groups::{GroupType, share_offsets};
+use protocol::Str;
+use protocol::messages::OffsetDeleteRequest;
+use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
+use serde_json::Value;
+
+use crate::output::Output;
+
+const COLUMNS: &[&str] = &["group", "topic", "partition", "deleted"];
+
+pub(super) async fn run(client: &Client, name: &str, topics: &[String]) -> Result<Output, String> {
+    // Describing requires permissions on all topics of the group, which deleting does not.
+    match describe(client, name).await {
+        Ok(Some(group)) if group.kind == GroupType::Share => of_share_group(client, name, topics).await,
+        _ => committed(client, name, topics).await,
+    }
+}
+
+async fn of_share_group(client: &Client, name: &str, topics: &[String]) -> Result<Output, String> {
+    if let Some((topic, _)) = topics.iter().find_map(|text| text.split_once(':')) {
+        return Err(format!(
+            "the offsets of a share group can be deleted only for whole topics; use --topic {topic}"
+        ));
+    }
+    let mut output = Output::new(COLUMNS);
+    for topic in topics {
+        let deleted = share_offsets::delete(client, name, topic).await;
+        output.row(vec![name.into(), topic.as_str().into(), Value::Null, deleted.is_ok().into()]);
+        deleted.unwrap_or_else(|why| output.failure(why));
+    }
+    Ok(output)
+}
+
+async fn committed(client: &Client, name: &str, topics: &[String]) -> Result<Output, String> {
+    let mut wanted: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+    for text in topics {
+        let (topic, partitions) = topic_and_partitions(text)?;
+        let partitions = match partitions {
+            Some(partitions) => partitions,
+            None => client.topic(&topic).await?.partitions.iter().map(|p| p.partition_index).collect(),
+        };
+        wanted.entry(topic).or_default().extend(partitions);
+    }
+    let topic = |(name, partitions): (String, Vec<i32>)| OffsetDeleteRequestTopic {
+        name: Str::from(name),
+        partitions: partitions
+            .into_iter()
+            .map(|partition_index| OffsetDeleteRequestPartition { partition_index, ..Default::default() })
+            .collect(),
+        ..Default::default()
+    };
+    let group = Str::from(name);
+    let request = OffsetDeleteRequest {
+        group_id: group.clone(),
+        topics: wanted.into_iter().map(topic).collect(),
+        ..Default::default()
+    };
+    let answer = client.cluster.call_coordinator(&group, &request, |answer| answer.error_code).await;
+    let answer = answer.map_err(in_words)?;
+    told(&format!("group {name}"), answer.error_code, None)?;
+    let mut output = Output::new(COLUMNS);
+    for topic in &answer.topics {
+        let mut partitions: Vec<_> = topic.partitions.iter().collect();
+        partitions.sort_by_key(|p| p.partition_index);
+        for p in partitions {
+            let what = format!("cannot delete the offset of {}-{}", topic.name, p.partition_index);
+            let told = told(&what, p.error_code, None);
+            let row =
+                [name.into(), topic.name.as_str().into(), p.partition_index.into(), told.is_ok().into()];
+            output.row(row.to_vec());
+            if let Err(why) = told {
+                output.failure(why);
+            }
+        }
+    }
+    Ok(output)
+}
