@@ -169,12 +169,12 @@ impl Policy {
     }
 
     /// Decides with the same function as the brokers.
-    pub fn reason<'a>(
-        &'a self,
-        requester: Requester<'a>,
+    pub fn reason(
+        &self,
+        requester: Requester<'_>,
         operation: Operation,
-        resource: Resource<'a>,
-    ) -> Reason<'a> {
+        resource: Resource<'_>,
+    ) -> Reason<'_> {
         acls::reason(&self.acls, &self.rules, requester, operation, resource)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::batch::{BatchBuilder, BatchOptions, Compression, add_sequence};
+use protocol::batch::{Batch, BatchBuilder, BatchOptions, Compression, add_sequence};
 use protocol::ids::ProducerId;
 use protocol::{Records, Str};
 use wire::client::Cluster;
@@ -30,13 +30,8 @@ pub struct Sent {
 }
 
 impl Producer {
-    pub async fn new(
-        client: &Client,
-        topic: &str,
-        acks: i16,
-        compression: Compression,
-    ) -> Result<Producer, String> {
-        let mut options = BatchOptions { compression, ..BatchOptions::default() };
+    pub async fn new(client: &Client, topic: &str, acks: i16) -> Result<Producer, String> {
+        let mut options = BatchOptions::default();
         if acks == ACKS_ALL {
             let (id, epoch) = client.cluster.producer_id().await.map_err(in_words)?;
             (options.producer_id, options.producer_epoch) = (ProducerId(id), epoch);
@@ -46,26 +41,16 @@ impl Producer {
     }
 
     /// Starts the next batch of a partition.
-    pub fn batch(&self, partition: i32) -> BatchBuilder {
-        let mut options = self.options;
+    pub fn batch(&self, partition: i32, compression: Compression) -> BatchBuilder {
+        let mut options = BatchOptions { compression, ..self.options };
         if options.producer_id != ProducerId::NONE {
             options.base_sequence = self.sent.get(&partition).map_or(0, |sent| sent.next_sequence);
         }
         BatchBuilder::new(options)
     }
 
-    pub async fn send(&mut self, partition: i32, batch: BatchBuilder) -> Result<&Sent, String> {
-        let count = batch.record_count();
-        self.send_encoded(partition, count, Records::from(batch.finish().to_bytes())).await
-    }
-
-    /// Sends a batch of `count` records that the caller has finished, for example on another thread.
-    pub async fn send_encoded(
-        &mut self,
-        partition: i32,
-        count: i32,
-        records: Records,
-    ) -> Result<&Sent, String> {
+    pub async fn send(&mut self, partition: i32, batch: Batch) -> Result<&Sent, String> {
+        let (count, records) = (batch.header.record_count, Records::from(batch.to_bytes()));
         let written = self.cluster.produce_batch(&self.topic, partition, records, self.acks).await;
         let written = written.map_err(in_words)?;
         let sent = self.sent.entry(partition).or_default();

@@ -50,7 +50,7 @@ pub async fn run(client: Client, args: ProduceArgs) -> Result<Output, String> {
         true => read_lines(args.key_separator.clone(), args.raw),
         false => given_lines(args.values, args.key_separator.as_deref()),
     };
-    let mut producer = Producer::new(&client, &args.topic, acks, compression).await?;
+    let mut producer = Producer::new(&client, &args.topic, acks).await?;
     let mut progress = progress(&client);
     let mut turn = 0;
     while let Some(first) = lines.recv().await {
@@ -64,14 +64,14 @@ pub async fn run(client: Client, args: ProduceArgs) -> Result<Output, String> {
                 Some(key) => partitions[partition_for_key(key, partitions.len()) as usize],
                 None => partitions[turn % partitions.len()],
             });
-            let batch = batches.entry(partition).or_insert_with(|| producer.batch(partition));
+            let batch = batches.entry(partition).or_insert_with(|| producer.batch(partition, compression));
             let now_ms = client.host.clock().wall_ms();
             batch.append(now_ms, line.key.as_deref(), Some(&line.value), &headers);
             next = if bytes < BATCH_BYTES { lines.try_recv().ok() } else { None };
         }
         turn += 1;
         for (partition, batch) in batches {
-            producer.send(partition, batch).await?;
+            producer.send(partition, batch.finish()).await?;
         }
         progress.add(count);
     }

@@ -1,0 +1,157 @@
+//! The conditions of a search. A message must satisfy all of them.
+
+use protocol::batch::{Record, RecordHeader};
+use regex::bytes::{Regex, RegexBuilder};
+
+use super::decode::{Decoded, Schemas, hex, split_schema_id};
+use super::json_path::JsonPath;
+
+const CONDITION_BYTES_MAX: usize = 1000;
+/// Marks a key or header value that is entered in hex.
+const HEX_PREFIX: &str = "hex:";
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Filter {
+    /// Occurs in the key, the value or a header, in upper or lower case.
+    text: Option<Regex>,
+    pub(crate) key: Option<Vec<u8>>,
+    /// Without a value, the header only has to exist.
+    header: Option<RecordHeader>,
+    path: Option<JsonPath>,
+}
+
+impl Filter {
+    /// Parses the fields of the search form. An empty field matches every message.
+    pub(crate) fn parse(text: &str, key: &str, header: &str, path: &str) -> Result<Filter, String> {
+        if text.len().max(path.len()) > CONDITION_BYTES_MAX {
+            return Err(format!("A search text or JSON path can have at most {CONDITION_BYTES_MAX} bytes."));
+        }
+        let given = |field| Some(field).filter(|field: &&str| !field.is_empty());
+        let literal = |text| RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
+        Ok(Filter {
+            text: given(text).map(literal).transpose().map_err(|error| error.to_string())?,
+            key: given(key).map(parse_bytes).transpose()?,
+            header: given(header).map(parse_header).transpose()?,
+            path: given(path).map(JsonPath::parse).transpose()?,
+        })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.text.is_none() && self.key.is_none() && self.header.is_none() && self.path.is_none()
+    }
+
+    /// Sets `problem` if a value had to be searched without its schema.
+    pub(super) fn matches(
+        &self,
+        record: &Record,
+        schemas: &mut Schemas,
+        problem: &mut Option<String>,
+    ) -> bool {
+        let has_header = |wanted: &RecordHeader| {
+            let mut named = record.headers.iter().filter(|header| header.key == wanted.key);
+            named.any(|header| wanted.value.is_none() || header.value == wanted.value)
+        };
+        self.key.as_deref().is_none_or(|key| record.key.as_deref() == Some(key))
+            && self.header.as_ref().is_none_or(has_header)
+            && self.text.as_ref().is_none_or(|text| {
+                let mut headers =
+                    record.headers.iter().flat_map(|header| header.value.iter().chain([&header.key]));
+                contains(record.value.as_deref(), text, schemas, problem)
+                    // Numeric keys often look as if they started with a schema id.
+                    || contains(record.key.as_deref(), text, schemas, &mut None)
+                    || headers.any(|bytes| text.is_match(bytes))
+            })
+            && self.path.as_ref().is_none_or(|path| {
+                decode(record.value.as_deref(), schemas, problem)
+                    .json()
+                    .is_some_and(|json| path.matches(json))
+            })
+    }
+}
+
+fn contains(bytes: Option<&[u8]>, text: &Regex, schemas: &mut Schemas, problem: &mut Option<String>) -> bool {
+    match bytes.and_then(split_schema_id) {
+        Some(_) => text.is_match(&decode(bytes, schemas, problem).content),
+        None => text.is_match(bytes.unwrap_or_default()),
+    }
+}
+
+fn decode<'a>(bytes: Option<&'a [u8]>, schemas: &mut Schemas, problem: &mut Option<String>) -> Decoded<'a> {
+    let mut decoded = Decoded::new(bytes, schemas);
+    if problem.is_none() {
+        *problem = decoded.problem.take();
+    }
+    decoded
+}
+
+/// Parses text, or hex digits after `hex:`.
+pub(crate) fn parse_bytes(text: &str) -> Result<Vec<u8>, String> {
+    text.strip_prefix(HEX_PREFIX).map_or_else(|| Ok(text.into()), hex::parse)
+}
+
+/// The inverse of `parse_bytes`. The result is never empty and fits into a one-line field.
+pub(crate) fn format_bytes(bytes: &[u8]) -> String {
+    match str::from_utf8(bytes) {
+        Ok(text) if !text.is_empty() && !text.starts_with(HEX_PREFIX) && !text.contains(char::is_control) => {
+            text.to_owned()
+        }
+        _ => format!("{HEX_PREFIX}{}", hex::Digits(bytes)),
+    }
+}
+
+/// Parses `name=value`, or `name` for a header without a value.
+pub(crate) fn parse_header(text: &str) -> Result<RecordHeader, String> {
+    let (name, value) = match text.split_once('=') {
+        Some((name, value)) => (name, Some(parse_bytes(value)?.into())),
+        None => (text, None),
+    };
+    Ok(RecordHeader { key: name.to_owned().into(), value })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use protocol::ids::Offset;
+
+    use super::*;
+    use crate::messages::decode::Schema;
+
+    fn record() -> Record {
+        let headers = ["trace=a.b", "trace=second"].map(|text| parse_header(text).unwrap()).to_vec();
+        let (key, value) = (Some("Ärger".into()), Some("\0\0\0\0\x01\x54".into()));
+        Record { offset: Offset(0), timestamp: 0, sequence: -1, key, value, headers }
+    }
+
+    #[test]
+    fn all_conditions_must_match_the_decoded_message() {
+        let source = r#"{"type":"record","name":"A","fields":[{"name":"n","type":"int"}]}"#;
+        let mut schemas = move |_| Schema::parse("AVRO", source, &[]).map(Arc::new);
+        for (fields, expected) in [
+            (["äRG", "", "", ""], true),
+            (["42", "Ärger", "trace=second", "n = 42"], true),
+            (["SECOND", "hex:c384 72676572", "trace", ""], true),
+            (["s.cond", "", "", ""], false),
+            (["42", "Ärg", "", ""], false),
+            (["42", "", "trace=", ""], false),
+            (["42", "", "", "n > 42"], false),
+        ] {
+            let filter = Filter::parse(fields[0], fields[1], fields[2], fields[3]).unwrap();
+            assert_eq!(filter.matches(&record(), &mut schemas, &mut None), expected, "{fields:?}");
+        }
+    }
+
+    #[test]
+    fn a_missing_schema_is_reported() {
+        let (filter, mut problem) = (Filter::parse("42", "", "", "").unwrap(), None);
+        assert!(!filter.matches(&record(), &mut |_| Err("no answer".to_owned()), &mut problem));
+        assert_eq!(problem.unwrap(), "Not decoded with schema 1: no answer.");
+    }
+
+    #[test]
+    fn any_key_can_be_entered() {
+        for key in [&b""[..], b"a", b"hex:00", b"a\nb", b"\xff"] {
+            assert_eq!(Filter::parse("", &format_bytes(key), "", "").unwrap().key.as_deref(), Some(key));
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Merges the matching messages of many partitions into one page, ordered by timestamp. It performs no I/O.
+//!
+//! The scan keeps only the first rows by rank. If a row is displaced, its partition resumes there on the next page.
+//!
+//! **Invariant:** every matching message is in the rows, or still unread, or in a batch that `skipped_batches` names.
+
+mod lane;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::time::Duration;
+
+use protocol::batch::{Batch, Record};
+
+use super::decode::Schemas;
+use super::filter::Filter;
+use super::source::{Chunk, Window};
+use lane::Lane;
+
+/// The most bytes that are requested at the same time.
+const ROUND_BYTES_MAX: i32 = 4 << 20;
+/// A scan that has made progress starts no batch after this time.
+const SCAN_TIME: Duration = Duration::from_millis(400);
+/// A batch that takes longer to search is skipped.
+const BATCH_TIME_MAX: Duration = Duration::from_secs(10);
+const SKIPPED_BATCHES_MAX: usize = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    NewestFirst,
+    OldestFirst,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// At least 1.
+    pub(crate) rows: usize,
+    pub(crate) bytes: u64,
+}
+
+/// Reduces a message to what a page shows. The result must not keep the batch in memory.
+pub(crate) type Summarize<T> = fn(&Record, &mut Schemas) -> T;
+
+pub(crate) struct Row<T> {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) timestamp: i64,
+    pub(crate) summary: T,
+    rank: i64,
+}
+
+/// What a scan needs from the node.
+pub(super) struct Context {
+    pub(super) schemas: Box<Schemas>,
+    /// The time since the scan began.
+    pub(super) elapsed: Box<dyn Fn() -> Duration + Send>,
+}
+
+pub(crate) struct Scan<T> {
+    direction: Direction,
+    filter: Filter,
+    limits: Limits,
+    summarize: Summarize<T>,
+    lanes: BTreeMap<i32, Lane>,
+    has_progress: bool,
+    pub(crate) rows: Vec<Row<T>>,
+    pub(crate) read_bytes: u64,
+    /// The partitions that cannot be read now, with the reason.
+    pub(crate) failures: BTreeMap<i32, String>,
+    pub(super) skipped_batches: Vec<String>,
+    pub(super) decode_problem: Option<String>,
+}
+
+impl<T> Scan<T> {
+    pub(super) fn new(
+        direction: Direction,
+        filter: Filter,
+        limits: Limits,
+        summarize: Summarize<T>,
+    ) -> Scan<T> {
+        Scan {
+            direction,
+            filter,
+            limits,
+            summarize,
+            lanes: BTreeMap::new(),
+            has_progress: false,
+            rows: Vec::new(),
+            read_bytes: 0,
+            failures: BTreeMap::new(),
+            skipped_batches: Vec::new(),
+            decode_problem: None,
+        }
+    }
+
+    pub(super) fn add(&mut self, partition: i32, offsets: Range<i64>) {
+        self.lanes.insert(partition, Lane::new(self.direction, offsets, self.limits.rows as i64));
+    }
+
+    pub(super) fn positions(&self) -> impl Iterator<Item = (i32, i64)> {
+        self.lanes.iter().map(|(partition, lane)| (*partition, lane.position()))
+    }
+
+    /// The number of offsets that are left. Transaction markers and compacted messages count too.
+    pub(crate) fn unread(&self) -> i64 {
+        self.lanes.values().map(|lane| lane.unread.end - lane.unread.start).fold(0, i64::saturating_add)
+    }
+
+    /// Whether more reading cannot change the rows.
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.lanes.keys().any(|partition| self.needs(*partition))
+    }
+
+    fn has_room_for(&self, rank: i64) -> bool {
+        self.rows.get(self.limits.rows - 1).is_none_or(|last| rank < last.rank)
+    }
+
+    fn needs(&self, partition: i32) -> bool {
+        let lane = &self.lanes[&partition];
+        !lane.unread.is_empty() && self.has_room_for(lane.rank) && !self.failures.contains_key(&partition)
+    }
+
+    fn is_at_limit(&self, context: &Context) -> bool {
+        self.read_bytes >= self.limits.bytes
+            || self.skipped_batches.len() >= SKIPPED_BATCHES_MAX
+            || (context.elapsed)() >= if self.has_progress { SCAN_TIME } else { BATCH_TIME_MAX }
+    }
+
+    fn lane(&mut self, partition: i32) -> &mut Lane {
+        self.lanes.get_mut(&partition).expect("only added partitions are read")
+    }
+
+    /// What to fetch next. Empty if the scan has ended.
+    pub(super) fn windows(&self, context: &Context) -> BTreeMap<i32, Window> {
+        let mut needed: Vec<_> = self.lanes.iter().filter(|(partition, _)| self.needs(**partition)).collect();
+        needed.sort_by_key(|(_, lane)| lane.rank);
+        let mut bytes_left = if self.is_at_limit(context) { 0 } else { ROUND_BYTES_MAX };
+        let fits = |(_, window): &(i32, Window)| {
+            bytes_left -= window.bytes_max;
+            bytes_left >= 0
+        };
+        needed.into_iter().map(|(partition, lane)| (*partition, lane.window())).take_while(fits).collect()
+    }
+
+    /// Takes the response to a window.
+    pub(super) fn take(&mut self, partition: i32, chunk: Result<Chunk, String>, context: &mut Context) {
+        if !self.needs(partition) {
+            return;
+        }
+        let start = self.lane(partition).window().offset;
+        let chunk = chunk.and_then(|chunk| match chunk.end {
+            Some(end) if end <= start => Err(format!("the leader has not reached offset {start} yet")),
+            _ => Ok(chunk),
+        });
+        match chunk.map(|chunk| self.lane(partition).accept(chunk)) {
+            Ok(Some((batches, covered))) => self.take_batches(partition, &batches, covered, context),
+            Ok(None) => {}
+            Err(why) => drop(self.failures.insert(partition, why)),
+        }
+    }
+
+    fn take_batches(
+        &mut self,
+        partition: i32,
+        batches: &[Batch],
+        covered: Range<i64>,
+        context: &mut Context,
+    ) {
+        for batch in batches {
+            if self.has_progress && self.is_at_limit(context) {
+                return;
+            }
+            self.take_batch(partition, batch, context);
+            self.has_progress = true;
+            if !self.needs(partition) {
+                return;
+            }
+        }
+        self.lane(partition).pass(covered);
+        self.has_progress = true;
+    }
+
+    fn take_batch(&mut self, partition: i32, batch: &Batch, context: &mut Context) {
+        self.read_bytes += batch.size_bytes() as u64;
+        let offsets = batch.header.base_offset.0..batch.header.next_offset().0;
+        let (matches, last_timestamp) = self.search(partition, batch, context).unwrap_or_else(|why| {
+            let (first, last) = (offsets.start, offsets.end - 1);
+            self.skipped_batches.push(format!("offsets {first} to {last} of partition {partition}: {why}"));
+            Default::default()
+        });
+        for record in matches {
+            let (offset, timestamp) = (record.offset.0, record.timestamp);
+            let rank = self.lane(partition).advance_rank(timestamp);
+            if !self.has_room_for(rank) {
+                return self.lane(partition).resume_at(offset);
+            }
+            let summary = (self.summarize)(&record, &mut *context.schemas);
+            let index = self.rows.partition_point(|row| row.rank <= rank);
+            self.rows.insert(index, Row { partition, offset, timestamp, summary, rank });
+            if self.rows.len() > self.limits.rows {
+                let displaced = self.rows.remove(self.limits.rows);
+                self.lane(displaced.partition).resume_at(displaced.offset);
+            }
+        }
+        self.lane(partition).pass(offsets);
+        if let Some(timestamp) = last_timestamp {
+            self.lane(partition).advance_rank(timestamp);
+        }
+    }
+
+    /// The first unread matches of a batch, at most one more than a page holds, and the timestamp of its last unread
+    /// message. Both refer to the reading order.
+    fn search(
+        &mut self,
+        partition: i32,
+        batch: &Batch,
+        context: &mut Context,
+    ) -> Result<(VecDeque<Record>, Option<i64>), String> {
+        let (unread, deadline) = (&self.lanes[&partition].unread, (context.elapsed)() + BATCH_TIME_MAX);
+        let (mut matches, mut last_timestamp) = (VecDeque::new(), None);
+        for record in super::records(batch).map_err(|error| error.to_string())? {
+            let record = record.map_err(|error| error.to_string())?;
+            if !unread.contains(&record.offset.0) {
+                continue;
+            }
+            if (context.elapsed)() > deadline {
+                return Err("the batch takes too long to search".to_owned());
+            }
+            if self.direction == Direction::OldestFirst || last_timestamp.is_none() {
+                last_timestamp = Some(record.timestamp);
+            }
+            if self.filter.matches(&record, &mut *context.schemas, &mut self.decode_problem) {
+                match self.direction {
+                    Direction::OldestFirst if matches.len() > self.limits.rows => break,
+                    Direction::OldestFirst => matches.push_back(record),
+                    Direction::NewestFirst => matches.push_front(record),
+                }
+                matches.truncate(self.limits.rows + 1);
+            }
+        }
+        Ok((matches, last_timestamp))
+    }
+}

@@ -1,0 +1,201 @@
+//! Requests offsets and batches of one topic from all its leaders in parallel. Each partition has its own result.
+
+use std::collections::BTreeMap;
+
+use admin::client::told;
+use admin::fetched::data_batches;
+use futures_util::future::join_all;
+use protocol::batch::{Batch, BatchError, Record};
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::PartitionData;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{FetchRequest, ListOffsetsRequest};
+use wire::client::Fetched;
+
+use crate::prelude::*;
+use crate::topic::Topic;
+use crate::workers;
+
+pub(crate) type ByPartition<T> = BTreeMap<i32, Result<T, String>>;
+
+/// What to fetch from a partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Window {
+    pub(super) offset: i64,
+    pub(super) bytes_max: i32,
+}
+
+/// The data batches of a window.
+pub(super) struct Chunk {
+    pub(super) batches: Vec<Batch>,
+    /// The chunk contains all messages from the window's offset up to this one. None if no batch fitted.
+    pub(super) end: Option<i64>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Source<'a> {
+    pub(crate) visit: &'a Visit,
+    pub(crate) topic: &'a Topic,
+    pub(crate) read_committed: bool,
+}
+
+impl<'a> Source<'a> {
+    pub(crate) fn uncommitted(visit: &'a Visit, topic: &'a Topic) -> Source<'a> {
+        Source { visit, topic, read_committed: false }
+    }
+
+    /// The offsets at a time, or at `EARLIEST` or `LATEST`. An offset is -1 if all messages are older.
+    pub(crate) async fn offsets(self, partitions: &[i32], timestamp: i64) -> ByPartition<i64> {
+        self.ask_leaders(partitions, |leader, partitions| self.offsets_from(leader, partitions, timestamp))
+            .await
+    }
+
+    pub(super) async fn fetch(self, windows: &BTreeMap<i32, Window>) -> ByPartition<Chunk> {
+        let partitions: Vec<i32> = windows.keys().copied().collect();
+        self.ask_leaders(&partitions, |leader, partitions| self.fetch_from(leader, partitions, windows)).await
+    }
+
+    /// The message at the first of these sorted offsets, and the others that are in the same batch. The caller must
+    /// hold a reader's permit.
+    pub(crate) async fn records(self, partition: i32, offsets: &[i64]) -> Result<Vec<Record>, Problem> {
+        let (first, offsets) = (offsets[0], offsets.to_vec());
+        // A leader returns the first batch even if it exceeds the limit.
+        let windows = [(partition, Window { offset: first, bytes_max: 1 })].into();
+        let chunk = self.fetch(&windows).await.remove(&partition).expect("each partition has a result")?;
+        let select = move || -> Result<Vec<Record>, BatchError> {
+            let Some(batch) = chunk.batches.first() else { return Ok(Vec::new()) };
+            let is_unwanted = |record: &Record| offsets.binary_search(&record.offset.0).is_err();
+            super::records(batch)?
+                .filter(|record| !record.as_ref().is_ok_and(is_unwanted))
+                .take(offsets.len())
+                .collect()
+        };
+        let records = workers::run(self.visit, select).await?.map_err(|error| error.to_string())?;
+        if records.first().is_none_or(|record| record.offset.0 != first) {
+            let name = &self.topic.name;
+            return Err(Problem::not_found(format!(
+                "Partition {partition} of {name} has no message at offset {first}."
+            )));
+        }
+        Ok(records)
+    }
+
+    async fn ask_leaders<T, F>(self, partitions: &[i32], ask: impl Fn(i32, Vec<i32>) -> F) -> ByPartition<T>
+    where
+        F: Future<Output = Result<ByPartition<T>, String>>,
+    {
+        let (mut by_leader, mut results) = (BTreeMap::<i32, Vec<i32>>::new(), ByPartition::new());
+        for &index in partitions {
+            match self.topic.partition(index).filter(|partition| partition.leader_id >= 0) {
+                Some(partition) => by_leader.entry(partition.leader_id).or_default().push(index),
+                None => drop(results.insert(index, Err("there is no leader".to_owned()))),
+            }
+        }
+        let requests: Vec<F> = by_leader.iter().map(|(leader, asked)| ask(*leader, asked.clone())).collect();
+        let responses = join_all(requests).await;
+        for ((leader, asked), mut response) in by_leader.into_iter().zip(responses) {
+            for index in asked {
+                let result = match &mut response {
+                    Ok(found) => {
+                        found.remove(&index).unwrap_or_else(|| Err(format!("broker {leader} sent no data")))
+                    }
+                    Err(why) => Err(format!("broker {leader}: {why}")),
+                };
+                results.insert(index, result);
+            }
+        }
+        results
+    }
+
+    async fn offsets_from(
+        self,
+        leader: i32,
+        partitions: Vec<i32>,
+        timestamp: i64,
+    ) -> Result<ByPartition<i64>, String> {
+        let partition =
+            |partition_index| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+        let partitions = partitions.into_iter().map(partition).collect();
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: self.read_committed.into(),
+            topics: vec![ListOffsetsTopic { name: self.topic.name.clone(), partitions }],
+            ..Default::default()
+        };
+        let response = self.visit.client().call_broker(leader, &request).await?;
+        let found = response.topics.into_iter().flat_map(|topic| topic.partitions);
+        Ok(found
+            .map(|p| (p.partition_index, told("cannot list offsets", p.error_code, None).map(|()| p.offset)))
+            .collect())
+    }
+
+    async fn fetch_from(
+        self,
+        leader: i32,
+        partitions: Vec<i32>,
+        windows: &BTreeMap<i32, Window>,
+    ) -> Result<ByPartition<Chunk>, String> {
+        let partition = |partition| {
+            let Window { offset, bytes_max } = windows[&partition];
+            FetchPartition {
+                partition,
+                fetch_offset: offset,
+                partition_max_bytes: bytes_max,
+                ..Default::default()
+            }
+        };
+        let partitions: Vec<FetchPartition> = partitions.into_iter().map(partition).collect();
+        let request = FetchRequest {
+            max_bytes: partitions.iter().map(|partition| partition.partition_max_bytes).sum(),
+            isolation_level: self.read_committed.into(),
+            session_epoch: -1,
+            topics: vec![FetchTopic { topic: self.topic.name.clone(), topic_id: self.topic.id, partitions }],
+            ..Default::default()
+        };
+        let response = self.visit.client().call_broker(leader, &request).await?;
+        told("cannot read messages", response.error_code, None)?;
+        let found: Vec<PartitionData> =
+            response.responses.into_iter().flat_map(|topic| topic.partitions).collect();
+        let is_empty =
+            found.iter().flat_map(|partition| &partition.records).all(|records| records.is_empty());
+        if is_empty && response.throttle_time_ms > 0 {
+            return Err(format!(
+                "a quota is exceeded; continue in {}",
+                format::duration(response.throttle_time_ms)
+            ));
+        }
+        Ok(found.into_iter().map(|data| (data.partition_index, self.chunk(data, is_empty))).collect())
+    }
+
+    fn chunk(self, data: PartitionData, is_response_empty: bool) -> Result<Chunk, String> {
+        told("cannot read messages", data.error_code, None)?;
+        if is_response_empty {
+            // The size limits did not apply, so the rest of the log has no batches.
+            let end = if self.read_committed { data.last_stable_offset } else { data.high_watermark };
+            return Ok(Chunk { batches: Vec::new(), end: Some(end) });
+        }
+        let aborted =
+            data.aborted_transactions.iter().flatten().map(|a| (a.producer_id, a.first_offset)).collect();
+        let fetched = Fetched { records: data.records.unwrap_or_default(), aborted, ..Fetched::default() };
+        let (batches, end) =
+            data_batches(&fetched, self.read_committed).map_err(|error| error.to_string())?;
+        Ok(Chunk { batches, end })
+    }
+}
+
+/// Adds one note to the page for each reason why partitions are missing.
+pub(crate) fn report_missing(visit: &Visit, failures: &BTreeMap<i32, String>) {
+    const NAMED_MAX: usize = 10;
+    let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (partition, why) in failures {
+        by_reason.entry(why).or_default().push(partition.to_string());
+    }
+    for (why, partitions) in by_reason {
+        let what = match partitions.len() {
+            1 => format!("Partition {}", partitions[0]),
+            2..=NAMED_MAX => format!("Partitions {}", partitions.join(", ")),
+            count => format!("{} partitions", format::count(count)),
+        };
+        visit.missing(&what, why);
+    }
+}

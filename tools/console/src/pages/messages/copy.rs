@@ -1,0 +1,98 @@
+//! The form that copies selected messages. For dead letters, it first shows the topics that their headers name.
+
+use std::collections::BTreeMap;
+
+use crate::html::form::Field;
+use crate::messages::copy::{Copier, Headers, Selection, origins};
+use crate::messages::source::Source;
+use crate::pages::topics::sub_page;
+use crate::prelude::*;
+use crate::topic::Topic;
+
+const SELECTED_MAX: usize = 500;
+
+pub(super) async fn page(visit: Visit) -> Outcome {
+    let topic = Topic::of_page(&visit).await?;
+    let (source, mut selection) = (Source::uncommitted(&visit, &topic), selection(&visit)?);
+    let mut page = sub_page(&visit, &topic, "Copy messages");
+    if visit.is_post() && !visit.param("to").is_empty() {
+        match copy(source, &mut selection).await {
+            Err(problem) => page = page.problem(Some(problem)),
+            done => return done,
+        }
+    }
+    let origins = async { origins(source, selection.clone()).await.map_err(|problem| problem.text) };
+    let origins = visit.part("The sources of dead letters", origins).await.unwrap_or_default();
+    let card = |title: &str, to: &str, fields: Markup| {
+        let fields = html! {
+            h2 { (title) }
+            (form::hidden("to", to))
+            @for (partition, offset) in &selection { (form::hidden("message", format!("{partition}-{offset}"))) }
+            (fields)
+        };
+        html! { div.card { (form::post(topic.url(&visit).segment("copy"), fields)) } }
+    };
+    page.body(html! {
+        p {
+            strong { (format::counted(selection.len(), "message")) " selected. " }
+            "The copies have the same keys and values, and the current time. The originals stay in this topic."
+        }
+        div.grid {
+            @if origins.values().sum::<usize>() == selection.len() {
+                (card("Back to the source", "source", source_fields(&visit, &origins)))
+            }
+            (card("To a topic", "topic", html! {
+                (Field::new(&visit, "target", "Target topic").hint("The key selects the partition.").required().text())
+                (headers_field(&visit, "all"))
+                (form::submit("Copy"))
+            }))
+        }
+    })
+}
+
+fn source_fields(visit: &Visit, origins: &BTreeMap<String, usize>) -> Markup {
+    html! {
+        p { "Each dead letter returns to the partition that its headers name. All groups there read it again." }
+        ul {
+            @for (topic, count) in origins {
+                li { (format::counted(*count, "message")) " to " strong { (widgets::name(topic)) } }
+            }
+        }
+        (headers_field(visit, "original"))
+        (form::submit("Copy back"))
+    }
+}
+
+fn headers_field(visit: &Visit, default: &str) -> Markup {
+    let options =
+        [("all", "Keep all"), ("original", "Leave out dead-letter headers"), ("none", "Leave out all")];
+    Field::new(visit, "headers", "Headers").value(default).select(&options)
+}
+
+fn selection(visit: &Visit) -> Result<Selection, Problem> {
+    let position = |text: &str| {
+        let (partition, offset) = text.split_once('-')?;
+        partition.parse().ok().zip(offset.parse().ok())
+    };
+    let given = Some(visit.params("message")).filter(|given| (1..=SELECTED_MAX).contains(&given.len()));
+    let selection = given.and_then(|given| given.into_iter().map(position).collect());
+    selection.ok_or_else(|| Problem::invalid(format!("Select 1 to {SELECTED_MAX} messages.")))
+}
+
+async fn copy(source: Source<'_>, selection: &mut Selection) -> Outcome {
+    let (visit, count) = (source.visit, selection.len());
+    let target = (visit.param("to") != "source").then(|| visit.param("target").trim());
+    let headers = match visit.param("headers") {
+        "none" => Headers::None,
+        "original" => Headers::WithoutDeadLetter,
+        _ => Headers::All,
+    };
+    if let Err(mut problem) = Box::pin(Copier::new(source, target, headers).run(selection)).await {
+        let copied = count - selection.len();
+        problem.text = format!("Copied {copied} of {count}; the rest is still selected. {}", problem.text);
+        return Err(problem);
+    }
+    let notice =
+        format!("Copied {} to {}.", format::counted(count, "message"), target.unwrap_or("the source"));
+    visit.done(source.topic.url(visit), notice)
+}

@@ -1,0 +1,147 @@
+//! A searchable table of the messages of a topic. The audit log uses it with other columns.
+//!
+//! GET returns the page with the first step. The script then requests further steps with POST, because the cursor of a
+//! topic with many partitions is too long for a URL.
+
+use protocol::access::Operation;
+
+use super::progress::Progress;
+use super::{SCRIPT, STYLE, search_form, start};
+use crate::messages::read::{self, Query, Start};
+use crate::messages::scan::{Row, Summarize};
+use crate::messages::source::Source;
+use crate::page::{self, Page};
+use crate::prelude::*;
+use crate::topic::{Topic, message_url};
+
+pub(crate) struct Listing<'a> {
+    pub(crate) visit: &'a Visit,
+    pub(crate) topic: &'a Topic,
+    pub(crate) url: Url,
+    /// The headings of the cells that `cells` renders.
+    pub(crate) columns: &'a [&'a str],
+    pub(crate) cells: Summarize<Markup>,
+    /// Whether rows show their partition and offset, and can be selected for copying.
+    pub(crate) shows_positions: bool,
+}
+
+impl Listing<'_> {
+    /// `fields` are those of the search form.
+    pub(crate) async fn respond(&self, page: Page<'_>, fields: Markup) -> Outcome {
+        let (visit, topic) = (self.visit, self.topic);
+        if let Err(problem) = topic.require(Operation::Read) {
+            return page.problem(Some(problem)).body(Markup::default());
+        }
+        let target = if visit.param("tz").is_empty() {
+            self.url.clone()
+        } else {
+            self.url.clone().with("tz", visit.zone_name())
+        };
+        let (page, form) =
+            (page.style(STYLE), html! { div.card role="search" { (form::get(target, fields)) } });
+        let query = match search_form::query(visit, topic) {
+            Ok(query) => query,
+            Err(why) => return page.error(Some(&why)).body(form),
+        };
+        if let Start::Time(time_ms) = query.start
+            && !start::is_exact(visit.param("from"))
+        {
+            return visit.redirect(self.url_from(time_ms));
+        }
+        let source = Source { visit, topic, read_committed: visit.param("uncommitted").is_empty() };
+        let step = read::step(source, &query, self.cells).await?;
+        let progress = Progress::after(visit, self.search_url(), &query, &step);
+        let rows = html! { tbody id="rows" { @for row in &step.scan.rows { (self.row(row)) } } };
+        if visit.is_post() {
+            return page::fragment(
+                html! { (page::missing_note(visit)) (progress.summary()) table { (rows) } },
+            );
+        }
+        page.script(SCRIPT).body(html! { (form) (self.notes(&query)) (self.table(&query, &progress, rows)) })
+    }
+
+    fn search_url(&self) -> Url {
+        search_form::with_search(self.visit, self.url.clone())
+    }
+
+    fn url_from(&self, time_ms: i64) -> Url {
+        self.search_url().with("from", start::exact(time_ms, self.visit.zone()))
+    }
+
+    /// Explains the choices that the console made for the user.
+    fn notes(&self, query: &Query) -> Markup {
+        let (visit, count) = (self.visit, self.topic.partitions.len());
+        let other_ms =
+            if let Start::Time(ms) = query.start { start::other_occurrence(ms, visit.zone()) } else { None };
+        html! {
+            @if let Some(other_ms) = other_ms {
+                p.note.neutral {
+                    "This time occurs twice in " (visit.zone_name()) ", because the clocks go back. "
+                    a href=(self.url_from(other_ms)) { "Start at " (visit.time(other_ms)) " instead" }
+                }
+            }
+            @if query.partitions.len() < count && visit.param("partition").trim().is_empty() {
+                p.note.neutral {
+                    "Only partition " (query.partitions[0]) " is read, to which Kafka's Java client sends this key. "
+                    "If the producer uses another partitioner, as librdkafka does, or partitions were added, "
+                    a href=(self.search_url().with("partition", "all")) { "search all " (count) " partitions" } "."
+                }
+            }
+        }
+    }
+
+    fn table(&self, query: &Query, progress: &Progress, rows: Markup) -> Markup {
+        html! {
+            form.table.listing id="listing" method="post" action=(self.topic.url(self.visit).segment("copy")) {
+                div.row.toolbar {
+                    button id="toggle" type="button" hidden { "Stop" }
+                    span id="activity" role="status" {}
+                    (progress.summary())
+                    span.muted.total {
+                        @match query.start {
+                            Start::Newest | Start::Tail => { "Newest first" }
+                            Start::Offset(_) => { "Oldest first" }
+                            Start::Time(time_ms) => { "Oldest first, from " (self.visit.time(time_ms)) }
+                        }
+                    }
+                    @if self.shows_positions { button id="copy" { "Copy selected" } }
+                }
+                div.scroll tabindex="0" role="group" aria-label="Messages" {
+                    table {
+                        thead { tr {
+                            @if self.shows_positions {
+                                td.select { input id="all" type="checkbox" aria-label="Select all" hidden; }
+                                th.num scope="col" { "Partition" }
+                                th.num scope="col" { "Offset" }
+                            }
+                            th scope="col" { "Time" }
+                            @for column in self.columns { th scope="col" { (column) } }
+                        } }
+                        (rows)
+                    }
+                }
+                (widgets::empty(if query.start == Start::Tail { "Waiting for new messages." } else { "No messages to show." }))
+                div.row.pager { (progress.link()) }
+            }
+        }
+    }
+
+    fn row(&self, row: &Row<Markup>) -> Markup {
+        let Row { partition, offset, timestamp, .. } = *row;
+        let url = message_url(self.visit, &self.topic.name, partition, offset);
+        html! {
+            tr {
+                @if self.shows_positions {
+                    td.select {
+                        input type="checkbox" name="message" value={ (partition) "-" (offset) }
+                            aria-label={ "Select offset " (offset) " of partition " (partition) };
+                    }
+                    td.num.partition { (partition) }
+                    td.num.offset { (offset) }
+                }
+                td.time { a href=(url) { (super::content::time(self.visit, timestamp)) } }
+                (row.summary)
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Parses the field "From": `oldest`, an offset, a duration before now, or a time.
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+
+use crate::messages::read::Start;
+
+pub(super) fn parse(text: &str, zone: &TimeZone, now_ms: i64) -> Result<Start, String> {
+    let text = text.trim();
+    let time_ms = match (text.to_lowercase().as_str(), text.parse::<i64>()) {
+        ("" | "newest" | "latest", _) => return Ok(Start::Newest),
+        ("oldest" | "earliest", _) => return Ok(Start::Offset(0)),
+        (_, Ok(offset @ 0..)) => return Ok(Start::Offset(offset)),
+        _ if text.starts_with('@') => admin::moment::time_ms(text)?,
+        _ => match admin::moment::duration_ms(text) {
+            Ok(ago_ms) => now_ms.saturating_sub(ago_ms.abs()),
+            Err(_) => parse_time(text, zone)?.as_millisecond(),
+        },
+    };
+    // Negative times have special meanings in ListOffsets.
+    Ok(Start::Time(time_ms.max(0)))
+}
+
+/// Parses a time with a UTC offset, or as the console shows it. The zone's abbreviation is optional.
+pub(crate) fn parse_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
+    if let Ok(time) = text.parse() {
+        return Ok(time);
+    }
+    let (local, abbreviation) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
+    let local: DateTime = local
+        .trim()
+        .parse()
+        .map_err(|_| format!("{text:?} is not a valid time. Example: 2026-10-25 02:30."))?;
+    if abbreviation == "UTC" {
+        return TimeZone::UTC.to_timestamp(local).map_err(|error| error.to_string());
+    }
+    let is_meant = |time: &Timestamp| {
+        abbreviation.is_empty() || zone.to_offset_info(*time).abbreviation() == abbreviation
+    };
+    let found = occurrences(local, zone).find(is_meant);
+    found.ok_or_else(|| format!("The clocks in {} never show {text}.", zone.iana_name().unwrap_or("UTC")))
+}
+
+/// The moments at which the zone's clocks show this time, the earliest first.
+fn occurrences(local: DateTime, zone: &TimeZone) -> impl Iterator<Item = Timestamp> {
+    let ambiguous = zone.to_ambiguous_timestamp(local);
+    [ambiguous.earlier(), ambiguous.later()]
+        .into_iter()
+        .flatten()
+        .filter(move |time| zone.to_datetime(*time) == local)
+}
+
+/// The other moment with the same local time, in the hour that repeats when clocks go back.
+pub(super) fn other_occurrence(time_ms: i64, zone: &TimeZone) -> Option<i64> {
+    let time = Timestamp::from_millisecond(time_ms).ok()?;
+    occurrences(zone.to_datetime(time), zone).find(|other| *other != time).map(Timestamp::as_millisecond)
+}
+
+/// A text that means the same moment in every zone and on every day.
+pub(super) fn exact(time_ms: i64, zone: &TimeZone) -> String {
+    let with_offset = |time: Timestamp| time.display_with_offset(zone.to_offset(time)).to_string();
+    Timestamp::from_millisecond(time_ms).map_or_else(|_| format!("@{time_ms}"), with_offset)
+}
+
+pub(super) fn is_exact(text: &str) -> bool {
+    text.starts_with('@') || text.parse::<Timestamp>().is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_MS: i64 = 3_600_000;
+    /// Half an hour before the clocks in Berlin go back.
+    const BEFORE_CHANGE_MS: i64 = 1_792_888_200_000;
+
+    #[test]
+    fn local_times_are_resolved_when_clocks_change() {
+        let zone = TimeZone::get("Europe/Berlin").unwrap();
+        let (first, second) = (BEFORE_CHANGE_MS, BEFORE_CHANGE_MS + HOUR_MS);
+        for (text, expected) in [
+            ("2026-10-25 02:30", first),
+            ("2026-10-25 02:30:00 CET", second),
+            ("2026-10-25 01:30:00 UTC", second),
+            ("2026-10-25T02:30:00+01:00", second),
+            ("1h", first),
+            ("1960-01-01", 0),
+        ] {
+            assert_eq!(parse(text, &zone, second), Ok(Start::Time(expected)), "{text}");
+        }
+        assert_eq!(exact(first, &zone), "2026-10-25T02:30:00+02:00");
+        assert_eq!([first, first - HOUR_MS].map(|ms| other_occurrence(ms, &zone)), [Some(second), None]);
+        for text in ["2026-03-29 02:30", "2026-10-25 02:30 EST", "-1", "soon", "é"] {
+            assert!(parse(text, &zone, 0).is_err(), "{text}");
+        }
+    }
+}
