@@ -2,7 +2,7 @@
 const { PASSWORD, assert, assertAccessible, eventually, setUp, shows, test } = require('./support');
 const { follow, submit } = require('./support/forms');
 
-const settings = ['weir.audit.file={dir}/audit-{id}.log', 'weir.audit.topic=secret-audit', 'log.segment.bytes=50000000'];
+const settings = ['weir.audit.file={dir}/audit-{id}.log', 'weir.audit.topic=secret-log', 'log.segment.bytes=50000000'];
 const suite = setUp({ settings }, async (cluster) => {
   await Promise.all(['public', 'listed', 'secret'].map(async (topic) => {
     await cluster.weir(['topic', 'create', topic, '--partitions', '1']);

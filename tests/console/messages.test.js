@@ -42,7 +42,8 @@ function list(page, path, state = 'Finished') {
 }
 
 async function consume(topic, ...options) {
-  const lines = await suite.cluster.weir(['consume', topic, '--from=earliest', '--exit-at-end', '--format=json', ...options]);
+  const everything = ['--from=earliest', '--exit-at-end', '--format=json'];
+  const lines = await suite.cluster.weir(['consume', topic, ...everything, ...options]);
   return lines.trim().split('\n').map(JSON.parse).map(({ key, value, headers }) => ({ key, value, headers }));
 }
 
@@ -84,7 +85,8 @@ test('partitions are merged newest first, and searched by text, header, JSON pat
 test('64-bit numbers keep every digit in JSON, Avro, Protobuf and JSON Schema', async () => {
   const json = `{"id":${LARGEST}}`;
   const framed = ['0000000001 feffffffffffffffff01', '0000000002 00 08ffffffffffffffff7f 1001'].map(hex);
-  await createTopic('typed', [batch([json, ...framed, `\0\0\0\0\x03${json}`, '\0\0\0\0\x09?'].map((value) => ({ value })))]);
+  const stored = [json, ...framed, `\0\0\0\0\x03${json}`, '\0\0\0\0\x09?'];
+  await createTopic('typed', [batch(stored.map((value) => ({ value })))]);
   const page = await suite.open();
   await list(page, '/topics/typed?from=oldest');
   const shown = `{"id": ${LARGEST}}`;
@@ -160,10 +162,11 @@ test('a key is searched in one of 64 partitions, with progress, a limit and a st
   assert.match(await list(tab, '/topics/wide?key=needle&partition=all'), /2 found/);
 });
 
-test('02:30 on the night when clocks change names its zone, and its link means the same moment everywhere', async () => {
+test('02:30 when clocks change names its zone, and its link means the same moment everywhere', async () => {
   const at = (time) => batch([{ value: time }], Date.parse(`2025-10-26T${time}Z`));
   await createTopic('night', ['00:29', '00:30', '01:30'].map(at));
-  const [berlin, tokyo] = await Promise.all(['Europe/Berlin', 'Asia/Tokyo'].map((timezoneId) => suite.open('admin', { timezoneId })));
+  const openIn = (timezoneId) => suite.open('admin', { timezoneId });
+  const [berlin, tokyo] = await Promise.all(['Europe/Berlin', 'Asia/Tokyo'].map(openIn));
   const times = (page) => reaches(page, 'Finished').then(() => column(page, 'time'));
   await list(berlin, '/topics/night');
   assert.match(await submit(berlin, 'Search', { From: '2025-10-26 02:30' }), /occurs twice in Europe\/Berlin/);
@@ -178,9 +181,10 @@ test('02:30 on the night when clocks change names its zone, and its link means t
 
 test('messages of open and aborted transactions are shown only on request', async () => {
   await createTopic('pending', [batch([{ value: 'committed' }])]);
+  const transaction = ['-Xtransactional.id=open', '-Xtransaction.timeout.ms=600000', '-m', '90'];
+  const producer = suite.cluster.background('kcat', ['-P', '-t', 'pending', ...transaction]);
   // kcat reads its input in blocks.
-  suite.cluster.background('kcat', ['-P', '-t', 'pending', '-Xtransactional.id=open', '-Xtransaction.timeout.ms=600000', '-m', '90'])
-    .stdin.write(`undecided\n${' '.repeat(100_000)}`);
+  producer.stdin.write(`undecided\n${' '.repeat(100_000)}`);
   const page = await suite.open();
   assert.doesNotMatch(await shows(page, '/topics/pending', /follow an open transaction/), /undecided/);
   await suite.cluster.weir(['transaction', 'abort', 'open']);
@@ -201,7 +205,8 @@ test('seven tabs tail 50,000 messages a second, count the skipped ones, and keep
     await Promise.all(range(5).map((partition) => produce(suite.cluster, 'busy', records, partition)));
     if (!isLong || second % 10 > 0) continue;
     await heap.send('HeapProfiler.collectGarbage');
-    memory.push({ node: suite.cluster.nodes[0].usage().memoryBytes, tab: (await heap.send('Memory.getDOMCounters')).nodes });
+    const elements = (await heap.send('Memory.getDOMCounters')).nodes;
+    memory.push({ node: suite.cluster.nodes[0].usage().memoryBytes, tab: elements });
   }
   await produce(suite.cluster, 'busy', batch([{ value: 'the last one' }]));
   for (const tab of tabs) {
@@ -232,7 +237,8 @@ test('a message is produced from text, hex or null', async () => {
   const format = (name) => ({ 'Format of the value': [name] });
   assert.match(await submit(page, 'Produce', { Value: '{\né', Headers: 'a=1\na', ...format('json') }), /not a JSON/);
   await assertAccessible(page, 'produce');
-  for (const fields of [format('text'), { Key: 'hex:ff', Value: '00 ff', ...format('hex') }, { Key: 'k', ...format('null') }]) {
+  const binary = { Key: 'hex:ff', Value: '00 ff', ...format('hex') };
+  for (const fields of [format('text'), binary, { Key: 'k', ...format('null') }]) {
     assert.match(await submit(page, 'Produce', fields), /Produced the message/);
     await page.goto('/topics/written/produce');
   }
@@ -244,7 +250,8 @@ test('a message is produced from text, hex or null', async () => {
 });
 
 test('copies have identical keys, values and headers, and headers can be left out', async () => {
-  await Promise.all([createTopic('originals', [batch(ODD_MESSAGES.slice(0, 2)), batch(ODD_MESSAGES.slice(2))]), createTopic('copies')]);
+  await createTopic('originals', [batch(ODD_MESSAGES.slice(0, 2)), batch(ODD_MESSAGES.slice(2))]);
+  await createTopic('copies');
   const page = await suite.open();
   await list(page, '/topics/copies');
   await list(page, '/topics/originals');

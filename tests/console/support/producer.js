@@ -25,8 +25,10 @@ function varint(value) {
 
 // Each message may have a key, a value, and headers as pairs.
 function batch(messages, time = Date.now()) {
-  const record = ({ key = null, value = null, headers = [] }, index) =>
-    field(join(hex('0000'), varint(index), field(key), field(value), varint(headers.length), headers.flat().map(field)));
+  const record = ({ key = null, value = null, headers = [] }, index) => {
+    const content = [field(key), field(value), varint(headers.length), headers.flat().map(field)];
+    return field(join(int8(0), varint(0), varint(index), content));
+  };
   const [count, times, noProducer] = [messages.length, [int64(time), int64(time)], [int64(-1), int16(-1), int32(-1)]];
   const checked = join(int16(0), int32(count - 1), times, noProducer, int32(count), messages.map(record));
   const crc = ~checked.reduce((sum, byte) => CRC32C[(sum ^ byte) & 0xff] ^ (sum >>> 8), -1);

@@ -53,7 +53,8 @@ async fn show(visit: Visit) -> Outcome {
             (search_form::buttons())
         }
     };
-    let verify = html! { span.muted { "Detect modifications:" } (widgets::command(format!("weir audit verify --topic {name}"))) };
+    let command = widgets::command(format!("weir audit verify --topic {name}"));
+    let verify = html! { span.muted { "Detect modifications:" } (command) };
     let columns = &["Event", "Principal", "Address", "Request", "Details"];
     let listing = Listing {
         visit: &visit,

@@ -61,13 +61,20 @@ fn truncation_does_not_split_a_character() {
 
 #[test]
 fn avro_keeps_every_digit() {
-    let expected = r#"{"id":9223372036854775807,"note":"é","state":"PAID","price":-0.05,"sizes":[0.1],"flags":{"a":true},"hash":"0xbeef","next":null}"#;
+    let expected = concat!(
+        r#"{"id":9223372036854775807,"note":"é","state":"PAID","price":-0.05,"#,
+        r#""sizes":[0.1],"flags":{"a":true},"hash":"0xbeef","next":null}"#
+    );
     assert_eq!(decode(&schema("AVRO", AVRO, Some(AVRO_REFERENCE)), AVRO_DATA).unwrap(), expected);
 }
 
 #[test]
 fn protobuf_keeps_every_digit_and_shows_defaults_and_unknown_fields() {
-    let expected = r#"{"id":9223372036854775807,"big":18446744073709551615,"delta":-2,"sizes":[1,2,3],"names":{"7":"a"},"state":"PAID","at":{"seconds":5,"nanos":0},"note":"","undefined":"0xab","ratio":"NaN","15":[9]}"#;
+    let expected = concat!(
+        r#"{"id":9223372036854775807,"big":18446744073709551615,"delta":-2,"sizes":[1,2,3],"#,
+        r#""names":{"7":"a"},"state":"PAID","at":{"seconds":5,"nanos":0},"note":"","#,
+        r#""undefined":"0xab","ratio":"NaN","15":[9]}"#
+    );
     let schema = schema("PROTOBUF", PROTOBUF, Some(PROTOBUF_REFERENCE));
     assert_eq!(decode(&schema, PROTOBUF_DATA).unwrap(), expected);
     assert_eq!(decode(&schema, "00 0a00").unwrap(), r#"{"next":{}}"#);

@@ -16,7 +16,7 @@ pub(super) async fn list(visit: Visit) -> Outcome {
     let entries = match acls::all_if_any(visit.client()).await {
         Ok(Some(entries)) => entries,
         Ok(None) => {
-            let text = "The cluster has no authorizer, so all operations are allowed. `weir security init` sets one up.";
+            let text = "All operations are allowed, because `authorizer.class.name` is not set.";
             return tabbed_page(&visit).body(widgets::empty(widgets::sentence(text)));
         }
         Err(why) => return failed_page(&visit, why),

@@ -111,7 +111,10 @@ pub(super) async fn set(visit: Visit) -> Outcome {
             (widgets::facts([("Applies to", widgets::name(&entity)), ("Quota", widgets::name(quota))]))
         }
         (Field::new(&visit, "limit", "Limit").required().number())
-        div.row { (form::submit("Save")) @if !is_new { button name="delete" value="on" formnovalidate { "Delete quota" } } }
+        div.row {
+            (form::submit("Save"))
+            @if !is_new { button name="delete" value="on" formnovalidate { "Delete quota" } }
+        }
     };
     let submit = async {
         let (change, verb) = match visit.param("delete") {

@@ -111,7 +111,9 @@ impl Detail {
                     }
                 }
                 @if decoded.is_truncated {
-                    p.note.warning { "Only the first " (format::bytes(SHOWN_BYTES_MAX)) " are shown. The download is complete." }
+                    p.note.warning {
+                        "Only the first " (format::bytes(SHOWN_BYTES_MAX)) " are shown. The download is complete."
+                    }
                 }
                 @if decoded.size_bytes > 0 { (content::block(label, &decoded)) }
                 @if let (Format::Binary, Some(number)) = (decoded.format, number) {
@@ -135,7 +137,9 @@ impl Detail {
             let decoded = self.in_view(bytes).unwrap_or_else(|| Decoded::plain(bytes)).truncated(bytes_max);
             html! {
                 (content::inline(&decoded))
-                @if decoded.is_truncated { " " (widgets::button(self.url().segment(format!("header-{index}")), "Download")) }
+                @if decoded.is_truncated {
+                    " " (widgets::button(self.url().segment(format!("header-{index}")), "Download"))
+                }
             }
         };
         Table::new(&self.visit, "Headers", 0..headers.len().min(HEADERS_MAX))

@@ -120,7 +120,7 @@ impl Listing<'_> {
                         (rows)
                     }
                 }
-                (widgets::empty(if query.start == Start::Tail { "Waiting for new messages." } else { "No messages to show." }))
+                (widgets::empty(if query.start == Start::Tail { "No new messages yet." } else { "No messages." }))
                 div.row.pager { (progress.link()) }
             }
         }

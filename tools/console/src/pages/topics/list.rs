@@ -89,7 +89,10 @@ fn table(visit: &Visit, mut rows: Vec<Row>, history: &History) -> Markup {
                 .sorted(|a, b| a.replicas.cmp(&b.replicas)),
         );
     for (index, (label, _, unit)) in FIGURES.into_iter().enumerate() {
-        let cell = move |row: &Row| html! { span.muted[row.figures[index] == 0.0] { (unit.format(row.figures[index])) } };
+        let cell = move |row: &Row| {
+            let figure = row.figures[index];
+            html! { span.muted[figure == 0.0] { (unit.format(figure)) } }
+        };
         table = table.column(
             Column::number(label, cell).sorted(move |a, b| a.figures[index].total_cmp(&b.figures[index])),
         );
