@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use protocol::header::RequestHeader;
-use protocol::messages::{DefaultPrincipalData, EnvelopeRequest};
-use protocol::{EncodeError, Encoder, Message};
-use wire::Context;
+use protocol::messages::EnvelopeRequest;
+use protocol::{EncodeError, Encoder};
+use wire::{Context, EnvelopeSender, Principal};
 
 /// Wraps the unchanged request with its principal.
 pub(crate) fn envelope(
@@ -18,23 +18,7 @@ pub(crate) fn envelope(
     let mut request = Encoder::with_capacity(64 + body.len());
     header.encode(&mut request)?;
     request.raw(&body);
-    let mut principal = Encoder::new();
-    let data = DefaultPrincipalData {
-        type_: cx.principal.kind.clone(),
-        name: cx.principal.name.clone(),
-        token_authenticated: cx.is_by_token,
-        ..Default::default()
-    };
-    principal.i16(0);
-    data.encode(&mut principal, 0)?;
-    let address = match cx.client_ip() {
-        std::net::IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
-        std::net::IpAddr::V6(ip) => Bytes::copy_from_slice(&ip.octets()),
-    };
-    Ok(EnvelopeRequest {
-        request_data: request.into_bytes().expect("it has no file regions"),
-        request_principal: principal.into_bytes(),
-        client_host_address: address,
-        ..Default::default()
-    })
+    let principal = Principal::clone(&cx.principal);
+    let sender = EnvelopeSender { principal, is_by_token: cx.is_by_token, address: Some(cx.client_ip()) };
+    sender.wrap(request.into_bytes().expect("it has no file regions"))
 }

@@ -6,6 +6,7 @@
 //!   /healthz         the process responds
 //!   /readyz          the node serves clients
 //!   /readyz/in-sync  the next node may also be restarted (replication/departure.rs)
+//!   all other paths  the web console, which a higher crate provides
 //! ```
 //!
 //! The three probes reveal nothing about the cluster and need no token. Simulations have no HTTP and do not set
@@ -15,22 +16,23 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures_util::stream;
 use host::Host;
 use protocol::bounds;
+use security::console::HttpPeer;
 use security::{NodeCertificates, NodeSecurity, is_same_secret};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
-use wire::LiveSecurity;
+use wire::{BoxFuture, LiveSecurity};
 
 use crate::cluster::metadata_cache::MetadataCache;
 use crate::metrics::exposition::{Pages, ReaderGone};
@@ -38,19 +40,42 @@ use crate::monitoring::collect::{self, QuorumSource, Sources};
 use crate::settings::http_config::HttpConfig;
 use crate::start_error::StartError;
 
-use encrypted::Encrypted;
+use listener::{HttpListener, Peer};
 
-mod encrypted;
+mod listener;
 
 /// The listener name for settings with the prefix `listener.name.http.`.
 pub(crate) const LISTENER: &str = "HTTP";
 
+type ConsoleHandler = Box<dyn Fn(HttpPeer, Request) -> BoxFuture<'static, Response> + Send + Sync>;
+
+/// The bound HTTP port of a node.
+#[derive(Clone)]
+pub struct HttpPort {
+    pub address: SocketAddr,
+    console: Arc<OnceLock<ConsoleHandler>>,
+}
+
+impl HttpPort {
+    /// Passes all requests except for metrics and probes to `console`. Call it only once.
+    pub fn serve_console(&self, console: ConsoleHandler) {
+        assert!(self.console.set(console).is_ok(), "a node has one console");
+    }
+
+    async fn respond(self, peer: HttpPeer, request: Request) -> Response {
+        match self.console.get() {
+            Some(console) => console(peer, request).await,
+            None => StatusCode::NOT_FOUND.into_response(),
+        }
+    }
+}
+
 /// A port that is bound but not served yet.
 pub(crate) struct Bound {
     listener: TcpListener,
-    address: SocketAddr,
+    port: HttpPort,
     security: Option<LiveSecurity>,
-    token: Option<Arc<str>>,
+    config: HttpConfig,
 }
 
 /// Binds the port, and loads the certificate if TLS is enabled.
@@ -58,7 +83,7 @@ pub(crate) async fn bind(
     wanted: Option<&HttpConfig>,
     security: &mut NodeSecurity,
 ) -> Result<Option<Bound>, StartError> {
-    let Some(HttpConfig { address, is_chosen, protocol, token }) = wanted else { return Ok(None) };
+    let Some(config @ HttpConfig { address, is_chosen, protocol, .. }) = wanted else { return Ok(None) };
     let security = security.listener(LISTENER, *protocol)?;
     let failed = |source| StartError::Http { address: address.clone(), source };
     let listener = match TcpListener::bind(address).await {
@@ -68,8 +93,8 @@ pub(crate) async fn bind(
         }
         listener => listener.map_err(failed)?,
     };
-    let address = listener.local_addr().map_err(failed)?;
-    Ok(Some(Bound { listener, address, security, token: token.as_deref().map(Arc::from) }))
+    let port = HttpPort { address: listener.local_addr().map_err(failed)?, console: Arc::default() };
+    Ok(Some(Bound { listener, port, security, config: config.clone() }))
 }
 
 /// Serves HTTP on a node without a broker. `properties` holds all of `server.properties`.
@@ -82,16 +107,17 @@ pub async fn serve_controller(
     node_id: i32,
     properties: BTreeMap<String, String>,
     (certificates, quorum): (NodeCertificates, QuorumSource),
-) -> Result<(), StartError> {
+) -> Result<Option<HttpPort>, StartError> {
     // Dynamic settings apply only to brokers. Renewed certificates are reloaded from their files.
     let nothing = Arc::<MetadataCache>::default();
     let mut security = NodeSecurity::new(host, node_id, properties, nothing, None);
     security.share_certificates(certificates.clone());
-    let Some(bound) = bind(Some(config), &mut security).await? else { return Ok(()) };
+    let Some(bound) = bind(Some(config), &mut security).await? else { return Ok(None) };
+    let port = bound.port();
     let sources = Sources { broker: None, quorum: Arc::new(quorum.into()), certificates };
     host.spawn("http security", security.keep());
     host.spawn("http", bound.serve(host.clone(), sources));
-    Ok(())
+    Ok(Some(port))
 }
 
 /// Serves `/metrics` for a process that is not a node, until it exits.
@@ -142,6 +168,7 @@ struct Site {
     /// Limits concurrent `/metrics` responses.
     scrapes: Arc<Semaphore>,
     token: Option<Arc<str>>,
+    has_remote_metrics: bool,
     /// This node has been in sync since it started, at least once. Later lag is not caused by the restart.
     was_in_sync: Arc<AtomicBool>,
 }
@@ -163,8 +190,8 @@ impl Site {
 }
 
 impl Bound {
-    pub(crate) fn local_addr(&self) -> SocketAddr {
-        self.address
+    pub(crate) fn port(&self) -> HttpPort {
+        self.port.clone()
     }
 
     pub(crate) async fn serve(self, host: Host, sources: Sources) {
@@ -175,36 +202,51 @@ impl Bound {
             .route("/healthz", get(|| async { "ok\n" }))
             .route("/readyz", get(readyz))
             .route("/readyz/in-sync", get(in_sync))
+            .fallback(move |ConnectInfo(Peer(peer)): ConnectInfo<Peer>, request: Request| {
+                self.port.respond(peer, request)
+            })
             .with_state(Site {
                 host: host.clone(),
                 sources,
                 scrapes,
-                token: self.token,
+                token: self.config.token.map(Arc::from),
+                has_remote_metrics: self.config.has_remote_metrics,
                 was_in_sync: Arc::default(),
             });
-        let ended = match self.security {
-            None => axum::serve(self.listener, router).await,
-            Some(security) => axum::serve(Encrypted::new(host, self.listener, security), router).await,
-        };
-        if let Err(error) = ended {
+        let listener = HttpListener::new(host, self.listener, self.security, self.config.accepts_plaintext);
+        if let Err(error) = axum::serve(listener, router.into_make_service_with_connect_info::<Peer>()).await
+        {
             tracing::warn!(%error, "HTTP server stopped");
         }
     }
 }
 
-async fn metrics(State(site): State<Site>, headers: HeaderMap) -> Response {
-    tell(site, &headers, |host, sources, pages| async move { collect::write(&host, &sources, pages).await })
+async fn metrics(State(site): State<Site>, peer: ConnectInfo<Peer>, headers: HeaderMap) -> Response {
+    tell(
+        site,
+        &peer,
+        &headers,
+        |host, sources, pages| async move { collect::write(&host, &sources, pages).await },
+    )
 }
 
-async fn msk_metrics(State(site): State<Site>, headers: HeaderMap) -> Response {
-    tell(site, &headers, |_, sources, pages| async move { collect::write_msk(&sources, pages).await })
+async fn msk_metrics(State(site): State<Site>, peer: ConnectInfo<Peer>, headers: HeaderMap) -> Response {
+    tell(site, &peer, &headers, |_, sources, pages| async move { collect::write_msk(&sources, pages).await })
 }
 
 /// Streams the text as it is generated. Slow clients are cut off, and excess concurrent requests are rejected.
-fn tell<F>(site: Site, headers: &HeaderMap, write: impl FnOnce(Host, Sources, Pages) -> F) -> Response
+fn tell<F>(
+    site: Site,
+    Peer(peer): &Peer,
+    headers: &HeaderMap,
+    write: impl FnOnce(Host, Sources, Pages) -> F,
+) -> Response
 where
     F: Future<Output = Result<(), ReaderGone>> + Send + 'static,
 {
+    if !site.has_remote_metrics && !peer.address.is_loopback() {
+        return (StatusCode::FORBIDDEN, "weir.http.remote.metrics.enable is false\n").into_response();
+    }
     if !site.is_told_to(headers) {
         let wanted = [(header::WWW_AUTHENTICATE, "Bearer")];
         return (StatusCode::UNAUTHORIZED, wanted, "weir.http.token is required\n").into_response();
@@ -260,8 +302,14 @@ mod tests {
             NodeSecurity::new(&host, 1, BTreeMap::new(), Arc::<MetadataCache>::default(), None);
         let taken = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = taken.local_addr().expect("it is bound").to_string();
-        let default =
-            HttpConfig { address, is_chosen: false, protocol: SecurityProtocol::Plaintext, token: None };
+        let default = HttpConfig {
+            address,
+            is_chosen: false,
+            protocol: SecurityProtocol::Plaintext,
+            accepts_plaintext: true,
+            has_remote_metrics: true,
+            token: None,
+        };
         assert!(matches!(bind(Some(&default), &mut security).await, Ok(None)));
         let chosen = HttpConfig { is_chosen: true, ..default };
         assert!(matches!(bind(Some(&chosen), &mut security).await, Err(StartError::Http { .. })));
@@ -280,6 +328,7 @@ mod tests {
             sources,
             scrapes: Arc::new(Semaphore::new(1)),
             token: None,
+            has_remote_metrics: true,
             was_in_sync: Arc::default(),
         };
         let status = || {

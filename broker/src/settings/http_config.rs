@@ -10,7 +10,12 @@ pub struct HttpConfig {
     pub address: String,
     /// Whether the address was set explicitly. Another node on this machine may be using the default.
     pub is_chosen: bool,
+    /// `Ssl` if the port accepts TLS.
     pub protocol: SecurityProtocol,
+    /// With `weir.console.tls.enable`, the port accepts connections with and without TLS.
+    pub accepts_plaintext: bool,
+    /// Whether other machines may read metrics.
+    pub has_remote_metrics: bool,
     /// Required to read metrics.
     pub token: Option<String>,
 }
@@ -20,10 +25,14 @@ impl HttpConfig {
     pub fn of(server: &Configs) -> Option<HttpConfig> {
         let address = server.opt_string(ADDRESS).filter(|address| !address.is_empty())?;
         let protocol = SecurityProtocol::from_name(&server.string("weir.http.security.protocol"));
+        let protocol = protocol.expect("the setting was validated");
+        let has_console_tls = server.bool("weir.console.enable") && server.bool("weir.console.tls.enable");
         Some(HttpConfig {
             address,
             is_chosen: server.is_set(ADDRESS),
-            protocol: protocol.expect("the setting was validated"),
+            protocol: if has_console_tls { SecurityProtocol::Ssl } else { protocol },
+            accepts_plaintext: protocol == SecurityProtocol::Plaintext,
+            has_remote_metrics: server.bool("weir.http.remote.metrics.enable"),
             token: server.opt_string("weir.http.token").filter(|token| !token.is_empty()),
         })
     }

@@ -36,8 +36,8 @@ const QUEUE_MAX: usize = 10_000;
 const BATCH_MAX: usize = 256;
 /// A repeated denial is logged once per interval, because an unauthorized consumer retries ten times a second.
 const REPEATED_WITHIN: Duration = Duration::from_secs(60);
-/// The maximum number of denials tracked to suppress repeats.
-const REFUSALS_MAX: usize = 1000;
+/// The maximum number of decisions tracked to suppress repeats.
+const DECISIONS_MAX: usize = 1000;
 const LINE_BEGIN: &[u8] = b"{\"sequence\":";
 /// The number of bytes at the end of the file that are searched for the last line.
 const TAIL_BYTES_MAX: u64 = 4 << 20;
@@ -83,6 +83,9 @@ const ASK_AROUND: [ApiKey; 8] = [
     ApiKey::Metadata,
 ];
 
+/// Requests for data. They are logged only for users of the console, once per resource and `REPEATED_WITHIN`.
+const ACCESSES: [ApiKey; 3] = [ApiKey::Fetch, ApiKey::OffsetCommit, ApiKey::Produce];
+
 /// `weir.audit.events`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AuditedEvents {
@@ -103,7 +106,8 @@ enum Entry {
     Flush(oneshot::Sender<()>),
 }
 
-type Refusal = (Principal, ApiKey, Operation, String);
+/// The event, principal, request, operation and resource of an authorizer's decision.
+type Decision = (&'static str, Principal, ApiKey, Operation, String);
 
 pub struct AuditLog {
     clock: Clock,
@@ -113,8 +117,8 @@ pub struct AuditLog {
     queue: mpsc::Sender<Entry>,
     lost: Arc<AtomicU64>,
     unpublished: Option<Arc<Unpublished>>,
-    /// For each denial, when it was last logged and how often it has occurred since.
-    refusals: Mutex<BTreeMap<Refusal, (Instant, u64)>>,
+    /// For each decision, when it was last logged and how often it has occurred since.
+    decisions: Mutex<BTreeMap<Decision, (Instant, u64)>>,
 }
 
 impl AuditLog {
@@ -148,8 +152,8 @@ impl AuditLog {
             Writer { disk: disk.clone(), path, chain, lost: Arc::clone(&lost), unpublished: to_write };
         host.spawn("audit log", writer.run(entries));
         let clock = host.clock().clone();
-        let refusals = Mutex::default();
-        Ok(Arc::new(AuditLog { clock, disk, node_id, events, queue, lost, unpublished, refusals }))
+        let decisions = Mutex::default();
+        Ok(Arc::new(AuditLog { clock, disk, node_id, events, queue, lost, unpublished, decisions }))
     }
 
     /// Waits until all queued events are in the file.
@@ -195,25 +199,49 @@ impl AuditLog {
         more["principal"] = cx.principal.to_string().into();
         more["client_id"] = cx.client_id.as_deref().into();
         more["request"] = cx.key.name().into();
+        if let Some(node) = cx.relayed_by() {
+            more["console"] =
+                json!({ "principal": node.to_string(), "address": cx.address().ip().to_string() });
+        }
         self.tell(event, cx.client_ip(), &cx.listener().name, more);
     }
 
-    /// The number of suppressed repeats of a denial. None if this occurrence is suppressed too.
-    fn unwritten(&self, refusal: Refusal) -> Option<u64> {
-        let now = self.clock.now();
-        let mut refusals = self.refusals.lock().expect("no code that holds this lock panics");
-        if refusals.len() >= REFUSALS_MAX {
-            refusals.retain(|_, (written, _)| now - *written < REPEATED_WITHIN);
+    /// Logs an attempt to log in to the console, with the user's name or the reason for the failure.
+    pub fn console_log_in(&self, address: std::net::IpAddr, result: Result<&str, &str>) {
+        let (event, more) = match result {
+            Ok(user) => ("session", json!({ "principal": Principal::user(user.into()).to_string() })),
+            Err(why) => ("log-in", json!({ "why": why })),
+        };
+        if self.events.log_ins {
+            self.tell(event, address, "HTTP", more);
         }
-        if refusals.len() >= REFUSALS_MAX {
+    }
+
+    fn tell_decision(&self, event: &'static str, cx: &Context, operation: Operation, resource: Resource<'_>) {
+        let of = format!("{}:{}", resource.resource_type.name(), resource.name);
+        let decision = (event, Principal::clone(&cx.principal), cx.key, operation, of.clone());
+        if let Some(before) = self.unwritten(decision) {
+            let more = json!({ "operation": operation.name(), "resource": of, "unwritten": before });
+            self.tell_of(event, cx, more);
+        }
+    }
+
+    /// The number of suppressed repeats of a decision. None if this occurrence is suppressed too.
+    fn unwritten(&self, decision: Decision) -> Option<u64> {
+        let now = self.clock.now();
+        let mut decisions = self.decisions.lock().expect("no code that holds this lock panics");
+        if decisions.len() >= DECISIONS_MAX {
+            decisions.retain(|_, (written, _)| now - *written < REPEATED_WITHIN);
+        }
+        if decisions.len() >= DECISIONS_MAX {
             return Some(0);
         }
-        match refusals.get_mut(&refusal) {
+        match decisions.get_mut(&decision) {
             Some((written, unwritten)) if now - *written < REPEATED_WITHIN => {
                 *unwritten += 1;
                 None
             }
-            _ => Some(refusals.insert(refusal, (now, 0)).map_or(0, |(_, unwritten)| unwritten)),
+            _ => Some(decisions.insert(decision, (now, 0)).map_or(0, |(_, unwritten)| unwritten)),
         }
     }
 }
@@ -238,14 +266,14 @@ impl Auditor for AuditLog {
 
     fn refused(&self, context: &Context, operation: Operation, resource: Resource<'_>) {
         let key = context.key;
-        if !self.events.refusals || self.keeps(key) || ASK_AROUND.contains(&key) {
-            return;
+        if self.events.refusals && !self.keeps(key) && !ASK_AROUND.contains(&key) {
+            self.tell_decision("refusal", context, operation, resource);
         }
-        let of = format!("{}:{}", resource.resource_type.name(), resource.name);
-        let refusal = (Principal::clone(&context.principal), key, operation, of.clone());
-        if let Some(before) = self.unwritten(refusal) {
-            let more = json!({ "operation": operation.name(), "resource": of, "unwritten": before });
-            self.tell_of("refusal", context, more);
+    }
+
+    fn allowed_through_node(&self, context: &Context, operation: Operation, resource: Resource<'_>) {
+        if self.events.changes && ACCESSES.contains(&context.key) {
+            self.tell_decision("access", context, operation, resource);
         }
     }
 

@@ -9,6 +9,7 @@ mod client_quotas;
 mod cluster_shares;
 mod cluster_users;
 mod config_access;
+pub mod console;
 mod delegation_tokens;
 mod describe_tokens;
 mod describe_users;

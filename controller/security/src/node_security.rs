@@ -142,6 +142,11 @@ impl NodeSecurity {
         self.certificates = certificates;
     }
 
+    /// The security configuration of a listener that was added before.
+    pub fn of_listener(&self, name: &str) -> Option<LiveSecurity> {
+        self.listeners.iter().find(|listener| listener.name == name).map(|listener| listener.live.clone())
+    }
+
     /// A handle for callers that know when settings change.
     pub fn refresher(&self) -> SecurityRefresh {
         self.refresh.clone()

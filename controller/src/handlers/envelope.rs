@@ -1,18 +1,19 @@
 //! Envelope (58): carries a client request forwarded by a broker, with the client's principal, or a private request
-//! between voters.
+//! between voters, or a change to the sessions of the console.
 //!
 //! **Invariant:** a forwarded request runs as the principal in the envelope, never as the forwarding broker. That
 //! principal must be valid for a client.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::header::{RequestHeader, RequestPrefix};
-use protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};
-use protocol::{ApiKey, DecodeError, Decoder, ErrorCode, Message};
-use wire::{Context, Principal};
+use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
+use protocol::{ApiKey, DecodeError, Decoder, ErrorCode};
+use security::console::{self, SessionChange};
+use wire::{Context, EnvelopeSender};
 
+use crate::decide::Decision;
 use crate::node::Node;
 use crate::raft::rpc;
 
@@ -24,18 +25,20 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: EnvelopeRequest) -> E
     if !node.active().here {
         return refused(ErrorCode::NotController);
     }
-    let sender = match sender(request.request_principal.as_ref()) {
+    if let Some(change) = console::decode(&request.request_data) {
+        return change_session(&node, change).await;
+    }
+    let sender = match EnvelopeSender::of(&request) {
         Ok(sender) if sender.principal.is_of_client() => sender,
-        Ok(Sender { principal, .. }) => {
+        Ok(EnvelopeSender { principal, .. }) => {
             let broker = cx.principal.clone();
             tracing::warn!(%broker, %principal, "rejected a forwarded request: its principal is not valid for a client");
             return refused(ErrorCode::PrincipalDeserializationFailure);
         }
         Err(_) => return refused(ErrorCode::PrincipalDeserializationFailure),
     };
-    let client = address(&request.client_host_address);
     match open(request.request_data) {
-        Ok((header, body)) => forward(&cx, sender, client, header, body).await,
+        Ok((header, body)) => forward(&cx, sender, header, body).await,
         Err(Unopened::Unsupported) => refused(ErrorCode::UnsupportedVersion),
         Err(Unopened::Malformed(error)) => {
             tracing::warn!(%error, "cannot decode a forwarded request");
@@ -44,32 +47,20 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: EnvelopeRequest) -> E
     }
 }
 
+async fn change_session(node: &Node, change: SessionChange) -> EnvelopeResponse {
+    let now_ms = node.host.clock().wall_ms();
+    let changed = node.perform(move |context, _| {
+        Ok(Decision { records: change.records(&context.image.configs, now_ms), answer: Bytes::new() })
+    });
+    changed.await.map_or_else(|error| refused(error.code()), answered)
+}
+
 fn refused(code: ErrorCode) -> EnvelopeResponse {
     EnvelopeResponse { error_code: code.code(), ..Default::default() }
 }
 
 fn answered(data: Bytes) -> EnvelopeResponse {
     EnvelopeResponse { response_data: Some(data), ..Default::default() }
-}
-
-/// The client that sent the forwarded request.
-struct Sender {
-    principal: Principal,
-    is_by_token: bool,
-}
-
-fn address(bytes: &[u8]) -> Option<IpAddr> {
-    let v4 = || <[u8; 4]>::try_from(bytes).ok().map(IpAddr::from);
-    v4().or_else(|| <[u8; 16]>::try_from(bytes).ok().map(IpAddr::from))
-}
-
-/// Decodes the principal data, which starts with its version.
-fn sender(data: Option<&Bytes>) -> Result<Sender, DecodeError> {
-    let mut input = Decoder::new(data.cloned().ok_or(DecodeError::Null)?);
-    let version = input.i16()?;
-    let data = DefaultPrincipalData::decode(&mut input, version)?;
-    let principal = Principal { kind: data.type_, name: data.name };
-    Ok(Sender { principal, is_by_token: data.token_authenticated })
 }
 
 enum Unopened {
@@ -96,12 +87,11 @@ fn open(frame: Bytes) -> Result<(RequestHeader, Bytes), Unopened> {
 
 async fn forward(
     cx: &Context,
-    sender: Sender,
-    client: Option<IpAddr>,
+    sender: EnvelopeSender,
     header: RequestHeader,
     body: Bytes,
 ) -> EnvelopeResponse {
-    let inner = cx.forwarded(&header, sender.principal, sender.is_by_token, client);
+    let inner = cx.forwarded(&header, sender.principal, sender.is_by_token, sender.address);
     match inner.serve_forwarded(Decoder::for_request(body)).await {
         Ok(Some(answer)) => answered(answer),
         Err(error) => {

@@ -20,6 +20,9 @@ pub trait Auditor: std::fmt::Debug + Send + Sync {
     /// The authorizer denied an operation.
     fn refused(&self, context: &Context, operation: Operation, resource: Resource<'_>);
 
+    /// The authorizer allowed an operation of a user whom a node represents.
+    fn allowed_through_node(&self, _: &Context, _: Operation, _: Resource<'_>) {}
+
     /// A client failed to authenticate.
     fn turned_away(&self, peer: &Peer, why: &str);
 }

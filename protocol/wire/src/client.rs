@@ -11,6 +11,7 @@ mod metadata_log;
 mod node;
 mod offsets;
 mod records;
+mod relay;
 mod security;
 
 pub use cluster::{Cluster, ClusterError, ClusterOptions, Leader, PartitionView, TopicView, View};
@@ -20,6 +21,7 @@ pub use metadata_log::{MetadataFetched, MetadataLog, MetadataLogError};
 pub use node::{Connect, Node, NodeOptions, Pool, Session, Target};
 pub use offsets::NamedPartition;
 pub use records::{FetchOptions, Fetched, Produced};
+pub use relay::{HUNG, Relay};
 pub use security::{ClientSecurity, without_files};
 
 pub use crate::security::SecurityError;

@@ -56,6 +56,15 @@ pub struct Peer {
     /// Reported in ApiVersions 3 and later.
     pub(crate) software: OnceLock<ClientSoftware>,
     pub(crate) is_follower: AtomicBool,
+    pub(crate) represented: OnceLock<Box<Represented>>,
+}
+
+/// The user to whom a node has dedicated its connection.
+#[derive(Debug)]
+pub(crate) struct Represented {
+    pub(crate) user: Arc<Principal>,
+    address: IpAddr,
+    node: Arc<Principal>,
 }
 
 impl Peer {
@@ -95,7 +104,25 @@ impl Context {
         {
             auditor.refused(self, operation, resource);
         }
+        if is_allowed
+            && self.relayed_by().is_some()
+            && let Some(auditor) = self.shared.auditor()
+        {
+            auditor.allowed_through_node(self, operation, resource);
+        }
         is_allowed
+    }
+
+    /// Makes all later requests of this connection run as `user` from `address`. Only the first call has an effect, so
+    /// the connection can never regain the rights of the node.
+    pub fn act_for(&self, user: Principal, address: IpAddr) {
+        let represented = Represented { user: Arc::new(user), address, node: Arc::clone(&self.principal) };
+        self.shared.peer.represented.get_or_init(|| Box::new(represented));
+    }
+
+    /// The principal of the node that has dedicated this connection to a user; see [`Context::act_for`].
+    pub fn relayed_by(&self) -> Option<&Principal> {
+        self.shared.peer.represented.get().map(|represented| &*represented.node)
     }
 
     /// Whether the operation is allowed on at least one resource of this type.
@@ -134,7 +161,8 @@ impl Context {
 
     /// The client's IP address, for matching ACLs.
     pub fn client_ip(&self) -> IpAddr {
-        self.forwarded_for.unwrap_or_else(|| self.address().ip())
+        let represented = self.shared.peer.represented.get().map(|represented| represented.address);
+        self.forwarded_for.or(represented).unwrap_or_else(|| self.address().ip())
     }
 
     pub fn peer(&self) -> &Peer {

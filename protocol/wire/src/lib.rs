@@ -14,6 +14,7 @@ mod budget;
 pub mod client;
 mod complaints;
 mod context;
+mod envelope;
 mod frame;
 mod quotas;
 mod request_time;
@@ -28,6 +29,7 @@ pub use api_versions::{ClientSoftware, api_versions_response};
 pub use audit::Auditor;
 pub use budget::FrameBudget;
 pub use context::{AllowAll, Authorizer, Context, ListenerInfo, Peer};
+pub use envelope::EnvelopeSender;
 pub use frame::FrameError;
 pub use quotas::{AddressRates, ConnectionLimits, ConnectionQuotas};
 // The types that handlers use with `Context`.
@@ -40,8 +42,8 @@ pub use security::{
 #[cfg(fuzzing)]
 pub use server::fuzzing;
 pub use server::{
-    Answered, Bound, Credentials, DelegationTokenSecret, ListenerSecurity, LiveSecurity, NoCredentials,
-    Observer, Server, ServerConfig, ServerHandle, TokenKeys, Traffic, provider_access,
+    Answered, Bound, Credentials, DelegationTokenSecret, ListenerSecurity, LiveSecurity, LogInMethods,
+    NoCredentials, Observer, Server, ServerConfig, ServerHandle, TokenKeys, Traffic, provider_access,
 };
 pub use table::{Api, Service, Table, sasl_rows};
 

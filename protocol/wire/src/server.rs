@@ -37,8 +37,8 @@ use crate::table::Service;
 #[cfg(fuzzing)]
 pub use security::fuzzing;
 pub use security::{
-    Credentials, DelegationTokenSecret, ListenerSecurity, LiveSecurity, NoCredentials, TokenKeys,
-    provider_access,
+    Credentials, DelegationTokenSecret, ListenerSecurity, LiveSecurity, LogInMethods, NoCredentials,
+    TokenKeys, provider_access,
 };
 pub(crate) use shared::Shared;
 
@@ -251,6 +251,7 @@ impl Inner {
             address,
             software: std::sync::OnceLock::new(),
             is_follower: AtomicBool::new(false),
+            represented: std::sync::OnceLock::new(),
         };
         let shared = Arc::new(Shared::new(Arc::clone(self), peer, stream.abort_handle(), admitted));
         self.lock().insert(connection_id, Arc::clone(&shared));

@@ -24,7 +24,7 @@ type Bind<S> = Box<dyn Fn(Arc<S>) -> Start + Send + Sync>;
 pub struct Api<S> {
     key: ApiKey,
     versions: RangeInclusive<i16>,
-    advertised: RangeInclusive<i16>,
+    advertised: Option<RangeInclusive<i16>>,
     is_forwarded: bool,
     bind: Bind<S>,
 }
@@ -79,7 +79,7 @@ impl<S: Send + Sync + 'static> Api<S> {
         Api {
             key,
             versions: key.stable_versions(),
-            advertised: key.advertised_versions(),
+            advertised: Some(key.advertised_versions()),
             is_forwarded: false,
             bind: Box::new(bind),
         }
@@ -87,8 +87,14 @@ impl<S: Send + Sync + 'static> Api<S> {
 
     /// Serves and advertises only these versions.
     pub fn versions(mut self, versions: RangeInclusive<i16>) -> Api<S> {
-        self.advertised = versions.clone();
+        self.advertised = Some(versions.clone());
         self.versions = versions;
+        self
+    }
+
+    /// Leaves the API out of ApiVersions, because only Weir's nodes use it.
+    pub fn unadvertised(mut self) -> Api<S> {
+        self.advertised = None;
         self
     }
 
@@ -153,7 +159,7 @@ impl<S: Send + Sync + 'static> Table<S> {
 
     /// The content of an ApiVersions response: all keys in order, with their advertised versions.
     pub fn ranges(&self) -> Vec<(ApiKey, RangeInclusive<i16>)> {
-        self.rows.values().map(|row| (row.key, row.advertised.clone())).collect()
+        self.rows.values().filter_map(|row| Some((row.key, row.advertised.clone()?))).collect()
     }
 
     /// Binds all handlers to their state. A server serves the result.

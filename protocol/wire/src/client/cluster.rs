@@ -78,6 +78,8 @@ pub struct ClusterOptions {
     pub allow_auto_topic_creation: bool,
     /// Whether to retry when no broker is reachable. Interactive commands should fail immediately.
     pub retry_unconnected: bool,
+    /// Whether requests that any broker can handle go to the bootstrap servers first.
+    pub prefers_bootstrap: bool,
 }
 
 impl Default for ClusterOptions {
@@ -89,6 +91,7 @@ impl Default for ClusterOptions {
             retry_wait_max: CLIENT_RETRY_WAIT_MAX,
             allow_auto_topic_creation: false,
             retry_unconnected: true,
+            prefers_bootstrap: false,
         }
     }
 }
@@ -152,6 +155,11 @@ impl Cluster {
         Arc::clone(&self.inner.view.lock().expect("the lock is not poisoned"))
     }
 
+    /// Drops the cached metadata and keeps the connections.
+    pub fn forget_metadata(&self) {
+        *self.inner.view.lock().expect("the lock is not poisoned") = Arc::default();
+    }
+
     pub(super) fn options(&self) -> &ClusterOptions {
         &self.inner.options
     }
@@ -212,6 +220,11 @@ impl Cluster {
             if !known.contains(address) {
                 known.push(address.clone());
             }
+        }
+        if self.inner.options.prefers_bootstrap {
+            known.sort_by_key(|address| {
+                self.inner.bootstrap.iter().position(|it| it == address).unwrap_or(usize::MAX)
+            });
         }
         known
     }

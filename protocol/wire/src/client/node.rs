@@ -23,6 +23,7 @@ use protocol::{ApiKey, ErrorCode, Request, Str};
 use tokio::sync::Mutex;
 
 use super::connection::{CallError, Connection, ConnectionOptions};
+use super::relay::{HUNG, Relay, until_hung};
 use super::security::ClientSecurity;
 use crate::answer::Body;
 use crate::{BoxFuture, ServerHandle};
@@ -80,6 +81,7 @@ pub struct NodeOptions {
     pub reconnect_wait_max: Duration,
     /// None for plaintext without authentication.
     pub security: Option<ClientSecurity>,
+    pub relay: Option<Arc<dyn Relay>>,
 }
 
 impl Default for NodeOptions {
@@ -91,6 +93,7 @@ impl Default for NodeOptions {
             reconnect_wait_min: CLIENT_RECONNECT_WAIT_MIN,
             reconnect_wait_max: CLIENT_RECONNECT_WAIT_MAX,
             security: None,
+            relay: None,
         }
     }
 }
@@ -129,10 +132,15 @@ pub struct Session {
     ends: Option<Instant>,
     served: Arc<BTreeMap<i16, RangeInclusive<i16>>>,
     api_versions: Arc<ApiVersionsResponse>,
+    relay: Option<Arc<dyn Relay>>,
 }
 
 impl Node {
     pub fn new(host: &Host, target: Target, options: NodeOptions) -> Node {
+        let target = match options.relay.as_ref().and_then(|relay| relay.local(target.name())) {
+            Some(connect) => Target::Through(Arc::clone(target.name()), connect),
+            None => target,
+        };
         let inner =
             Inner { host: host.clone(), target, options, failed: AtomicU64::new(0), state: Mutex::default() };
         Node { inner: Arc::new(inner) }
@@ -227,6 +235,15 @@ impl Inner {
     }
 
     async fn connect(&self) -> Result<Session, CallError> {
+        // Cancellation is safe: it closes the new connection.
+        tokio::select! {
+            biased;
+            () = until_hung(self.options.relay.as_deref(), self.target.name()) => Err(self.connect_error(HUNG)),
+            session = self.open_session() => session,
+        }
+    }
+
+    async fn open_session(&self) -> Result<Session, CallError> {
         let stream = match &self.target {
             Target::Address(address) => self.host.net().connect(address).await,
             Target::Through(_, connect) => connect().await,
@@ -246,6 +263,13 @@ impl Inner {
             Some(security) => security.log_in(&self.host, &connection).await?,
             None => None,
         };
+        if let Some(envelope) = self.options.relay.as_ref().and_then(|relay| relay.envelope())
+            && !connection.call(0, envelope).await.is_ok_and(|response| response.error_code == 0)
+        {
+            return Err(
+                self.connect_error("the broker does not accept requests on behalf of users from this node")
+            );
+        }
         let range = |k: &protocol::messages::api_versions_response::ApiVersion| {
             (k.api_key, k.min_version..=k.max_version)
         };
@@ -257,6 +281,7 @@ impl Inner {
             ends: lifetime.map(|lifetime| self.host.clock().now() + lifetime.mul_f64(0.85)),
             served: Arc::new(api_versions.api_keys.iter().map(range).collect()),
             api_versions: Arc::new(api_versions),
+            relay: self.options.relay.clone(),
         })
     }
 
@@ -324,6 +349,15 @@ impl Session {
         self.in_time(R::KEY, self.request_timeout, answer).await
     }
 
+    /// Like `call`, for an API that the server does not list in ApiVersions.
+    pub async fn call_unadvertised<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, CallError> {
+        self.in_time(R::KEY, self.request_timeout, self.connection.call(version, request)).await
+    }
+
     /// Queues a request. Requests are sent in call order. The returned future waits up to `limit` for the response.
     pub async fn begin<R: Request>(
         &self,
@@ -358,13 +392,20 @@ impl Session {
         limit: Duration,
         answer: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        match self.host.clock().timeout(limit, answer).await {
-            Ok(answer) => answer,
-            Err(_) => {
-                self.connection.close("a request timed out");
-                Err(CallError::TimedOut { peer: Arc::from(self.connection.peer()), key })
+        let peer = self.connection.peer();
+        // Cancellation is safe: the connection is closed, so the response is never delivered.
+        let error = tokio::select! {
+            biased;
+            answer = self.host.clock().timeout(limit, answer) => match answer {
+                Ok(answer) => return answer,
+                Err(_) => CallError::TimedOut { peer: Arc::from(peer), key },
+            },
+            () = until_hung(self.relay.as_deref(), peer) => {
+                CallError::Closed { peer: Arc::from(peer), reason: Arc::from(HUNG) }
             }
-        }
+        };
+        self.connection.close("a request timed out");
+        Err(error)
     }
 }
 

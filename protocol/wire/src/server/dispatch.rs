@@ -178,14 +178,15 @@ fn check_header<'a>(
         let answer = api_versions::unsupported_version(header.correlation_id, &route.versions);
         return Err(Refused::Answer(key, version, Answer::Now(answer)));
     }
+    let user = shared.peer.represented.get().map(|represented| &represented.user);
     let context = Context {
         key,
         version,
         correlation_id: header.correlation_id,
         client_id: session.keep_client_id(header.client_id),
-        principal: Arc::clone(&session.principal),
+        principal: Arc::clone(user.unwrap_or(&session.principal)),
         is_by_token: session.log_in.as_ref().is_some_and(|log_in| log_in.is_by_token()),
-        is_this_process: shared.is_within_process(),
+        is_this_process: shared.is_within_process() && user.is_none(),
         forwarded_for: None,
         shared: Arc::clone(shared),
     };

@@ -9,6 +9,7 @@
 
 mod certificate_names;
 mod certificates;
+mod direct;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod log_in;
@@ -26,11 +27,14 @@ use std::sync::{Arc, RwLock};
 use host::Stream;
 use protocol::access::Principal;
 use protocol::scram::{ScramCredential, ScramMechanism};
+use rustls::server::danger::ClientCertVerifier;
 
 use crate::security::CertificateEnd;
 use certificate_names::CertificateNames;
+use certificates::Certificates;
 use log_in::Sasl;
 
+pub use direct::LogInMethods;
 pub(super) use log_in::{Gate, LogIn};
 pub use token_keys::{TokenKeys, provider_access};
 
@@ -87,6 +91,9 @@ pub struct ListenerSecurity {
 
 struct Tls {
     config: Arc<rustls::ServerConfig>,
+    own: Arc<Certificates>,
+    /// None if the listener does not ask for client certificates.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
     names: CertificateNames,
     certificate_ends: Arc<[CertificateEnd]>,
 }
@@ -162,7 +169,8 @@ impl LiveSecurity {
         self.current().tls.as_ref().map(|tls| Arc::clone(&tls.certificate_ends)).unwrap_or_default()
     }
 
-    pub(super) fn current(&self) -> Arc<ListenerSecurity> {
+    /// The configuration in effect.
+    pub fn current(&self) -> Arc<ListenerSecurity> {
         Arc::clone(&self.0.read().expect("the lock is not poisoned"))
     }
 }

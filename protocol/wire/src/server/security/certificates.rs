@@ -23,14 +23,18 @@ impl Certificates {
         certified.collect::<Result<_, _>>().map(Certificates)
     }
 
-    fn for_name(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
-        let holds = |key: &&Arc<CertifiedKey>, name: &ServerName<'_>| {
+    /// The first certificate that is valid for a host name.
+    pub(super) fn valid_for(&self, name: &str) -> Option<&Arc<CertifiedKey>> {
+        let name = ServerName::try_from(name).ok()?;
+        self.0.iter().find(|key| {
             let own = key.cert.first().and_then(|own| ParsedCertificate::try_from(own).ok());
-            own.is_some_and(|own| verify_server_name(&own, name).is_ok())
-        };
+            own.is_some_and(|own| verify_server_name(&own, &name).is_ok())
+        })
+    }
+
+    fn for_name(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
         // With only one certificate, the name is not checked.
-        let name = name.filter(|_| self.0.len() > 1).and_then(|name| ServerName::try_from(name).ok());
-        let named = name.and_then(|name| self.0.iter().find(|key| holds(key, &name)));
+        let named = name.filter(|_| self.0.len() > 1).and_then(|name| self.valid_for(name));
         named.or(self.0.first()).cloned()
     }
 }

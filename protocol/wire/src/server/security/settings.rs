@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use protocol::config::SecurityProtocol;
 use rustls::ServerConfig;
+use rustls::server::danger::ClientCertVerifier;
 
 use super::certificate_names::CertificateNames;
 use super::certificates::Certificates;
@@ -72,21 +73,26 @@ fn tls(settings: &Settings<'_>) -> Result<Tls, SecurityError> {
         return Err(refused(KEY_STORE, why));
     }
     let mut ends = certificate_end::ends(true, own.iter().flat_map(|(chain, _)| chain));
-    let own = Certificates::new(own, &provider).map_err(|why| refused(KEY_STORE, why))?;
+    let own = Arc::new(Certificates::new(own, &provider).map_err(|why| refused(KEY_STORE, why))?);
     let builder = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions(settings)?)
         .map_err(|error| refused("ssl.cipher.suites", error.to_string()))?;
-    let builder = match settings.get("ssl.client.auth").unwrap_or("none") {
-        "none" => builder.with_no_client_auth(),
+    let clients: Option<Arc<dyn ClientCertVerifier>> = match settings.get("ssl.client.auth").unwrap_or("none")
+    {
+        "none" => None,
         wanted @ ("required" | "requested") => {
             let trust = trust_in_clients(settings)?;
             ends.extend(certificate_end::trusted_ends(&trust.all));
             let verifier = verifiers::OfClients::new(trust, wanted == "required");
-            builder.with_client_cert_verifier(Arc::new(verifier.map_err(|why| refused(TRUST_STORE, why))?))
+            Some(Arc::new(verifier.map_err(|why| refused(TRUST_STORE, why))?))
         }
         _ => return Err(refused("ssl.client.auth", "it must be required, requested or none")),
     };
-    let mut config = builder.with_cert_resolver(Arc::new(own));
+    let builder = match &clients {
+        Some(verifier) => builder.with_client_cert_verifier(Arc::clone(verifier)),
+        None => builder.with_no_client_auth(),
+    };
+    let mut config = builder.with_cert_resolver(own.clone());
     // Resuming a session with a ticket takes a third of the work.
     config.ticketer = rustls::crypto::aws_lc_rs::Ticketer::new()
         .map_err(|error| refused("ssl.protocol", format!("cannot create TLS session tickets: {error}")))?;
@@ -94,7 +100,7 @@ fn tls(settings: &Settings<'_>) -> Result<Tls, SecurityError> {
     config.enable_secret_extraction = settings.get("weir.ssl.kernel.enable") == Some("true");
     let rules = CertificateNames::parse(settings.get(RULES).unwrap_or("DEFAULT"));
     let names = rules.map_err(|why| refused(RULES, why))?;
-    Ok(Tls { config: Arc::new(config), names, certificate_ends: ends.into() })
+    Ok(Tls { config: Arc::new(config), own, clients, names, certificate_ends: ends.into() })
 }
 
 fn trust_in_clients(settings: &Settings<'_>) -> Result<Trust, SecurityError> {
