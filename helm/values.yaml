@@ -117,6 +117,11 @@ security:
 # rack.
 rackLabel: topology.kubernetes.io/zone
 
+console:
+  # port-forward: only through `kubectl port-forward`. service: also with HTTPS on port 9644 of the Service, which
+  # requires security.certificate. disabled: no console.
+  access: port-forward
+
 monitoring:
   # Create objects for the Prometheus operator, and dashboards for Grafana's sidecar.
   serviceMonitor: false

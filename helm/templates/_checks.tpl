@@ -87,7 +87,7 @@ names the value and the fix. */}}
 {{- if eq $name "super.users" }}
 {{- fail "settings.super.users would remove the nodes from the super users: list users in security.superUsers" }}
 {{- end }}
-{{- if regexMatch "(password|passphrase|secret|secret\\.key|keystore\\.key|jaas\\.config|http\\.token)$" $name }}
+{{- if regexMatch "(password|passphrase|secret|secret\\.key|keystore\\.key|jaas\\.config|http\\.token|user\\.info)$" $name }}
 {{- fail (printf "settings.%s would be exposed in a ConfigMap: store it in a Secret and refer to it in security.secretSettings" $name) }}
 {{- end }}
 {{- if regexMatch "^ssl\\.(keystore|truststore)\\." $name }}

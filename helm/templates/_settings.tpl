@@ -10,6 +10,7 @@ controller.listener.names=CONTROLLER
 {{ include "weir.listeners" . }}
 listener.security.protocol.map={{ include "weir.protocols" $root }}
 weir.http.address=0.0.0.0:9644
+{{ include "weir.consoleProperties" $root }}
 default.replication.factor={{ $replicas }}
 offsets.topic.replication.factor={{ $replicas }}
 transaction.state.log.replication.factor={{ $replicas }}

@@ -12,6 +12,9 @@ spec:
     {{- if include "weir.isSecured" . }}
     - {name: nodes, port: 9091, targetPort: nodes}
     {{- end }}
+    {{- if eq (include "weir.consoleAccess" .) "service" }}
+    - {name: console, port: 9644, targetPort: http, appProtocol: https}
+    {{- end }}
 ---
 # Gives every node a DNS name. This includes nodes that are not ready, because they need the name to become ready.
 apiVersion: v1
