@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use metadata::features::{Feature, served};
+use metadata::features::{Feature, supported};
 use protocol::messages::api_versions_response::{FinalizedFeatureKey, SupportedFeatureKey};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode, Str};
@@ -46,9 +46,9 @@ pub async fn handle(
         ..Default::default()
     };
     Reply::Now(ApiVersionsResponse {
-        supported_features: served().filter(is_tellable).map(range).collect(),
+        supported_features: supported().into_iter().filter(is_tellable).map(range).collect(),
         finalized_features_epoch: image.end_offset - 1,
-        finalized_features: image.features.served().filter(|(_, level)| *level > 0).map(finalized).collect(),
+        finalized_features: image.features.iter().filter(|(_, level)| *level > 0).map(finalized).collect(),
         ..response
     })
 }

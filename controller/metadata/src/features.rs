@@ -173,19 +173,13 @@ impl MetadataVersion {
 pub struct Feature {
     pub name: &'static str,
     pub supported: RangeInclusive<i16>,
-    /// The level in a new cluster: the same as in Kafka 4.4.0, or 0 if the feature is not served.
+    /// The level in a new cluster: the same as in Kafka 4.4.0.
     pub default_level: i16,
-    /// Whether this release serves the feature's requests. If not, the feature is not advertised, because a client that
-    /// sees streams version 1 would use it. Its levels are still recognized, so that a log with them opens, nodes
-    /// of other releases can share the cluster, and the levels apply once the feature is served.
-    pub is_served: bool,
 }
 
 /// Every feature that this release knows, by name.
 pub fn supported() -> [Feature; 8] {
-    let feature =
-        |name, supported, default_level| Feature { name, supported, default_level, is_served: true };
-    let unserved = |name, supported| Feature { name, supported, default_level: 0, is_served: false };
+    let feature = |name, supported, default_level| Feature { name, supported, default_level };
     [
         feature(ELIGIBLE_LEADER_REPLICAS_VERSION, 0..=1, 1),
         feature(GROUP_VERSION, 0..=1, 1),
@@ -196,8 +190,8 @@ pub fn supported() -> [Feature; 8] {
             MetadataVersion::MIN.level()..=MetadataVersion::LATEST.level(),
             MetadataVersion::LATEST.level(),
         ),
-        unserved(SHARE_VERSION, 0..=2),
-        unserved(STREAMS_VERSION, 0..=1),
+        feature(SHARE_VERSION, 0..=2, 2),
+        feature(STREAMS_VERSION, 0..=1, 1),
         feature(TRANSACTION_VERSION, 0..=2, 2),
         feature(WEIR_VERSION, 0..=1, 1),
     ]
@@ -206,11 +200,6 @@ pub fn supported() -> [Feature; 8] {
 /// Looks up a supported feature by name.
 pub fn find(name: &str) -> Option<Feature> {
     supported().into_iter().find(|feature| feature.name == name)
-}
-
-/// The features advertised to clients.
-pub fn served() -> impl Iterator<Item = Feature> {
-    supported().into_iter().filter(|feature| feature.is_served)
 }
 
 /// Whether this release supports a feature at `level`. Level 0 disables a feature, even an unknown one.
@@ -248,11 +237,6 @@ impl Features {
     pub fn eligible_leader_replicas(&self) -> bool {
         self.metadata_version().has_eligible_leader_replicas()
             && self.level(ELIGIBLE_LEADER_REPLICAS_VERSION) >= 1
-    }
-
-    /// The finalized features advertised to clients, with their levels, sorted by name.
-    pub fn served(&self) -> impl Iterator<Item = (&Str, i16)> {
-        self.iter().filter(|(name, _)| find(name).is_some_and(|feature| feature.is_served))
     }
 
     /// Finalized features with their levels, by name.
@@ -312,27 +296,6 @@ mod tests {
         assert!(!at("4.2-IV1").changes_metadata_since(at("4.0-IV1")));
         assert!(at("4.2-IV1").changes_metadata_since(at("3.9-IV0")));
         assert!(!at("4.3-IV0").changes_metadata_since(at("4.3-IV0")));
-    }
-
-    #[test]
-    fn what_is_not_served_is_known_and_told_to_nobody() {
-        let mut features = Features::default();
-        for (name, level) in [(SHARE_VERSION, 2), (STREAMS_VERSION, 1), (GROUP_VERSION, 1)] {
-            assert!(is_supported(name, level), "a log that holds {name} opens");
-            features.set(&Str::from(name), level);
-        }
-        assert_eq!(features.level(SHARE_VERSION), 2, "it is kept");
-        assert_eq!(features.served().collect::<Vec<_>>(), [(&Str::from(GROUP_VERSION), 1)]);
-        let names: Vec<&str> = served().map(|feature| feature.name).collect();
-        let expected = [
-            ELIGIBLE_LEADER_REPLICAS_VERSION,
-            GROUP_VERSION,
-            KRAFT_VERSION,
-            METADATA_VERSION,
-            TRANSACTION_VERSION,
-            WEIR_VERSION,
-        ];
-        assert_eq!(names, expected);
     }
 
     #[test]

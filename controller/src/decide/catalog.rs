@@ -9,7 +9,7 @@ use protocol::config::{self, Definition, Definitions, Mode, Type, Value};
 use protocol::messages::create_topics_response::CreatableTopicConfigs;
 use protocol::{ErrorCode, Str};
 
-use super::{Context, Refusal};
+use super::{Context, Refusal, group_configs};
 
 /// Kafka's `ConfigSource` codes.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
@@ -120,7 +120,8 @@ pub(super) fn check(
         }
         ResourceType::GROUP => {
             check_values(config::group(), values, |name| format!("Unknown config name: {name}"))?;
-            check_group(context, values)
+            group_configs::check(context, values)
+                .map_err(|message| Refusal::new(ErrorCode::InvalidConfig, message))
         }
         ResourceType::CLIENT_METRICS => check_subscription(resource, values),
         // Removing all configs deletes the mirror.
@@ -171,26 +172,6 @@ fn check_topic(context: &Context<'_>, values: &Values) -> Result<(), Refusal> {
     if value("remote.storage.enable") == "true" && !has_remote_storage {
         let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
-    }
-    Ok(())
-}
-
-/// Checks that a consumer group's settings are within the server's limits.
-fn check_group(context: &Context<'_>, values: &Values) -> Result<(), Refusal> {
-    let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidConfig, message));
-    let bound = |name: &str| super::configs::static_value(context, name).parse::<i64>().ok();
-    for what in ["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"] {
-        let name = format!("consumer.{what}");
-        let Some(value) = values.get(name.as_str()).and_then(|text| text.parse::<i64>().ok()) else {
-            continue;
-        };
-        let (min, max) = (format!("group.consumer.min.{what}"), format!("group.consumer.max.{what}"));
-        if bound(&min).is_some_and(|min| value < min) {
-            return invalid(format!("{name} must be greater than or equal to {min}"));
-        }
-        if bound(&max).is_some_and(|max| value > max) {
-            return invalid(format!("{name} must be less than or equal to {max}"));
-        }
     }
     Ok(())
 }

@@ -23,6 +23,7 @@ mod delegation_tokens;
 mod delete_topics;
 mod directories;
 mod elections;
+mod group_configs;
 mod partition_change;
 mod partitions;
 mod producer_ids;

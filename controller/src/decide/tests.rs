@@ -223,6 +223,8 @@ fn a_new_cluster_begins_with_the_levels_of_what_this_release_serves() {
         ("eligible.leader.replicas.version", 1),
         ("group.version", 1),
         ("metadata.version", 33),
+        ("share.version", 2),
+        ("streams.version", 1),
         ("transaction.version", 2),
         ("weir.version", 1),
     ];

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use metadata::features::{
-    ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, TRANSACTION_VERSION, find,
+    ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION,
+    TRANSACTION_VERSION, find,
 };
 use metadata::{FeatureRange, MetadataVersion, Record};
 use protocol::messages::update_features_request::FeatureUpdateKey;
@@ -17,15 +18,19 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-/// The highest `metadata.version` of the releases that do not serve transactions.
-const LAST_LEVEL_WITHOUT_TRANSACTIONS: i16 = 30;
+/// The features that old releases register without serving their requests, and what these releases lack.
+const UNSERVED_BY_OLD_RELEASES: [(&str, &str); 3] = [
+    (TRANSACTION_VERSION, "transactions"),
+    (SHARE_VERSION, "share groups"),
+    (STREAMS_VERSION, "streams groups"),
+];
+/// The highest `metadata.version` of those releases. Nothing else in a registration identifies them.
+const LAST_LEVEL_OF_OLD_RELEASES: i16 = 30;
 
 /// The first version whose response has no per-feature results.
 const WITHOUT_RESULTS_FROM: i16 = 2;
 
-/// UpdateFeatures: applies all updates or none. Levels of known but unserved features are accepted and stored, because
-/// `kafka-features upgrade --release-version` sends all features of a release in one request. `members` are the
-/// node ids of the voters and observers of the quorum.
+/// UpdateFeatures: applies all updates or none. `members` are the node ids of the voters and observers of the quorum.
 pub fn update_features(
     context: &Context<'_>,
     request: &UpdateFeaturesRequest,
@@ -103,11 +108,11 @@ fn update_one(
     if wanted > current && upgrade_type != UPGRADE {
         return Err(invalid("Can't downgrade to a newer version."));
     }
-    if *name == *TRANSACTION_VERSION
+    if let Some((_, lacking)) = UNSERVED_BY_OLD_RELEASES.iter().find(|(feature, _)| *name == **feature)
         && wanted > current
-        && let Some(id) = broker_without_transactions(context)
+        && let Some(id) = broker_of_old_release(context)
     {
-        return Err(invalid(&format!("Broker {id} runs a release without transactions. Upgrade it first.")));
+        return Err(invalid(&format!("Broker {id} runs a release without {lacking}. Upgrade it first.")));
     }
     if *name == *KRAFT_VERSION {
         if wanted < current {
@@ -124,9 +129,8 @@ fn update_one(
     Ok(level_records(context, name, wanted))
 }
 
-/// Releases without transactions register `transaction.version` too, so only their `metadata.version` identifies them.
-fn broker_without_transactions(context: &Context<'_>) -> Option<i32> {
-    let is_old = |range: &FeatureRange| range.max <= LAST_LEVEL_WITHOUT_TRANSACTIONS;
+fn broker_of_old_release(context: &Context<'_>) -> Option<i32> {
+    let is_old = |range: &FeatureRange| range.max <= LAST_LEVEL_OF_OLD_RELEASES;
     let mut brokers = context.image.cluster.brokers();
     brokers.find(|broker| broker.features.get(METADATA_VERSION).is_some_and(is_old)).map(|broker| broker.id)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use metadata::features::served;
+use metadata::features::supported;
 use protocol::messages::api_versions_response::{FinalizedFeatureKey, SupportedFeatureKey};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ErrorCode, Str};
@@ -27,9 +27,9 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: ApiVersionsRequest) -
         max_version_level: level,
         min_version_level: level,
     };
-    let levels = committed.image.features.served().map(|(name, level)| (name.clone(), level));
+    let levels = committed.image.features.iter().map(|(name, level)| (name.clone(), level));
     ApiVersionsResponse {
-        supported_features: served().map(range).collect(),
+        supported_features: supported().into_iter().map(range).collect(),
         finalized_features_epoch: committed.image.end_offset - 1,
         finalized_features: levels.map(finalized).collect(),
         ..response

@@ -449,3 +449,39 @@ fn a_quota_for_a_user_and_an_ip_address_is_rejected_with_kafkas_message() {
     let message = "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId";
     assert_eq!(result.error_message.as_deref(), Some(message));
 }
+
+#[test]
+fn group_settings_are_checked_against_their_limits() {
+    let mut world = World::new();
+    for (name, valid, invalid) in [
+        ("consumer.session.timeout.ms", "45000", "44999"),
+        ("share.session.timeout.ms", "60000", "60001"),
+        ("share.heartbeat.interval.ms", "5000", " 4999"),
+        ("share.assignment.interval.ms", "15000", "15001"),
+        ("share.record.lock.duration.ms", "15000", "14999"),
+        ("share.delivery.count.limit", "10", "11"),
+        ("share.partition.max.record.locks", "4000", "4001"),
+        ("share.auto.offset.reset", "by_duration:PT1H", "by_duration:soon"),
+        ("errors.deadletterqueue.topic.name", "dlq.orders", "__consumer_offsets"),
+        ("weir.share.delivery.delay.ms", "0", "-1"),
+        ("weir.share.redelivery.backoff.ms", "3600000", "3600001"),
+        ("streams.heartbeat.interval.ms", "15000", "15001"),
+        ("streams.num.standby.replicas", "2", "3"),
+        ("streams.num.warmup.replicas", "20", "21"),
+        ("streams.task.offset.interval.ms", "15000", "14999"),
+        ("streams.assignor.name", "sticky", "range"),
+        ("streams.rack.aware.assignment.tags", "zone,rack", "zone, zone"),
+    ] {
+        let (code, message) = alter(&mut world, &set(32, "g", name, Some(invalid)));
+        assert!(code == InvalidConfig && message.contains(name), "{name}: {message}");
+        assert_eq!(alter(&mut world, &set(32, "g", name, Some(valid))), ok(), "{name}");
+    }
+}
+
+#[test]
+fn the_session_of_a_group_must_outlast_its_heartbeat_interval() {
+    let mut world = World::new();
+    world.settings.properties.insert("group.share.min.session.timeout.ms".into(), "1".into());
+    assert_eq!(alter(&mut world, &set(32, "g", "share.session.timeout.ms", Some("5000"))).0, InvalidConfig);
+    assert_eq!(alter(&mut world, &set(32, "g", "share.session.timeout.ms", Some("5001"))), ok());
+}

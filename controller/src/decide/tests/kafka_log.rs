@@ -96,13 +96,19 @@ fn the_first_producer_ids_are_given_with_the_same_record() {
 }
 
 #[test]
-fn a_new_cluster_begins_as_kafkas_but_for_our_own_level_and_what_is_not_served() {
+fn a_new_cluster_begins_as_kafkas_but_for_our_own_level() {
     let (world, mut kafkas) = at(0, 10);
     // Kafka wraps them in a metadata transaction.
     kafkas.pop();
     kafkas.remove(0);
-    let is_served = |name: &str| metadata::features::find(name).is_some_and(|feature| feature.is_served);
-    kafkas.retain(|record| !matches!(record, Record::FeatureLevel(r) if !is_served(&r.name)));
+    for record in &mut kafkas {
+        // The log is from Kafka 4.3, which had no level 2.
+        if let Record::FeatureLevel(feature) = record
+            && feature.name == *metadata::features::SHARE_VERSION
+        {
+            feature.feature_level = 2;
+        }
+    }
     let own = |record: &Record| matches!(record, Record::FeatureLevel(r) if r.name == *WEIR_VERSION);
     let ours: Vec<Record> = bootstrap_records(&world.context()).into_iter().filter(|r| !own(r)).collect();
     // The first record is the metadata.version of the release.

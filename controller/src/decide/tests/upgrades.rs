@@ -1,6 +1,6 @@
 //! Tests decisions that depend on the releases of the nodes, or on the metadata versions of Kafka 4.4.
 
-use metadata::features::TRANSACTION_VERSION;
+use metadata::features::{SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
 use protocol::ErrorCode::{ControllerIdNotRegistered, InvalidRequest, UnsupportedVersion};
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::register_controller_record::ControllerFeature;
@@ -13,7 +13,9 @@ use super::*;
 fn old_cluster() -> World {
     let mut world = World::new();
     world.set_level(METADATA_VERSION, 30);
-    world.set_level(TRANSACTION_VERSION, 0);
+    for feature in [TRANSACTION_VERSION, SHARE_VERSION, STREAMS_VERSION] {
+        world.set_level(feature, 0);
+    }
     world
 }
 
@@ -34,7 +36,7 @@ fn a_broker_of_an_old_release_blocks_the_new_levels() {
     let mut request = world.registration(2, 7, -1);
     request.features.iter_mut().find(|f| f.name == *METADATA_VERSION).unwrap().max_supported_version = 30;
     world.apply(&register_broker(&world.context(), &request, Heard::Not).unwrap().records);
-    let levels = [(METADATA_VERSION, 33), (TRANSACTION_VERSION, 2)];
+    let levels = [(METADATA_VERSION, 33), (TRANSACTION_VERSION, 2), (SHARE_VERSION, 1), (STREAMS_VERSION, 1)];
     for (name, level) in levels {
         assert!(refusal(update(&world, name, level, 1)).1.contains("Broker 2"), "{name}");
     }
