@@ -1,11 +1,10 @@
-//! The coordinators of this broker, and the runtime that they share.
+//! The runtime that the coordinators of this broker share.
 //!
 //! A coordinator stores its state in an internal topic. Each key, such as a group id, belongs to one partition of that
 //! topic. The leader of the partition runs a *shard* for it: a state machine of the `coordinator` crate, a queue of
-//! operations (`queue.rs`) and a task (`task.rs`). `runtime.rs` starts and stops shards. Only `groups.rs` is specific
-//! to groups; the `Kind` of the transaction coordinator is in `transactions/coordinator.rs`.
+//! operations (`queue.rs`) and a task (`task.rs`). `runtime.rs` starts and stops shards. Each coordinator has a `Kind`:
+//! see `group_coordinator.rs`, `transactions/coordinator.rs` and `share_state/coordinator.rs`.
 
-mod groups;
 mod load;
 mod marker;
 mod newest_entries;
@@ -17,7 +16,6 @@ use coordinator::partition_of;
 use metadata::{Image, NO_LEADER};
 use protocol::InternalTopic;
 
-pub use groups::{GroupCoordinator, Groups};
 pub use marker::Marker;
 pub use queue::{PendingResponse, response_of};
 pub use runtime::{Coordinator, Kind, ShardSettings};

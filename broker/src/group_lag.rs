@@ -10,6 +10,7 @@
 
 mod progress;
 mod replicas;
+mod shares;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -18,18 +19,22 @@ use coordinator::{GroupMeasure, TopicPartition};
 use protocol::{Str, bounds};
 use wire::client::ClientSecurity;
 
-use crate::coordinators::GroupCoordinator;
+use crate::group_coordinator::{GroupCoordinator, share_key};
 use crate::partition::{Offsets, Rest, Unread};
 use crate::replication::local_logs::LocalLogs;
 pub(crate) use progress::Verdict;
 use progress::{Progress, Sample};
-pub(crate) use replicas::high_watermarks;
+pub(crate) use replicas::{Reporter, high_watermarks};
+use shares::SharePartitions;
 
 /// The lag of a group on a partition for which it has a committed offset.
 #[derive(Clone, Debug)]
 pub(crate) struct PartitionLag {
     pub(crate) partition: TopicPartition,
+    /// For a share group, the start offset.
     pub(crate) committed: i64,
+    /// The number of records after the start offset that a share group has finished.
+    finished: i64,
     /// None if unknown.
     pub(crate) offsets: Option<Offsets>,
     /// The first unread record; None if there is none or it is unknown.
@@ -41,10 +46,25 @@ pub(crate) struct PartitionLag {
 }
 
 impl PartitionLag {
+    fn new(partition: TopicPartition, committed: i64) -> PartitionLag {
+        let (progress, verdict) = (Progress::default(), Verdict::Fine);
+        PartitionLag {
+            partition,
+            committed,
+            finished: 0,
+            offsets: None,
+            unread: None,
+            is_read: false,
+            progress,
+            verdict,
+        }
+    }
+
     /// The number of unread offsets, excluding those that retention deleted.
     pub(crate) fn lag(&self) -> Option<i64> {
         let offsets = self.offsets?;
-        Some(if self.is_read { 0 } else { (offsets.high_watermark.0 - self.first_unread()).max(0) })
+        let done = self.first_unread().max(self.committed.saturating_add(self.finished));
+        Some(if self.is_read { 0 } else { (offsets.high_watermark.0 - done).max(0) })
     }
 
     fn take_rest(&mut self, rest: Option<Rest>) {
@@ -100,6 +120,7 @@ pub(crate) struct Lags {
     pub(crate) shards_serving: usize,
     pub(crate) shards_loading: usize,
     pub(crate) now_ms: i64,
+    shares: SharePartitions,
 }
 
 /// State kept between measurements.
@@ -107,6 +128,8 @@ pub(crate) struct Lags {
 struct Memory {
     groups: BTreeMap<Str, BTreeMap<TopicPartition, Progress>>,
     looked_ms: i64,
+    /// By type of group.
+    rebalances: BTreeMap<&'static str, u64>,
 }
 
 /// Measures the lag of the groups that this broker coordinates.
@@ -135,6 +158,7 @@ impl GroupLag {
         let (serving, loading) = self
             .groups
             .measure(|measure| {
+                *self.memory().rebalances.entry(measure.kind).or_default() += measure.rebalances;
                 if is_wanted(&measure.id) {
                     lags.take(measure, &mut rows);
                 }
@@ -142,6 +166,7 @@ impl GroupLag {
             })
             .await;
         (lags.shards_serving, lags.shards_loading) = (serving, loading);
+        shares::add(self, &mut lags).await;
         lags.now_ms = self.logs.host.clock().wall_ms();
         replicas::ask(self, &mut lags).await;
         self.judge(&mut lags, wanted.is_empty());
@@ -159,6 +184,11 @@ impl GroupLag {
                 self.measure(&[]).await;
             }
         }
+    }
+
+    /// The number of rebalances of one type of group, up to the last measurement.
+    pub(crate) fn rebalances(&self, kind: &str) -> u64 {
+        self.memory().rebalances.get(kind).copied().unwrap_or(0)
     }
 
     fn memory(&self) -> std::sync::MutexGuard<'_, Memory> {
@@ -201,21 +231,18 @@ impl GroupLag {
 
 impl Lags {
     fn take(&mut self, measure: GroupMeasure, rows: &mut usize) {
-        let GroupMeasure { id, kind, state, members, mut offsets } = measure;
+        let GroupMeasure { id, kind, state, members, mut offsets, share_partitions, .. } = measure;
         let room = bounds::METRICS_GROUP_OFFSETS_MAX - *rows;
-        self.omitted += offsets.len().saturating_sub(room);
+        self.omitted += (offsets.len() + share_partitions.len()).saturating_sub(room);
         offsets.truncate(room);
         *rows += offsets.len();
-        let lag = |(partition, committed)| PartitionLag {
-            partition,
-            committed,
-            offsets: None,
-            unread: None,
-            is_read: false,
-            progress: Progress::default(),
-            verdict: Verdict::Fine,
-        };
-        let partitions = offsets.into_iter().map(lag).collect();
+        for partition in share_partitions.into_iter().take(room - offsets.len()) {
+            self.shares.keys.push(share_key(&id, partition));
+            self.shares.groups.push(self.groups.len());
+            *rows += 1;
+        }
+        let partitions =
+            offsets.into_iter().map(|(partition, offset)| PartitionLag::new(partition, offset)).collect();
         self.groups.push(GroupLags { id, kind, state, members, partitions });
     }
 }

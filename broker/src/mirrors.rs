@@ -40,6 +40,7 @@ use producer::SourceProducer;
 use status::MirrorStatus;
 
 pub(crate) use context::MirrorContext;
+pub(crate) use groups::OffsetKind;
 pub(crate) use status::CopyProgress;
 
 /// A task that is cancelled on drop.
@@ -121,6 +122,15 @@ impl Mirrors {
         &self,
         group: &Str,
     ) -> Option<impl Future<Output = Result<(), ErrorCode>> + Send + use<>> {
+        self.admission_for(group, OffsetKind::Committed)
+    }
+
+    /// Like `admission`, for either kind of offsets.
+    pub(crate) fn admission_for(
+        &self,
+        group: &Str,
+        kind: OffsetKind,
+    ) -> Option<impl Future<Output = Result<(), ErrorCode>> + Send + use<>> {
         let running = self.running();
         let copying = running.values().filter_map(|mirror| mirror.copying.upgrade());
         let of_group: Vec<Arc<Copying>> = copying
@@ -129,7 +139,7 @@ impl Mirrors {
         let group = group.detached();
         (!of_group.is_empty()).then_some(async move {
             for copying in of_group {
-                groups::admit(&copying, &group).await?;
+                groups::admit(&copying, &group, kind).await?;
             }
             Ok(())
         })

@@ -1,4 +1,4 @@
-//! The state machine of the group coordinator: classic groups, consumer groups (KIP-848) and committed offsets.
+//! The state machine of the group coordinator: the four types of groups, and committed offsets.
 
 pub(crate) mod check;
 pub(crate) mod classic;
@@ -8,5 +8,10 @@ mod group;
 pub(crate) mod offsets;
 pub(crate) mod operation;
 mod records;
+pub(crate) mod refusal;
+mod seen_topics;
 pub(crate) mod shard;
+pub(crate) mod share;
+pub(crate) mod streams;
+pub(crate) mod timing;
 pub(crate) mod turn;

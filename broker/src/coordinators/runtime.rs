@@ -30,6 +30,9 @@ use crate::settings::config::BrokerConfig;
 pub trait Kind: Send + Sync + 'static {
     type Machine: Machine;
 
+    /// The result of an action.
+    type Outcome: Send;
+
     /// The name of the coordinator in log lines.
     const NAME: &'static str;
 
@@ -41,11 +44,11 @@ pub trait Kind: Send + Sync + 'static {
     /// Reports a shard that has finished loading.
     fn report_load(&self, partition: i32, machine: &Self::Machine, duration: Duration);
 
-    /// Performs an action until it succeeds. It may be cancelled at any point. `epoch` is the shard's leader epoch.
-    fn act(&self, action: &Action<Self>, epoch: i32) -> impl Future<Output = ()> + Send;
+    /// Performs an action. It may be cancelled at any point. `epoch` is the shard's leader epoch.
+    fn act(&self, action: &Action<Self>, epoch: i32) -> impl Future<Output = Self::Outcome> + Send;
 
     /// The operation that reports a finished action to the machine.
-    fn acted(action: Action<Self>, ticket: Ticket<()>) -> Operation<Self>;
+    fn acted(action: Action<Self>, outcome: Self::Outcome, ticket: Ticket<()>) -> Operation<Self>;
 }
 
 pub(super) type Operation<K> = <<K as Kind>::Machine as Machine>::Operation;
@@ -84,7 +87,7 @@ pub(super) struct Shard<K: Kind> {
 
 /// The shards of one internal topic on this broker.
 pub struct Coordinator<K: Kind> {
-    pub(super) context: Arc<CoordinatorContext<K>>,
+    context: Arc<CoordinatorContext<K>>,
     replicas: Arc<Replicas>,
     shards: Mutex<BTreeMap<i32, Arc<Shard<K>>>>,
 }
@@ -133,6 +136,15 @@ impl<K: Kind> Coordinator<K> {
         })
     }
 
+    /// Like `submit`, for the shard of a partition.
+    pub(crate) fn submit_to_shard<R>(
+        &self,
+        partition: i32,
+        operation: impl FnOnce(Ticket<R>) -> Operation<K>,
+    ) -> Result<PendingResponse<R>, ErrorCode> {
+        self.shard(partition)?.queue.push(operation)
+    }
+
     /// Queues a marker. The response comes when the marker is committed and the machine has applied it.
     pub fn submit_marker(&self, partition: i32, marker: Marker) -> Result<PendingResponse<()>, ErrorCode> {
         self.shard(partition)?.queue.push_work(|ticket| Work::Marker(marker, ticket))
@@ -168,7 +180,12 @@ impl<K: Kind> Coordinator<K> {
         self.shard_of(key).is_ok()
     }
 
-    pub(super) fn all_shards(&self) -> Vec<Arc<Shard<K>>> {
+    /// The partitions for which this broker runs a shard.
+    pub(crate) fn partitions(&self) -> Vec<i32> {
+        self.shards().keys().copied().collect()
+    }
+
+    fn all_shards(&self) -> Vec<Arc<Shard<K>>> {
         self.shards().values().cloned().collect()
     }
 

@@ -261,6 +261,7 @@ impl<K: Kind> ShardTask<K> {
             // split only if they exceed a whole batch.
             let mut needed_bytes = effects.size_bytes();
             for entry in std::mem::take(&mut effects.entries) {
+                needed_bytes = needed_bytes.max(entry.size_bytes());
                 if batches
                     .last()
                     .is_none_or(|last| last.size_bytes() + needed_bytes > settings.batch_bytes_max)
@@ -269,7 +270,7 @@ impl<K: Kind> ShardTask<K> {
                 }
                 let builder = batches.last_mut().expect("a batch was started above");
                 builder.append(time.latest_ms, Some(&entry.key), entry.value.as_deref(), &[]);
-                needed_bytes = entry.size_bytes();
+                needed_bytes = 0;
             }
         }
         for builder in batches {
@@ -341,21 +342,18 @@ impl<K: Kind> ShardTask<K> {
             let act = async {
                 let may_act =
                     context.config.broken.sends_markers_early || commit.wait().await == Commit::Reached;
-                if may_act {
-                    context.kind.act(&action, shard.leader_epoch).await;
-                }
-                may_act
+                if may_act { Some(context.kind.act(&action, shard.leader_epoch).await) } else { None }
             };
             // Cancellation is safe: the next machine returns the action again.
-            let has_acted = tokio::select! {
+            let outcome = tokio::select! {
                 biased;
-                _ = lifetime.changed() => false,
-                has_acted = act => has_acted,
+                _ = lifetime.changed() => None,
+                outcome = act => outcome,
             };
-            if has_acted {
-                shard
-                    .queue
-                    .push_result(|ticket| lifetime.has_changed().is_ok().then(|| K::acted(action, ticket)));
+            if let Some(outcome) = outcome {
+                shard.queue.push_result(|ticket| {
+                    lifetime.has_changed().is_ok().then(|| K::acted(action, outcome, ticket))
+                });
             }
         });
     }

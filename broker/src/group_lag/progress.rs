@@ -251,6 +251,7 @@ mod tests {
             log_end: Offset(end),
         };
         let mut lag = PartitionLag {
+            finished: 0,
             partition: Default::default(),
             committed,
             offsets: Some(offsets),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::TopicPartition;
+use futures_util::future::join_all;
 use metadata::Image;
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::ListOffsetsRequest;
@@ -64,10 +65,7 @@ pub(super) async fn ask(group_lag: &GroupLag, lags: &mut Lags) {
             }
         }
     }
-    let mut told = LagResults::new();
-    for (leader, asked) in elsewhere {
-        told.append(&mut Box::pin(ask_leader(group_lag, &image, leader, &asked)).await);
-    }
+    let told = ask_leaders(group_lag, &image, elsewhere).await;
     for lag in lags.groups.iter_mut().flat_map(|group| &mut group.partitions) {
         if let (None, Some((offsets, unread))) = (lag.offsets, told.get(&lag.partition)) {
             lag.offsets = Some(*offsets);
@@ -76,15 +74,26 @@ pub(super) async fn ask(group_lag: &GroupLag, lags: &mut Lags) {
     }
 }
 
-/// The high watermarks that the leaders report. A follower's value may be slightly lower.
+/// The replica that reports a high watermark.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reporter {
+    Leader,
+    /// A local follower saves a request, but its value may be slightly lower.
+    Nearest,
+}
+
+/// Omits the partitions whose leaders do not respond.
 pub(crate) async fn high_watermarks(
     group_lag: &GroupLag,
     partitions: impl IntoIterator<Item = TopicPartition>,
+    reporter: Reporter,
 ) -> BTreeMap<TopicPartition, Offset> {
     let image = group_lag.logs.metadata.applied();
     let (mut known, mut elsewhere) = (BTreeMap::new(), BTreeMap::<i32, LagQuery>::new());
     for partition in partitions {
-        if let Some(replica) = local(group_lag, &image, &partition) {
+        if let Some(replica) = local(group_lag, &image, &partition)
+            && (reporter == Reporter::Nearest || matches!(replica.role(), Role::Leader))
+        {
             known.insert(partition, replica.offsets().high_watermark);
         } else if let Some(topic) = image.topics.by_name(&partition.0)
             && let Some(registered) = topic.partition(partition.1)
@@ -92,11 +101,17 @@ pub(crate) async fn high_watermarks(
             elsewhere.entry(registered.leader).or_default().entry(partition).or_default();
         }
     }
-    for (leader, asked) in elsewhere {
-        let told = Box::pin(ask_leader(group_lag, &image, leader, &asked)).await;
-        known.extend(told.into_iter().map(|(partition, (offsets, _))| (partition, offsets.high_watermark)));
-    }
+    let told = ask_leaders(group_lag, &image, elsewhere).await;
+    known.extend(told.into_iter().map(|(partition, (offsets, _))| (partition, offsets.high_watermark)));
     known
+}
+
+/// Queries the leaders concurrently, so that unreachable brokers cost one time-out together.
+async fn ask_leaders(group_lag: &GroupLag, image: &Image, queries: BTreeMap<i32, LagQuery>) -> LagResults {
+    let calls = queries
+        .into_iter()
+        .map(|(leader, asked)| async move { ask_leader(group_lag, image, leader, &asked).await });
+    join_all(calls).await.into_iter().flatten().collect()
 }
 
 /// Queries another broker about the partitions that it leads. After a time-out, their values are unknown.

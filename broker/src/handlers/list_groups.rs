@@ -1,5 +1,6 @@
 //! ListGroups (key 16): lists the groups that this broker coordinates, with their lag if `weir group lag` requests it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::GroupOperation;
@@ -47,8 +48,9 @@ pub async fn handle(
 
 async fn add_lag(broker: &Broker, cx: &Context, groups: &mut [ListedGroup], names: &[Str]) {
     let lags = broker.group_lag.measure(names).await;
-    for lag in lags.groups {
-        let Some(group) = groups.iter_mut().find(|group| group.group_id == lag.id) else { continue };
+    let by_id: BTreeMap<_, _> = lags.groups.iter().map(|lag| (&lag.id, lag)).collect();
+    for group in groups {
+        let Some(lag) = by_id.get(&group.group_id) else { continue };
         group.members = i32::try_from(lag.members).unwrap_or(i32::MAX);
         group.verdict = Str::from_static(lag.verdict().name());
         let may_see = |lag: &&group_lag::PartitionLag| {

@@ -7,8 +7,8 @@ use security::ClientQuotas;
 
 use crate::cluster::controller_link::ControllerLink;
 use crate::cluster::metadata_cache::MetadataCache;
-use crate::coordinators::GroupCoordinator;
 use crate::disks::log_dirs::LogDirs;
+use crate::group_coordinator::GroupCoordinator;
 use crate::group_lag::GroupLag;
 use crate::replication::replicas::Replicas;
 use crate::settings::config::BrokerConfig;

@@ -1,4 +1,4 @@
-//! Copies the committed offsets of groups from the source cluster.
+//! Copies the committed offsets of groups, and the start offsets of share groups, from the source cluster.
 //!
 //! Each broker copies the groups that it coordinates, every few seconds and when the first member joins. Offsets that
 //! members have committed in this cluster take precedence (see `replaces`). Records have the same offsets in both
@@ -8,28 +8,67 @@
 //! its reset policy. A group does not start here while its offset is ahead of the copy, because it would read records
 //! again.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod committed;
+mod share;
+
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use coordinator::{
-    Commit, Fetch, FetchedOffset, GroupOperation, OffsetAndMetadata, TopicPartition, check_group_id,
-};
+use coordinator::{GroupOperation, Presence, TopicPartition};
 use host::Instant;
 use metadata::configs::Values;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
 use metadata::{ConfigResource, Image, Mirror, ResourceType};
-use protocol::messages::{ListGroupsRequest, OffsetCommitValue};
-use protocol::{ApiKey, ErrorCode, Str, bounds};
-use wire::client::CommittedOffset;
+use protocol::messages::ListGroupsRequest;
+use protocol::{ErrorCode, Str, bounds};
+use wire::client::{ClusterError, CommittedOffset};
 
 use super::MirrorContext;
 use super::copying::{Copying, in_words, is_denied};
-use crate::coordinators::response_of;
-use crate::group_lag;
+use crate::group_lag::{self, Reporter};
 use crate::settings::topic_settings::CopyEnd;
 
 /// The offsets of one group, by partition.
 type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
+
+/// How a type of group stores its position.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OffsetKind {
+    Committed,
+    Share,
+}
+
+impl OffsetKind {
+    /// Other protocols, such as those of Connect workers and the schema registry, have no offsets.
+    fn of_protocol(protocol_type: &str) -> Option<OffsetKind> {
+        match protocol_type {
+            "consumer" | "streams" | "" => Some(OffsetKind::Committed),
+            "share" => Some(OffsetKind::Share),
+            _ => None,
+        }
+    }
+
+    async fn at_source(self, copying: &Copying, group: &Str) -> Result<Offsets, ClusterError> {
+        match self {
+            OffsetKind::Committed => copying.source.committed_offsets(group).await,
+            OffsetKind::Share => share::at_source(&copying.source, group).await,
+        }
+    }
+
+    async fn here(self, context: &MirrorContext, group: &Str, asked: &Offsets) -> Result<Offsets, String> {
+        match self {
+            OffsetKind::Committed => committed::here(context, group, asked).await,
+            OffsetKind::Share => share::here(context, group, asked).await,
+        }
+    }
+
+    async fn store(self, context: &MirrorContext, group: &Str, offsets: &Offsets) -> Result<bool, String> {
+        match self {
+            OffsetKind::Committed => committed::store(context, group, offsets).await,
+            OffsetKind::Share => share::store(context, group, offsets).await,
+        }
+    }
+}
 
 /// Runs until it is aborted.
 pub(super) async fn run(copying: Arc<Copying>) {
@@ -41,10 +80,10 @@ pub(super) async fn run(copying: Arc<Copying>) {
         clock.sleep(bounds::MIRROR_GROUPS_INTERVAL).await;
         let groups = groups_at_source(&copying).await;
         tracing::debug!(mirror = %copying.mirror.name, groups = groups.len(), "listed the source groups to copy");
-        copying.groups.seen().retain(|group, _| groups.contains(group));
-        for group in groups {
+        copying.groups.seen().retain(|group, _| groups.contains_key(group));
+        for (group, kind) in groups {
             // Boxed because the future holds a request and its response.
-            if let Err(why) = Box::pin(copy_offsets(&copying, &group)).await {
+            if let Err(why) = Box::pin(copy_offsets(&copying, &group, kind)).await {
                 tracing::info!(mirror = %copying.mirror.name, %group, why, "failed to copy the offsets of a group");
             }
         }
@@ -52,8 +91,8 @@ pub(super) async fn run(copying: Arc<Copying>) {
 }
 
 /// The source's groups that this mirror copies and this broker coordinates.
-async fn groups_at_source(copying: &Copying) -> BTreeSet<Str> {
-    let mut found = BTreeSet::new();
+async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, OffsetKind> {
+    let mut found = BTreeMap::new();
     // A broker that leads no mirrored partition has no metadata of the source yet.
     if let Err(error) = copying.source.refresh(Some(&[])).await {
         tracing::debug!(mirror = %copying.mirror.name, %error, "failed to list the brokers of the source");
@@ -74,13 +113,14 @@ async fn groups_at_source(copying: &Copying) -> BTreeSet<Str> {
                 "the source denied listing groups; grant DESCRIBE to the mirror's user there"
             );
         }
-        let wanted = answer.groups.into_iter().filter(|group| {
-            // Other protocols, such as those of Connect workers and the schema registry, do not commit offsets.
-            let has_offsets = matches!(group.protocol_type.as_str(), "consumer" | "");
-            let is_here = copying.context.groups.coordinates(&group.group_id);
-            has_offsets && is_here && copying.mirror.has_group(&group.group_id)
-        });
-        found.extend(wanted.map(|group| group.group_id.detached()));
+        for group in answer.groups {
+            if let Some(kind) = OffsetKind::of_protocol(&group.protocol_type)
+                && copying.context.groups.coordinates(&group.group_id)
+                && copying.mirror.has_group(&group.group_id)
+            {
+                found.insert(group.group_id.detached(), kind);
+            }
+        }
     }
     found
 }
@@ -134,9 +174,9 @@ enum Coverage {
     Denied,
 }
 
-async fn copy_offsets(copying: &Copying, group: &Str) -> Result<Coverage, String> {
+async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Result<Coverage, String> {
     let (context, mirror) = (&copying.context, &copying.mirror);
-    let mut committed = match copying.source.committed_offsets(group).await {
+    let mut committed = match kind.at_source(copying, group).await {
         Ok(committed) => committed,
         Err(error) if error.code().is_some_and(is_denied) => {
             tracing::info!(
@@ -152,7 +192,8 @@ async fn copy_offsets(copying: &Copying, group: &Str) -> Result<Coverage, String
     let image = context.metadata.applied();
     let is_awaited = committed.keys().any(|partition| is_awaited(&image, mirror, partition));
     committed.retain(|partition, _| is_copy(&image, mirror, partition));
-    let ends = group_lag::high_watermarks(&context.group_lag, committed.keys().cloned()).await;
+    let ends =
+        group_lag::high_watermarks(&context.group_lag, committed.keys().cloned(), Reporter::Nearest).await;
     let is_ahead =
         committed.iter().any(|(partition, c)| ends.get(partition).is_none_or(|end| end.0 < c.offset));
     let coverage = match is_awaited || is_ahead {
@@ -162,7 +203,7 @@ async fn copy_offsets(copying: &Copying, group: &Str) -> Result<Coverage, String
     if committed.is_empty() {
         return Ok(coverage);
     }
-    let here = committed_here(context, group, &committed).await?;
+    let here = kind.here(context, group, &committed).await?;
     let mut seen = copying.groups.seen().get(group).cloned().unwrap_or_default();
     let has_lived_here = here.keys().any(|p| !seen.contains_key(p))
         && presence(context, group).await.map_err(|error| error.to_string())? != Presence::None;
@@ -179,65 +220,14 @@ async fn copy_offsets(copying: &Copying, group: &Str) -> Result<Coverage, String
         }
         seen.insert(partition, LastSync { source: told, left });
     }
-    if offsets.is_empty()
-        || commit(context, group, values(&image, &offsets, context.host.clock().latest_ms())).await?
-    {
+    if offsets.is_empty() || kind.store(context, group, &offsets).await? {
         copying.groups.seen().insert(group.clone(), seen);
     }
     Ok(coverage)
 }
 
-/// Returns false if the group has members here, because only they may commit.
-async fn commit(
-    context: &MirrorContext,
-    group: &Str,
-    offsets: Vec<(TopicPartition, OffsetCommitValue)>,
-) -> Result<bool, String> {
-    let commit = Commit {
-        version: *ApiKey::OffsetCommit.stable_versions().end(),
-        group: group.clone(),
-        member_id: Str::default(),
-        instance_id: None,
-        generation: -1,
-        offsets,
-    };
-    let pending = context.groups.submit(group, |ticket| GroupOperation::Commit(commit, ticket));
-    match response_of(pending).await {
-        Ok(Ok(codes)) if codes.iter().all(|code| *code == ErrorCode::None) => Ok(true),
-        Ok(Err(ErrorCode::UnknownMemberId)) => Ok(false),
-        Ok(answer) => Err(format!("the local coordinator rejected the commit: {answer:?}")),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-/// Members that a group has, or had, in this cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Presence {
-    /// The group has never had members, but may have offsets.
-    None,
-    Former,
-    Members,
-}
-
 async fn presence(context: &MirrorContext, group: &Str) -> Result<Presence, ErrorCode> {
-    let classic =
-        context.groups.submit(group, |ticket| GroupOperation::Describe(group.clone(), ticket))?.await?;
-    if classic.error_code == ErrorCode::None.code() {
-        // Only members set a protocol type.
-        return Ok(match (classic.members.is_empty(), classic.protocol_type.is_empty()) {
-            (false, _) => Presence::Members,
-            (true, false) => Presence::Former,
-            (true, true) => Presence::None,
-        });
-    }
-    check_group_id(group)?;
-    let pending =
-        context.groups.submit(group, |ticket| GroupOperation::ConsumerDescribe(group.clone(), ticket))?;
-    Ok(match pending.await? {
-        consumer if consumer.error_code != ErrorCode::None.code() => Presence::None,
-        consumer if consumer.members.is_empty() => Presence::Former,
-        _ => Presence::Members,
-    })
+    context.groups.submit(group, |ticket| GroupOperation::Presence(group.clone(), ticket))?.await
 }
 
 /// Delays the first member of a group until the group's offsets are copied from the source. The group starts without
@@ -247,7 +237,7 @@ async fn presence(context: &MirrorContext, group: &Str) -> Result<Presence, Erro
 /// A retriable error if the wait is too long for one request. The client retries.
 ///
 /// Cancellation is safe: the offsets committed so far are correct.
-pub(super) async fn admit(copying: &Copying, group: &Str) -> Result<(), ErrorCode> {
+pub(super) async fn admit(copying: &Copying, group: &Str, kind: OffsetKind) -> Result<(), ErrorCode> {
     let clock = copying.context.host.clock();
     let answer_by = clock.now() + bounds::MIRROR_GROUP_ANSWER_WAIT;
     if !has_copies(&copying.context.metadata.applied(), &copying.mirror) {
@@ -260,7 +250,7 @@ pub(super) async fn admit(copying: &Copying, group: &Str) -> Result<(), ErrorCod
             // If another broker coordinates the group, the coordinator's response reports that.
             Ok(Presence::Former | Presence::Members) | Err(_) => return Ok(()),
         }
-        let coverage = Box::pin(copy_offsets(copying, group)).await;
+        let coverage = Box::pin(copy_offsets(copying, group, kind)).await;
         let (copied, why) = match coverage {
             Ok(Coverage::All | Coverage::Denied) => {
                 copying.arrivals.forget(group);
@@ -323,23 +313,6 @@ impl Arrivals {
     }
 }
 
-/// The group's local offsets for the same partitions.
-async fn committed_here(context: &MirrorContext, group: &Str, asked: &Offsets) -> Result<Offsets, String> {
-    let partitions = Some(asked.keys().cloned().collect());
-    let fetch = Fetch { group: group.clone(), member: None, partitions, require_stable: false };
-    let pending = context.groups.submit(group, |ticket| GroupOperation::Fetch(fetch, ticket));
-    let fetched = response_of(pending).await.flatten();
-    let committed = |fetched: FetchedOffset| {
-        let OffsetAndMetadata { offset, leader_epoch, metadata, .. } = fetched.committed.ok()??;
-        Some((fetched.partition, CommittedOffset { offset, leader_epoch, metadata }))
-    };
-    match fetched {
-        Ok(fetched) => Ok(fetched.into_iter().filter_map(committed).collect()),
-        Err(ErrorCode::GroupIdNotFound) => Ok(Offsets::new()),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
 /// Whether the mirror copies any topic that is not returning to its source.
 fn has_copies(image: &Image, mirror: &Mirror) -> bool {
     let is_copy = |values: &Values| {
@@ -365,22 +338,6 @@ fn is_copy(image: &Image, mirror: &Mirror, (topic, partition): &TopicPartition) 
     let end = image.configs.value(&ConfigResource::topic(topic), TOPIC_END);
     let goes_back = end.is_some_and(|end| CopyEnd::parse(end).is_return());
     is_there && !goes_back && Mirror::of_topic(image, topic) == Some(&mirror.name)
-}
-
-fn values(image: &Image, offsets: &Offsets, now_ms: i64) -> Vec<(TopicPartition, OffsetCommitValue)> {
-    let value = |(partition, committed): (&TopicPartition, &CommittedOffset)| {
-        let value = OffsetCommitValue {
-            offset: committed.offset,
-            leader_epoch: committed.leader_epoch,
-            metadata: committed.metadata.clone(),
-            commit_timestamp: now_ms,
-            expire_timestamp: -1,
-            topic_id: image.topics.id(&partition.0).unwrap_or_default(),
-            ..Default::default()
-        };
-        (partition.clone(), value)
-    };
-    offsets.iter().map(value).collect()
 }
 
 #[cfg(test)]

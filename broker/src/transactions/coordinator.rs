@@ -48,6 +48,7 @@ impl Transactions {
 
 impl Kind for Transactions {
     type Machine = TransactionShard;
+    type Outcome = ();
 
     const NAME: &'static str = "transaction coordinator";
 
@@ -87,6 +88,7 @@ impl Kind for Transactions {
 
     fn acted(
         Markers { transactional_id, producer, .. }: Markers,
+        (): (),
         ticket: Ticket<()>,
     ) -> TransactionOperation {
         TransactionOperation::MarkersWritten { transactional_id, producer, ticket }

@@ -8,8 +8,9 @@ use futures_util::future::join_all;
 use protocol::ids::PartitionId;
 use protocol::{ErrorCode, InternalTopic};
 
-use crate::coordinators::{GroupCoordinator, Marker, PendingResponse};
+use crate::coordinators::{Marker, PendingResponse};
 use crate::errors::Coded;
+use crate::group_coordinator::GroupCoordinator;
 use crate::partition::CommitWait;
 use crate::partition::waiters::Commit;
 use crate::replication::local_logs::LocalLogs;

@@ -26,39 +26,19 @@ mod visibility;
 use std::collections::BTreeMap;
 
 use protocol::messages::{GroupKey, GroupValue};
-use protocol::{ErrorCode, Str, Uuid};
+use protocol::{Str, Uuid};
 
 use crate::groups::records;
+use crate::groups::refusal::Refusal;
+use crate::groups::seen_topics::SeenTopics;
 use crate::groups::turn::{Deadline, Turn};
 
 pub(crate) use heartbeat::{check as check_heartbeat, check_room};
-pub(crate) use member::{EPOCH_AWAY, Member, MemberState, Partitions};
+pub(crate) use member::{EPOCH_AWAY, EPOCH_LEFT, Member, MemberState, Partitions};
 pub(crate) use migration::{Downgrade, check_upgrade};
-use subscription::{ResolvedRegex, SeenTopics};
+use subscription::ResolvedRegex;
 pub use visibility::ClientRights;
 use visibility::HiddenTopics;
-
-/// The reason for rejecting a request. The message goes to the client and matches Kafka's.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct Refusal {
-    pub code: ErrorCode,
-    pub message: String,
-}
-
-impl Refusal {
-    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
-        Refusal { code, message: message.into() }
-    }
-}
-
-/// The settings of one group of this kind (`consumer.*` of the group, or their server defaults).
-#[derive(Clone, Copy, Debug)]
-pub struct ConsumerSettings {
-    pub session_timeout_ms: i32,
-    pub heartbeat_interval_ms: i32,
-    pub assignment_interval_ms: i32,
-}
 
 /// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,7 +147,7 @@ impl ConsumerGroup {
             // Kafka and earlier releases do not store this time. The retention of the offsets starts now.
             self.write_epoch(turn, self.epoch, self.metadata_hash);
         }
-        let session_timeout_ms = turn.config.consumer_settings(turn.image, &self.id).session_timeout_ms;
+        let session_timeout_ms = turn.config.consumer.of_group(turn.image, &self.id).session_timeout_ms;
         let ids: Vec<Str> = self.members.keys().cloned().collect();
         for id in ids {
             self.restart_session(&id, session_timeout_ms, turn);

@@ -1,15 +1,20 @@
-//! The functions that classic groups and consumer groups have in common.
+//! The functions that all types of groups have in common.
 
 use protocol::Str;
 
 use crate::groups::classic::{CONSUMER, ClassicGroup, State};
 use crate::groups::consumer::ConsumerGroup;
+use crate::groups::operation::Presence;
+use crate::groups::share::{SHARE, ShareGroup};
+use crate::groups::streams::{STREAMS, StreamsGroup};
 use crate::groups::turn::Turn;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Group {
     Classic(ClassicGroup),
     Consumer(ConsumerGroup),
+    Share(ShareGroup),
+    Streams(Box<StreamsGroup>),
 }
 
 impl Group {
@@ -18,6 +23,8 @@ impl Group {
         match self {
             Group::Classic(_) => "classic",
             Group::Consumer(_) => "consumer",
+            Group::Share(_) => SHARE,
+            Group::Streams(_) => STREAMS,
         }
     }
 
@@ -25,6 +32,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.state().name(),
             Group::Consumer(group) => group.state().name(),
+            Group::Share(group) => group.state_name(),
+            Group::Streams(group) => group.state_name(),
         }
     }
 
@@ -32,6 +41,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.protocol_type.clone().unwrap_or_default(),
             Group::Consumer(_) => Str::from_static(CONSUMER),
+            Group::Share(_) => Str::from_static(SHARE),
+            Group::Streams(_) => Str::from_static(STREAMS),
         }
     }
 
@@ -39,21 +50,46 @@ impl Group {
         match self {
             Group::Classic(group) => group.members.len(),
             Group::Consumer(group) => group.members.len(),
+            Group::Share(group) => group.member_count(),
+            Group::Streams(group) => group.member_count(),
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         match self {
             Group::Classic(group) => group.is_empty(),
-            Group::Consumer(group) => group.is_empty(),
+            _ => self.member_count() == 0,
         }
     }
 
-    /// Whether the group has neither members nor pending members.
+    /// The group epoch. Classic groups have none.
+    pub(crate) fn epoch(&self) -> Option<i32> {
+        match self {
+            Group::Classic(_) => None,
+            Group::Consumer(group) => Some(group.epoch),
+            Group::Share(group) => Some(group.epoch),
+            Group::Streams(group) => Some(group.epoch()),
+        }
+    }
+
+    pub(crate) fn presence(&self) -> Presence {
+        match self {
+            _ if self.member_count() > 0 => Presence::Members,
+            // Only members set a protocol type.
+            Group::Classic(_) if self.protocol_type().is_empty() => Presence::None,
+            Group::Share(group) if !group.has_had_members() => Presence::None,
+            _ => Presence::Former,
+        }
+    }
+
+    /// Whether the group expires with its last offset: it has neither members nor pending members. Share groups never
+    /// expire, as in Kafka.
     pub(crate) fn is_unused(&self) -> bool {
         match self {
             Group::Classic(group) => group.is_empty() && group.pending.is_empty(),
             Group::Consumer(group) => group.is_empty(),
+            Group::Streams(group) => group.is_empty(),
+            Group::Share(_) => false,
         }
     }
 
@@ -64,6 +100,8 @@ impl Group {
                 group.state_since_ms.filter(|_| group.is_empty() && group.protocol_type.is_some())
             }
             Group::Consumer(group) => group.empty_since_ms.filter(|_| group.is_empty()),
+            Group::Share(_) => None,
+            Group::Streams(group) => group.empty_since_ms(),
         }
     }
 
@@ -75,6 +113,8 @@ impl Group {
             }
             Group::Classic(group) => !group.is_empty(),
             Group::Consumer(group) => group.is_subscribed_to(topic),
+            Group::Streams(group) => group.is_subscribed_to(topic),
+            Group::Share(_) => false,
         }
     }
 
@@ -82,7 +122,8 @@ impl Group {
     pub(crate) fn has_consumers(&self) -> bool {
         match self {
             Group::Classic(group) => group.has_consumers(),
-            Group::Consumer(_) => true,
+            Group::Consumer(_) | Group::Streams(_) => true,
+            Group::Share(_) => false,
         }
     }
 
@@ -90,6 +131,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.is_subscribed_to(topic),
             Group::Consumer(group) => group.is_subscribed_to(topic),
+            Group::Streams(group) => group.is_subscribed_to(topic),
+            Group::Share(_) => false,
         }
     }
 
@@ -98,6 +141,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.loaded(turn),
             Group::Consumer(group) => group.loaded(turn),
+            Group::Share(group) => group.loaded(turn),
+            Group::Streams(group) => group.loaded(turn),
         }
     }
 
@@ -108,6 +153,8 @@ impl Group {
                 turn.effects.entries.push(crate::groups::records::group(group.id.clone(), None));
             }
             Group::Consumer(group) => group.tombstones(turn),
+            Group::Share(group) => group.tombstones(turn),
+            Group::Streams(group) => group.tombstones(turn),
         }
     }
 }

@@ -13,9 +13,12 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Str, Uuid};
 
-use crate::groups::consumer::{ClientRights, Refusal};
+use crate::groups::consumer::ClientRights;
 use crate::groups::offsets::{OffsetAndMetadata, TopicPartition};
+use crate::groups::refusal::Refusal;
 use crate::groups::shard::MeasuredPage;
+use crate::groups::share::operation::ShareOperation;
+use crate::groups::streams::StreamsOperation;
 use crate::machine::Ticket;
 
 /// A JoinGroup request with its context.
@@ -83,6 +86,8 @@ pub enum GroupOperation {
     Leave(LeaveGroupRequest, Ticket<LeaveGroupResponse>),
     ConsumerHeartbeat(ConsumerHeartbeat, Ticket<Result<ConsumerGroupHeartbeatResponse, Refusal>>),
     ConsumerDescribe(Str, Ticket<consumer_group_describe_response::DescribedGroup>),
+    Share(ShareOperation),
+    Streams(StreamsOperation),
     Commit(Commit, Ticket<Result<Vec<ErrorCode>, ErrorCode>>),
     /// The caller must have the entries written as a transactional batch of this producer.
     CommitInTransaction {
@@ -103,6 +108,7 @@ pub enum GroupOperation {
         ticket: Ticket<Vec<ListedGroup>>,
     },
     DeleteGroup(Str, Ticket<ErrorCode>),
+    Presence(Str, Ticket<Presence>),
     /// A page of groups, for metrics.
     Measure {
         after: Option<Str>,
@@ -111,6 +117,15 @@ pub enum GroupOperation {
     },
     /// Deletes the offsets of topics that were deleted from the cluster.
     TopicsDeleted(Vec<Str>, Ticket<()>),
+}
+
+/// The members that a group has, or had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    /// The group has never had members, but may have offsets.
+    None,
+    Former,
+    Members,
 }
 
 /// The committed offset of a requested partition, or its error.

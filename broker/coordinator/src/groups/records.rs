@@ -27,8 +27,8 @@ const OFFSET_COMMIT_VERSION_WITH_EXPIRY: i16 = 1;
 pub(crate) enum Change {
     Offset(OffsetCommitKey, Option<OffsetCommitValue>),
     Group(Str, Option<GroupMetadataValue>),
-    /// A record of a consumer group, with the group id.
-    Consumer(Str, Box<(GroupKey, Option<GroupValue>)>),
+    /// A record of one of the other types of groups.
+    Modern(Box<(GroupKey, Option<GroupValue>)>),
     /// A record type or version that this release does not support.
     Other,
 }
@@ -59,10 +59,7 @@ pub(crate) fn read(entry: &Entry) -> Result<Change, DecodeError> {
         (GroupKey::GroupMetadata(key), Some(GroupValue::GroupMetadata(value))) => {
             Change::Group(key.group, Some(value))
         }
-        (key, value) => match consumer_group_of(&key) {
-            Some(id) => Change::Consumer(id.clone(), Box::new((key, value))),
-            None => Change::Other,
-        },
+        (key, value) => Change::Modern(Box::new((key, value))),
     })
 }
 
@@ -71,7 +68,7 @@ pub(crate) fn is_offset(key: &[u8]) -> bool {
     matches!(key, [0, 0 | 1, ..])
 }
 
-fn consumer_group_of(key: &GroupKey) -> Option<&Str> {
+pub(crate) fn consumer_group_of(key: &GroupKey) -> Option<&Str> {
     match key {
         GroupKey::ConsumerGroupMetadata(key) => Some(&key.group_id),
         GroupKey::ConsumerGroupMemberMetadata(key) => Some(&key.group_id),

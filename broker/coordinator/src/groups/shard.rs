@@ -10,6 +10,8 @@ mod expiry;
 mod fetch;
 mod measure;
 mod migration;
+mod share;
+mod streams;
 #[cfg(test)]
 mod tests;
 
@@ -32,10 +34,11 @@ use crate::groups::config::GroupConfig;
 use crate::groups::consumer::ConsumerGroup;
 use crate::groups::group::Group;
 use crate::groups::offsets::Offsets;
-use crate::groups::operation::{GroupOperation, Join};
+use crate::groups::operation::{GroupOperation, Join, Presence};
 use crate::groups::records::{self, Change};
-use crate::groups::turn::{Deadline, Turn};
-use crate::machine::{Effects, Entry, Machine, Moment, Ticket};
+use crate::groups::share::operation::ShareStateChange;
+use crate::groups::turn::{Deadline, Effects, Turn};
+use crate::machine::{Entry, Machine, Moment, Ticket};
 use crate::timers::Timers;
 
 /// The groups and offsets of one partition of `__consumer_offsets`.
@@ -48,6 +51,8 @@ pub struct GroupShard {
     offsets: Offsets,
     timers: Timers<Deadline>,
     unread: expiry::UnreadTopics,
+    /// The epoch of each group at the load or at the last `measure`.
+    measured_epochs: BTreeMap<Str, i32>,
     /// The errors of the entries that `replay` skipped.
     unreadable: Vec<DecodeError>,
 }
@@ -61,6 +66,7 @@ impl GroupShard {
             offsets: Offsets::default(),
             timers: Timers::default(),
             unread: expiry::UnreadTopics::new(),
+            measured_epochs: BTreeMap::new(),
             unreadable: Vec::new(),
         }
     }
@@ -69,7 +75,7 @@ impl GroupShard {
     pub fn group(&self, id: &str) -> Option<&ClassicGroup> {
         match self.groups.get(id)? {
             Group::Classic(group) => Some(group),
-            Group::Consumer(_) => None,
+            _ => None,
         }
     }
 
@@ -77,7 +83,7 @@ impl GroupShard {
     pub fn consumer_group(&self, id: &str) -> Option<&ConsumerGroup> {
         match self.groups.get(id)? {
             Group::Consumer(group) => Some(group),
-            Group::Classic(_) => None,
+            _ => None,
         }
     }
 
@@ -117,6 +123,17 @@ impl GroupShard {
 
     fn join(&mut self, now: Moment, ticket: Ticket<JoinGroupResponse>, join: &Join, effects: &mut Effects) {
         let request = &join.request;
+        let is_incompatible = match self.groups.get(&request.group_id) {
+            Some(Group::Share(_)) => true,
+            Some(Group::Streams(group)) => !group.is_empty(),
+            _ => false,
+        };
+        if is_incompatible {
+            return effects.respond(
+                ticket,
+                classic::refused_join(&Str::default(), ErrorCode::InconsistentGroupProtocol),
+            );
+        }
         let is_there = matches!(self.groups.get(&request.group_id), Some(Group::Classic(_)));
         let is_of_consumers =
             matches!(self.groups.get(&request.group_id), Some(g @ Group::Consumer(_)) if !g.is_empty());
@@ -157,7 +174,11 @@ impl GroupShard {
             return;
         }
         let synced = self.on_consumer_group(now, effects, id, |group, turn| group.sync(turn, request));
-        let answer = synced.unwrap_or(Err(ErrorCode::UnknownMemberId)).unwrap_or_else(classic::refused_sync);
+        let error = match self.groups.get(id) {
+            Some(group) if !group.is_empty() => ErrorCode::InconsistentGroupProtocol,
+            _ => ErrorCode::UnknownMemberId,
+        };
+        let answer = synced.unwrap_or(Err(error)).unwrap_or_else(classic::refused_sync);
         effects.respond(ticket, answer);
     }
 
@@ -201,6 +222,17 @@ impl GroupShard {
             Deadline::Sync(id) => {
                 self.on_group(now, effects, &id, |group, turn| group.sync_expired(turn));
             }
+            Deadline::ShareMember(id, member) => {
+                if let Ok((group, mut turn)) = self.share_group(now, effects, &id) {
+                    group.remove(&mut turn, &member);
+                }
+            }
+            Deadline::ShareState(id) => {
+                if let Ok((group, mut turn)) = self.share_group(now, effects, &id) {
+                    group.update_state(&mut turn);
+                }
+            }
+            Deadline::Streams(id, deadline) => self.streams_due(now, &id, deadline, effects),
             Deadline::Expiry => self.expire_offsets(now, effects),
         }
     }
@@ -219,10 +251,20 @@ impl GroupShard {
                 self.groups.insert(id, Group::Classic(group));
             }
             Change::Group(id, None) => {
-                self.groups.remove(&id);
+                // A release that does not know the type of a group treats its offsets as a classic group.
+                if self.group(&id).is_some() {
+                    self.groups.remove(&id);
+                }
             }
-            Change::Consumer(id, record) => {
-                self.apply_consumer_change(&id, &record.0, record.1.as_ref());
+            Change::Modern(record) => {
+                let (key, value) = (&record.0, record.1.as_ref());
+                if let Some(id) = records::consumer_group_of(key) {
+                    self.apply_consumer_change(id, key, value);
+                } else if let Some(id) = super::share::group_of(key) {
+                    self.replay_share(id, key, value);
+                } else if let Some(id) = super::streams::group_of(key) {
+                    self.replay_streams(id, key, record.1);
+                }
             }
             Change::Other => {}
         }
@@ -266,7 +308,7 @@ fn all_members_unknown(request: &LeaveGroupRequest) -> LeaveGroupResponse {
 
 impl Machine for GroupShard {
     type Operation = GroupOperation;
-    type Action = std::convert::Infallible;
+    type Action = ShareStateChange;
 
     const TOPIC: InternalTopic = InternalTopic::ConsumerOffsets;
 
@@ -294,6 +336,8 @@ impl Machine for GroupShard {
             GroupOperation::ConsumerDescribe(id, ticket) => {
                 effects.respond(ticket, self.consumer_describe(&id))
             }
+            GroupOperation::Share(operation) => self.perform_share(now, operation, effects),
+            GroupOperation::Streams(operation) => self.perform_streams(now, operation, effects),
             GroupOperation::Commit(commit, ticket) => {
                 let response = self.commit(now, &commit, None, effects);
                 effects.respond(ticket, response);
@@ -311,15 +355,15 @@ impl Machine for GroupShard {
             GroupOperation::List { states, types, ticket } => {
                 effects.respond(ticket, self.list(&states, &types))
             }
-            GroupOperation::DeleteGroup(id, ticket) => {
-                let response = self.delete_group(now, &id, effects);
-                effects.respond(ticket, response);
+            GroupOperation::DeleteGroup(id, ticket) => self.delete_group(now, &id, ticket, effects),
+            GroupOperation::Presence(id, ticket) => {
+                effects.respond(ticket, self.groups.get(&id).map_or(Presence::None, Group::presence))
             }
             GroupOperation::Measure { after, offsets_max, ticket } => {
                 effects.respond(ticket, self.measure(after.as_ref(), offsets_max))
             }
             GroupOperation::TopicsDeleted(topics, ticket) => {
-                self.forget_topics(&topics, effects);
+                self.forget_topics(now, &topics, effects);
                 effects.respond(ticket, ());
             }
         }
@@ -365,7 +409,8 @@ impl Machine for GroupShard {
     fn loaded(&mut self, now: Moment, effects: &mut Effects) {
         let (config, image) = (&self.config, &self.image);
         let mut turn = Turn { now, config, image, timers: &mut self.timers, effects };
-        for group in self.groups.values_mut() {
+        for (id, group) in &mut self.groups {
+            self.measured_epochs.extend(group.epoch().map(|epoch| (id.clone(), epoch)));
             group.loaded(&mut turn);
         }
         self.timers.set(Deadline::Expiry, now.timer_ms + self.config.retention_check_interval_ms);

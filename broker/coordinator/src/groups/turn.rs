@@ -6,8 +6,12 @@ use metadata::Image;
 use protocol::Str;
 
 use crate::groups::config::GroupConfig;
-use crate::machine::{Effects, Moment};
+use crate::groups::share::operation::ShareStateChange;
+use crate::groups::streams::StreamsDeadline;
+use crate::machine::{self, Moment};
 use crate::timers::Timers;
+
+pub(crate) type Effects = machine::Effects<ShareStateChange>;
 
 /// The time-outs of groups. The fields are the group id and the member id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,6 +28,11 @@ pub enum Deadline {
     Join(Str),
     /// The sync phase of a classic group ends.
     Sync(Str),
+    /// The session of a member of a share group expires.
+    ShareMember(Str, Str),
+    /// A share group checks whether its share state needs another change.
+    ShareState(Str),
+    Streams(Str, StreamsDeadline),
     /// Offsets may have expired.
     Expiry,
 }

@@ -82,6 +82,45 @@ const fn by_state(name: &'static str) -> Name {
     gauge(name, "Consumer groups in this state.")
 }
 
+pub(crate) const SHARE_GROUPS: Name =
+    gauge("kafka_server_group_coordinator_metrics_protocol_share_group_count", "Share groups (KIP-932).");
+pub(crate) const SHARE_GROUPS_BY_STATE: [(Name, &str); 3] = [
+    (share("kafka_server_group_coordinator_metrics_state_empty_share_group_count"), "Empty"),
+    (share("kafka_server_group_coordinator_metrics_state_stable_share_group_count"), "Stable"),
+    (share("kafka_server_group_coordinator_metrics_state_dead_share_group_count"), "Dead"),
+];
+
+const fn share(name: &'static str) -> Name {
+    gauge(name, "Share groups in this state.")
+}
+
+pub(crate) const STREAMS_GROUPS: Name = gauge(
+    "kafka_server_group_coordinator_metrics_protocol_streams_group_count",
+    "Streams groups (KIP-1071).",
+);
+pub(crate) const STREAMS_GROUPS_BY_STATE: [(Name, &str); 6] = [
+    (streams("kafka_server_group_coordinator_metrics_state_empty_streams_group_count"), "Empty"),
+    (streams("kafka_server_group_coordinator_metrics_state_notready_streams_group_count"), "NotReady"),
+    (streams("kafka_server_group_coordinator_metrics_state_assigning_streams_group_count"), "Assigning"),
+    (streams("kafka_server_group_coordinator_metrics_state_reconciling_streams_group_count"), "Reconciling"),
+    (streams("kafka_server_group_coordinator_metrics_state_stable_streams_group_count"), "Stable"),
+    (streams("kafka_server_group_coordinator_metrics_state_dead_streams_group_count"), "Dead"),
+];
+
+const fn streams(name: &'static str) -> Name {
+    gauge(name, "Streams groups in this state.")
+}
+
+pub(crate) const REBALANCES_BY_TYPE: [(Name, &str); 3] = [
+    (rebalances("kafka_server_group_coordinator_metrics_consumer_group_rebalance_count"), "consumer"),
+    (rebalances("kafka_server_group_coordinator_metrics_share_group_rebalance_count"), "share"),
+    (rebalances("kafka_server_group_coordinator_metrics_streams_group_rebalance_count"), "streams"),
+];
+
+const fn rebalances(name: &'static str) -> Name {
+    gauge(name, "New epochs of the groups of this type since the broker started.")
+}
+
 pub(crate) const GROUP_MEMBERS: Name = gauge("kafka_consumergroup_members", "Members of a group.");
 pub(crate) const GROUP_CURRENT_OFFSET: Name =
     gauge("kafka_consumergroup_current_offset", "The committed offset of a group.");

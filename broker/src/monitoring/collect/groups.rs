@@ -13,6 +13,9 @@ pub(super) async fn write(sources: &BrokerSources, pages: &mut Pages) -> Result<
     pages.single(&names::GROUP_SHARDS_ACTIVE, lags.shards_serving as f64);
     pages.single(&names::GROUP_SHARDS_LOADING, lags.shards_loading as f64);
     write_counts(&lags, pages);
+    for (name, kind) in names::REBALANCES_BY_TYPE {
+        pages.single(&name, sources.group_lag.rebalances(kind) as f64);
+    }
     write_members(&lags, pages).await?;
     let families: [Family<Option<f64>>; 3] = [
         (&names::GROUP_CURRENT_OFFSET, |lag, _| Some(lag.committed as f64)),
@@ -40,7 +43,8 @@ fn write_counts(lags: &Lags, pages: &mut Pages) {
         lags.groups.iter().filter(|group| is_counted(group)).count() as f64
     };
     let classic = |state: &'static str| count(&move |group| group.kind == "classic" && group.state == state);
-    let offsets: usize = lags.groups.iter().map(|group| group.partitions.len()).sum();
+    let committing = lags.groups.iter().filter(|group| group.kind != "share");
+    let offsets: usize = committing.map(|group| group.partitions.len()).sum();
     pages.single(&names::GROUPS, count(&|group| group.kind == "classic"));
     pages.single(&names::GROUPS_PREPARING, classic("PreparingRebalance"));
     pages.single(&names::GROUPS_COMPLETING, classic("CompletingRebalance"));
@@ -49,14 +53,17 @@ fn write_counts(lags: &Lags, pages: &mut Pages) {
     pages.single(&names::GROUPS_DEAD, classic("Dead"));
     pages.single(&names::GROUP_OFFSETS, (offsets + lags.omitted) as f64);
     pages.single(&names::GROUP_OFFSETS_OMITTED, lags.omitted as f64);
-    pages.single(&names::CLASSIC_GROUPS, count(&|group| group.kind == "classic"));
-    pages.single(&names::CONSUMER_GROUPS, count(&|group| group.kind == "consumer"));
     pages.single(&names::OFFSET_COUNT, (offsets + lags.omitted) as f64);
-    for (name, state) in names::CLASSIC_GROUPS_BY_STATE {
-        pages.single(&name, classic(state));
-    }
-    for (name, state) in names::CONSUMER_GROUPS_BY_STATE {
-        pages.single(&name, count(&|group| group.kind == "consumer" && group.state == state));
+    for (kind, total, by_state) in [
+        ("classic", &names::CLASSIC_GROUPS, names::CLASSIC_GROUPS_BY_STATE.as_slice()),
+        ("consumer", &names::CONSUMER_GROUPS, names::CONSUMER_GROUPS_BY_STATE.as_slice()),
+        ("share", &names::SHARE_GROUPS, names::SHARE_GROUPS_BY_STATE.as_slice()),
+        ("streams", &names::STREAMS_GROUPS, names::STREAMS_GROUPS_BY_STATE.as_slice()),
+    ] {
+        pages.single(total, count(&|group| group.kind == kind));
+        for (name, state) in by_state {
+            pages.single(name, count(&|group| group.kind == kind && group.state == *state));
+        }
     }
 }
 

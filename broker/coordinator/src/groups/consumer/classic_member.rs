@@ -134,7 +134,7 @@ impl ConsumerGroup {
             return Ok(());
         }
         if !downgrades {
-            let settings = turn.config.consumer_settings(turn.image, &self.id);
+            let settings = turn.config.consumer.of_group(turn.image, &self.id);
             self.assign(turn, settings);
         }
         let owned = owned_by(subscription, &turn.image.topics);

@@ -12,6 +12,7 @@ use super::member::{EPOCH_AWAY, EPOCH_LEFT, Member};
 use super::subscription::compile;
 use super::target::{target_key, target_value};
 use super::{ClientRights, ConsumerGroup, Partitions, Refusal};
+use crate::groups::check::is_blank;
 use crate::groups::config::GroupConfig;
 use crate::groups::operation::ConsumerHeartbeat;
 use crate::groups::turn::Turn;
@@ -25,9 +26,7 @@ pub(crate) fn check(
     version: i16,
     assignors: &[Assignor],
 ) -> Result<(), Refusal> {
-    let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
-    // Java's `trim` removes both spaces and control characters.
-    let is_blank = |text: &Str| text.chars().all(|letter| letter <= ' ');
+    let invalid = |message: &str| Err(Refusal::invalid(message));
     let is_blank_if_given = |text: &Option<Str>| text.as_ref().is_some_and(is_blank);
     let epoch = request.member_epoch;
     let is_joining = epoch == 0;
@@ -77,7 +76,7 @@ impl ConsumerGroup {
         beat: &ConsumerHeartbeat,
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         let request = &beat.request;
-        let settings = turn.config.consumer_settings(turn.image, &self.id);
+        let settings = turn.config.consumer.of_group(turn.image, &self.id);
         check_room(self.members.len(), self.members.contains_key(&request.member_id), turn.config)?;
         let id = self.enter(turn, beat)?;
         let before = self.members.get(&id).cloned();
@@ -105,10 +104,7 @@ impl ConsumerGroup {
             return match self.members.get(&id) {
                 Some(member) => check_epoch(member, request).map(|()| id),
                 None if is_joining => Ok(id),
-                None => {
-                    let message = format!("Member {id} is not a member of group {}.", self.id);
-                    Err(Refusal::new(ErrorCode::UnknownMemberId, message))
-                }
+                None => Err(Refusal::unknown_member(&self.id, &id)),
             };
         };
         let Some(former) = self.instances.get(instance).cloned() else {
@@ -225,8 +221,7 @@ pub(crate) fn check_room(members: usize, is_member: bool, config: &GroupConfig) 
     if members < size_max || is_member {
         return Ok(());
     }
-    let message = format!("The consumer group has reached its maximum capacity of {size_max} members.");
-    Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message))
+    Err(Refusal::full("consumer", size_max))
 }
 
 /// The member, updated from its heartbeat.

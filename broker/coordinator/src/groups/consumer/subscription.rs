@@ -14,6 +14,7 @@ use regex::Regex;
 
 use super::{ConsumerGroup, Member, Refusal};
 use crate::groups::records;
+use crate::groups::seen_topics::{SeenTopics, hash_of};
 use crate::groups::turn::Turn;
 
 /// The topics that a regular expression matches.
@@ -25,34 +26,6 @@ pub(crate) struct ResolvedRegex {
 impl ResolvedRegex {
     pub(super) fn from_record(value: &ConsumerGroupRegularExpressionValue) -> ResolvedRegex {
         ResolvedRegex { topics: Arc::new(value.topics.iter().map(Str::detached).collect()) }
-    }
-}
-
-/// The cluster's topics at the time of the group's last check.
-#[derive(Clone, Default)]
-pub(super) struct SeenTopics {
-    /// None before the first check, and in an empty group.
-    names: Option<ChunkedMap<Str, Uuid>>,
-    partition_count: usize,
-}
-
-impl SeenTopics {
-    fn now(topics: &Topics) -> SeenTopics {
-        SeenTopics { names: Some(topics.names().clone()), partition_count: topics.partition_count() }
-    }
-
-    /// Whether no topic was created, deleted or expanded. The total partition count suffices, because topics never
-    /// shrink.
-    fn is_same(&self, other: &SeenTopics) -> bool {
-        let (Some(names), Some(others)) = (&self.names, &other.names) else { return false };
-        names.is_same(others) && self.partition_count == other.partition_count
-    }
-}
-
-impl std::fmt::Debug for SeenTopics {
-    /// Omits the contents, which describe the whole cluster and are not state of the group.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SeenTopics")
     }
 }
 
@@ -158,25 +131,10 @@ impl ConsumerGroup {
         names.filter_map(|name| topics.id(name)).collect()
     }
 
-    /// A hash that changes when a subscribed topic is created, deleted, recreated or expanded (FNV-1a, 64 bits).
     pub(super) fn hash_of_topics(&self, topics: &Topics) -> i64 {
-        const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
-        const PRIME: u64 = 0x0100_0000_01b3;
         // All expressions are in use, because unused ones are deleted immediately.
         let names =
             self.subscribed.keys().chain(self.regexes.values().flat_map(|resolved| &*resolved.topics));
-        let subscribed: BTreeSet<Uuid> = names.filter_map(|name| topics.id(name)).collect();
-        if subscribed.is_empty() {
-            return 0;
-        }
-        let mut hash = OFFSET;
-        let mut add = |bytes: &[u8]| {
-            bytes.iter().for_each(|byte| hash = (hash ^ u64::from(*byte)).wrapping_mul(PRIME));
-        };
-        for topic in subscribed.iter().filter_map(|id| topics.by_id(*id)) {
-            add(&topic.id.0.to_be_bytes());
-            add(&topic.partition_count().to_be_bytes());
-        }
-        hash as i64
+        hash_of(topics, names)
     }
 }

@@ -14,7 +14,8 @@ use protocol::messages::{
 use protocol::{Str, Uuid};
 
 use super::assignor::{Assignor, Subscriber};
-use super::{ConsumerGroup, ConsumerSettings, Partitions};
+use super::{ConsumerGroup, Partitions};
+use crate::groups::timing::Timing;
 use crate::groups::turn::Turn;
 
 pub(super) fn epoch_key(group: &Str) -> GroupKey {
@@ -57,12 +58,9 @@ impl ConsumerGroup {
     }
 
     /// Computes the target assignment of the group epoch, if it is missing and the assignment interval has passed.
-    pub(super) fn assign(&mut self, turn: &mut Turn<'_>, settings: ConsumerSettings) {
+    pub(super) fn assign(&mut self, turn: &mut Turn<'_>, timing: Timing) {
         let topics = &turn.image.topics;
-        // The age is negative if the previous coordinator's clock was ahead. The group does not wait in that case.
-        let age_ms = turn.now.wall_ms - self.target_timestamp_ms;
-        let is_recent = (0..i64::from(settings.assignment_interval_ms)).contains(&age_ms);
-        if self.epoch <= self.target_epoch || is_recent {
+        if self.epoch <= self.target_epoch || timing.delays_assignment(turn.now, self.target_timestamp_ms) {
             return;
         }
         self.check_rights_of_all(turn);

@@ -10,8 +10,9 @@ use crate::groups::classic::State;
 use crate::groups::group::Group;
 use crate::groups::offsets::TopicPartition;
 use crate::groups::records;
-use crate::groups::turn::Turn;
-use crate::machine::{Effects, Moment};
+use crate::groups::share::AdminRequest;
+use crate::groups::turn::{Effects, Turn};
+use crate::machine::{Moment, Ticket};
 
 impl GroupShard {
     /// A missing group has the state `Dead`. The handler decides by version whether that is an error.
@@ -65,8 +66,17 @@ impl GroupShard {
         listed.map(one).collect()
     }
 
-    pub(super) fn delete_group(&mut self, now: Moment, id: &Str, effects: &mut Effects) -> ErrorCode {
-        match self.groups.get(id) {
+    pub(super) fn delete_group(
+        &mut self,
+        now: Moment,
+        id: &Str,
+        ticket: Ticket<ErrorCode>,
+        effects: &mut Effects,
+    ) {
+        let code = match self.groups.get(id) {
+            Some(Group::Share(_)) => {
+                return self.administer_share(now, id, AdminRequest::DeleteGroup(ticket), effects);
+            }
             None => ErrorCode::GroupIdNotFound,
             Some(group) if !group.is_empty() => ErrorCode::NonEmptyGroup,
             Some(_) => {
@@ -75,7 +85,8 @@ impl GroupShard {
                 self.forget_group(now, id, effects);
                 ErrorCode::None
             }
-        }
+        };
+        effects.respond(ticket, code);
     }
 
     /// Returns one error code for each partition, in order.
@@ -88,7 +99,8 @@ impl GroupShard {
         partitions: &[TopicPartition],
         effects: &mut Effects,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
-        let group = self.groups.get(id).ok_or(ErrorCode::GroupIdNotFound)?;
+        let group = self.groups.get(id).filter(|group| !matches!(group, Group::Share(_)));
+        let group = group.ok_or(ErrorCode::GroupIdNotFound)?;
         if !group.is_empty() && !group.has_consumers() {
             return Err(ErrorCode::NonEmptyGroup);
         }
@@ -121,6 +133,7 @@ impl GroupShard {
 
     /// Deletes a group if it exists.
     pub(super) fn forget_group(&mut self, now: Moment, id: &Str, effects: &mut Effects) {
+        self.measured_epochs.remove(id);
         if let Some(group) = self.groups.remove(id) {
             let (config, image) = (&self.config, &self.image);
             let mut turn = Turn { now, config, image, timers: &mut self.timers, effects };

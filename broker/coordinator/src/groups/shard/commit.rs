@@ -9,8 +9,8 @@ use crate::groups::group::Group;
 use crate::groups::offsets::TopicPartition;
 use crate::groups::operation::Commit;
 use crate::groups::records;
-use crate::groups::turn::Deadline;
-use crate::machine::{Effects, Entry, Moment};
+use crate::groups::turn::{Deadline, Effects};
+use crate::machine::{Entry, Moment};
 
 impl GroupShard {
     /// Returns one error code for each offset, in order. `transaction` is the producer id of a TxnOffsetCommit.
@@ -77,6 +77,8 @@ impl GroupShard {
         let group = match group {
             Group::Classic(group) => group,
             Group::Consumer(group) => return group.check_commit(commit, is_transactional),
+            Group::Streams(group) => return group.check_commit(commit, is_transactional),
+            Group::Share(_) => return Err(ErrorCode::GroupIdNotFound),
         };
         if commit.generation < 0 && group.is_empty() {
             return Ok(());

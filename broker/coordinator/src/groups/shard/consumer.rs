@@ -6,11 +6,12 @@ use protocol::messages::{ConsumerGroupHeartbeatResponse, LeaveGroupRequest, Leav
 use protocol::{ErrorCode, Str};
 
 use super::GroupShard;
-use crate::groups::consumer::{ConsumerGroup, EPOCH_AWAY, Refusal};
+use crate::groups::consumer::{ConsumerGroup, EPOCH_AWAY};
 use crate::groups::group::Group;
 use crate::groups::operation::ConsumerHeartbeat;
-use crate::groups::turn::Turn;
-use crate::machine::{Effects, Moment};
+use crate::groups::refusal::Refusal;
+use crate::groups::turn::{Effects, Turn};
+use crate::machine::Moment;
 
 impl GroupShard {
     pub(super) fn consumer_heartbeat(
@@ -109,13 +110,8 @@ impl GroupShard {
                 let (config, image) = (&self.config, &self.image);
                 group.tombstones(&mut Turn { now, config, image, timers: &mut self.timers, effects });
             }
-            Some(Group::Classic(_)) => {
-                let message = format!("Group {id} is not a consumer group.");
-                return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
-            }
-            None if !is_joining => {
-                return Err(Refusal::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found.")));
-            }
+            Some(_) => return Err(Refusal::other_type(id, "consumer")),
+            None if !is_joining => return Err(Refusal::not_found(id)),
             None => {}
         }
         self.groups.insert(id.clone(), Group::Consumer(ConsumerGroup::new(id.clone())));
@@ -123,15 +119,15 @@ impl GroupShard {
     }
 
     pub(super) fn consumer_describe(&self, id: &Str) -> DescribedGroup {
-        let message = match self.groups.get(id) {
+        let Refusal { code, message } = match self.groups.get(id) {
             Some(Group::Consumer(group)) => {
                 return group.describe(&self.image.topics, &self.config.consumer_assignors);
             }
-            Some(Group::Classic(_)) => format!("Group {id} is not a consumer group."),
-            None => format!("Group {id} not found."),
+            Some(_) => Refusal::other_type(id, "consumer"),
+            None => Refusal::not_found(id),
         };
         DescribedGroup {
-            error_code: ErrorCode::GroupIdNotFound.code(),
+            error_code: code.code(),
             error_message: Some(message.into()),
             group_id: id.clone(),
             ..Default::default()

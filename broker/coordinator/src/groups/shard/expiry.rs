@@ -16,8 +16,8 @@ use protocol::Str;
 use super::GroupShard;
 use crate::groups::group::Group;
 use crate::groups::offsets::{OffsetAndMetadata, TopicPartition};
-use crate::groups::turn::Deadline;
-use crate::machine::{Effects, Moment};
+use crate::groups::turn::{Deadline, Effects};
+use crate::machine::Moment;
 
 /// By group and topic: the `timer_ms` since which a group with members has not read a topic that it has offsets for. A
 /// load resets it.
@@ -27,6 +27,8 @@ impl GroupShard {
     /// Deletes as many expired offsets as fit one batch. The rest is due immediately.
     pub(super) fn expire_offsets(&mut self, now: Moment, effects: &mut Effects) {
         self.note_unread(now);
+        // The shard has missed the topics that were deleted before it loaded.
+        self.forget_share_topics(now, |_| true, effects);
         let ids: Vec<Str> = self.groups.keys().cloned().collect();
         let mut is_cut_short = false;
         for id in ids {
@@ -85,7 +87,8 @@ impl GroupShard {
         }
     }
 
-    pub(super) fn forget_topics(&mut self, topics: &[Str], effects: &mut Effects) {
+    pub(super) fn forget_topics(&mut self, now: Moment, topics: &[Str], effects: &mut Effects) {
+        self.forget_share_topics(now, |name| topics.contains(name), effects);
         let ids: Vec<Str> = self.offsets.groups().cloned().collect();
         for id in ids {
             let of_topics = self.offsets.partitions(&id).filter(|(topic, _)| topics.contains(topic));

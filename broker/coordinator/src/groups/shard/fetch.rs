@@ -13,10 +13,10 @@ impl GroupShard {
     /// # Errors
     /// If the sender is no longer a member of the consumer group, or uses a wrong epoch.
     pub(super) fn fetch(&self, fetch: &Fetch) -> Result<Vec<FetchedOffset>, ErrorCode> {
-        if let (Some((member, epoch)), Some(Group::Consumer(group))) =
-            (&fetch.member, self.groups.get(&fetch.group))
-        {
-            group.check_fetch(member, *epoch)?;
+        match (&fetch.member, self.groups.get(&fetch.group)) {
+            (Some((member, epoch)), Some(Group::Consumer(group))) => group.check_fetch(member, *epoch)?,
+            (Some((member, epoch)), Some(Group::Streams(group))) => group.check_fetch(member, *epoch)?,
+            _ => {}
         }
         let one = |partition: &TopicPartition| {
             if self.config.shows_offsets_early

@@ -3,8 +3,10 @@
 use std::ops::Bound;
 
 use protocol::Str;
+use protocol::ids::PartitionId;
 
 use super::GroupShard;
+use crate::groups::group::Group;
 use crate::groups::offsets::TopicPartition;
 
 /// The metric values of a group of any type.
@@ -15,7 +17,11 @@ pub struct GroupMeasure {
     pub kind: &'static str,
     pub state: &'static str,
     pub members: usize,
+    /// The number of group epochs since the last measurement.
+    pub rebalances: u64,
     pub offsets: Vec<(TopicPartition, i64)>,
+    /// The partitions whose offsets the share coordinator stores.
+    pub share_partitions: Vec<PartitionId>,
 }
 
 /// One page of the groups of a shard.
@@ -29,7 +35,7 @@ pub struct MeasuredPage {
 impl GroupShard {
     /// Returns the groups after `after`, until the page has `offsets_max` groups and offsets. It has at least one
     /// group.
-    pub(super) fn measure(&self, after: Option<&Str>, offsets_max: usize) -> MeasuredPage {
+    pub(super) fn measure(&mut self, after: Option<&Str>, offsets_max: usize) -> MeasuredPage {
         let behind = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut page = MeasuredPage::default();
         let mut told = 0;
@@ -39,14 +45,22 @@ impl GroupShard {
                 break;
             }
             let offsets = self.offsets.of_group(id).map(|(partition, c)| (partition.clone(), c.offset));
+            // A new group starts at epoch 1.
+            let since = |epoch| epoch - self.measured_epochs.insert(id.clone(), epoch).unwrap_or(1);
+            let rebalances = u64::try_from(group.epoch().map_or(0, since)).unwrap_or(0);
             let measure = GroupMeasure {
                 id: id.clone(),
                 kind: group.kind(),
                 state: group.state_name(),
                 members: group.member_count(),
+                rebalances,
                 offsets: offsets.collect(),
+                share_partitions: match group {
+                    Group::Share(group) => group.state_partitions(),
+                    _ => Vec::new(),
+                },
             };
-            told += measure.offsets.len() + 1;
+            told += measure.offsets.len() + measure.share_partitions.len() + 1;
             page.groups.push(measure);
         }
         page

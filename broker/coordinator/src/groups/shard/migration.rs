@@ -4,12 +4,13 @@ use protocol::messages::JoinGroupResponse;
 use protocol::{ErrorCode, Str};
 
 use super::GroupShard;
-use crate::groups::consumer::{self, ConsumerGroup, Downgrade, Refusal};
+use crate::groups::consumer::{self, ConsumerGroup, Downgrade};
 use crate::groups::group::Group;
 use crate::groups::operation::Join;
 use crate::groups::records;
-use crate::groups::turn::Turn;
-use crate::machine::{Effects, Moment};
+use crate::groups::refusal::Refusal;
+use crate::groups::turn::{Effects, Turn};
+use crate::machine::Moment;
 
 impl GroupShard {
     /// JoinGroup of a consumer group that has members.

@@ -6,7 +6,9 @@ mod crowds;
 mod migration;
 mod offsets;
 mod reload;
+mod share;
 mod static_members;
+mod streams;
 mod subscriptions;
 mod transactions;
 mod visibility;
@@ -16,6 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use metadata::{Image, Topics};
+use protocol::config::Configs;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use protocol::messages::leave_group_request::MemberIdentity;
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -28,11 +31,11 @@ use protocol::{ErrorCode, Str, Uuid};
 
 use super::GroupShard;
 use crate::groups::classic::State;
-use crate::groups::config::{ConsumerRanges, GroupConfig, MigrationPolicy};
-use crate::groups::consumer::ConsumerSettings;
-use crate::groups::consumer::assignor::Assignor;
+use crate::groups::config::{GroupConfig, MigrationPolicy};
 use crate::groups::operation::{Commit, Fetch, FetchedOffset, GroupOperation, Join};
-use crate::machine::{Effects, Entry, Machine, Moment, Response, Ticket};
+use crate::groups::share::operation::ShareStateChange;
+use crate::groups::turn::Effects;
+use crate::machine::{Entry, Machine, Moment, Response, Ticket};
 
 const GROUP: &str = "g";
 /// The default for all joins.
@@ -41,35 +44,10 @@ const REBALANCE_MS: i64 = 60_000;
 /// `group.initial.rebalance.delay.ms`.
 const DELAY_MS: i64 = 3_000;
 
-/// Of consumer groups: Kafka's defaults.
-const SETTINGS: ConsumerSettings = ConsumerSettings {
-    session_timeout_ms: 45_000,
-    heartbeat_interval_ms: 5_000,
-    assignment_interval_ms: 1_000,
-};
-
+/// Kafka's defaults.
 fn config() -> GroupConfig {
-    GroupConfig {
-        node_id: 1,
-        session_timeout_ms_min: 6_000,
-        session_timeout_ms_max: 1_800_000,
-        size_max: usize::MAX,
-        initial_rebalance_delay_ms: DELAY_MS,
-        metadata_chars_max: 4096,
-        retention_ms: 7 * 24 * 3600 * 1000,
-        retention_check_interval_ms: 600_000,
-        batch_bytes_max: 1_000_000,
-        consumer: SETTINGS,
-        consumer_ranges: ConsumerRanges {
-            session_timeout_ms: 45_000..=60_000,
-            heartbeat_interval_ms: 5_000..=15_000,
-            assignment_interval_ms: 0..=15_000,
-        },
-        consumer_size_max: usize::MAX,
-        consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
-        migration_policy: MigrationPolicy::Bidirectional,
-        shows_offsets_early: false,
-    }
+    let server = Configs::parse(protocol::config::server(), [("node.id", "1")]).expect("valid");
+    GroupConfig { batch_bytes_max: 1_000_000, ..GroupConfig::new(&server, 0) }
 }
 
 /// See the module.
@@ -77,6 +55,8 @@ struct Bench {
     shard: GroupShard,
     image: Arc<Image>,
     log: Vec<Entry>,
+    /// The actions that the test has not performed yet.
+    actions: Vec<ShareStateChange>,
     answers: BTreeMap<u64, Response>,
     now_ms: i64,
     /// The wall-clock time at the start of the test.
@@ -96,6 +76,7 @@ impl Bench {
             shard: GroupShard::new(config),
             image: Arc::default(),
             log: Vec::new(),
+            actions: Vec::new(),
             answers: BTreeMap::new(),
             now_ms: 0,
             wall_ms: 1_700_000_000_000,
@@ -118,6 +99,7 @@ impl Bench {
         self.shard.set_image(Arc::clone(&self.image));
         act(&mut self.shard, now, &mut effects);
         self.log.append(&mut effects.entries);
+        self.actions.append(&mut effects.actions);
         for response in effects.responses {
             assert!(response.ticket_id() <= self.tickets, "this ticket was not issued");
             assert!(self.answers.insert(response.ticket_id(), response).is_none(), "answered twice");
@@ -165,6 +147,7 @@ impl Bench {
     /// Moves the coordinator. Waiting requests get no response.
     fn fail_over(&mut self) {
         self.shard = self.replayed();
+        self.actions.clear();
         self.on_shard(|shard, now, effects| shard.loaded(now, effects));
     }
 

@@ -10,8 +10,9 @@ use protocol::messages::{
 };
 
 use super::*;
-use crate::groups::consumer::{ConsumerState, Refusal};
+use crate::groups::consumer::ConsumerState;
 use crate::groups::operation::ConsumerHeartbeat;
+use crate::groups::refusal::Refusal;
 
 pub(super) type OwnedPartitions = BTreeSet<(Uuid, i32)>;
 

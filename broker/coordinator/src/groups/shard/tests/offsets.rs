@@ -326,7 +326,7 @@ fn offsets_of_an_empty_consumer_group_of_an_earlier_release_expire_from_the_firs
     let (mut bench, ..) = left_alone();
     // Earlier releases wrote the same records without the time.
     for entry in &mut bench.log {
-        if let Ok(records::Change::Consumer(_, record)) = records::read(entry)
+        if let Ok(records::Change::Modern(record)) = records::read(entry)
             && let (key, Some(GroupValue::ConsumerGroupMetadata(value))) = *record
         {
             let value = ConsumerGroupMetadataValue { empty_since: -1, ..value };

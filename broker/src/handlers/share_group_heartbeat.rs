@@ -1,0 +1,51 @@
+//! ShareGroupHeartbeat (key 76, KIP-932): a consumer joins or leaves a share group, or renews its session and gets its
+//! assignment.
+
+use std::sync::Arc;
+
+use coordinator::{ShareHeartbeat, ShareOperation, check_share_heartbeat};
+use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use protocol::{ErrorCode, Str};
+use wire::{Context, Operation, Reply, Resource};
+
+use crate::broker::Broker;
+use crate::group_coordinator::{GroupError, accepted};
+use crate::mirrors::OffsetKind;
+
+pub async fn handle(
+    broker: Arc<Broker>,
+    cx: Context,
+    request: ShareGroupHeartbeatRequest,
+) -> Reply<ShareGroupHeartbeatResponse> {
+    if let Err(error) = check(&broker, &cx, &request) {
+        return Reply::Now(refused(error));
+    }
+    let (group, is_joining) = (request.group_id.clone(), request.member_epoch == 0);
+    let admission = is_joining.then(|| broker.mirrors.admission_for(&group, OffsetKind::Share)).flatten();
+    let beat = ShareHeartbeat {
+        request,
+        client_id: cx.client_id.clone().unwrap_or_default(),
+        client_host: Str::from(format!("/{}", cx.address().ip())),
+    };
+    let submit = move || broker.groups.submit_share(&group, |ticket| ShareOperation::Heartbeat(beat, ticket));
+    if let Some(admission) = admission {
+        return Reply::later(async move {
+            accepted(admission.await.and_then(|()| submit())).await.unwrap_or_else(refused)
+        });
+    }
+    let pending = submit();
+    Reply::later(async move { accepted(pending).await.unwrap_or_else(refused) })
+}
+
+fn check(broker: &Broker, cx: &Context, request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError> {
+    broker.groups.check_share_access(cx, Operation::Read, &request.group_id)?;
+    let mut topics = request.subscribed_topic_names.iter().flatten();
+    if topics.any(|name| !cx.allowed(Operation::Describe, Resource::topic(name))) {
+        return Err(ErrorCode::TopicAuthorizationFailed.into());
+    }
+    Ok(check_share_heartbeat(request)?)
+}
+
+fn refused(GroupError { error_code, error_message }: GroupError) -> ShareGroupHeartbeatResponse {
+    ShareGroupHeartbeatResponse { error_code, error_message, ..Default::default() }
+}
