@@ -1,0 +1,51 @@
+//! Table columns and values that the pages of groups, transactions, mirrors and brokers share.
+
+use maud::Render;
+use wire::client::NamedPartition;
+
+use crate::prelude::*;
+
+pub(crate) fn optional(value: Option<impl Render>) -> Markup {
+    value.map_or_else(widgets::unknown, |value| value.render())
+}
+
+/// A sortable column of numbers that may be unknown.
+pub(crate) fn numbers<'a, R: 'a>(
+    label: &'a str,
+    show: fn(i64) -> String,
+    value: fn(&R) -> Option<i64>,
+) -> Column<'a, R> {
+    Column::number(label, move |row| optional(value(row).map(show)))
+        .sorted(move |a, b| value(a).cmp(&value(b)))
+}
+
+/// A sortable column of names.
+pub(crate) fn names<'a, R: 'a>(label: &'a str, name: fn(&R) -> &str) -> Column<'a, R> {
+    Column::new(label, move |row| widgets::name(name(row))).sorted(move |a, b| name(a).cmp(name(b)))
+}
+
+/// A table with a row for each partition. It starts with the columns for the topic and the partition number.
+pub(crate) fn partition_table<'a, T: 'a>(
+    visit: &'a Visit,
+    caption: &'a str,
+    rows: Vec<(NamedPartition, T)>,
+) -> Table<'a, (NamedPartition, T)> {
+    let topic = |row: &(NamedPartition, T)| widgets::link(visit.url("/topics").segment(&row.0.0), &row.0.0);
+    Table::new(visit, caption, rows)
+        .filter(|row| row.0.0.as_str())
+        .column(Column::new("Topic", topic).sorted(|a, b| a.0.cmp(&b.0)))
+        .column(Column::number("Partition", |row: &(NamedPartition, T)| html! { (row.0.1) }))
+}
+
+/// The first names of a list, and the number of the others.
+pub(crate) fn some_of<T: ToString>(names: impl IntoIterator<Item = T>) -> Markup {
+    const SHOWN_MAX: usize = 12;
+    let mut names = names.into_iter();
+    let shown: Vec<String> = names.by_ref().take(SHOWN_MAX).map(|name| name.to_string()).collect();
+    let others = names.count();
+    html! {
+        @if shown.is_empty() { span.muted { "none" } }
+        @for (at, name) in shown.iter().enumerate() { @if at > 0 { ", " } (widgets::name(name)) }
+        @if others > 0 { span.muted { " and " (format::count(others)) " more" } }
+    }
+}

@@ -1,0 +1,30 @@
+//! The pages, one module for each area.
+
+mod access;
+mod audit;
+mod brokers;
+mod groups;
+mod messages;
+mod mirrors;
+mod overview;
+mod preferences;
+mod topics;
+mod transactions;
+
+use crate::route::Route;
+
+pub(crate) fn routes() -> Vec<Route> {
+    let areas = [
+        overview::routes(),
+        access::routes(),
+        audit::routes(),
+        messages::routes(),
+        topics::routes(),
+        brokers::routes(),
+        groups::routes(),
+        mirrors::routes(),
+        transactions::routes(),
+        preferences::routes(),
+    ];
+    areas.into_iter().flatten().collect()
+}

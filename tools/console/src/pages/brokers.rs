@@ -1,0 +1,151 @@
+//! The brokers with their replicas and disks, and the moves of replicas that are running.
+
+mod execute;
+mod moves;
+mod plan;
+
+use std::collections::BTreeMap;
+
+use admin::client::told;
+use admin::cluster_state::{self, BrokerState, ClusterState, Share};
+use admin::{balance, log_dirs};
+use protocol::messages::DescribeLogDirsRequest;
+use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+
+use crate::cells::{numbers, some_of};
+use crate::jobs;
+use crate::prelude::*;
+
+/// A larger cluster is not read periodically, because each update needs the metadata of all partitions.
+const REFRESHED_PARTITIONS_MAX: usize = 10_000;
+
+struct Row {
+    id: i32,
+    broker: BrokerState,
+    share: Option<Share>,
+    /// Empty if they are unknown.
+    dirs: Vec<DescribeLogDirsResult>,
+}
+
+impl Row {
+    fn is_cordoned(&self) -> bool {
+        !self.dirs.is_empty() && self.dirs.iter().all(|dir| dir.is_cordoned)
+    }
+}
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/brokers", list),
+        Route::get("/brokers/rebalance", plan::show),
+        Route::post("/brokers/rebalance", execute::start),
+        Route::get("/brokers/{broker}/drain", plan::show),
+        Route::post("/brokers/{broker}/drain", execute::start),
+        Route::post("/brokers/{broker}/uncordon", uncordon),
+        Route::post("/brokers/cancel", moves::cancel),
+    ]
+}
+
+async fn list(visit: Visit) -> Outcome {
+    let client = visit.client();
+    let brokers = cluster_state::brokers(client).await?;
+    let (state, dirs, running) = tokio::join!(
+        visit.part("Replicas", ClusterState::without_configs(client)),
+        visit.part("Disks", disks(&visit)),
+        visit.part("Moves", cluster_state::reassignments(client)),
+    );
+    let progress = match state.as_ref().zip(running).filter(|(_, running)| !running.is_empty()) {
+        Some((state, running)) => moves::progress(&visit, state, running).await,
+        None => Markup::default(),
+    };
+    // Plans need the disks, so a user who may not see them gets no buttons.
+    let (may_plan, mut dirs) = (dirs.is_some(), dirs.unwrap_or_default());
+    let row = |(id, broker): (i32, BrokerState)| {
+        let share = state.as_ref().map(|state| cluster_state::share(state, id));
+        Row { id, broker, share, dirs: dirs.remove(&id).unwrap_or_default() }
+    };
+    let table = table(&visit, brokers.into_iter().map(row).collect(), may_plan);
+    let mut page = visit.page("Brokers");
+    if may_plan {
+        page =
+            page.actions(html! { a.button.primary href=(visit.url("/brokers/rebalance")) { "Rebalance…" } });
+    }
+    let job = jobs::status(&visit, execute::SUBJECT);
+    if job.is_some() || state.is_some_and(|state| state.partitions.len() <= REFRESHED_PARTITIONS_MAX) {
+        page = page.refreshing();
+    }
+    page.body(html! { (job.unwrap_or_default()) (table) (progress) })
+}
+
+/// The log directories by broker, without their partitions.
+async fn disks(visit: &Visit) -> Result<BTreeMap<i32, Vec<DescribeLogDirsResult>>, String> {
+    let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
+    let responses = admin::each_broker(visit.client(), &request).await?;
+    responses.silent.iter().for_each(|why| visit.missing("Disks", why));
+    let mut dirs = BTreeMap::new();
+    for (id, response) in responses.received {
+        told("cannot describe the log directories", response.error_code, None)?;
+        dirs.insert(id, response.results);
+    }
+    Ok(dirs)
+}
+
+fn table(visit: &Visit, rows: Vec<Row>, may_plan: bool) -> Markup {
+    let name = |row: &Row| {
+        html! {
+            strong { "Broker " (row.id) }
+            div { small { (widgets::name(&row.broker.address())) } }
+        }
+    };
+    let state = |row: &Row| match row {
+        _ if row.broker.is_fenced => widgets::badge(Tone::Bad, "offline"),
+        _ if may_plan && row.dirs.is_empty() => widgets::badge(Tone::Warning, "no response"),
+        _ if row.is_cordoned() => widgets::badge(Tone::Warning, "cordoned"),
+        _ => widgets::badge(Tone::Good, "online"),
+    };
+    let table = Table::new(visit, "Brokers", rows)
+        .column(Column::new("Broker", name).sorted(|a, b| a.id.cmp(&b.id)))
+        .column(Column::new("State", state))
+        .column(Column::new("Rack", |row: &Row| some_of(&row.broker.rack)))
+        .column(numbers("Leaders", format::count, |row: &Row| Some(row.share.as_ref()?.leaders as i64)))
+        .column(numbers("Replicas", format::count, |row: &Row| Some(row.share.as_ref()?.replicas as i64)))
+        .column(numbers("Out of sync", format::count, |row: &Row| {
+            Some(row.share.as_ref()?.out_of_sync as i64)
+        }));
+    if !may_plan {
+        return table.render();
+    }
+    table
+        .column(Column::new("Disks", |row: &Row| html! { @for dir in &row.dirs { (disk(dir)) } }))
+        .column(Column::new("Actions", |row: &Row| actions(visit, row)))
+        .render()
+}
+
+fn disk(dir: &DescribeLogDirsResult) -> Markup {
+    let (used, state) = (dir.total_bytes - dir.usable_bytes, log_dirs::state(dir));
+    html! {
+        @if dir.total_bytes > 0 {
+            div.nowrap {
+                (widgets::meter("Disk usage", used, dir.total_bytes))
+                " " (format::bytes(used)) " of " (format::bytes(dir.total_bytes))
+                @if dir.full_in_ms >= 0 { ", full in " (format::duration(dir.full_in_ms)) }
+            }
+        }
+        div { small { (widgets::name(&dir.log_dir)) @if state != "online" { " " strong { (state) } } } }
+    }
+}
+
+fn actions(visit: &Visit, row: &Row) -> Markup {
+    let url = |action| visit.url("/brokers").segment(row.id).segment(action);
+    html! {
+        div.row {
+            (widgets::button(url("drain"), "Drain…"))
+            @if row.is_cordoned() { (form::post(url("uncordon"), html! { button { "Uncordon" } })) }
+        }
+    }
+}
+
+async fn uncordon(visit: Visit) -> Outcome {
+    let id = visit.parsed("broker")?.ok_or_else(|| Problem::invalid("The broker id is missing."))?;
+    balance::uncordon(visit.client(), id).await?;
+    visit.done(visit.url("/brokers"), format!("Broker {id} accepts replicas again."))
+}

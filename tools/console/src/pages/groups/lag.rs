@@ -1,0 +1,102 @@
+//! The first page of a group: its verdict with the cause, its lag as a chart, and its partitions.
+
+use std::collections::BTreeMap;
+
+use admin::Remarks;
+use admin::groups::GroupType;
+use admin::groups::describe::Described;
+use admin::groups::lag::{self, Total};
+use admin::groups::positions::{self, Position, Positions};
+use protocol::history::Measure;
+use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
+use wire::client::NamedPartition;
+
+use super::{page, requested, tone, verdict_badge};
+use crate::cells::{numbers, optional, partition_table, some_of};
+use crate::chart::{self, Unit};
+use crate::history::{History, Query};
+use crate::prelude::*;
+
+/// The coordinator reports no lag for a partition without an offset.
+type Row<'a> = (NamedPartition, (Position<'a>, Option<&'a PartitionLag>));
+
+pub(super) async fn show(visit: Visit) -> Outcome {
+    let (client, group) = (visit.client(), requested(&visit).await?);
+    let mut remarks = Remarks::default();
+    let positions = visit.part("Offsets", positions::read(client, &group, &mut remarks)).await;
+    remarks.failures.iter().for_each(|why| visit.missing("Offsets", why));
+    let queries = [Query::whole(Measure::GroupLag, &group.name)];
+    let (history, report) = tokio::join!(
+        visit.part("Chart", async { Ok(History::read(client, &queries).await) }),
+        visit.part("Lag", lag::of_group(client, &group)),
+    );
+    let (history, report) = (history.unwrap_or_default(), report.unwrap_or_default());
+    history.missing.iter().for_each(|why| visit.missing("Chart", why));
+    let line = history.line("Unread messages", Measure::GroupLag, &group.name);
+    page(&visit, &group).refreshing().body(html! {
+        @if let Some(cause) = lag::explain(&report) { (widgets::note(tone(&report.verdict), widgets::sentence(&cause))) }
+        (totals(&group, &report))
+        (chart::render("Lag", Unit::Records, &[line]))
+        @if let Some(positions) = positions {
+            (widgets::section("Partitions", partitions(&visit, &group, positions, &report.lags)))
+        }
+    })
+}
+
+fn totals(group: &Described, report: &ListedGroup) -> Markup {
+    let total = Total::of(&report.lags);
+    let rate = |of: fn(&PartitionLag) -> f64| {
+        optional(report.lags.iter().map(of).reduce(|a, b| a + b).map(format::rate))
+    };
+    let forecast = match total.drain_seconds.filter(|seconds| *seconds > 0.0) {
+        Some(seconds) if seconds.is_infinite() => "not catching up".to_owned(),
+        Some(seconds) => format!("caught up in {}", format::duration((seconds * 1e3) as i64)),
+        None => "unread messages".to_owned(),
+    };
+    let loss = total.loss_ms.map(|ms| format!("deleted in {}", format::duration(ms)));
+    html! {
+        div.stats {
+            (widgets::stat("Verdict", verdict_badge(&report.verdict), "of the worst partition"))
+            (widgets::stat("Lag", optional(total.records.map(format::count)), forecast))
+            (widgets::stat("Oldest unread", optional(total.age_ms.map(format::duration)), loss.unwrap_or_default()))
+            @let produced = html! { (rate(|lag| lag.produced_per_second)) " produced" };
+            (widgets::stat("Consumed", rate(|lag| lag.consumed_per_second), produced))
+            (widgets::stat("Members", format::count(group.members.len()), &group.state))
+        }
+    }
+}
+
+fn partitions<'a>(
+    visit: &'a Visit,
+    group: &Described,
+    positions: Positions<'a>,
+    lags: &'a [PartitionLag],
+) -> Markup {
+    let lags: BTreeMap<_, _> =
+        lags.iter().map(|lag| ((lag.topic.clone(), lag.partition_index), lag)).collect();
+    let rows =
+        positions.into_iter().map(|(key, position)| (key.clone(), (position, lags.get(&key).copied())));
+    let offset = if group.kind == GroupType::Share { "Start offset" } else { "Committed offset" };
+    let verdict = |(_, (position, lag)): &Row<'a>| match (lag, position.current) {
+        (Some(lag), _) => verdict_badge(&lag.verdict),
+        (None, None) => widgets::badge(Tone::Neutral, "no offset yet"),
+        (None, Some(_)) => widgets::unknown(),
+    };
+    let readers =
+        |(_, (position, _)): &Row<'a>| some_of(position.members.iter().map(|member| &member.client_id));
+    partition_table(visit, "Partitions", rows.collect())
+        .column(Column::new("Verdict", verdict))
+        .column(numbers(offset, format::count, |(_, (position, lag)): &Row<'a>| {
+            lag.map(|lag| lag.committed_offset).or(position.current)
+        }))
+        .column(numbers("End offset", format::count, |(_, (_, lag)): &Row<'a>| {
+            lag.map(|lag| lag.end_offset).filter(|end| *end >= 0)
+        }))
+        .column(numbers("Lag", format::count, |(_, (_, lag)): &Row<'a>| lag.and_then(lag::records)))
+        .column(numbers("Oldest unread", format::duration, |(_, (_, lag)): &Row<'a>| {
+            lag.map(|lag| lag.unread_for_ms).filter(|ms| *ms >= 0)
+        }))
+        .column(Column::new("Read by", readers))
+        .empty("This group has no offsets and no assigned partitions.")
+        .render()
+}
