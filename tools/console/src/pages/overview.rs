@@ -1,0 +1,101 @@
+//! The first page: the health of the cluster, its problems with their remedies, and charts of the last hours.
+
+mod advice;
+mod findings;
+
+use protocol::history::Measure;
+
+use crate::chart::{self, Line, Unit};
+use crate::history::{History, Query};
+use crate::prelude::*;
+
+const CHARTED: [Measure; 6] = [
+    Measure::BytesIn,
+    Measure::BytesOut,
+    Measure::ProduceMedianMs,
+    Measure::ProduceP99Ms,
+    Measure::DiskUsedPercent,
+    Measure::Lag,
+];
+const COUNTED: [Measure; 4] =
+    [Measure::RecordsIn, Measure::DiskGrowthPercent, Measure::Leaders, Measure::Groups];
+/// The legend omits a forecast that is further away.
+const FORECAST_HOURS_MAX: f64 = 365.0 * 24.0;
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::get("/", show)]
+}
+
+async fn show(visit: Visit) -> Outcome {
+    let charted = CHARTED.map(|measure| Query::whole(measure, ""));
+    let queries = [&charted[..], &COUNTED.map(Query::latest), &[Query::Problems]].concat();
+    let client = visit.client();
+    let (history, brokers, quorum) = tokio::join!(
+        History::read(client, &queries),
+        visit.part("Brokers", admin::cluster_state::brokers(client)),
+        visit.part("Controllers", findings::absent_voters(client)),
+    );
+    for why in &history.missing {
+        visit.missing("Charts and problems", why);
+    }
+    // Brokers omit their own series for users who may not describe the cluster.
+    let sees_cluster = !history.lines_by_broker(Measure::BytesIn, "").is_empty();
+    let is_complete = history.missing.is_empty() && quorum.is_some();
+    let found = findings::collect(&visit, &history, &quorum.unwrap_or_default());
+    let brokers =
+        brokers.map(|all| format!("{} of {}", all.values().filter(|b| !b.is_fenced).count(), all.len()));
+    let total = |measure| history.latest(measure).values().fold(0.0, |sum, value| sum + value);
+    let scope = if sees_cluster { "of the cluster" } else { "of what you may see" };
+    let body = html! {
+        div.stats {
+            (widgets::stat("Health", findings::verdict(&found, is_complete), scope))
+            (widgets::stat("Brokers", brokers.as_deref().unwrap_or("unknown"), "online"))
+            @if sees_cluster {
+                (widgets::stat("Partitions", Unit::Records.format(total(Measure::Leaders)), "with a leader"))
+                (widgets::stat("Groups", Unit::Records.format(total(Measure::Groups)), "of all types"))
+                (widgets::stat("Messages", Unit::RecordsPerSecond.format(total(Measure::RecordsIn)), "produced"))
+            }
+        }
+        @for finding in &found { (finding.render(&visit)) }
+        @if sees_cluster {
+            (charts(&history))
+        } @else if history.missing.is_empty() {
+            (widgets::empty("The charts and the state of the nodes need the right DESCRIBE on the cluster."))
+        }
+    };
+    visit.page("Overview").refreshing().body(body)
+}
+
+fn charts(history: &History) -> Markup {
+    let line = |label, measure| history.line(label, measure, "");
+    let traffic = [line("Produced", Measure::BytesIn), line("Consumed", Measure::BytesOut)];
+    let latency = [line("Median", Measure::ProduceMedianMs), line("99th percentile", Measure::ProduceP99Ms)];
+    html! {
+        div.charts {
+            (chart::render("Traffic", Unit::BytesPerSecond, &traffic))
+            (chart::render("Produce latency of the slowest broker", Unit::Milliseconds, &latency))
+            (chart::render("Consumer lag", Unit::Records, &[line("Unread messages of all groups", Measure::Lag)]))
+            (chart::render("Usage of the fullest disks", Unit::Percent, &fullest_disks(history)))
+        }
+    }
+}
+
+fn fullest_disks(history: &History) -> Vec<Line> {
+    let growths = history.lines_by_broker(Measure::DiskGrowthPercent, "");
+    let used = |line: &Line| line.at(0).unwrap_or_default();
+    let mut lines: Vec<_> = history.lines_by_broker(Measure::DiskUsedPercent, "").into_iter().collect();
+    lines.sort_by(|one, other| used(&other.1).total_cmp(&used(&one.1)));
+    lines.truncate(chart::LINES_MAX);
+    lines.sort_by_key(|(broker, _)| *broker);
+    let with_forecast = |(broker, mut line): (i32, Line)| {
+        let growth = growths.get(&broker).and_then(|growth| growth.at(0)).unwrap_or_default();
+        let hours = (100.0 - used(&line)) / growth;
+        if hours < FORECAST_HOURS_MAX {
+            line.label += &format!(" (full in {})", format::duration((hours * 3_600_000.0) as i64));
+        }
+        // A broker has no usage before it first measures its volumes.
+        line.newest_first.retain(|percent| *percent > 0.0);
+        Line { growth_per_hour: Some(growth), ..line }
+    };
+    lines.into_iter().map(with_forecast).collect()
+}
