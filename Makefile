@@ -9,7 +9,7 @@ SECONDS_PER_TARGET ?= 60
 ROUNDS ?= 2
 PREFIX ?= /usr/local
 
-.PHONY: help run build deps test-deps test verify chart k8s fix settings sim transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench bench-mirror bench-shared bench-tls bench-transactions clean-data
+.PHONY: help run build deps test-deps test verify chart k8s fix settings sim transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-console clean-data
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 21
@@ -23,8 +23,9 @@ build: deps ## build target/release/weir
 deps: ## install missing system packages, and compile RocksDB once per machine
 	@tools/deps.sh
 
-test-deps: deps ## install kcat, Kafka's tools and clients in five languages for the tests
+test-deps: deps ## install kcat, Kafka's tools, clients in five languages and a browser for the tests
 	@tests/runtimes.sh install
+	@tests/console/run.sh install
 
 test: build ## run all tests; a test whose external program is missing is skipped, or fails with CI=true
 	tests/run.sh
@@ -32,6 +33,7 @@ test: build ## run all tests; a test whose external program is missing is skippe
 verify: deps ## check the format, scripts, clippy, rustdoc and the project's rules; changes no files
 	cargo fmt --all --check
 	tests/lint_scripts.sh
+	tests/console/run.sh lint
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings -A rustdoc::invalid_rust_codeblocks" cargo doc --release --locked --workspace --no-deps --document-private-items --quiet
 	cargo test --release --locked --workspace --test tidy
@@ -63,6 +65,12 @@ faults: build test-deps ## inject FAULTS=60 faults into six nodes under load, wi
 frameworks: build test-deps ## run the long tests of Kafka Streams, Connect, MirrorMaker, Flink and Spark
 	@tests/frameworks/engines.sh install
 	FRAMEWORKS=long cargo test --release --locked --workspace --test frameworks -- --include-ignored
+
+console: build test-deps ## run the long browser tests of the console
+	CONSOLE=long tests/console/run.sh test
+
+screenshot: build ## create the picture of the console in the README
+	tests/console/run.sh node tests/console/screenshot.js docs/console.png
 
 differential: build test-deps ## record the responses of Kafka 4.4.0 to the requests in tests/differential
 	DIFFERENTIAL=record cargo test --release --locked --workspace --test differential
@@ -105,6 +113,10 @@ bench-tls: build ## measure the CPU cost of TLS per GB and per handshake, beside
 
 bench-transactions: build test-deps ## measure transactions with 1 and 1,000 producers, beside Kafka
 	tests/bench_transactions.sh
+
+bench-console: build test-deps ## measure the console's page times on a large cluster, and the cost of an open console
+	tests/console/run.sh node tests/console/bench.js pages
+	tests/console/run.sh node tests/console/bench.js cost
 
 clean-data: ## delete the data of `make run`
 	rm -rf weir-data
