@@ -1,4 +1,4 @@
-//! Automatic topic creation (`auto.create.topics.enable`).
+//! Automatic topic creation (`auto.create.topics.enable`), and the creation of the topics of streams groups.
 //!
 //! Any client can trigger the creation of an internal topic. For example, a monitor that reads `__consumer_offsets`
 //! creates the topic that groups use.
@@ -8,8 +8,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use host::Host;
+use host::{Host, Instant};
 use protocol::config::Configs;
 use protocol::header::decode_response_header;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -21,6 +22,9 @@ use wire::Context;
 use crate::cluster::controller_link::ControllerLink;
 use crate::cluster::envelope::envelope;
 
+/// The most topics that one heartbeat of a streams group requests, so that it leaves room for other clients.
+const STREAMS_TOPICS_MAX: usize = bounds::AUTO_CREATIONS_MAX / 4;
+
 /// Tracks the topics whose creation is in progress.
 pub struct AutoCreation {
     host: Host,
@@ -30,6 +34,8 @@ pub struct AutoCreation {
     /// Internal topics that could not be created, and why. Their clients retry many times a second and see only a
     /// retriable error.
     refused: Mutex<BTreeMap<Str, String>>,
+    /// The time and the reason of the last attempt for each topic, if it failed.
+    failures: Mutex<BTreeMap<Str, (Instant, String)>>,
 }
 
 impl AutoCreation {
@@ -40,16 +46,45 @@ impl AutoCreation {
             link,
             pending: Mutex::default(),
             refused: Mutex::default(),
+            failures: Mutex::default(),
         }
     }
 
     /// Asks the controller to create topics. Returns immediately.
     pub fn start(self: &Arc<Self>, requester: &Requester<'_>, names: Vec<Str>) {
-        let names = self.claim(names);
-        if names.is_empty() {
+        self.spawn(requester, names.iter().map(|name| shape(&self.server, &name.detached())));
+    }
+
+    /// Starts to create the repartition and changelog topics of a streams group, as many as fit one request. Returns
+    /// the topics whose last attempt failed, with the reasons. They are tried again after `retry_after`.
+    pub fn start_for_streams(
+        self: &Arc<Self>,
+        cx: &Context,
+        topics: &[CreatableTopic],
+        retry_after: Duration,
+    ) -> Vec<String> {
+        let now = self.host.clock().now();
+        let failures = self.failures.lock().expect("no code that holds this lock panics");
+        let (mut due, mut reasons, mut partitions) = (Vec::new(), Vec::new(), 0);
+        for topic in topics.iter().take(STREAMS_TOPICS_MAX) {
+            let failure = failures.get(&topic.name);
+            reasons.extend(failure.map(|(_, reason)| format!("{} ({reason})", topic.name)));
+            partitions += i64::from(topic.num_partitions);
+            let fits = due.is_empty() || partitions <= bounds::PARTITIONS_PER_REQUEST_MAX;
+            if fits && failure.is_none_or(|(at, _)| now >= *at + retry_after) {
+                due.push(CreatableTopic { name: topic.name.detached(), ..topic.clone() });
+            }
+        }
+        drop(failures);
+        self.spawn(&Requester::Client(cx), due.into_iter());
+        reasons
+    }
+
+    fn spawn(self: &Arc<Self>, requester: &Requester<'_>, topics: impl Iterator<Item = CreatableTopic>) {
+        let topics = self.claim(topics);
+        if topics.is_empty() {
             return;
         }
-        let topics: Vec<CreatableTopic> = names.iter().map(|name| shape(&self.server, name)).collect();
         let client = match requester {
             Requester::Client(cx) => Some((*cx).clone()),
             Requester::Broker => None,
@@ -63,10 +98,14 @@ impl AutoCreation {
             };
             // The metadata shows the result. If the creation failed, the client retries.
             match this.create(client.as_ref(), &request).await {
-                Ok(response) => this.tell_refusals(refusals(&response)),
+                Ok(response) => {
+                    let refusals = refusals(&response);
+                    this.note_failures(&request.topics, &refusals);
+                    this.tell_refusals(refusals);
+                }
                 Err(error) => tracing::debug!(%error, "topics were not created automatically"),
             }
-            this.release(&names);
+            this.release(&request.topics);
         });
     }
 
@@ -92,23 +131,31 @@ impl AutoCreation {
             .map_err(|error| error.to_string())
     }
 
-    /// Marks names as pending; returns those that were not.
-    fn claim(&self, names: Vec<Str>) -> Vec<Str> {
+    /// Marks topics as pending; returns those that were not.
+    fn claim(&self, topics: impl Iterator<Item = CreatableTopic>) -> Vec<CreatableTopic> {
         let mut pending = self.pending.lock().expect("no code that holds this lock panics");
-        let mut claimed = Vec::new();
-        for name in names {
-            if pending.len() < bounds::AUTO_CREATIONS_MAX && pending.insert(name.detached()) {
-                claimed.push(name.detached());
-            }
-        }
-        claimed
+        let room = bounds::AUTO_CREATIONS_MAX - pending.len();
+        topics.filter(|topic| pending.insert(topic.name.clone())).take(room).collect()
     }
 
-    fn release(&self, names: &[Str]) {
+    fn release(&self, topics: &[CreatableTopic]) {
         let mut pending = self.pending.lock().expect("no code that holds this lock panics");
-        for name in names {
-            pending.remove(name);
+        for topic in topics {
+            pending.remove(&topic.name);
         }
+    }
+
+    fn note_failures(&self, attempted: &[CreatableTopic], refusals: &[(Str, String)]) {
+        let mut failures = self.failures.lock().expect("no code that holds this lock panics");
+        for topic in attempted {
+            failures.remove(&topic.name);
+        }
+        if failures.len() + refusals.len() > bounds::AUTO_CREATIONS_MAX {
+            // A topic that is still needed fails again with the next heartbeat.
+            failures.clear();
+        }
+        let now = self.host.clock().now();
+        failures.extend(refusals.iter().map(|(name, reason)| (name.clone(), (now, reason.clone()))));
     }
 
     /// Warns once per reason if an internal topic cannot be created. Groups and transactions need these topics.

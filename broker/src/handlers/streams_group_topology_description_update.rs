@@ -1,0 +1,32 @@
+//! StreamsGroupTopologyDescriptionUpdate (key 93, KIP-1331): a member sends the processor graph of its topology.
+
+use std::sync::Arc;
+
+use coordinator::{StreamsOperation, check_streams_description};
+use protocol::messages::{
+    StreamsGroupTopologyDescriptionUpdateRequest as Request,
+    StreamsGroupTopologyDescriptionUpdateResponse as Response,
+};
+use wire::{Context, Operation, Reply};
+
+use crate::broker::Broker;
+use crate::group_coordinator::{GroupError, accepted};
+
+pub async fn handle(broker: Arc<Broker>, cx: Context, request: Request) -> Reply<Response> {
+    if let Err(error) = check(&broker, &cx, &request) {
+        return Reply::Now(refused(error));
+    }
+    let group = request.group_id.clone();
+    let pending =
+        broker.groups.submit_streams(&group, |ticket| StreamsOperation::StoreDescription(request, ticket));
+    Reply::later(async move { accepted(pending).await.map_or_else(refused, |()| Response::default()) })
+}
+
+fn check(broker: &Broker, cx: &Context, request: &Request) -> Result<(), GroupError> {
+    broker.groups.check_streams_access(cx, Operation::Read, &request.group_id)?;
+    Ok(check_streams_description(request)?)
+}
+
+fn refused(GroupError { error_code, error_message }: GroupError) -> Response {
+    Response { error_code, error_message, ..Default::default() }
+}
