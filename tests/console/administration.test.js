@@ -23,10 +23,10 @@ test('a topic is created, shown with its size and replicas, grown, and deleted a
   await assertAccessible(page, 'topic-create');
   assert.match(await submit(page, 'Create topic', { 'Replication factor': '3' }), /Created topic new/);
   await prints(['config', 'describe', 'topic', 'new'], /retention.ms\s+86400000/);
-  await suite.cluster.weir(['produce', 'new', '--partition', '0'], 'x'.repeat(500 << 10));
-  await shows(page, '/topics?sort=-size', /More\s+new\s+In sync\s+2\s+3\s+500\S* KiB/);
+  await suite.cluster.weir(['produce', 'new', '--partition', '0'], 'x'.repeat(500_000));
+  await shows(page, '/topics?sort=-size', /More\s+new\s+In sync\s+2\s+3\s+500\S* kB/);
   await assertAccessible(page, 'topics');
-  await shows(page, '/topics/new/partitions', /0\s+In sync\s+\d\s+\d \d \d\s+0\s+1\s+500\S* KiB/);
+  await shows(page, '/topics/new/partitions', /0\s+In sync\s+\d\s+\d \d \d\s+0\s+1\s+500\S* kB/);
   await assertAccessible(page, 'partitions');
 
   await follow(page, 'Add partitions');

@@ -42,7 +42,7 @@ function list(page, path, state = 'Finished') {
 }
 
 async function consume(topic, ...options) {
-  const everything = ['--from=earliest', '--exit-at-end', '--format=json'];
+  const everything = ['--from=earliest', '--exit-at-end', '--output=json'];
   const lines = await suite.cluster.weir(['consume', topic, ...everything, ...options]);
   return lines.trim().split('\n').map(JSON.parse).map(({ key, value, headers }) => ({ key, value, headers }));
 }
@@ -142,7 +142,7 @@ test('a key is searched in one of 64 partitions, with progress, a limit and a st
   await Promise.all(range(2).map(() => produce(suite.cluster, 'wide', hay, partition)));
 
   const progress = await list(page, '/topics/wide?key=needle&limit=1', 'LimitReached');
-  assert.match(progress, /0 found\s+100 of 201 offsets searched .* limit 1(\.0)? MiB/);
+  assert.match(progress, /0 found\s+100 of 201 offsets searched .* limit 1.0 MB/);
   assert.equal(await page.locator('progress').getAttribute('value'), '100');
   // The next step gets no response, so the search is still running when it is stopped.
   await page.route('**/topics/wide', () => {}, { times: 1 });

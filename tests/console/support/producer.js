@@ -3,7 +3,7 @@ const assert = require('node:assert/strict');
 const { exchange, int8, int16, int32, int64, string } = require('./requests');
 const { eventually } = require('./wait');
 
-const PRODUCE = 0;
+const [PRODUCE, TRANSACTIONAL] = [0, 0x10];
 // UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS
 const NOT_WRITTEN = [3, 6, 19];
 const CRC32C = Int32Array.from({ length: 256 }, (_, crc) => {
@@ -23,22 +23,25 @@ function varint(value) {
   return Buffer.from([...bytes, rest]);
 }
 
-// Each message may have a key, a value, and headers as pairs.
-function batch(messages, time = Date.now()) {
+// Each message may have a key, a value, and headers as pairs. A producer id makes the batch transactional.
+function batch(messages, time = Date.now(), producerId = -1) {
   const record = ({ key = null, value = null, headers = [] }, index) => {
     const content = [field(key), field(value), varint(headers.length), headers.flat().map(field)];
     return field(join(int8(0), varint(0), varint(index), content));
   };
-  const [count, times, noProducer] = [messages.length, [int64(time), int64(time)], [int64(-1), int16(-1), int32(-1)]];
-  const checked = join(int16(0), int32(count - 1), times, noProducer, int32(count), messages.map(record));
+  const [attributes, epoch, sequence] = producerId < 0 ? [0, -1, -1] : [TRANSACTIONAL, 0, 0];
+  const producer = [int64(producerId), int16(epoch), int32(sequence)];
+  const [count, times] = [messages.length, [int64(time), int64(time)]];
+  const checked = join(int16(attributes), int32(count - 1), times, producer, int32(count), messages.map(record));
   const crc = ~checked.reduce((sum, byte) => CRC32C[(sum ^ byte) & 0xff] ^ (sum >>> 8), -1);
   return join(int64(0), sized(join(int32(-1), int8(2), int32(crc), checked)));
 }
 
 // Sends Produce version 3 with acks=all to each node, until the leader accepts it.
-async function produce(cluster, topic, records, partition = 0) {
+async function produce(cluster, topic, records, partition = 0, transactionalId = null) {
   const target = join(int32(1), string(topic), int32(1), int32(partition));
-  const request = join(int16(-1), int16(-1), int32(90_000), target, sized(records));
+  const transaction = transactionalId ? string(transactionalId) : int16(-1);
+  const request = join(transaction, int16(-1), int32(90_000), target, sized(records));
   const error = await eventually(async () => {
     for (const node of cluster.nodes) {
       const code = (await exchange(node, PRODUCE, [request], 3))[0].readInt16BE(8 + target.length);

@@ -34,7 +34,7 @@ async fn first_records(
     source.records(partition, &offsets).await
 }
 
-/// Counts the selected dead letters by the topic that they came from.
+/// Counts the selected dead letters by the topic that they came from. Empty if any message is not a dead letter.
 pub(crate) async fn origins(
     source: Source<'_>,
     mut selection: Selection,
@@ -44,9 +44,8 @@ pub(crate) async fn origins(
         let _permit = workers::reserve_reader(source.visit).await?;
         for record in first_records(source, partition, &selection).await? {
             selection.remove(&(partition, record.offset.0));
-            if let Some(origin) = Origin::of(&record) {
-                *counts.entry(origin.topic).or_default() += 1;
-            }
+            let Some(origin) = Origin::of(&record) else { return Ok(BTreeMap::new()) };
+            *counts.entry(origin.topic).or_default() += 1;
         }
     }
     Ok(counts)

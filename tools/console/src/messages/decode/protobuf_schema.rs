@@ -70,7 +70,9 @@ impl ProtobufSchema {
         let mut schema = ProtobufSchema::default();
         let references = references.iter().map(String::as_str);
         for source in [WELL_KNOWN_TYPES].into_iter().chain(references).chain([source]) {
-            let file = protox_parse::parse("schema.proto", source).map_err(|error| error.to_string())?;
+            // The lexer recurses for each character outside of ASCII. Only comments and strings can contain one.
+            let source = source.replace(|c: char| !c.is_ascii(), " ");
+            let file = protox_parse::parse("schema.proto", &source).map_err(|error| error.to_string())?;
             let scope = file.package.as_ref().map_or(String::new(), |package| format!(".{package}"));
             let is_proto3 = file.syntax() == "proto3";
             schema.roots = schema.define(&scope, &file.message_type, &file.enum_type, is_proto3)?;

@@ -102,6 +102,17 @@ fn protobuf_limits_depth_and_size() {
     }
 }
 
+/// The generated lexer must not recurse for each character.
+#[test]
+fn long_tokens_in_a_protobuf_schema_do_not_overflow_the_stack() {
+    for (start, repeated) in
+        [("//", "é"), ("/*", "*a"), ("'", "é"), ("", "a"), ("", "1"), ("", " \n"), ("", "/**/")]
+    {
+        let source = format!("{start}{}\nmessage", repeated.repeat(250_000));
+        assert!(Schema::parse("PROTOBUF", &source, &[]).is_err(), "{start}{repeated}");
+    }
+}
+
 #[test]
 fn damaged_data_gives_valid_json_or_an_error() {
     let avro = (schema("AVRO", AVRO, Some(AVRO_REFERENCE)), AVRO_DATA);

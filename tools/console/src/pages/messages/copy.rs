@@ -21,8 +21,10 @@ pub(super) async fn page(visit: Visit) -> Outcome {
             done => return done,
         }
     }
-    let origins = async { origins(source, selection.clone()).await.map_err(|problem| problem.text) };
-    let origins = visit.part("The sources of dead letters", origins).await.unwrap_or_default();
+    let origins = origins(source, selection.clone()).await.unwrap_or_else(|problem| {
+        visit.missing("The selected messages", problem.text);
+        BTreeMap::new()
+    });
     let card = |title: &str, to: &str, fields: Markup| {
         let fields = html! {
             h2 { (title) }
@@ -38,7 +40,7 @@ pub(super) async fn page(visit: Visit) -> Outcome {
             "The copies have the same keys and values, and the current time. The originals stay in this topic."
         }
         div.grid {
-            @if origins.values().sum::<usize>() == selection.len() {
+            @if !origins.is_empty() {
                 (card("Back to the source", "source", source_fields(&visit, &origins)))
             }
             (card("To a topic", "topic", html! {

@@ -13,7 +13,7 @@ use crate::prelude::*;
 use crate::topic::{Topic, message_url};
 use crate::{page, workers};
 
-const SHOWN_BYTES_MAX: usize = 32 << 10;
+const SHOWN_BYTES_MAX: usize = 32_000;
 /// A longer key does not fit into a link.
 const LINKED_KEY_BYTES_MAX: usize = 1000;
 const VIEWS: [(&str, &str, Format); 2] = [("text", "Text", Format::Text), ("hex", "Hex", Format::Binary)];

@@ -38,7 +38,7 @@ impl Listing<'_> {
             self.url.clone().with("tz", visit.zone_name())
         };
         let (page, form) =
-            (page.style(STYLE), html! { div.card role="search" { (form::get(target, fields)) } });
+            (page.style(STYLE), html! { div.card id="search" role="search" { (form::get(target, fields)) } });
         let query = match search_form::query(visit, topic) {
             Ok(query) => query,
             Err(why) => return page.error(Some(&why)).body(form),

@@ -15,14 +15,15 @@ use crate::topic::Topic;
 /// The parameters that stay the same in all steps of a search.
 const PARAMETERS: [&str; 10] =
     ["text", "key", "from", "partition", "header", "path", "limit", "uncommitted", "tail", "tz"];
-const LIMITS_MIB: [u32; 5] = [1, 10, 100, 1024, 10_240];
-const DEFAULT_LIMIT_MIB: u32 = 100;
+const MB: u64 = 1_000_000;
+const LIMITS_MB: [u32; 5] = [1, 10, 100, 1000, 10_000];
+const DEFAULT_LIMIT_MB: u32 = 100;
 const PAGE_ROWS: u64 = 50;
 const TAIL_LIMITS: Limits = Limits { rows: 100, bytes: 8 << 20 };
 
 pub(super) fn fields(visit: &Visit) -> Markup {
     let field = |name, label| Field::new(visit, name, label);
-    let limits = LIMITS_MIB.map(|mib| (mib.to_string(), format::bytes(u64::from(mib) << 20)));
+    let limits = LIMITS_MB.map(|mb| (mb.to_string(), format::bytes(u64::from(mb) * MB)));
     let has_more = ["header", "path", "uncommitted"].iter().any(|name| !visit.param(name).is_empty());
     html! {
         div.row {
@@ -37,7 +38,7 @@ pub(super) fn fields(visit: &Visit) -> Markup {
             div.row {
                 (field("header", "Header").hint("`name` or `name=value`").text())
                 (field("path", "JSON path").hint("`$.items[*].price > 10`").text())
-                (field("limit", "Stop after reading").value(DEFAULT_LIMIT_MIB).select(&limits))
+                (field("limit", "Stop after reading").value(DEFAULT_LIMIT_MB).select(&limits))
                 (field("uncommitted", "Include uncommitted").checkbox())
             }
         }
@@ -45,7 +46,7 @@ pub(super) fn fields(visit: &Visit) -> Markup {
 }
 
 pub(crate) fn from_field(visit: &Visit) -> Markup {
-    let hint = format!("`oldest`, `1h`, an offset, or a date and time in {}", visit.zone_name());
+    let hint = format!("`oldest`, `1h`, offset or time ({})", visit.zone_name());
     Field::new(visit, "from", "From").hint(hint).text()
 }
 
@@ -54,7 +55,7 @@ pub(crate) fn buttons() -> Markup {
 }
 
 pub(super) fn limit_bytes(visit: &Visit) -> u64 {
-    u64::from(visit.param("limit").parse().unwrap_or(DEFAULT_LIMIT_MIB).max(1)) << 20
+    u64::from(visit.param("limit").parse().unwrap_or(DEFAULT_LIMIT_MB).max(1)) * MB
 }
 
 /// Adds the search of this request to a URL.

@@ -10,6 +10,7 @@ use protocol::messages::metadata_response::MetadataResponsePartition;
 use wire::client::NamedPartition;
 
 use super::{Health, tabbed_page};
+use crate::cells::numbers;
 use crate::chart::{self, Unit};
 use crate::history::{History, Query};
 use crate::messages::source::{Source, report_missing};
@@ -83,11 +84,6 @@ async fn sizes(visit: &Visit, topic: &Topic) -> BTreeMap<i32, i64> {
 }
 
 fn table<'a>(visit: &'a Visit, topic: &'a Topic, rows: Vec<Row<'a>>) -> Markup {
-    let number = |label, value: fn(&Row<'a>) -> Option<i64>, text: fn(i64) -> String| {
-        let cell =
-            move |row: &Row<'a>| value(row).map_or_else(widgets::unknown, |value| html! { (text(value)) });
-        Column::number(label, cell).sorted(move |a, b| value(a).cmp(&value(b)))
-    };
     let link = |row: &Row<'a>| {
         let index = row.partition.partition_index;
         widgets::link(topic.url(visit).with("partition", index), &index.to_string())
@@ -99,15 +95,15 @@ fn table<'a>(visit: &'a Visit, topic: &'a Topic, rows: Vec<Row<'a>>) -> Markup {
             Column::new("State", move |row: &Row<'a>| health(row).badge())
                 .sorted(move |a, b| health(a).cmp(&health(b))),
         )
-        .column(number(
+        .column(numbers(
             "Leader",
-            |row| Some(row.partition.leader_id.into()).filter(|id| *id >= 0),
             |id| id.to_string(),
+            |row: &Row<'a>| Some(row.partition.leader_id.into()).filter(|id| *id >= 0),
         ))
         .column(Column::new("Replicas", |row: &Row<'a>| replicas(row.partition)))
-        .column(number("Start offset", |row| row.start, format::count))
-        .column(number("End offset", |row| row.end, format::count))
-        .column(number("Size", |row| row.size_bytes, format::bytes))
+        .column(numbers("Start offset", format::count, |row: &Row<'a>| row.start))
+        .column(numbers("End offset", format::count, |row: &Row<'a>| row.end))
+        .column(numbers("Size", format::bytes, |row: &Row<'a>| row.size_bytes))
         .render()
 }
 
