@@ -102,13 +102,14 @@ test('a user with any name is created, gets another password, and is deleted', a
 
 test('ACLs are added and deleted, and the check names the one that decides', async () => {
   const page = await suite.open();
-  await page.goto('/acls');
-  await follow(page, 'Add ACL');
+  // A link can preselect an operation, but only the submitted form counts.
+  await page.goto('/acls/new?ALL=on');
+  await page.getByLabel('ALL', { exact: true }).uncheck();
   const fields = { Principal: 'User:shop', 'Resource name': 'pub*', READ: true, WRITE: true };
   assert.match(await submit(page, 'Add ACL', fields), /No topic name contains \*/);
   await assertAccessible(page, 'acl-add');
   await submit(page, 'Add ACL', { 'Resource name': 'pub', 'Match all names that start with this one': true });
-  await shows(page, '/acls?q=shop', /ALLOW\s+READ\s+TOPIC pub prefix[^]*WRITE/);
+  await shows(page, '/acls?q=shop', /2 rows[^]*ALLOW\s+READ\s+TOPIC pub prefix[^]*WRITE/);
   await assertAccessible(page, 'acls');
   await follow(page, 'Delete');
   await submit(page, 'Delete ACL');

@@ -279,3 +279,13 @@ test('dead letters return to their source partition, even if they only point to 
   assert.match(await submit(page, 'Copy back'), /Copied 2 messages/);
   assert.deepEqual(await consume('jobs', '--partition=1'), [original, { ...original, value: 'whole' }, original]);
 });
+
+// This test is the last, because it stops a node.
+test('a partition that cannot be read is named, and the others are shown', async () => {
+  await createTopic('spread', [], 3);
+  await Promise.all(range(3).map((partition) => produce(suite.cluster, 'spread', batch([{}]), partition)));
+  const page = await suite.open();
+  assert.match(await list(page, '/topics/spread'), /3 messages/);
+  await suite.cluster.nodes[2].kill();
+  await shows(page, '/topics/spread', /Partition \d: [^]*2 messages\s+Incomplete/);
+});

@@ -135,9 +135,8 @@ fn delete_url(visit: &Visit, acl: &Acl) -> Url {
 
 pub(super) async fn delete(visit: Visit) -> Outcome {
     // The link must name an existing ACL. It is never used as a filter, which could match many.
-    let is_named = |acl: &Acl| {
-        acl.principal == visit.param("principal") && delete_url(&visit, acl).query == visit.here().query
-    };
+    let is_named =
+        |acl: &Acl| delete_url(&visit, acl).query.iter().all(|(name, value)| visit.param(name) == value);
     let acl = acls::all(visit.client()).await?.into_iter().find(is_named);
     let acl = acl.ok_or_else(|| Problem::not_found("This ACL does not exist."))?;
     let fields = html! {
@@ -149,6 +148,7 @@ pub(super) async fn delete(visit: Visit) -> Outcome {
             ("Host", widgets::name(&acl.host)),
         ]))
         p { "The change applies immediately, also to clients that are connected." }
+        @for (name, value) in &delete_url(&visit, &acl).query { (form::hidden(name, value)) }
         (form::danger("Delete ACL"))
     };
     let submit = async {

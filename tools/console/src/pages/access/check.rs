@@ -44,6 +44,6 @@ async fn decisions(visit: &Visit) -> Result<Markup, Problem> {
     let table = Table::new(visit, "Decisions", resource.resource_type.operations().iter().copied())
         .column(Column::new("Operation", |operation: &Operation| html! { (operation.name()) }))
         .column(Column::new("Decision", decision))
-        .column(Column::new("Because", |operation: &Operation| widgets::name(&explain(&reason(operation)))));
+        .column(Column::new("Because", |operation: &Operation| widgets::text(&explain(&reason(operation)))));
     Ok(table.render())
 }

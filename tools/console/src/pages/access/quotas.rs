@@ -49,8 +49,12 @@ pub(super) async fn list(visit: Visit) -> Outcome {
                 .sorted(|a, b| a.quota.value.total_cmp(&b.quota.value)),
         );
     if may_alter {
-        table = table
-            .column(Column::number("Actions", |row: &Row| widgets::button(edit_url(&visit, row), "Change")));
+        table = table.column(Column::number("Actions", |row: &Row| {
+            widgets::button(
+                edit_url(&visit, &row.entity, &row.quota.key).with("limit", row.quota.value),
+                "Change",
+            )
+        }));
     }
     let add = html! { @if may_alter { a.button.primary href=(visit.url("/quotas/set")) { "Set quota" } } };
     tabbed_page(&visit).actions(add).body(table.render())
@@ -85,9 +89,9 @@ fn default_field(kind: &str) -> String {
     format!("{kind}-default")
 }
 
-fn edit_url(visit: &Visit, row: &Row) -> Url {
-    let url = visit.url("/quotas/set").with("quota", &row.quota.key).with("limit", row.quota.value);
-    row.entity.iter().fold(url.with("existing", "on"), |url, part| match &part.entity_name {
+fn edit_url(visit: &Visit, entity: &[EntityData], quota: &str) -> Url {
+    let url = visit.url("/quotas/set").with("existing", "on").with("quota", quota);
+    entity.iter().fold(url, |url, part| match &part.entity_name {
         Some(name) => url.with(&part.entity_type, name),
         None => url.with(&default_field(&part.entity_type), "on"),
     })
@@ -100,15 +104,16 @@ pub(super) async fn set(visit: Visit) -> Outcome {
         @if is_new {
             p.muted { "A quota applies to a user, a client id, both, an IP address, or a topic." }
             @for (kind, label) in ENTITIES {
-                div.row {
+                div {
                     (Field::new(&visit, kind, label).text())
                     (Field::new(&visit, &default_field(kind), &format!("Default for each {kind}")).checkbox())
                 }
             }
             (Field::new(&visit, "quota", "Quota").select(&QUOTAS))
         } @else {
-            @let entity = label(&parse_entity(&visit, is_new)?);
-            (widgets::facts([("Applies to", widgets::name(&entity)), ("Quota", widgets::name(quota))]))
+            @let entity = parse_entity(&visit, is_new)?;
+            @for (name, value) in &edit_url(&visit, &entity, quota).query { (form::hidden(name, value)) }
+            (widgets::facts([("Applies to", widgets::name(&label(&entity))), ("Quota", widgets::name(quota))]))
         }
         (Field::new(&visit, "limit", "Limit").required().number())
         div.row {

@@ -103,6 +103,7 @@ pub(super) async fn change_password(visit: Visit) -> Outcome {
     let fields = html! {
         p { "Clients of " strong { (widgets::name(name)) } " need the new password when they connect again." }
         (password_field(&visit)?)
+        (form::hidden("name", name))
         (form::submit("Change password"))
     };
     sub_page(&visit, "Change a password").form(fields, set_password(&visit, name)).await
@@ -141,6 +142,7 @@ pub(super) async fn delete(visit: Visit) -> Outcome {
     let name = visit.param("name");
     let fields = html! {
         p.note.bad { "The user can no longer authenticate with a password. Its ACLs and quotas stay." }
+        (form::hidden("name", name))
         (form::confirmation(name))
         (form::danger("Delete user"))
     };

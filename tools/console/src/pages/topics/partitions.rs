@@ -17,7 +17,7 @@ use crate::messages::source::{Source, report_missing};
 use crate::prelude::*;
 use crate::topic::Topic;
 
-const CHARTED: [Measure; 3] = [Measure::TopicBytesIn, Measure::TopicBytesOut, Measure::TopicSizeBytes];
+const CHARTED: [Measure; 3] = [Measure::TopicBytesIn, Measure::TopicBytesOut, Measure::TopicRecordsIn];
 
 struct Row<'a> {
     partition: &'a MetadataResponsePartition,
@@ -38,7 +38,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     )
     .await;
     for why in &history.missing {
-        visit.missing("Sizes and rates", why);
+        visit.missing("Charts", why);
     }
     report_missing(
         &visit,
@@ -55,7 +55,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     tabbed_page(&visit, &topic).refreshing().body(html! {
         div.charts {
             (chart::render("Traffic", Unit::BytesPerSecond, &traffic))
-            (chart::render("Size", Unit::Bytes, &[line("Without replicas", Measure::TopicSizeBytes)]))
+            (chart::render("Messages", Unit::RecordsPerSecond, &[line("In", Measure::TopicRecordsIn)]))
         }
         (table(&visit, &topic, rows.collect()))
         p.muted { "Topic id " code { (topic.id.to_string()) } }
