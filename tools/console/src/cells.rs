@@ -32,9 +32,14 @@ pub(crate) fn partition_table<'a, T: 'a>(
 ) -> Table<'a, (NamedPartition, T)> {
     let topic = |row: &(NamedPartition, T)| widgets::link(visit.url("/topics").segment(&row.0.0), &row.0.0);
     Table::new(visit, caption, rows)
-        .filter(|row| row.0.0.as_str())
         .column(Column::new("Topic", topic).sorted(|a, b| a.0.cmp(&b.0)))
-        .column(Column::number("Partition", |row: &(NamedPartition, T)| html! { (row.0.1) }))
+        .column(Column::new("Partition", |row: &(NamedPartition, T)| html! { (row.0.1) }))
+}
+
+/// A link to the messages of a partition from an offset.
+pub(crate) fn messages_link(visit: &Visit, (topic, index): &NamedPartition, offset: i64) -> Markup {
+    let url = visit.url("/topics").segment(topic).with("partition", index).with("from", offset);
+    widgets::link(url, "Show messages")
 }
 
 /// The first names of a list, and the number of the others.

@@ -92,6 +92,7 @@ impl Progress {
 
     fn totals(&self) -> Markup {
         let Summary { state, source, topics, partitions, behind_ms, obstacle, .. } = &self.summary;
+        let partitions = format!("{} partitions", format::count(*partitions));
         let left: Option<i64> = self.copies.iter().map(remaining).sum();
         html! {
             @if let Some(why) = obstacle { (widgets::note(Tone::Bad, widgets::sentence(why))) }
@@ -100,7 +101,7 @@ impl Progress {
                 (widgets::stat("State", state_badge(state), source))
                 (widgets::stat("Left to copy", optional(left.map(format::count)), "messages, at the last contact"))
                 (widgets::stat("Behind", optional(behind_ms.map(format::duration)), "in the slowest partition"))
-                (widgets::stat("Topics", format::count(*topics), format!("{} partitions", format::count(*partitions))))
+                (widgets::stat("Topics", format::count(*topics), partitions))
             }
             @if !self.left_out.is_empty() {
                 details.card {
@@ -141,6 +142,7 @@ fn partitions(visit: &Visit, copies: Vec<Partition>) -> Markup {
         }))
     };
     partition_table(visit, "Partitions", copies)
+        .filter(|((topic, _), _)| topic.as_str())
         .column(Column::new("State", state))
         .column(Column::new("Progress", progress))
         .column(numbers("End offset", format::count, |(_, (_, end)): &Partition| *end))

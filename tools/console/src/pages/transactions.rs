@@ -17,6 +17,9 @@ use wire::client::NamedPartition;
 use crate::cells::{names, numbers, optional, partition_table, some_of};
 use crate::prelude::*;
 
+/// A user without the permission to read causes one failure for each topic.
+const FAILURES_MAX: usize = 8;
+
 /// With the number of offsets that the transaction holds back.
 type Blocked = (NamedPartition, (Finding, Option<i64>));
 
@@ -50,14 +53,25 @@ async fn show(visit: Visit) -> Outcome {
             (widgets::stat("Hanging", optional(hanging.map(format::count)), "without a coordinator"))
         }
         @if let Some(open) = open { (widgets::section("Open transactions", open_table(&visit, open))) }
-        @if let Some(blocked) = blocked { (widgets::section("Blocked partitions", blocked_table(&visit, blocked))) }
+        (widgets::section("Blocked partitions", html! {
+            @if blocked.is_none() || !visit.param("topics").is_empty() { (topics_form(&visit)) }
+            @if let Some(blocked) = blocked { (blocked_table(&visit, blocked)) }
+        }))
     })
+}
+
+/// Narrows the search on a cluster whose partitions cannot all be read in time.
+fn topics_form(visit: &Visit) -> Markup {
+    let topics = form::Field::new(visit, "topics", "Search only these topics").text();
+    form::get(visit.url("/transactions"), html! { div.row { (topics) (form::submit("Search")) } })
 }
 
 async fn blocked(visit: &Visit, client: &Client) -> Result<Vec<Blocked>, String> {
     let mut failures = Vec::new();
-    let mut findings = hanging::find(client, &[], &mut failures).await?;
+    let topics: Vec<String> = visit.param("topics").split_whitespace().map(str::to_owned).collect();
+    let mut findings = hanging::find(client, &topics, &mut failures).await?;
     failures.dedup();
+    failures.truncate(FAILURES_MAX);
     failures.iter().for_each(|why| visit.missing("Blocked partitions", why));
     let mut partitions: Vec<NamedPartition> = findings.iter().map(|found| found.partition.clone()).collect();
     partitions.dedup();

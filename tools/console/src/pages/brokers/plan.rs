@@ -44,7 +44,7 @@ fn content(visit: &Visit, cluster: &Balance, proposal: &Proposal, is_drain: bool
     let fields = html! {
         p {
             "Nothing has changed yet. Partitions stay available while their replicas move."
-            @if is_drain { " The broker is cordoned, so that it gets no new replicas." }
+            @if is_drain { " The drain also cordons the broker, so that it gets no new replicas." }
         }
         (form::hidden("changes", execute::encode(&changes)))
         div.row {
@@ -53,8 +53,8 @@ fn content(visit: &Visit, cluster: &Balance, proposal: &Proposal, is_drain: bool
         }
     };
     let moves = partition_table(visit, "Planned moves", changes)
-        .column(Column::new("Replicas now", |row: &(NamedPartition, Change)| some_of(&row.1.before)))
-        .column(Column::new("Replicas afterwards", |row: &(NamedPartition, Change)| some_of(&row.1.after)))
+        .column(Column::new("Current brokers", |row: &(NamedPartition, Change)| some_of(&row.1.before)))
+        .column(Column::new("New brokers", |row: &(NamedPartition, Change)| some_of(&row.1.after)))
         .empty("This broker has no replicas.");
     html! {
         div.stats {

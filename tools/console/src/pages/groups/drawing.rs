@@ -14,11 +14,11 @@ pub(super) const STYLE: &str = "/assets/topology.css";
 const NODES_MAX: usize = 100;
 const EDGES_MAX: usize = 400;
 /// Sizes in pixels.
-const WIDTH: usize = 280;
+const WIDTH: usize = 256;
 const HEIGHT: usize = 52;
 const GAP: usize = 30;
 /// The number of characters that fit into `WIDTH`.
-const LABEL_CHARS_MAX: usize = 35;
+const LABEL_CHARS_MAX: usize = 31;
 
 /// The indexes of a sender and a receiver.
 type Edges = BTreeSet<(usize, usize)>;
@@ -104,7 +104,7 @@ fn shape(node: &Node, (x, y): Corner) -> Markup {
         NodeType::Source => ("source", format!("reads {}", list(&node.topics))),
         NodeType::Sink if node.topics.is_empty() => ("sink", "selects a topic for each record".to_owned()),
         NodeType::Sink => ("sink", format!("writes {}", list(&node.topics))),
-        NodeType::Processor if node.stores.is_empty() => ("processor", "processes".to_owned()),
+        NodeType::Processor if node.stores.is_empty() => ("processor", "processor".to_owned()),
         NodeType::Processor => ("stateful", format!("uses store {}", list(&node.stores))),
     };
     html! {

@@ -6,7 +6,7 @@ use admin::groups::in_flight::{self, InFlightRange};
 use wire::client::NamedPartition;
 
 use super::{page, requested};
-use crate::cells::{numbers, partition_table};
+use crate::cells::{messages_link, numbers, partition_table};
 use crate::prelude::*;
 
 type Row = (NamedPartition, InFlightRange);
@@ -56,6 +56,7 @@ fn table(visit: &Visit, group: &Described, rows: Vec<Row>) -> Markup {
         }
     };
     partition_table(visit, "Messages in flight", rows)
+        .filter(|((topic, _), _)| topic.as_str())
         .column(Column::number("Offsets", offsets))
         .column(Column::new("State", state).sorted(|a, b| a.1.state.cmp(&b.1.state)))
         .column(numbers("Deliveries", format::count, |row: &Row| Some(row.1.delivery_count.into())))
@@ -63,6 +64,7 @@ fn table(visit: &Visit, group: &Described, rows: Vec<Row>) -> Markup {
             Some(row.1.remaining_ms).filter(|ms| *ms >= 0)
         }))
         .column(Column::new("Held by", holder).sorted(|a, b| a.1.member_id.cmp(&b.1.member_id)))
+        .column(Column::number("Content", |row: &Row| messages_link(visit, &row.0, row.1.first_offset)))
         .empty("No messages are in flight.")
         .render()
 }

@@ -34,7 +34,9 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     history.missing.iter().for_each(|why| visit.missing("Chart", why));
     let line = history.line("Unread messages", Measure::GroupLag, &group.name);
     page(&visit, &group).refreshing().body(html! {
-        @if let Some(cause) = lag::explain(&report) { (widgets::note(tone(&report.verdict), widgets::sentence(&cause))) }
+        @if let Some(cause) = lag::explain(&report) {
+            (widgets::note(tone(&report.verdict), widgets::sentence(&cause)))
+        }
         (totals(&group, &report))
         (chart::render("Lag", Unit::Records, &[line]))
         @if let Some(positions) = positions {
@@ -85,6 +87,7 @@ fn partitions<'a>(
     let readers =
         |(_, (position, _)): &Row<'a>| some_of(position.members.iter().map(|member| &member.client_id));
     partition_table(visit, "Partitions", rows.collect())
+        .filter(|((topic, _), _)| topic.as_str())
         .column(Column::new("Verdict", verdict))
         .column(numbers(offset, format::count, |(_, (position, lag)): &Row<'a>| {
             lag.map(|lag| lag.committed_offset).or(position.current)

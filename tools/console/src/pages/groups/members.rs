@@ -41,9 +41,10 @@ fn table(visit: &Visit, kind: GroupType, members: Vec<Member>) -> Markup {
 
 fn identity(member: &Member) -> Markup {
     let process = member.tasks.as_ref().map(|tasks| &tasks.process_id);
+    let ids = [("member", Some(&member.id)), ("instance", member.instance.as_ref()), ("process", process)];
     html! {
         (widgets::name(&member.client_id))
-        @for (label, id) in [("member", Some(&member.id)), ("instance", member.instance.as_ref()), ("process", process)] {
+        @for (label, id) in ids {
             @if let Some(id) = id { div { small { (label) " " (widgets::name(id)) } } }
         }
     }

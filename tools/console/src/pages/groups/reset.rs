@@ -2,6 +2,7 @@
 //!
 //! The form of the preview carries the new offsets, so the result equals the preview even if messages arrive meanwhile.
 
+use admin::groups::GroupType;
 use admin::groups::describe::Described;
 use admin::groups::reset::{self, Move, Moves, Place};
 use admin::moment;
@@ -10,7 +11,7 @@ use protocol::Str;
 use wire::client::NamedPartition;
 
 use super::{active_note, page, requested, url};
-use crate::cells::{numbers, partition_table};
+use crate::cells::{messages_link, numbers, partition_table};
 use crate::pages::messages::parse_time;
 use crate::prelude::*;
 
@@ -36,7 +37,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         div.row {
             (form::Field::new(&visit, "to", "Reset to").select(&PLACES))
             (form::Field::new(&visit, "value", "Value").hint(format!("Times are in {}.", visit.zone_name())).text())
-            (form::Field::new(&visit, "topics", "Topics").hint("Empty for all, or such as `orders bills:0,2`").text())
+            (form::Field::new(&visit, "topics", "Topics").hint("Empty for all. Example: `orders bills:0,2`").text())
             (form::submit("Preview"))
         }
     };
@@ -73,7 +74,10 @@ async fn preview(visit: &Visit, group: &Described) -> Result<Markup, String> {
     let changed = moves.values().filter(|moved| moved.current != Some(moved.new)).count();
     let fields = html! { (form::hidden("offsets", encode(&moves))) (form::danger("Reset to these offsets")) };
     let content = html! {
-        @if let Place::Time(ms) = place { p { "The group continues with the first messages from " (visit.time(ms)) "." } }
+        @if let Place::Time(ms) = place { p { "The group continues at " (visit.time(ms)) "." } }
+        @if group.kind == GroupType::Share {
+            p { "In addition, all acknowledged messages after the new offset are delivered again." }
+        }
         div.stats {
             (widgets::stat("Read again", sum(Move::repeated), "messages at most"))
             (widgets::stat("Skipped", sum(Move::skipped), "messages at most"))
@@ -92,6 +96,7 @@ fn table(visit: &Visit, moves: &Moves) -> Markup {
         .column(numbers("New offset", format::count, |row: &Row| Some(row.1.new)))
         .column(numbers("Read again", format::count, |row: &Row| Some(row.1.repeated())))
         .column(numbers("Skipped", format::count, |row: &Row| Some(row.1.skipped())))
+        .column(Column::number("Read next", |row: &Row| messages_link(visit, &row.0, row.1.new)))
         .render()
 }
 

@@ -45,7 +45,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     };
     let page =
         visit.page("Cut over").crumb("Mirrors", visit.url("/mirrors")).crumb(name, url(&visit, "show", name));
-    page.body(html! { (progress.totals()) div.card { (form::post(visit.here(), fields)) } })
+    page.body(html! { (progress.totals()) div.card { (form::post(url(&visit, "cutover", name), fields)) } })
 }
 
 pub(super) async fn start(visit: Visit) -> Outcome {
