@@ -11,20 +11,18 @@ import (
 	"log"
 	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"weir/tests/clients/cputime"
 )
 
 const (
 	recordsPerTransaction = 10
 	recordBytes           = 100
-	// The unit of CPU times in /proc.
-	clockTick = 10 * time.Millisecond
 )
 
 var (
@@ -48,19 +46,6 @@ func check(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}
-}
-
-// The user and system time of a process.
-func cpu(pid int) (total time.Duration) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	check(err)
-	_, rest, _ := strings.Cut(string(stat), ") ")
-	for _, field := range strings.Fields(rest)[11:13] {
-		ticks, err := strconv.Atoi(field)
-		check(err)
-		total += time.Duration(ticks) * clockTick
-	}
-	return total
 }
 
 func transact(ctx context.Context, client *kgo.Client) sample {
@@ -151,9 +136,9 @@ func main() {
 		})
 	}
 	time.Sleep(*warmUp)
-	start, brokerCPU, clientCPU := time.Now(), cpu(*brokerPid), cpu(os.Getpid())
+	start, brokerCPU, clientCPU := time.Now(), cputime.Of(*brokerPid), cputime.Of(os.Getpid())
 	time.Sleep(*duration)
-	end, brokerCPU, clientCPU := time.Now(), cpu(*brokerPid)-brokerCPU, cpu(os.Getpid())-clientCPU
+	end, brokerCPU, clientCPU := time.Now(), cputime.Of(*brokerPid)-brokerCPU, cputime.Of(os.Getpid())-clientCPU
 	stop()
 	group.Wait()
 
