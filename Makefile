@@ -9,7 +9,7 @@ SECONDS_PER_TARGET ?= 60
 ROUNDS ?= 2
 PREFIX ?= /usr/local
 
-.PHONY: help run build deps test-deps test verify chart k8s fix settings sim transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-console clean-data
+.PHONY: help run build deps test-deps test verify chart k8s fix settings sim transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-groups bench-streams bench-console clean-data
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 21
@@ -113,6 +113,13 @@ bench-tls: build ## measure the CPU cost of TLS per GB and per handshake, beside
 
 bench-transactions: build test-deps ## measure transactions with 1 and 1,000 producers, beside Kafka
 	tests/bench_transactions.sh
+
+bench-groups: build test-deps ## measure a share group and a streams group of 10,000 members, beside Kafka
+	tests/bench_groups.sh share
+	tests/bench_groups.sh streams
+
+bench-streams: build test-deps ## measure how long stateful tasks of Kafka Streams pause when they move, beside Kafka
+	tests/bench_streams.sh
 
 bench-console: build test-deps ## measure the console's page times on a large cluster, and the cost of an open console
 	tests/console/run.sh node tests/console/bench.js pages

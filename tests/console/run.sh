@@ -37,13 +37,13 @@ install_packages() {
 }
 
 install_all() {
-  install_programs chromium nginx kcat openssl
+  install_programs chromium-headless-shell nginx kcat openssl
   install_packages
 }
 
 case ${1:-} in
   install) install_all ;;
-  have) has_packages && command -v chromium > /dev/null && command -v nginx > /dev/null ;;
+  have) has_packages && command -v chromium-headless-shell > /dev/null && command -v nginx > /dev/null ;;
   test)
     install_all
     files=("$here"/*.test.js)

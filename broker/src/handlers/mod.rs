@@ -1,4 +1,4 @@
-//! One file per API key; the table in `dispatch.rs` names them.
+//! One file per API key; the table in `dispatch.rs` names them. The private modules contain what handlers share.
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;

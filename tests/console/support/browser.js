@@ -11,7 +11,8 @@ class Browser {
   #faults = [];
 
   static async launch(args = []) {
-    const executablePath = execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim();
+    // Debian's build of Chromium without the browser's own windows, which opens tabs in half the time.
+    const executablePath = String(execFileSync('sh', ['-c', 'command -v chromium-headless-shell'])).trim();
     const browser = new Browser();
     browser.#browser = await chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-quic', ...args] });
     return browser;

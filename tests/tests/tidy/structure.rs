@@ -5,14 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{files, production_files, read, root, without_tests};
 
 /// Dependencies that only one crate may link.
-const ONLY: &[(&str, &str)] =
-    &[("rocksdb", "controller"), ("openraft", "controller"), ("axum", "broker"), ("clap", "tools")];
+const ONLY: &[(&str, &str)] = &[
+    ("rocksdb", "controller"),
+    ("openraft", "controller"),
+    ("axum", "broker and console"),
+    ("clap", "tools"),
+];
 
 /// The modules of the broker crate that may use `Broker`, each other, and every other module.
 const TOP_MODULES: &[&str] = &["lib", "broker", "dispatch", "handlers"];
 
 /// Files in a `handlers` directory that serve no API key of their own.
-const NOT_HANDLERS: &[&str] = &["mod", "forwarding"];
+const NOT_HANDLERS: &[&str] =
+    &["consumer_quotas", "share_in_flight", "share_request", "share_state_calls", "mod", "forwarding"];
 
 pub(super) struct Crate {
     level: u8,
@@ -62,7 +67,7 @@ fn crates_depend_downwards_only() {
             }
             for (part, owner) in ONLY {
                 assert!(
-                    dependency != *part || name == owner,
+                    dependency != *part || owner.split(" and ").any(|owner| owner == name),
                     "only {owner} may link {part}, but {name} does"
                 );
             }
