@@ -34,6 +34,7 @@ pub async fn handle(
             Err(error) => (error, (-1, Str::default(), -1)),
         };
         let words = match request.key_type {
+            SHARE if cx.version < 4 => "share coordinators need version 6 of FindCoordinator",
             GROUP | TRANSACTION | SHARE => "",
             _ => "unknown coordinator type",
         };

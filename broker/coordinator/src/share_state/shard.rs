@@ -118,10 +118,15 @@ impl ShareStateShard {
     fn initialize(&mut self, now: Moment, key: &ShareKey, initial: ShareState) -> Entry {
         let (earlier, offset_min) = (self.states.get(key), self.offset_min);
         let state = match earlier {
-            _ if initial.start_offset != -1 => ShareState { delivery_complete_count: 0, ..initial },
-            // A delayed copy of the first request must not discard the progress of the group.
-            Some(earlier) if earlier.state.state_epoch == initial.state_epoch => earlier.state.clone(),
-            _ => initial,
+            // A delayed copy of the first request, which has offset -1 or 0, must not discard the group's progress.
+            Some(earlier)
+                if earlier.state.state_epoch == initial.state_epoch
+                    && initial.start_offset <= earlier.state.start_offset.min(0) =>
+            {
+                earlier.state.clone()
+            }
+            _ if initial.start_offset == -1 => initial,
+            _ => ShareState { delivery_complete_count: 0, ..initial },
         };
         let header = SnapshotHeader {
             epoch: earlier.map_or(-1, |stored| stored.header.epoch),

@@ -104,7 +104,9 @@ fn delayed_requests_do_not_undo_progress() {
     let (mut bench, accepted) = (Bench::new(), change(5, 8, StateBatch::ACKNOWLEDGED));
     bench.call(CallKind::Write, accepted.clone()).unwrap();
     bench.call(CallKind::Write, change(2, 8, StateBatch::AVAILABLE)).unwrap();
-    bench.call(CallKind::Initialize, epochs(0, 0)).unwrap();
+    for start_offset in [-1, 0] {
+        bench.call(CallKind::Initialize, ShareState { start_offset, ..epochs(0, 0) }).unwrap();
+    }
     assert_eq!(bench.call(CallKind::Read, epochs(0, 0)), Ok(accepted));
 }
 
