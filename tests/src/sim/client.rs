@@ -78,6 +78,11 @@ impl Client {
         Client { pool: Pool::new(&host, options), host, brokers, promises, stopped }
     }
 
+    /// This client on the connections of another one.
+    pub(super) fn through(&self, other: Client) -> Client {
+        Client { pool: other.pool, ..self.clone() }
+    }
+
     /// Lets writers and readers end.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::SeqCst);

@@ -54,9 +54,11 @@ impl Chaos {
     /// Moves leaders and replicas until `recover`. Each topic comes with its number of partitions.
     pub(super) fn move_replicas(&self, topics: &[(&'static str, i32)]) {
         let host = self.cluster.world.host();
-        drop(host.spawn("elector", self.client.clone().elect_for_ever()));
+        // Forwarded requests that share a connection resume in an order that tokio chooses and the seed does not.
+        let client = || self.client.through(Endpoints::of(&self.cluster).connect().client);
+        drop(host.spawn("elector", client().elect_for_ever()));
         for &(topic, partitions) in topics {
-            drop(host.spawn("mover", self.client.clone().move_for_ever(topic, partitions)));
+            drop(host.spawn("mover", client().move_for_ever(topic, partitions)));
         }
     }
 

@@ -31,7 +31,7 @@ struct Member<'a> {
     application: &'a Application,
     thread: Thread,
     id: Str,
-    /// Each start has a new port, so the coordinator computes the assignment again.
+    /// Each start has a new port.
     port: u16,
     connections: Connections,
     epoch: i32,
@@ -58,7 +58,7 @@ pub(super) async fn run(application: Arc<Application>, thread: Thread) {
         member.close_tasks();
         if state() == ProcessState::Closed {
             member.epoch = if member.instance_id().is_some() { -2 } else { -1 };
-            drop(member.heartbeat().await);
+            drop(member.heartbeat(SESSION).await);
         }
     }
 }
@@ -81,7 +81,7 @@ impl Member<'_> {
     async fn step(&mut self) {
         // The clock of a broker may run fast.
         let until = self.now() + SESSION * 9 / 10;
-        match self.heartbeat().await {
+        match self.heartbeat(Duration::ZERO).await {
             Ok((node, response)) => {
                 self.reconcile(&response).await;
                 if self.commit(&node).await.is_ok() && self.now() < until {
@@ -120,7 +120,10 @@ impl Member<'_> {
         self.restored = stateful.map(|task| (*task, offset(task))).collect();
     }
 
-    async fn heartbeat(&self) -> Result<(Node, StreamsGroupHeartbeatResponse), ErrorCode> {
+    async fn heartbeat(
+        &self,
+        patience: Duration,
+    ) -> Result<(Node, StreamsGroupHeartbeatResponse), ErrorCode> {
         let host = Str::from(format!("process-{}", self.thread.process));
         let request = &StreamsGroupHeartbeatRequest {
             group_id: GROUP.into(),
@@ -146,7 +149,7 @@ impl Member<'_> {
             let response = call(&node, request).await?;
             checked(response.error_code).map(|()| (node, response))
         };
-        let result = self.connections.retry(&Route::Group(GROUP.into()), Duration::ZERO, attempt).await;
+        let result = self.connections.retry(&Route::Group(GROUP.into()), patience, attempt).await;
         let answer = result
             .as_ref()
             .map(|(node, r)| (node.name(), r.member_epoch, r.active_tasks.as_deref().map(task_set)));
