@@ -204,7 +204,7 @@ fn the_cluster_is_described() {
     assert_eq!(level("metadata.version"), Some(json!("4.4-IV2")));
     assert!(level("group.version").is_some_and(|level| level.as_i64() >= Some(1)), "{features}");
     assert_eq!(level("transaction.version"), Some(json!(2)));
-    assert_eq!(level("share.version"), None, "the broker advertises only served features: {features}");
+    assert_eq!((level("share.version"), level("streams.version")), (Some(json!(2)), Some(json!(1))));
     let set = ["cluster", "features", "set", "eligible.leader.replicas.version=0", "metadata.version=4.4"];
     let planned = shown(&node, &[&set[..], &["--dry-run"]].concat());
     assert_eq!(

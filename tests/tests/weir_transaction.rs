@@ -1,8 +1,10 @@
 //! Tests `weir transaction` against Weir and Kafka, `kafka-transactions` against Weir, and the settings of small clusters.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+mod weir_cli;
+
 use std::process::Command;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::ids::ProducerId;
@@ -10,12 +12,13 @@ use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest};
 use protocol::{ErrorCode, Records, Request, Str};
-use serde_json::{Value, json};
-use tests::kafka::{Kafka, Told, Tools};
+use serde_json::json;
+use tests::kafka::{Kafka, Tools};
 use tests::process::{CLUSTER_ID, Node, root, runtimes, weir_binary};
 use wire::client::{Cluster, ClusterOptions};
 
-const WITHIN: Duration = Duration::from_secs(120);
+use weir_cli::{Cli, WITHIN, wait_until};
+
 const SETTINGS: &[&str] = &[
     "transaction.state.log.num.partitions=3",
     "transaction.state.log.replication.factor=1",
@@ -24,46 +27,7 @@ const SETTINGS: &[&str] = &[
     "transaction.partition.verification.enable=false",
 ];
 
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + WITHIN;
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
-/// Runs `weir` against a bootstrap server. Command lines are split at spaces.
-struct Cli(String);
-
 impl Cli {
-    fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(weir_binary());
-        command.args(line.split(' ')).args(["-b", &self.0, "--timeout", "60"]);
-        command
-    }
-
-    fn run(&self, line: &str) -> Told {
-        runtimes::told(self.command(line), b"")
-    }
-
-    /// The given columns of each row of the JSON output.
-    fn rows(&self, line: &str, columns: &[&str]) -> Value {
-        let rows: Vec<Value> = serde_json::from_str(&self.run(&format!("{line} -o json")).out()).unwrap();
-        rows.iter()
-            .map(|row| columns.iter().map(|c| row.get(c).unwrap().clone()).collect::<Value>())
-            .collect()
-    }
-
-    fn assert_fails(&self, line: &str, message: &str) {
-        let told = self.run(line);
-        assert!(told.code == 1 && told.err.contains(message), "{line}: {told:?}");
-    }
-
-    fn create(&self, topic: &str, replicas: u32) {
-        self.run(&format!("topic create {topic} -p 2 --replication-factor {replicas}")).out();
-        wait_until("the topic exists", || self.run(&format!("topic offsets {topic}")).code == 0);
-    }
-
     /// What a read_committed consumer sees in partition 0.
     fn committed(&self, topic: &str) -> String {
         self.run(&format!("consume {topic} -p 0 --from earliest --exit-at-end --read-committed")).out()
@@ -416,7 +380,7 @@ fn committed_reader_from_latest_starts_at_the_open_transaction() {
 }
 
 #[test]
-fn files_for_one_node_configure_the_transaction_log_and_older_files_get_a_note() {
+fn files_for_one_node_configure_the_state_topics_and_older_files_get_a_note() {
     let dir = tempfile::tempdir().unwrap();
     let mut init = Command::new(weir_binary());
     init.args(["security", "init", "--node", "1@127.0.0.1"]).arg(dir.path().join("security"));
@@ -429,15 +393,16 @@ fn files_for_one_node_configure_the_transaction_log_and_older_files_get_a_note()
         assert_eq!(told.code, 0, "{told:?}");
         told.err
     };
-    let needed = ["transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1"];
     for file in
         [dir.path().join("security/server-1.properties"), root().join("tools/package/server.properties")]
     {
         let text = std::fs::read_to_string(file).unwrap();
-        let (found, older): (Vec<_>, Vec<_>) =
-            text.lines().partition(|line| line.starts_with("transaction."));
-        assert_eq!(found, needed);
-        assert!(!notes(&text).contains("transaction"));
-        assert!(notes(&older.join("\n")).contains(&needed.join(" and ")));
+        for prefix in ["transaction.state.log", "share.coordinator.state.topic"] {
+            let needed = ["replication.factor", "min.isr"].map(|name| format!("{prefix}.{name}=1"));
+            let (found, older): (Vec<_>, Vec<_>) = text.lines().partition(|line| line.starts_with(prefix));
+            assert_eq!(found, needed);
+            assert!(!notes(&text).contains(prefix));
+            assert!(notes(&older.join("\n")).contains(&needed.join(" and ")));
+        }
     }
 }
