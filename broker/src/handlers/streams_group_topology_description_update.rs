@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator::{StreamsOperation, check_streams_description};
+use coordinator::{StreamsDescription, StreamsOperation};
 use protocol::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest as Request,
     StreamsGroupTopologyDescriptionUpdateResponse as Response,
@@ -13,18 +13,20 @@ use crate::broker::Broker;
 use crate::group_coordinator::{GroupError, accepted};
 
 pub async fn handle(broker: Arc<Broker>, cx: Context, request: Request) -> Reply<Response> {
-    if let Err(error) = check(&broker, &cx, &request) {
-        return Reply::Now(refused(error));
-    }
     let group = request.group_id.clone();
-    let pending =
-        broker.groups.submit_streams(&group, |ticket| StreamsOperation::StoreDescription(request, ticket));
+    let description = match check(&broker, &cx, request) {
+        Ok(description) => description,
+        Err(error) => return Reply::Now(refused(error)),
+    };
+    let pending = broker
+        .groups
+        .submit_streams(&group, |ticket| StreamsOperation::StoreDescription(description, ticket));
     Reply::later(async move { accepted(pending).await.map_or_else(refused, |()| Response::default()) })
 }
 
-fn check(broker: &Broker, cx: &Context, request: &Request) -> Result<(), GroupError> {
+fn check(broker: &Broker, cx: &Context, request: Request) -> Result<StreamsDescription, GroupError> {
     broker.groups.check_streams_access(cx, Operation::Read, &request.group_id)?;
-    Ok(check_streams_description(request)?)
+    Ok(StreamsDescription::new(request)?)
 }
 
 fn refused(GroupError { error_code, error_message }: GroupError) -> Response {

@@ -40,6 +40,7 @@ use protocol::messages::{GroupValue, StreamsGroupMetadataValue};
 pub use config::StreamsConfig;
 use config::StreamsSettings;
 use description::Description;
+pub use description::StreamsDescription;
 use endpoints::Endpoints;
 use layout::Layout;
 pub use leave::StreamsDeadline;
@@ -47,7 +48,7 @@ use member::Member;
 pub use operation::{StreamsOperation, StreamsResponse};
 use records::Key;
 pub(crate) use records::group_of;
-pub use request::{StreamsHeartbeat, check_streams_description, check_streams_topics};
+pub use request::{StreamsHeartbeat, check_streams_topics};
 use tasks::{Role, TaskId, Tasks};
 use topology::Topology;
 
@@ -166,10 +167,9 @@ impl StreamsGroup {
             // Kafka does not store this time. The retention of the offsets starts now.
             self.write_metadata(turn, self.metadata.clone());
         }
-        // Members that wait for a warm-up must not be taken for clients that cannot report offsets.
-        let has_warmups = self.target.values().flat_map(Tasks::values).any(|role| *role == Role::Warmup);
         for member in self.members.values_mut() {
-            member.progress.is_reported = has_warmups;
+            // Clients do not repeat unchanged offsets. The next heartbeat shows if a client is too old to report any.
+            member.progress.is_reported = true;
             member.needs_endpoints = !self.endpoints.members.is_empty();
         }
         for id in self.members.keys().cloned().collect::<Vec<Str>>() {

@@ -15,6 +15,7 @@ use protocol::{ErrorCode, Str};
 
 use super::records::topology_value;
 use super::{Key, StreamsGroup};
+use crate::groups::check::is_blank;
 use crate::groups::refusal::Refusal;
 use crate::groups::turn::Turn;
 use crate::machine::Moment;
@@ -41,6 +42,37 @@ pub(super) enum Description {
     Stored(Bytes),
 }
 
+/// A valid StreamsGroupTopologyDescriptionUpdate request, with the graph in its stored form.
+#[derive(Debug)]
+pub struct StreamsDescription {
+    pub(crate) group_id: Str,
+    member_id: Str,
+    topology_epoch: i32,
+    bytes: Bytes,
+}
+
+impl StreamsDescription {
+    /// # Errors
+    /// `INVALID_REQUEST`
+    pub fn new(request: UpdateRequest) -> Result<StreamsDescription, Refusal> {
+        let UpdateRequest { group_id, member_id, topology_epoch, topology_description: graph, .. } = request;
+        if is_blank(&member_id) || is_blank(&group_id) {
+            return Err(Refusal::invalid("MemberId or GroupId is empty."));
+        }
+        let mut nodes = graph.subtopologies.iter().flat_map(|subtopology| &subtopology.nodes);
+        let mut stores =
+            graph.global_stores.iter().map(|store| (store.source.node_type, store.processor.node_type));
+        if nodes.any(|node| !(SOURCE..=SINK).contains(&node.node_type))
+            || stores.any(|s| s != (SOURCE, PROCESSOR))
+        {
+            return Err(Refusal::invalid("A node of the topology description has a wrong type."));
+        }
+        let stored = UpdateRequest { topology_description: graph, ..Default::default() };
+        let bytes = encode_versioned(&stored, 0).expect("it was decoded from this version");
+        Ok(StreamsDescription { group_id, member_id, topology_epoch, bytes })
+    }
+}
+
 impl StreamsGroup {
     /// Whether this member should send the description.
     pub(super) fn asks_for_description(&mut self, now: Moment, id: &Str) -> bool {
@@ -60,7 +92,7 @@ impl StreamsGroup {
     pub(crate) fn store_description(
         &mut self,
         turn: &mut Turn<'_>,
-        request: UpdateRequest,
+        request: StreamsDescription,
     ) -> Result<(), Refusal> {
         if !self.members.contains_key(&request.member_id) {
             return Err(Refusal::unknown_member(&self.id, &request.member_id));
@@ -68,18 +100,7 @@ impl StreamsGroup {
         let Some(topology) = self.topology.as_ref().filter(|t| t.epoch == request.topology_epoch) else {
             return Err(Refusal::invalid("TopologyEpoch differs from the topology epoch of the group."));
         };
-        let graph = request.topology_description;
-        let mut nodes = graph.subtopologies.iter().flat_map(|subtopology| &subtopology.nodes);
-        let mut stores =
-            graph.global_stores.iter().map(|store| (store.source.node_type, store.processor.node_type));
-        if nodes.any(|node| !(SOURCE..=SINK).contains(&node.node_type))
-            || stores.any(|s| s != (SOURCE, PROCESSOR))
-        {
-            return Err(Refusal::invalid("A node of the topology description has a wrong type."));
-        }
-        let stored = UpdateRequest { topology_description: graph, ..Default::default() };
-        let bytes = encode_versioned(&stored, 0).expect("it was decoded from this version");
-        let value = topology_value(topology, Some(bytes));
+        let value = topology_value(topology, Some(request.bytes));
         if Key::Topology.record_bytes(&self.id, &value) > turn.config.batch_bytes_max {
             if !matches!(self.description, Description::Stored(_)) {
                 self.description = Description::TooLarge;

@@ -47,7 +47,7 @@ impl StreamsGroup {
         }
         self.note_shutdown_request(request);
         let member = self.renew_session(turn, id);
-        member.progress.update(request, &topology, &member.assignment.tasks, turn.now.timer_ms);
+        member.progress.update(beat, &topology, &member.assignment.tasks, turn.now.timer_ms);
 
         is_changed |= self.has_finished_warmup(id, &settings) && self.may_assign(turn, &settings);
         self.update_target(turn, is_changed);

@@ -66,7 +66,8 @@ impl StreamsGroup {
         let assignment = self.sender(request)?.assignment.clone();
         self.note_shutdown_request(request);
         if request.member_epoch == EPOCH_AWAY {
-            // A static member keeps its tasks until its session expires.
+            // A static member keeps its tasks for one more session time-out.
+            self.renew_session(turn, id);
             self.write_assignment(
                 turn,
                 id,

@@ -4,12 +4,12 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use protocol::Str;
+use protocol::messages::StreamsGroupHeartbeatResponse;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::streams_group_describe_response::DescribedGroup;
-use protocol::messages::{StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest};
 
-use super::StreamsHeartbeat;
 use super::status::{StatusCode, summary};
+use super::{StreamsDescription, StreamsHeartbeat};
 use crate::groups::refusal::Refusal;
 use crate::machine::Ticket;
 
@@ -17,7 +17,7 @@ use crate::machine::Ticket;
 pub enum StreamsOperation {
     Heartbeat(Box<StreamsHeartbeat>, Ticket<Result<StreamsResponse, Refusal>>),
     Describe { group: Str, with_description: bool, ticket: Ticket<Result<DescribedGroup, Refusal>> },
-    StoreDescription(StreamsGroupTopologyDescriptionUpdateRequest, Ticket<Result<(), Refusal>>),
+    StoreDescription(StreamsDescription, Ticket<Result<(), Refusal>>),
 }
 
 /// The result of an accepted heartbeat.

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use protocol::messages::StreamsGroupHeartbeatRequest;
 use protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
+use super::StreamsHeartbeat;
 use super::assignor::Store;
 use super::tasks::{Role, TaskId, Tasks, covers, with_role};
 use super::topology::Topology;
@@ -50,16 +50,17 @@ impl Progress {
     /// Takes the offsets of a heartbeat. An absent list is unchanged.
     pub(super) fn update(
         &mut self,
-        request: &StreamsGroupHeartbeatRequest,
+        beat: &StreamsHeartbeat,
         topology: &Topology,
         tasks: &Tasks,
         now_ms: i64,
     ) {
-        if let Some(sent) = &request.task_offsets {
+        self.is_reported &= beat.version >= 1;
+        if let Some(sent) = &beat.request.task_offsets {
             self.is_reported = true;
             self.offsets = read_offsets(sent, topology, tasks);
         }
-        if let Some(sent) = &request.task_end_offsets {
+        if let Some(sent) = &beat.request.task_end_offsets {
             self.end_offsets = read_offsets(sent, topology, tasks);
         }
         if self.warmups.is_empty() {

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use metadata::topic_name;
 use protocol::messages::streams_group_heartbeat_request::TaskIds;
 use protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
-use protocol::messages::{
-    GroupValue, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
-};
+use protocol::messages::{GroupValue, StreamsGroupHeartbeatRequest};
 use protocol::{InternalTopic, Str};
 
 use super::member::MemberMetadata;
@@ -181,15 +179,4 @@ pub fn check_streams_topics(request: &StreamsGroupHeartbeatRequest) -> Result<BT
         }
         None => Ok(names),
     }
-}
-
-/// # Errors
-/// `INVALID_REQUEST` if an id is missing.
-pub fn check_streams_description(
-    request: &StreamsGroupTopologyDescriptionUpdateRequest,
-) -> Result<(), Refusal> {
-    if is_blank(&request.member_id) || is_blank(&request.group_id) {
-        return Err(Refusal::invalid("MemberId or GroupId is empty."));
-    }
-    Ok(())
 }

@@ -121,7 +121,9 @@ fn a_static_process_that_restarts_with_another_process_id_keeps_its_tasks() {
     let before = threads.clone();
     let intruder = Request { member_id: "x".into(), ..static_thread("a1").request() };
     assert_eq!(app.send(intruder).unwrap_err(), ErrorCode::UnreleasedInstanceId);
+    app.0.pass(4_000);
     threads[..4].iter_mut().for_each(|thread| drop(thread.leave(&mut app, -2)));
+    threads[4..].iter_mut().for_each(|thread| drop(thread.beat(&mut app)));
     app.0.pass(44_000);
     for thread in &mut threads[..4] {
         (thread.id, thread.process) = (format!("new {}", thread.id).into(), "new".into());

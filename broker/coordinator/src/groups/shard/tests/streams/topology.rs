@@ -8,6 +8,7 @@ use protocol::messages::streams_group_topology_description_update_request::{
 };
 
 use super::*;
+use crate::groups::streams::StreamsDescription;
 
 const MISMATCH: [i8; 1] = [StatusCode::IncorrectlyPartitionedTopics as i8];
 
@@ -147,6 +148,7 @@ fn send_description(app: &mut App, member: &str, topology_epoch: i32, nodes: usi
         .topology_description
         .subtopologies
         .push(TopologyDescriptionSubtopology { nodes, ..Default::default() });
+    let request = StreamsDescription::new(request).unwrap();
     let result =
         app.0.call(|ticket| GroupOperation::Streams(StreamsOperation::StoreDescription(request, ticket)));
     result.map_err(|refusal| refusal.code)
