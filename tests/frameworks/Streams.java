@@ -10,11 +10,14 @@ import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.common.utils.Bytes;
 import org.apache.kafka.streams.*;
 import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse;
 import org.apache.kafka.streams.kstream.*;
+import org.apache.kafka.streams.processor.StandbyUpdateListener;
+import org.apache.kafka.streams.processor.TaskId;
 import org.apache.kafka.streams.processor.api.*;
 import org.apache.kafka.streams.state.*;
 
@@ -44,10 +47,12 @@ public class Streams {
             return StreamThreadExceptionResponse.SHUTDOWN_CLIENT;
         });
         streams.setStateListener((now, before) -> System.out.println(now));
+        streams.setStandbyUpdateListener(new StandbyLog());
         streams.start();
         end.await();
-        // A member that does not leave would be waited for by the next one.
-        streams.close(CloseOptions.groupMembershipOperation(CloseOptions.GroupMembershipOperation.LEAVE_GROUP));
+        // A member that does not leave would be waited for by the next one. A static member keeps its tasks.
+        if (config.containsKey("group.instance.id")) streams.close();
+        else streams.close(CloseOptions.groupMembershipOperation(CloseOptions.GroupMembershipOperation.LEAVE_GROUP));
         System.out.println("REDELIVERED " + redelivered);
     }
 
@@ -89,6 +94,20 @@ public class Streams {
             return Long.parseLong(value.substring(value.indexOf('@') + 1));
         });
         return builder.<String, String>stream(topic, consumed).processValues(Noticed::new);
+    }
+
+    /** Prints `PROMOTED` when a standby or warm-up task becomes active with its stores open. */
+    static class StandbyLog implements StandbyUpdateListener {
+        @Override
+        public void onUpdateStart(TopicPartition changelog, String store, long offset) { }
+
+        @Override
+        public void onBatchLoaded(TopicPartition changelog, String store, TaskId task, long offset, long size, long end) { }
+
+        @Override
+        public void onUpdateSuspended(TopicPartition changelog, String store, long offset, long end, SuspendReason reason) {
+            System.out.println(reason + " " + changelog);
+        }
     }
 
     /** Passes every record on, and counts those that it has had before. */

@@ -94,7 +94,7 @@ impl Program {
         Program::spawn(runtimes::script().env("KAFKA_HEAP", "-Xms32m -Xmx256m").arg("java").args(args))
     }
 
-    /// Starts the job of `flink` or `spark`, with its temporary files in `dir`.
+    /// Starts an engine of `engines.sh`, with its temporary files in `dir`.
     pub(crate) fn start_engine(engine: &str, dir: &Path, args: &[&str]) -> Program {
         let mut command = Command::new(root().join("tests/frameworks/engines.sh"));
         Program::spawn(command.current_dir(dir).env("TMPDIR", dir).arg(engine).args(args))
@@ -126,7 +126,7 @@ impl Program {
     }
 
     /// Waits until it has ended. What it printed.
-    pub(crate) fn await_end(mut self) -> String {
+    fn await_end(mut self) -> String {
         let deadline = Instant::now() + WITHIN;
         while self.child.try_wait().expect("its state can be asked").is_none() {
             assert!(Instant::now() < deadline, "it does not stop:\n{}", self.log());

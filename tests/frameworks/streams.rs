@@ -8,6 +8,7 @@
 //! expected pair must appear at least once, and no other pair may appear.
 
 mod exactly_once;
+mod groups;
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -16,6 +17,7 @@ use tests::process::{Node, root, runtimes};
 
 use crate::program::{Producer, Program, SETTINGS, counted, create_topics, eventually, is_long, read};
 
+const TOPICS: &[&str] = &["lines", "counts", "left", "right", "joined"];
 const WINDOW_MS: u64 = 10_000;
 const HOUR_MS: u64 = 3_600_000;
 const KEYS: u64 = 5;
@@ -103,10 +105,19 @@ fn joined(bootstrap: &str) -> BTreeMap<String, usize> {
 }
 
 fn start(node: &Node, settings: &[&str]) -> Program {
+    start_version(node, None, settings)
+}
+
+/// `version` selects an older release of Kafka Streams.
+fn start_version(node: &Node, version: Option<&str>, settings: &[&str]) -> Program {
     let source = root().join("tests/frameworks/Streams.java");
     let state = format!("state.dir={}", node.dir.path().join("streams").display());
     let args = [source.to_str().expect("a UTF-8 path"), &node.bootstrap(), &state];
-    Program::start(&[&args, settings].concat())
+    let args = [&args, settings].concat();
+    match version {
+        Some(version) => Program::start_engine(&format!("streams-{version}"), node.dir.path(), &args),
+        None => Program::start(&args),
+    }
 }
 
 /// Ends the application; how many records came to it again.
@@ -147,7 +158,7 @@ fn streams_counts_words_and_joins_windows_over_kill_9() {
     let (lines, kills) = if is_long() { (4_000, 5) } else { (400, 1) };
     let mut node = Node::start(SETTINGS);
     let b = node.bootstrap();
-    create_topics(&node, 2, &["lines", "counts", "left", "right", "joined"]);
+    create_topics(&node, 2, TOPICS);
     let mut inputs = Inputs::new();
 
     let app = start(&node, &[]);
@@ -182,17 +193,4 @@ fn streams_counts_words_and_joins_windows_over_kill_9() {
     }
     eventually("the counts go on", || counts(&b), |counts| *counts == right);
     assert_eq!(redelivered(app), 0);
-}
-
-/// Weir does not support streams groups, and the application learns that immediately.
-#[test]
-fn streams_groups_are_rejected() {
-    if !runtimes::have("kafka") {
-        return;
-    }
-    let node = Node::start(SETTINGS);
-    create_topics(&node, 2, &["lines", "counts", "left", "right", "joined"]);
-    let log = start(&node, &["group.protocol=streams"]).await_end();
-    let error = "The cluster does not support the STREAMS group protocol";
-    assert!(log.lines().any(|line| line.starts_with("FAILED") && line.contains(error)), "{log}");
 }

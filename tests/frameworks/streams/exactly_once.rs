@@ -6,7 +6,7 @@ use std::path::Path;
 
 use tests::process::{CLUSTER_ID, Node, runtimes};
 
-use super::{Inputs, start};
+use super::{Inputs, TOPICS, start};
 use crate::program::{
     Producer, SETTINGS, await_records, create_topics, eventually, is_long, read, read_uncommitted,
 };
@@ -25,7 +25,7 @@ const APPLICATION: &[&str] =
     &["processing.guarantee=exactly_once_v2", "replication.factor=-1", "group.instance.id=only"];
 
 /// Sends more input, with the word `hold` in the middle.
-fn send(bootstrap: &str, inputs: &mut Inputs) {
+pub(super) fn send(bootstrap: &str, inputs: &mut Inputs) {
     let lines = if is_long() { 1_000 } else { 100 };
     inputs.send_events(bootstrap, lines as u64 / 4);
     let from = inputs.lines.len();
@@ -37,7 +37,7 @@ fn send(bootstrap: &str, inputs: &mut Inputs) {
 }
 
 /// Blocks the application in a transaction until `hold` is deleted. Returns an output record of that transaction.
-fn hold_in_transaction(bootstrap: &str, inputs: &mut Inputs, hold: &Path) -> String {
+pub(super) fn hold_in_transaction(bootstrap: &str, inputs: &mut Inputs, hold: &Path) -> String {
     std::fs::write(hold, "").unwrap();
     send(bootstrap, inputs);
     let record = format!("hold {}", inputs.words()["hold"]);
@@ -50,7 +50,7 @@ fn times_written(bootstrap: &str, record: &str) -> usize {
     read_uncommitted(bootstrap, "counts", "%k %s").iter().filter(|found| *found == record).count()
 }
 
-fn await_exact_output(bootstrap: &str, inputs: &Inputs) {
+pub(super) fn await_exact_output(bootstrap: &str, inputs: &Inputs) {
     let counts = |(word, total)| (1..=total).map(move |count| format!("{word} {count}"));
     await_records(
         bootstrap,
@@ -72,7 +72,7 @@ fn streams_processes_each_record_once_across_kill_9() {
         vec![Node::start(SETTINGS)]
     };
     let b = Node::bootstrap_of(&nodes);
-    create_topics(&nodes[0], 2, &["lines", "counts", "left", "right", "joined"]);
+    create_topics(&nodes[0], 2, TOPICS);
     let hold = nodes[0].dir.path().join("hold");
     let mut inputs = Inputs::new();
     let mut app = start(&nodes[0], APPLICATION);
