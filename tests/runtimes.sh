@@ -6,6 +6,7 @@
 #   tests/runtimes.sh client NAME ARG... runs tests/clients' scenario: java, java-rolling, librdkafka, aiokafka, franz-go, kafkajs;
 #                                        with -access behind its name a client only logs in, by each mechanism
 #                                        NAME-transactions reads commands: java, java-2.8, java-2.1, librdkafka, franz-go
+#                                        NAME-share reads commands: java, java-4.3, java-4.2, librdkafka, franz-go
 #   tests/runtimes.sh kafka TOOL ARG...  runs one of Kafka's tools, e.g. kafka topics --list ...
 #   tests/runtimes.sh kafka-tools        runs many of them in one JVM, as kafka_tools/Driver.java says
 #   tests/runtimes.sh kafka-node FILE    formats the log.dirs of a server.properties if they are new, and becomes a Kafka node on it
@@ -25,12 +26,18 @@ jars=$cache/kafka-$KAFKA_VERSION
 OLD_KAFKA_VERSION=2.1.1
 old_jars=$cache/kafka-$OLD_KAFKA_VERSION
 clients=$cache/clients
-# A Java client from 2021.
-CLIENT_2021_VERSION=2.8.1
-client_2021=$clients/java/kafka-clients-$CLIENT_2021_VERSION.jar
+# Earlier Java clients: one from 2021, and those with share consumers.
+JAVA_CLIENT_VERSIONS=(2.8.1 4.2.0 4.3.1)
 
 say() { echo "runtimes: $*" >&2; }
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
+
+java_client() { echo "$clients/java/kafka-clients-$1.jar"; }
+
+has_java_clients() {
+  local version
+  for version in "${JAVA_CLIENT_VERSIONS[@]}"; do [ -e "$(java_client "$version")" ] || return 1; done
+}
 
 install_packages() {
   local want=()
@@ -39,7 +46,7 @@ install_packages() {
   python3 -c 'import venv, ensurepip' 2>/dev/null || want+=(python3-venv)
   command -v curl >/dev/null || want+=(curl)
   command -v npm >/dev/null || want+=(nodejs npm)
-  { has_kafka && [ -e "$old_jars/.done" ] && [ -e "$client_2021" ]; } || command -v mvn >/dev/null || want+=(maven)
+  { has_kafka && [ -e "$old_jars/.done" ] && has_java_clients; } || command -v mvn >/dev/null || want+=(maven)
   # tests/faults cuts links, fails disks and sets clocks wrong.
   command -v iptables >/dev/null || want+=(iptables)
   command -v ip >/dev/null || want+=(iproute2)
@@ -121,13 +128,14 @@ END
 
 # Each is made anew when its list of packages changes.
 fetch_clients() {
-  local list
+  local list version
   mkdir -p "$clients"
-  if [ ! -e "$client_2021" ]; then
-    say "fetching the Java client $CLIENT_2021_VERSION"
-    mvn -q -B -f "$old_jars/pom.xml" dependency:copy -Dartifact="org.apache.kafka:kafka-clients:$CLIENT_2021_VERSION" \
+  for version in "${JAVA_CLIENT_VERSIONS[@]}"; do
+    [ -e "$(java_client "$version")" ] && continue
+    say "fetching the Java client $version"
+    mvn -q -B -f "$old_jars/pom.xml" dependency:copy -Dartifact="org.apache.kafka:kafka-clients:$version" \
       -DoutputDirectory="$clients/java" >&2
-  fi
+  done
   list=$here/clients/python/requirements.txt
   if ! cmp -s "$list" "$clients/python/.done"; then
     say "fetching the clients of Python: confluent-kafka, aiokafka"
@@ -168,10 +176,15 @@ run_client() {
     franz-go-access) exec "$clients/go/access" "$@" ;;
     kafkajs-access) NODE_PATH=$clients/javascript/node_modules exec node "$here/clients/javascript/access.js" "$@" ;;
     java-transactions) jvm "$here/clients/java/Transactions.java" "$@" ;;
-    java-2.8-transactions) class_path="$client_2021:$old_jars/libs/*" jvm "$here/clients/java/Transactions.java" "$@" ;;
+    java-2.8-transactions) class_path="$(java_client 2.8.1):$old_jars/libs/*" jvm "$here/clients/java/Transactions.java" "$@" ;;
     java-2.1-transactions) class_path="$old_jars/libs/*" jvm "$here/clients/java/Transactions.java" "$@" ;;
     librdkafka-transactions) exec "$clients/python/bin/python" "$here/clients/python/librdkafka_transactions.py" "$@" ;;
     franz-go-transactions) exec "$clients/go/transactions" "$@" ;;
+    java-share) jvm "$here/clients/java/Share.java" "$@" ;;
+    java-4.3-share) class_path="$(java_client 4.3.1):$jars/libs/*" jvm "$here/clients/java/Share.java" "$@" ;;
+    java-4.2-share) class_path="$(java_client 4.2.0):$jars/libs/*" jvm "$here/clients/java/Share.java" "$@" ;;
+    librdkafka-share) exec "$clients/python/bin/python" "$here/clients/python/librdkafka_share.py" "$@" ;;
+    franz-go-share) exec "$clients/go/share" "$@" ;;
     *) say "no such client: $name"; exit 2 ;;
   esac
 }
@@ -209,7 +222,7 @@ case ${1:-} in
     case ${2:-} in
       kcat) command -v kcat >/dev/null ;;
       kafka | java | java-rolling) command -v javac >/dev/null && has_kafka ;;
-      java-2.8) command -v javac >/dev/null && [ -e "$client_2021" ] ;;
+      java-2.8 | java-4.2 | java-4.3) command -v javac >/dev/null && has_java_clients ;;
       old-kafka | java-2.1) command -v javac >/dev/null && [ -e "$old_jars/.done" ] ;;
       librdkafka | aiokafka) [ -e "$clients/python/.done" ] ;;
       franz-go) [ -e "$clients/go/.done" ] ;;
@@ -227,5 +240,5 @@ case ${1:-} in
     ;;
   java) shift; jvm "$@" ;;
   python) shift; exec "$clients/python/bin/python" "$@" ;;
-  *) sed -n '2,15p' "$0" >&2; exit 2 ;;
+  *) sed -n '2,16p' "$0" >&2; exit 2 ;;
 esac

@@ -1,6 +1,7 @@
 //! Runs a real `weir server` process on free ports. A test can kill it, and it stops when the test ends.
 
 mod client;
+pub mod requests;
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -9,7 +10,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-pub use client::TransactionalClient;
+pub use client::{ClientProcess, ClientProcess as TransactionalClient};
 
 use crate::archive;
 

@@ -1,6 +1,8 @@
 //! Clients of five languages against one node each, with a `kill -9` in the middle. See `tests/clients/README.md`.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+#[path = "clients/share_groups.rs"]
+mod share_groups;
 #[path = "clients/transactions.rs"]
 mod transactions;
 

@@ -1,4 +1,6 @@
-//! Drives transactional producers in a real client library. `tests/clients/README.md` lists the commands.
+//! Drives transactional producers or share consumers in a real client library.
+//!
+//! `tests/clients/README.md` lists the commands.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Stdio};
@@ -11,18 +13,27 @@ use super::runtimes;
 const RESPONSE_WITHIN: Duration = Duration::from_secs(150);
 
 /// A client process that runs one command at a time. Dropping it kills the process.
-pub struct TransactionalClient {
+pub struct ClientProcess {
     pub library: &'static str,
     child: Child,
     responses: Receiver<String>,
     log: tempfile::NamedTempFile,
 }
 
-impl TransactionalClient {
-    /// `library` is a client name of `tests/runtimes.sh`.
-    pub fn start(library: &'static str, bootstrap: &str) -> TransactionalClient {
+impl ClientProcess {
+    /// Starts the program with transactional producers. `library` is a client name of `tests/runtimes.sh`.
+    pub fn start(library: &'static str, bootstrap: &str) -> ClientProcess {
+        ClientProcess::spawn(library, "transactions", bootstrap)
+    }
+
+    /// Starts the program with share consumers.
+    pub fn share_consumers(library: &'static str, bootstrap: &str) -> ClientProcess {
+        ClientProcess::spawn(library, "share", bootstrap)
+    }
+
+    fn spawn(library: &'static str, program: &str, bootstrap: &str) -> ClientProcess {
         let log = tempfile::NamedTempFile::new().expect("a temporary file");
-        let mut command = runtimes::client(&format!("{library}-transactions"), &[bootstrap]);
+        let mut command = runtimes::client(&format!("{library}-{program}"), &[bootstrap]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log.reopen().expect("the file exists"));
         let mut child = command.spawn().expect("the client starts");
         let output = BufReader::new(child.stdout.take().expect("the output is piped"));
@@ -30,7 +41,7 @@ impl TransactionalClient {
         std::thread::spawn(move || {
             output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
-        TransactionalClient { library, child, responses, log }
+        ClientProcess { library, child, responses, log }
     }
 
     /// Runs commands, separated by `; `, and returns the result of the last one or the first error.
@@ -62,7 +73,7 @@ impl TransactionalClient {
     }
 }
 
-impl Drop for TransactionalClient {
+impl Drop for ClientProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -1,0 +1,102 @@
+//! Sends requests that are written as JSON to a node of either system.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use protocol::header::{RequestHeader, decode_response_header};
+use protocol::{ApiKey, Decoder, Encoder, value};
+use serde_json::Value as Json;
+
+use super::Server;
+
+const WITHIN: Duration = Duration::from_secs(120);
+
+/// Puts the length in front of a request.
+pub fn frame(body: &[u8]) -> Vec<u8> {
+    let mut all = (body.len() as u32).to_be_bytes().to_vec();
+    all.extend_from_slice(body);
+    all
+}
+
+/// Sends the requests in their newest version on one connection, without waiting for the responses in between.
+pub fn ask_all(
+    node: &dyn Server,
+    key: ApiKey,
+    bodies: impl ExactSizeIterator<Item = Json>,
+    each: impl FnMut(Json),
+) {
+    let connection = TcpStream::connect(("127.0.0.1", node.port())).expect("the node listens");
+    exchange(&connection, key, bodies, each);
+}
+
+/// Sends one request on a connection that stays open.
+pub fn ask(connection: &TcpStream, key: ApiKey, body: Json) -> Json {
+    let mut response = Json::Null;
+    exchange(connection, key, [body].into_iter(), |one| response = one);
+    response
+}
+
+fn exchange(
+    connection: &TcpStream,
+    key: ApiKey,
+    bodies: impl ExactSizeIterator<Item = Json>,
+    mut each: impl FnMut(Json),
+) {
+    // Produce 13 needs topic ids.
+    let version = if key == ApiKey::Produce { 12 } else { *key.stable_versions().end() };
+    let [request, response] =
+        ["request", "response"].map(|kind| value::of_key(key, kind).expect("the key has both messages"));
+    let (count, mut frames) = (bodies.len(), Vec::new());
+    for body in bodies {
+        let mut out = Encoder::new();
+        RequestHeader { key, version, correlation_id: 0, client_id: None }
+            .encode(&mut out)
+            .expect("the header is valid");
+        value::encode(
+            request,
+            &value::from_json(request, &body, version).expect("the fields exist"),
+            &mut out,
+            version,
+        )
+        .expect("the request is valid");
+        frames.extend(frame(&out.into_bytes().expect("it is in memory")));
+    }
+    let mut peer = connection.try_clone().expect("the socket is open");
+    peer.set_read_timeout(Some(WITHIN)).expect("a time-out can be set");
+    let mut responses = std::io::BufReader::new(connection);
+    std::thread::spawn(move || peer.write_all(&frames));
+    for _ in 0..count {
+        let mut length = [0; 4];
+        responses.read_exact(&mut length).expect("the node responds");
+        let mut bytes = vec![0; u32::from_be_bytes(length) as usize];
+        responses.read_exact(&mut bytes).expect("the response is complete");
+        let mut input = Decoder::new(bytes.into());
+        decode_response_header(&mut input, key, version).expect("the header is valid");
+        each(value::to_json(
+            response,
+            &value::decode(response, &mut input, version).expect("the response is valid"),
+            version,
+        ));
+    }
+}
+
+/// Repeats a request until its response has the value at the JSON pointer.
+pub fn ask_until(
+    node: &dyn Server,
+    key: ApiKey,
+    body: &Json,
+    pointer: &str,
+    wanted: impl Into<Json>,
+) -> Json {
+    let (deadline, wanted) = (Instant::now() + WITHIN, wanted.into());
+    loop {
+        let mut response = Json::Null;
+        ask_all(node, key, [body.clone()].into_iter(), |one| response = one);
+        if response.pointer(pointer) == Some(&wanted) {
+            return response;
+        }
+        assert!(Instant::now() < deadline, "{key} {pointer} is not {wanted}: {response}\n{}", node.log());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
