@@ -102,10 +102,10 @@ public class Streams {
         public void onUpdateStart(TopicPartition changelog, String store, long offset) { }
 
         @Override
-        public void onBatchLoaded(TopicPartition changelog, String store, TaskId task, long offset, long size, long end) { }
+        public void onBatchLoaded(TopicPartition changelog, String store, TaskId task, long at, long size, long end) { }
 
         @Override
-        public void onUpdateSuspended(TopicPartition changelog, String store, long offset, long end, SuspendReason reason) {
+        public void onUpdateSuspended(TopicPartition changelog, String store, long at, long end, SuspendReason reason) {
             System.out.println(reason + " " + changelog);
         }
     }

@@ -32,8 +32,8 @@ pub use groups::share::operation::{
     DeletedTopics, PartitionErrors, ShareHeartbeat, ShareOperation, ShareStateChange, StartOffsets,
 };
 pub use groups::streams::{
-    StreamsConfig, StreamsDeadline, StreamsHeartbeat, StreamsOperation, StreamsResponse,
-    check_streams_description, check_streams_topics,
+    StreamsConfig, StreamsDeadline, StreamsDescription, StreamsHeartbeat, StreamsOperation, StreamsResponse,
+    check_streams_topics,
 };
 pub use groups::timing::TimingConfig;
 pub use groups::turn::Deadline;

@@ -73,7 +73,8 @@ public class Pauses {
         Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "batch.size", 1 << 18);
         try (Admin admin = Admin.create(config)) {
             admin.createTopics(List.of(new NewTopic(TOPIC, PARTITIONS, (short) 1))).all().get();
-            var standbys = new AlterConfigOp(new ConfigEntry("streams.num.standby.replicas", "1"), AlterConfigOp.OpType.SET);
+            var entry = new ConfigEntry("streams.num.standby.replicas", "1");
+            var standbys = new AlterConfigOp(entry, AlterConfigOp.OpType.SET);
             var group = new ConfigResource(ConfigResource.Type.GROUP, GROUP);
             admin.incrementalAlterConfigs(Map.of(group, List.of(standbys))).all().get();
         }
@@ -135,7 +136,8 @@ public class Pauses {
 
     static Process start(String bootstrap, String directory) throws IOException {
         Process instance = new ProcessBuilder("java", "-Xmx512m", "-XX:+UseSerialGC",
-            "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-Djava.io.tmpdir=" + System.getProperty("java.io.tmpdir"),
+            "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+            "-Djava.io.tmpdir=" + System.getProperty("java.io.tmpdir"),
             "-cp", System.getProperty("java.class.path"), System.getProperty("jdk.launcher.sourcefile"),
             "instance", bootstrap, directory).redirectError(ProcessBuilder.Redirect.INHERIT).start();
         Stream<String[]> counts = instance.inputReader().lines().filter(line -> line.startsWith(PROBE))

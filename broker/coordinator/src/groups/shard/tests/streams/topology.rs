@@ -193,7 +193,9 @@ proptest! {
     fn a_random_topology_needs_at_most_one_round_of_topic_creation(
         mut topology in prop::collection::vec(any_subtopology(), 0..5),
     ) {
-        topology.iter_mut().enumerate().for_each(|(id, subtopology)| subtopology.subtopology_id = id.to_string().into());
+        for (id, subtopology) in topology.iter_mut().enumerate() {
+            subtopology.subtopology_id = id.to_string().into();
+        }
         let first = join_new(topology.clone());
         if let Err(code) = first {
             prop_assert_eq!(code, ErrorCode::StreamsInvalidTopology);
