@@ -225,7 +225,7 @@ fn process(
 
 #[cfg(test)]
 mod tests {
-    use protocol::Offset;
+    use protocol::ids::Offset;
 
     use super::*;
 
