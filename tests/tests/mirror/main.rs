@@ -14,6 +14,7 @@ mod compacted;
 mod complete;
 mod cut_link;
 mod divergence;
+mod group_types;
 mod live;
 mod maker;
 mod moved_groups;

@@ -1,0 +1,102 @@
+//! Tests that share groups and streams groups move from Kafka with their offsets, and back again.
+
+use std::process::Command;
+
+use protocol::ApiKey;
+use serde_json::{Value, json};
+use tests::kafka::Kafka;
+use tests::process::requests::ask_until;
+use tests::process::{Node, Server, runtimes, weir_binary};
+
+use super::{is_copied, source_file, until, weir};
+
+const START_OFFSET: &str = "/groups/0/topics/0/partitions/0/startOffset";
+
+fn set_start_offset(server: &dyn Server, group: &str, offset: i64) {
+    let topic = json!({"topicName": "orders", "partitions": [{"partitionIndex": 0, "startOffset": offset}]});
+    let request = json!({"groupId": group, "topics": [topic]});
+    ask_until(server, ApiKey::AlterShareGroupOffsets, &request, "/responses/0/partitions/0/errorCode", 0);
+    await_start_offset(server, group, offset);
+}
+
+fn await_start_offset(server: &dyn Server, group: &str, offset: i64) {
+    let request = json!({"groups": [{"groupId": group, "topics": null}]});
+    ask_until(server, ApiKey::DescribeShareGroupOffsets, &request, START_OFFSET, offset);
+}
+
+/// A member joins and leaves. This converts an empty classic group.
+fn visit_streams_group(server: &dyn Server) {
+    let topology = json!({"subtopologies": [{"subtopologyId": "0", "sourceTopics": ["orders"]}]});
+    let join = json!({"groupId": "app", "memberId": "m", "processId": "p", "rebalanceTimeoutMs": 1000,
+        "topology": topology, "activeTasks": [], "standbyTasks": [], "warmupTasks": []});
+    for request in [join, json!({"groupId": "app", "memberId": "m", "memberEpoch": -1})] {
+        ask_until(server, ApiKey::StreamsGroupHeartbeat, &request, "/errorCode", 0);
+    }
+}
+
+fn commit(bootstrap: &str, offset: &str) {
+    weir(
+        bootstrap,
+        &["group", "reset-offsets", "app", "--topic", "orders", "--to-offset", offset, "--execute"],
+    )
+    .out();
+}
+
+fn await_committed(server: &dyn Server, offset: i64) {
+    let request = json!({"groups": [{"groupId": "app", "topics": null}]});
+    ask_until(
+        server,
+        ApiKey::OffsetFetch,
+        &request,
+        "/groups/0/topics/0/partitions/0/committedOffset",
+        offset,
+    );
+}
+
+#[test]
+fn share_and_streams_groups_keep_their_offsets_through_a_cut_over_and_a_rollback() {
+    if !runtimes::have("kafka") {
+        return;
+    }
+    let settings = [
+        "offsets.topic.replication.factor=1",
+        "offsets.topic.num.partitions=1",
+        "share.coordinator.state.topic.replication.factor=1",
+        "share.coordinator.state.topic.min.isr=1",
+        "share.coordinator.state.topic.num.partitions=1",
+    ];
+    let (mut kafka, node) = (Kafka::launch(&settings), Node::start(&settings));
+    kafka.await_ready();
+    let (there, here) = (format!("127.0.0.1:{}", kafka.port()), node.bootstrap());
+    weir(&there, &["topic", "create", "orders", "-p", "1"]).out();
+    let mut produce = Command::new(weir_binary());
+    produce.args(["produce", "orders", "-b", &there]);
+    runtimes::run(produce, "record\n".repeat(100).as_bytes());
+    commit(&there, "20");
+    visit_streams_group(&kafka);
+    set_start_offset(&kafka, "queue", 30);
+
+    let from = source_file(node.dir.path(), &there);
+    weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "orders"]).out();
+    until("the topic is copied", || is_copied(&here, "m", 1));
+    await_committed(&node, 20);
+    await_start_offset(&node, "queue", 30);
+
+    // The first member of a group waits for its offsets, even if it joins before the next periodic copy.
+    set_start_offset(&kafka, "early", 40);
+    let first = weir(&here, &["consume", "orders", "--share", "early", "-n", "1", "-o", "json"]).out();
+    assert_eq!(serde_json::from_str::<Value>(&first).unwrap()["offset"], 40);
+
+    // Nothing is copied after the cut-over, so it must wait for this offset.
+    set_start_offset(&kafka, "queue", 50);
+    weir(&here, &["mirror", "cutover", "m", "--from", &from, "--still", "1"]).out();
+    await_start_offset(&node, "queue", 50);
+    await_start_offset(&node, "early", 41);
+    visit_streams_group(&node);
+    await_committed(&node, 20);
+
+    commit(&here, "60");
+    weir(&here, &["mirror", "rollback", "m", "--from", &from, "--topic", "orders"]).out();
+    await_committed(&kafka, 60);
+    await_start_offset(&kafka, "early", 41);
+}

@@ -1,0 +1,143 @@
+//! Compares the offsets of groups in both clusters before a cut-over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use metadata::Mirror;
+use protocol::Str;
+use wire::client::{CommittedOffset, NamedPartition};
+
+use crate::client::Client;
+use crate::groups::{self, Listed};
+use crate::patience::Patience;
+
+/// Group offsets are copied every few seconds, so a longer wait does not help.
+const GROUPS_WITHIN: Duration = Duration::from_secs(30);
+/// The assignment epoch of a share group that has never had a member.
+const UNASSIGNED_EPOCH: i32 = 1;
+
+/// Waits until groups have the same offsets here as at the source. Returns notes on groups that have moved here
+/// already.
+pub(super) async fn await_copied(
+    client: &Client,
+    source: &Client,
+    mirror: &Mirror,
+    topics: &BTreeSet<Str>,
+) -> Result<Vec<String>, String> {
+    let here = groups::listed(client, &[], &[]).await?;
+    let mut groups = groups::listed(source, &[], &[]).await?;
+    groups.retain(|group| group.has_positions() && mirror.has_group(&group.name));
+    let clock = client.host.clock();
+    let deadline = Patience { asked: Some(GROUPS_WITHIN) }.deadline(clock.now());
+    let mut notes = Vec::new();
+    for listed in groups {
+        let group = Str::from(listed.name.as_str());
+        let has_moved = match here.binary_search_by(|local| local.name.cmp(&listed.name)) {
+            Ok(index) => has_had_members(client, &here[index]).await?,
+            Err(_) => false,
+        };
+        loop {
+            let begun = clock.now();
+            let mut there = listed.positions(source).await?;
+            there.retain(|(topic, _), _| topics.contains(topic));
+            if there.is_empty() {
+                break;
+            }
+            let here = listed.positions(client).await?;
+            let Some(difference) = GroupDifference::of(&there, &here) else { break };
+            if has_moved {
+                notes.extend(difference.note(&group));
+                break;
+            }
+            if !deadline.pause(clock, clock.now() - begun).await {
+                // A client that assigns its partitions itself commits without being a member.
+                match difference.here > difference.there {
+                    true => break,
+                    false => return Err(difference.obstacle(&group)),
+                }
+            }
+        }
+    }
+    Ok(notes)
+}
+
+async fn has_had_members(client: &Client, group: &Listed) -> Result<bool, String> {
+    if !group.is_share() {
+        // Only members set a protocol.
+        return Ok(!group.protocol().is_empty());
+    }
+    let described = groups::describe::describe(client, &group.name).await?;
+    Ok(described.and_then(|group| group.assignment_epoch) > Some(UNASSIGNED_EPOCH))
+}
+
+/// A partition whose committed offset differs between the clusters, preferably one where the source is ahead.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct GroupDifference {
+    partition: NamedPartition,
+    there: i64,
+    /// The local committed offset, or -1 if there is none.
+    here: i64,
+}
+
+impl GroupDifference {
+    fn of(
+        there: &BTreeMap<NamedPartition, CommittedOffset>,
+        here: &BTreeMap<NamedPartition, CommittedOffset>,
+    ) -> Option<GroupDifference> {
+        let all = there.iter().map(|(partition, committed)| GroupDifference {
+            partition: partition.clone(),
+            there: committed.offset,
+            here: here.get(partition).map_or(-1, |here| here.offset),
+        });
+        all.filter(|one| one.here != one.there).min_by_key(|one| one.here > one.there)
+    }
+
+    /// A note if a group that already runs in this cluster is behind its offset at the source.
+    fn note(&self, group: &Str) -> Option<String> {
+        let ((topic, partition), there, here) = (&self.partition, self.there, self.here);
+        (here < there).then(|| match here {
+            -1 => format!(
+                "group {group} already runs in this cluster and has no committed offset for {topic}-{partition}; its offset at the source is {there}"
+            ),
+            _ => format!(
+                "group {group} already runs in this cluster and continues at offset {here} of \
+                 {topic}-{partition}; its offset at the source is {there}"
+            ),
+        })
+    }
+
+    fn obstacle(&self, group: &Str) -> String {
+        let ((topic, partition), there, here) = (&self.partition, self.there, self.here);
+        let here = if here < 0 { "none".to_owned() } else { here.to_string() };
+        format!(
+            "group {group} has committed offset {there} of {topic}-{partition} at the source, but the copy \
+             has {here}: check the broker logs of this cluster, or use --without-groups to cut over without \
+             waiting for groups"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn offsets(all: &[(i32, i64)]) -> BTreeMap<NamedPartition, CommittedOffset> {
+        let committed = |offset| CommittedOffset { offset, leader_epoch: -1, metadata: Str::default() };
+        all.iter().map(|(partition, offset)| ((Str::from("t"), *partition), committed(*offset))).collect()
+    }
+
+    #[test]
+    fn a_group_that_is_further_here_needs_no_word_and_one_that_is_behind_does() {
+        let found = |there: &[_], here: &[_]| GroupDifference::of(&offsets(there), &offsets(here));
+        assert_eq!(found(&[(0, 5)], &[(0, 5), (1, 7)]), None);
+        let further = found(&[(0, 5)], &[(0, 9)]).expect("they differ");
+        assert_eq!((further.here, further.note(&Str::from("g"))), (9, None));
+        let behind = found(&[(0, 5), (1, 8)], &[(0, 9), (1, 2)]).expect("they differ");
+        assert_eq!((behind.partition.1, behind.there, behind.here), (1, 8, 2), "the one that matters");
+        assert!(
+            behind.note(&Str::from("g")).is_some_and(|note| note.contains("continues at offset 2 of t-1"))
+        );
+        let lacking = found(&[(0, 5)], &[]).expect("they differ");
+        assert!(lacking.obstacle(&Str::from("g")).contains("the copy has none"));
+    }
+}
