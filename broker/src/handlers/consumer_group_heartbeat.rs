@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use coordinator::{ClientRights, ConsumerHeartbeat, GroupOperation, Refusal, check_consumer_heartbeat};
+use coordinator::{ClientRights, ConsumerHeartbeat, GroupOperation, check_consumer_heartbeat};
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::coordinators::response_of;
+use crate::group_coordinator::{GroupError, accepted};
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -18,14 +18,14 @@ pub async fn handle(
 ) -> Reply<ConsumerGroupHeartbeatResponse> {
     let group = request.group_id.clone();
     if let Err(error) = broker.groups.check_serves_consumers() {
-        return Reply::Now(refused(error, None));
+        return Reply::Now(refused(error));
     }
     if !cx.allowed(Operation::Read, Resource::group(&group)) {
-        return Reply::Now(refused(ErrorCode::GroupAuthorizationFailed, None));
+        return Reply::Now(refused(ErrorCode::GroupAuthorizationFailed));
     }
     let names = request.subscribed_topic_names.iter().flatten();
     if names.into_iter().any(|name| !cx.allowed(Operation::Describe, Resource::topic(name))) {
-        return Reply::Now(refused(ErrorCode::TopicAuthorizationFailed, None));
+        return Reply::Now(refused(ErrorCode::TopicAuthorizationFailed));
     }
     // A member joins with epoch 0.
     let is_new = request.member_epoch == 0;
@@ -41,32 +41,21 @@ pub async fn handle(
             address: cx.client_ip(),
         }),
     };
-    if let Err(Refusal { code, message }) = check_consumer_heartbeat(&beat, broker.groups.config()) {
-        return Reply::Now(refused(code, Some(message.into())));
+    if let Err(refusal) = check_consumer_heartbeat(&beat, broker.groups.config()) {
+        return Reply::Now(refused(refusal));
     }
     let operation = |ticket| GroupOperation::ConsumerHeartbeat(beat, ticket);
     if let Some(admission) = is_new.then(|| broker.mirrors.admission(&group)).flatten() {
         return Reply::later(async move {
             let pending = admission.await.and_then(|()| broker.groups.submit(&group, operation));
-            to_response(response_of(pending).await)
+            accepted(pending).await.unwrap_or_else(refused)
         });
     }
-    match broker.groups.submit(&group, operation) {
-        Ok(answer) => Reply::later(async move { to_response(answer.await) }),
-        Err(error) => Reply::Now(refused(error, None)),
-    }
+    let pending = broker.groups.submit(&group, operation);
+    Reply::later(async move { accepted(pending).await.unwrap_or_else(refused) })
 }
 
-fn to_response(
-    answer: Result<Result<ConsumerGroupHeartbeatResponse, Refusal>, ErrorCode>,
-) -> ConsumerGroupHeartbeatResponse {
-    match answer {
-        Ok(Ok(response)) => response,
-        Ok(Err(Refusal { code, message })) => refused(code, Some(message.into())),
-        Err(error) => refused(error, None),
-    }
-}
-
-fn refused(error: ErrorCode, error_message: Option<Str>) -> ConsumerGroupHeartbeatResponse {
-    ConsumerGroupHeartbeatResponse { error_code: error.code(), error_message, ..Default::default() }
+fn refused(error: impl Into<GroupError>) -> ConsumerGroupHeartbeatResponse {
+    let GroupError { error_code, error_message } = error.into();
+    ConsumerGroupHeartbeatResponse { error_code, error_message, ..Default::default() }
 }
