@@ -12,6 +12,7 @@ mod start;
 use protocol::batch::Record;
 
 use super::topics::tabbed_page;
+use crate::messages::HEADERS_MAX;
 use crate::messages::decode::{Decoded, Schemas};
 use crate::prelude::*;
 use crate::topic::Topic;
@@ -60,7 +61,9 @@ fn cells(record: &Record, schemas: &mut Schemas) -> Markup {
         td.value { div { (content::inline(&value)) } }
         td.format.muted {
             @if value.size_bytes > 0 { (content::description(&value)) }
-            @if !record.headers.is_empty() { div { (format::counted(record.headers.len(), "header")) } }
+            @if let Some(problem) = &value.problem { div title=(problem) { "not decoded" } }
+            @if record.headers.len() > HEADERS_MAX { div { "over " (format::counted(HEADERS_MAX, "header")) } }
+            @else if !record.headers.is_empty() { div { (format::counted(record.headers.len(), "header")) } }
         }
     }
 }
