@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use tests::process::{Node, TransactionalClient};
+use tests::process::{ClientProcess, Node};
 
 use crate::program::{Program, SETTINGS, await_records, create_topics, eventually};
 
 /// Opens a transaction with records in both partitions of `input`, and returns their values.
-fn begin(client: &mut TransactionalClient, producer: &str, prefix: &str) -> Vec<String> {
+fn begin(client: &mut ClientProcess, producer: &str, prefix: &str) -> Vec<String> {
     client.run(&format!("begin {producer}"));
     let values: Vec<String> = (0..10).map(|n| format!("{prefix}-{n}")).collect();
     for (n, value) in values.iter().enumerate() {
@@ -17,7 +17,7 @@ fn begin(client: &mut TransactionalClient, producer: &str, prefix: &str) -> Vec<
 }
 
 /// Commits one transaction between two aborted ones, and returns the committed values.
-fn commit_between_aborts(client: &mut TransactionalClient, prefix: &str) -> Vec<String> {
+fn commit_between_aborts(client: &mut ClientProcess, prefix: &str) -> Vec<String> {
     begin(client, "b", "aborted");
     let values = begin(client, "a", prefix);
     client.run("abort b; commit a");
@@ -40,7 +40,7 @@ fn spark_copies_only_committed_records_and_restarts_from_its_checkpoint() {
     create_topics(&node, 2, &["input", "output"]);
     let dir = tempfile::tempdir().unwrap();
     let start = || Program::start_engine("spark", dir.path(), &[&b, dir.path().to_str().unwrap()]);
-    let mut client = TransactionalClient::start("librdkafka", &b);
+    let mut client = ClientProcess::transactional("librdkafka", &b);
     client.run("init a a; init b b; init slow slow");
     let mut expected = commit_between_aborts(&mut client, "first");
     let open = begin(&mut client, "slow", "open");

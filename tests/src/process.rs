@@ -10,7 +10,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-pub use client::{ClientProcess, ClientProcess as TransactionalClient};
+pub use client::ClientProcess;
 
 use crate::archive;
 

@@ -22,7 +22,7 @@ pub struct ClientProcess {
 
 impl ClientProcess {
     /// Starts the program with transactional producers. `library` is a client name of `tests/runtimes.sh`.
-    pub fn start(library: &'static str, bootstrap: &str) -> ClientProcess {
+    pub fn transactional(library: &'static str, bootstrap: &str) -> ClientProcess {
         ClientProcess::spawn(library, "transactions", bootstrap)
     }
 

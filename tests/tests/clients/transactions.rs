@@ -1,6 +1,6 @@
 //! Runs one transaction scenario with each client library: commit, abort, offsets, `kill -9` of the node, and fencing.
 
-use tests::process::{Node, TransactionalClient, runtimes};
+use tests::process::{ClientProcess, Node, runtimes};
 
 const SETTINGS: &[&str] = &[
     "group.initial.rebalance.delay.ms=0",
@@ -14,7 +14,7 @@ fn run(library: &'static str, version: Option<&str>) {
         return;
     }
     let mut node = Node::start(SETTINGS);
-    let mut client = TransactionalClient::start(library, &node.bootstrap());
+    let mut client = ClientProcess::transactional(library, &node.bootstrap());
     for topic in ["input", "output", "crash", "fencing"] {
         let created = node.weir(&["topic", "create", topic, "--partitions", "2"]);
         assert!(created.status.success(), "{created:?}");
@@ -30,7 +30,7 @@ fn run(library: &'static str, version: Option<&str>) {
     fence(&mut client);
 }
 
-fn commit_and_abort(client: &mut TransactionalClient) {
+fn commit_and_abort(client: &mut ClientProcess) {
     client.run("begin a; send a input 0 one; commit a");
     client.run("begin a; send a input 0 aborted; send a input 1 aborted; abort a");
     client.run("begin a; commit a; begin a; abort a");
@@ -41,7 +41,7 @@ fn commit_and_abort(client: &mut TransactionalClient) {
     client.assert_reads("input", 0, "one two three");
 }
 
-fn commit_offsets(client: &mut TransactionalClient, node: &Node) {
+fn commit_offsets(client: &mut ClientProcess, node: &Node) {
     client.run("init copier copier input");
     assert_eq!(client.run("begin copier; consume copier"), "one");
     client.run("send copier output 0 one; send copier output 1 one");
@@ -62,7 +62,7 @@ fn commit_offsets(client: &mut TransactionalClient, node: &Node) {
     (0..2).for_each(|partition| client.assert_reads("output", partition, "one two three"));
 }
 
-fn crash_with_open_transactions(client: &mut TransactionalClient, node: &mut Node) {
+fn crash_with_open_transactions(client: &mut ClientProcess, node: &mut Node) {
     client.run("begin a; send a crash 0 committed; commit a");
     client.run("begin b; send b crash 0 aborted; begin a; send a crash 0 before");
     node.kill();
@@ -74,7 +74,7 @@ fn crash_with_open_transactions(client: &mut TransactionalClient, node: &mut Nod
 }
 
 /// The coordinator rejects the commit of one old producer, and the partition leader rejects a record of the other.
-fn fence(client: &mut TransactionalClient) {
+fn fence(client: &mut ClientProcess) {
     client.run("begin a; send a fencing 0 zombie; begin b; send b fencing 0 zombie");
     client.run("init new-a first; init new-b second; begin new-a; send new-a fencing 0 one");
     for command in ["commit a", "send b fencing 0 late"] {

@@ -1,6 +1,6 @@
 //! Tests that transactions stay atomic across a cut-over and a rollback, and that their producers continue.
 
-use tests::process::TransactionalClient;
+use tests::process::ClientProcess;
 
 use super::*;
 
@@ -56,7 +56,7 @@ fn an_exactly_once_application_moves_from_kafka_and_back() {
         )
         .out();
     }
-    let [mut old, mut new] = [&there, &here].map(|at| TransactionalClient::start("librdkafka", at));
+    let [mut old, mut new] = [&there, &here].map(|at| ClientProcess::transactional("librdkafka", at));
     // After a trial run, the application has the same producer id in both clusters, and a lower epoch in Weir.
     new.run("init trial app");
     old.run("init a app; init b app; init c app; init d app; init e app; init p app in");
@@ -118,7 +118,7 @@ fn a_commit_with_markers_in_only_some_partitions_is_not_torn() {
         sources[0].create_replicated(topic, &[]);
     }
     // The Java client uses transaction version 2.
-    let mut old = TransactionalClient::start("java", &there);
+    let mut old = ClientProcess::transactional("java", &there);
     old.run(
         "init p app; begin p; send p ended 0 a; send p stuck 0 b; init q other; begin q; send q stuck 0 open",
     );
@@ -144,7 +144,7 @@ fn a_commit_with_markers_in_only_some_partitions_is_not_torn() {
         let lines = std::fs::read_to_string(&audit).unwrap();
         if lines.contains("WriteTxnMarkers") { Ok(()) } else { Err(lines) }
     });
-    let mut new = TransactionalClient::start("java", &here);
+    let mut new = ClientProcess::transactional("java", &here);
     new.run("init p app; begin p; send p ended 0 c; send p stuck 0 d; commit p");
     new.assert_reads("ended", 0, "a c");
     new.assert_reads("stuck", 0, "b d");
@@ -159,7 +159,7 @@ fn an_interrupted_cut_over_or_rollback_leaves_no_stray_marker() {
     let (there, here) = (source.bootstrap(), node.bootstrap());
     let from = source_file(node.dir.path(), &there);
     weir(&there, &["topic", "create", "out", "-p", "1"]).out();
-    let [mut old, mut new] = [&there, &here].map(|at| TransactionalClient::start("librdkafka", at));
+    let [mut old, mut new] = [&there, &here].map(|at| ClientProcess::transactional("librdkafka", at));
     old.run("init p app; begin p; send p out 0 one");
     weir(&here, &["mirror", "create", "old", "--from", &from, "--topics", "out"]).out();
     until("everything is copied", || is_copied(&here, "old", 1));
@@ -203,7 +203,7 @@ fn a_rollback_fills_the_offsets_of_aborted_records_that_compaction_removed() {
     weir(&here, &["mirror", "create", "old", "--from", &from, "--topics", "table"]).out();
     until("the copy exists", || is_copied(&here, "old", 1));
     weir(&here, &["mirror", "cutover", "old", "--from", &from, "--still", "0"]).out();
-    let mut new = TransactionalClient::start("librdkafka", &here);
+    let mut new = ClientProcess::transactional("librdkafka", &here);
     new.run("init p app; begin p; send p table 0 x; send p table 0 y; abort p");
     // Only a later write closes the segment for the cleaner.
     until_written(&here, "table", 3);
@@ -228,7 +228,7 @@ fn a_hidden_transaction_stops_a_cut_over_and_a_late_commit_stops_a_rollback() {
     let (there, here) = (source.bootstrap(), node.bootstrap());
     let from = source_file(node.dir.path(), &there);
     weir(&there, &["topic", "create", "out", "-p", "1"]).out();
-    let mut old = TransactionalClient::start("librdkafka", &there);
+    let mut old = ClientProcess::transactional("librdkafka", &there);
     old.run("init p first; init q second; begin p; send p out 0 a; begin q; send q out 0 b");
     weir(&here, &["mirror", "create", "old", "--from", &from, "--topics", "out"]).out();
     until("everything is copied", || is_copied(&here, "old", 1));

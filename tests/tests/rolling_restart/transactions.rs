@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use tests::archive::unpack;
-use tests::process::{CLUSTER_ID, Node, TransactionalClient, root, runtimes, weir_binary};
+use tests::process::{CLUSTER_ID, ClientProcess, Node, root, runtimes, weir_binary};
 
 use crate::{CPU, asking, serve_restarts, weir};
 
@@ -28,7 +28,7 @@ fn run_weir(node: &Node, args: &[&str], input: &str) -> String {
 
 /// The producers of one client library. They write to the topic that is named after the library.
 struct Application {
-    client: TransactionalClient,
+    client: ClientProcess,
     /// The committed values, which are the same in every partition.
     expected: Vec<String>,
     consumed: i64,
@@ -36,7 +36,7 @@ struct Application {
 
 impl Application {
     fn start(library: &'static str, nodes: &[Node]) -> Application {
-        let client = TransactionalClient::start(library, &Node::bootstrap_of(nodes));
+        let client = ClientProcess::transactional(library, &Node::bootstrap_of(nodes));
         let application = Application { client, expected: Vec::new(), consumed: 0 };
         let input = application.input();
         for (topic, partitions) in [(library, PARTITIONS), (&input, 1)] {
