@@ -154,7 +154,7 @@ test('a key is searched in one of 64 partitions, with progress, a limit and a st
   await page.locator('#progress', { hasText: '200 of 201' }).waitFor();
 
   // Another node can continue after the tab is closed, because the link holds the whole state of the search.
-  const next = await page.locator('#more').getAttribute('href');
+  const next = await page.locator('#progress').getAttribute('data-next');
   const tab = await page.context().newPage();
   await page.close();
   assert.match(await list(tab, suite.cluster.nodes[1].url + next), /1 found\s+201 of 201/);
