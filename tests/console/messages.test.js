@@ -134,7 +134,7 @@ test('null, empty, binary, invalid UTF-8 and repeated headers are told apart, an
 test('a key is searched in one of 64 partitions, with progress, a limit and a stop button', async () => {
   await createTopic('wide', [], 64);
   await suite.cluster.kcat(['-P', '-t', 'wide', '-Xpartitioner=murmur2', '-k', 'needle'], 'in its partition');
-  const page = await suite.open();
+  const page = await suite.open('admin', { origins: [suite.cluster.nodes[1].url] });
   await list(page, '/topics/wide');
   const [partition] = (await column(page, 'partition')).map(Number);
   await produce(suite.cluster, 'wide', batch([{ key: 'needle', value: 'elsewhere' }]), (partition + 1) % 64);
