@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::share_partition::{Acknowledgement, DeliverySettings};
-use metadata::features::SHARE_VERSION;
 use metadata::{Endpoint, Image};
 use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str, Uuid};
@@ -30,9 +29,7 @@ pub(super) fn member(
     group_id: Option<&Str>,
     member_id: Option<&Str>,
 ) -> Result<Member, ErrorCode> {
-    if broker.metadata.current().features.level(SHARE_VERSION) == 0 {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
+    broker.groups.check_serves_shares()?;
     let group_id = group_id.ok_or(ErrorCode::InvalidRequest)?;
     if !cx.allowed(Operation::Read, Resource::group(group_id)) {
         return Err(ErrorCode::GroupAuthorizationFailed);
@@ -118,10 +115,7 @@ impl ShareRequest {
             return Ok(());
         }
         let Member { group_id, member_id } = &self.session.member;
-        let not_loaded =
-            Str::from_static("The group has no records of this partition in flight on this broker.");
-        let queue = self.broker.share_partitions.find(group_id, id);
-        let queue = queue.ok_or((ErrorCode::UnknownTopicOrPartition, Some(not_loaded)))?;
+        let queue = self.broker.share_partitions.find(group_id, id).ok_or_else(|| self.not_loaded(id))?;
         let metrics = &queue.partition.metrics;
         metrics.share_acknowledgements.inc();
         let applied = queue.check_open().map_err(explained).and_then(|_| {
@@ -132,6 +126,15 @@ impl ShareRequest {
         self.broker.metrics.shares.acknowledged(acknowledgements);
         self.writes.push((queue, write));
         Ok(())
+    }
+
+    /// The error for acknowledgements of a partition that has no queue on this broker.
+    fn not_loaded(&self, id: PartitionId) -> Outcome {
+        if self.broker.replicas.find(id).is_none_or(|replica| replica.leader_offsets().is_err()) {
+            return explained(ErrorCode::NotLeaderOrFollower);
+        }
+        let message = Str::from_static("The group has no records of this partition in flight.");
+        (ErrorCode::UnknownTopicOrPartition, Some(message))
     }
 
     /// Waits until the acknowledgements are stored, and returns the outcome for each partition.

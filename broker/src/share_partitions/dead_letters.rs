@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, Weak};
 use coordinator::share_partition::DeadLetters;
 use metadata::Topic;
 use metadata::config_layers::TopicConfigs;
-use protocol::batch::{Batch, BatchError};
+use protocol::batch::{Batch, BatchError, NO_TIMESTAMP};
 use protocol::config::Value;
 use protocol::messages::create_topics_request::CreatableTopicConfig;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -102,8 +102,25 @@ impl DeadLetterWriter {
         let format = batch::Format {
             copies_records,
             bytes_max: TopicSettings::of(&image, &config.server, config.node_id, name).batch_bytes_max,
-            timestamp: self.logs.host.clock().wall_ms(),
+            timestamp: self.logs.host.clock().latest_ms(),
         };
+        match self.write_batch(queue, letters, topic, format).await {
+            // The leader's clock differs from ours, so a retry with a timestamp would fail too.
+            Err(WriteError::Rejected(ErrorCode::InvalidTimestamp)) => {
+                self.write_batch(queue, letters, topic, batch::Format { timestamp: NO_TIMESTAMP, ..format })
+                    .await
+            }
+            result => result,
+        }
+    }
+
+    async fn write_batch(
+        &self,
+        queue: &Queue,
+        letters: &[DeadLetters],
+        topic: &Topic,
+        format: batch::Format,
+    ) -> Result<Written, WriteError> {
         let (batch, end_offset) = batch::build(queue, letters, format).await?;
         let records = batch.record_count() as u64;
         if records > 0 {

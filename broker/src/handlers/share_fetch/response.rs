@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordinator::share_partition::Acquired;
-use protocol::Records;
 use protocol::ids::PartitionId;
 use protocol::messages::ShareFetchResponse;
 use protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
+use protocol::{ErrorCode, Records};
 
 use super::Partitions;
 use crate::handlers::consumer_quotas;
@@ -33,6 +33,7 @@ pub(super) fn build(
                     .insert(id, PartitionData { records: records.into(), acquired_records, ..empty(id) });
             }
             Ok(_) => {}
+            Err(error @ ErrorCode::NotLeaderOrFollower) => refused.push((id, (error, None))),
             Err(error) => refused.push((id, explained(error))),
         }
     }

@@ -103,6 +103,7 @@ impl Queue {
             machine.skip(0..offsets.log_start.0);
             self.write_due.notify_one();
         }
+        state.delay.sample(offsets.log_end.0, request.settings.delay_ms, self.clock());
         let wanted = self.wanted(&state, &offsets, request.demand, request.settings);
         Ok(wanted.filter(|_| state.lease.covers(request.arrived)))
     }
@@ -133,8 +134,7 @@ impl Queue {
         let (settings, state) = (request.settings, &mut *lock(&self.state));
         let machine = state.machine.as_mut()?;
         if settings.delay_ms > 0 {
-            let undelivered = machine.end_offset()..self.partition.offsets().log_end.0;
-            state.delay.truncate(&mut list, undelivered, settings.delay_ms, self.clock());
+            state.delay.truncate(&mut list, machine.end_offset(), settings.delay_ms, self.clock());
         }
         let batches: Vec<Range<i64>> = list.batches.iter().map(offsets_of).collect();
         let gap_starts = std::iter::once(from).chain(batches.iter().map(|batch| batch.end));

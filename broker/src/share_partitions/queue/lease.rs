@@ -9,6 +9,8 @@ use std::time::Duration;
 use host::Instant;
 
 pub(super) const LEASE: Duration = Duration::from_millis(250);
+/// Longer than the lease, because the clocks of two brokers run at slightly different rates.
+pub(super) const SUCCESSOR_WAIT: Duration = Duration::from_millis(300);
 /// Fetches wait this long for a renewal. After that they serve their other partitions without waiting.
 const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(1);
 

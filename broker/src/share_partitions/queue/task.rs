@@ -14,7 +14,7 @@ use coordinator::share_state::ShareState;
 use protocol::ErrorCode;
 use tokio::sync::oneshot;
 
-use super::lease::LEASE;
+use super::lease::SUCCESSOR_WAIT;
 use super::{Queue, WriteResult, complete};
 use crate::errors::Coded;
 use crate::partition::OffsetQuery;
@@ -94,7 +94,7 @@ impl QueueTask {
             stored.start_offset = self.reset_offset().await?;
         } else if leader_epoch > 0 {
             // The read has fenced the previous leader, but its lease may still run.
-            self.queue.clock().sleep(LEASE).await;
+            self.queue.clock().sleep(SUCCESSOR_WAIT).await;
         }
         Ok(ShareState { leader_epoch, ..stored })
     }
@@ -186,13 +186,14 @@ impl QueueTask {
 
     async fn watch_deadlines(&self) {
         let queue = &self.queue;
-        while queue.check_open().is_ok() {
+        while let Ok(offsets) = queue.check_open() {
             let (settings, now_ms) = (self.settings(), queue.now_ms());
             let timed_out = queue.change(&settings, |machine| machine.expire(&settings, now_ms));
             queue.lock_timeouts.inc_by(timed_out.unwrap_or(0) as u64);
             self.shares.close_if_unused(queue);
             let wait_ms = {
                 let mut state = lock(&queue.state);
+                state.delay.sample(offsets.log_end.0, settings.delay_ms, queue.clock());
                 let deadline_ms = state.machine.as_ref().and_then(SharePartition::deadline_ms);
                 state.timer_ms = deadline_ms.unwrap_or(i64::MAX).clamp(now_ms, now_ms + CHECK_INTERVAL_MS);
                 state.timer_ms - now_ms

@@ -111,6 +111,21 @@ fn a_deleted_or_oversized_record_gets_a_letter_without_a_value() {
 }
 
 #[test]
+fn a_letter_whose_timestamp_is_rejected_is_written_without_one() {
+    with_share(&[], GROUP, async |share: Share| {
+        // The time on the simulated network makes the timestamp too old.
+        share.rig.topic("dlq.g", &[1], &[ENABLE, ("message.timestamp.before.max.ms", "0")]).await;
+        share.produce(1).await;
+        let mut a = share.member("a").await;
+        a.fetch().await;
+        a.acknowledge(0, 0, &[Reject]).await;
+        assert_eq!(letters(&share).await.len(), 1);
+        let bytes = share.rig.fetch(&fetch_request("dlq.g", 0)).await.records.unwrap().to_bytes().unwrap();
+        assert_eq!(Batch::read(&bytes).unwrap().header.max_timestamp, -1);
+    });
+}
+
+#[test]
 fn a_topic_without_the_prefix_gets_nothing_and_share_version_1_turns_the_queue_off() {
     with_share(AUTO_CREATE, &[(TOPIC_NAME, "orders")], async |share: Share| {
         share.produce(1).await;

@@ -62,6 +62,22 @@ fn the_delay_counts_from_the_append_and_the_back_off_from_the_release() {
 }
 
 #[test]
+fn a_long_delay_holds_although_the_log_has_forgotten_the_append_times() {
+    with_share(&[], &[("weir.share.delivery.delay.ms", "1000000")], async |share: Share| {
+        let (mut a, mut delivered) = (share.member("a").await, 0);
+        a.fetch().await;
+        let began = share.rig.host.clock().now();
+        // Equal timestamps make the log store one append time for each batch.
+        while share.rig.host.clock().now() - began < Duration::from_secs(1020) {
+            share.rig.produce("t", 1, batch(&["x"]).to_bytes()).await;
+            share.rig.sleep(1).await;
+            delivered = a.fetch().await.last().map_or(delivered, |(_, last, _)| last + 1);
+        }
+        assert!((15..=25).contains(&delivered), "{delivered} records in 20 seconds");
+    });
+}
+
+#[test]
 fn a_new_group_starts_as_its_reset_setting_says() {
     const GROUPS: [(Settings, i64); 4] = [
         (&[], 0),

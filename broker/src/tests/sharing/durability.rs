@@ -67,6 +67,7 @@ fn a_leader_change_ends_a_waiting_fetch_and_repeats_only_unfinished_records() {
             elect(&share.rig, &replica, -1).await;
         };
         assert_eq!(tokio::join!(share.timed(a.fetch_error()), resign).0, (ErrorCode::NotLeaderOrFollower, 2));
+        assert_eq!(a.acknowledge(0, 0, &[Accept]).await, ErrorCode::NotLeaderOrFollower);
         elect(&share.rig, &replica, 1).await;
         assert_eq!(a.fetch().await, [(0, 0, 1), (2, 2, 1)]);
     });
