@@ -87,10 +87,11 @@ impl ConsoleUsers {
 
     pub(crate) async fn log_out(&self, token: &SessionToken) -> Result<(), String> {
         let id = token.id();
-        self.local().retain(|(other, _)| *other != id);
-        if Session::find(&self.metadata.current().configs, &id).is_none() {
+        if self.local().iter().any(|(other, _)| *other == id) {
+            self.local().retain(|(other, _)| *other != id);
             return Ok(());
         }
+        // This broker's metadata may not have the session yet, so only the controller can tell whether it exists.
         self.store(id, None).await.map_err(|error| error.to_string())
     }
 

@@ -244,7 +244,7 @@ fn tell<F>(
 where
     F: Future<Output = Result<(), ReaderGone>> + Send + 'static,
 {
-    if !site.has_remote_metrics && !peer.address.is_loopback() {
+    if !site.has_remote_metrics && !peer.is_loopback() {
         return (StatusCode::FORBIDDEN, "weir.http.remote.metrics.enable is false\n").into_response();
     }
     if !site.is_told_to(headers) {

@@ -43,12 +43,13 @@ const LINE_BEGIN: &[u8] = b"{\"sequence\":";
 const TAIL_BYTES_MAX: u64 = 4 << 20;
 
 /// Requests that change state. They are logged with their content and result.
-const CHANGES: [ApiKey; 24] = [
+const CHANGES: [ApiKey; 26] = [
     ApiKey::AddRaftVoter,
     ApiKey::AlterClientQuotas,
     ApiKey::AlterConfigs,
     ApiKey::AlterPartitionReassignments,
     ApiKey::AlterReplicaLogDirs,
+    ApiKey::AlterShareGroupOffsets,
     ApiKey::AlterUserScramCredentials,
     ApiKey::CreateAcls,
     ApiKey::CreateDelegationToken,
@@ -57,6 +58,7 @@ const CHANGES: [ApiKey; 24] = [
     ApiKey::DeleteAcls,
     ApiKey::DeleteGroups,
     ApiKey::DeleteRecords,
+    ApiKey::DeleteShareGroupOffsets,
     ApiKey::DeleteTopics,
     ApiKey::ElectLeaders,
     ApiKey::ExpireDelegationToken,
@@ -72,7 +74,7 @@ const CHANGES: [ApiKey; 24] = [
 
 /// Requests that filter their response by permission, or try several permissions in turn. A failed check is not logged
 /// as a denial.
-const ASK_AROUND: [ApiKey; 8] = [
+const ASK_AROUND: [ApiKey; 10] = [
     ApiKey::ConsumerGroupDescribe,
     ApiKey::DescribeCluster,
     ApiKey::DescribeGroups,
@@ -81,6 +83,8 @@ const ASK_AROUND: [ApiKey; 8] = [
     ApiKey::InitProducerId,
     ApiKey::ListGroups,
     ApiKey::Metadata,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::StreamsGroupDescribe,
 ];
 
 /// Requests for data. They are logged only for users of the console, once per resource and `REPEATED_WITHIN`.

@@ -7,7 +7,7 @@
 mod authenticator;
 mod sessions;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -28,6 +28,13 @@ pub struct HttpPeer {
     pub tls: Option<LiveSecurity>,
     /// The client's certificate chain in DER. The client has proved that it has the key.
     pub certificates: Vec<Vec<u8>>,
+}
+
+impl HttpPeer {
+    /// Not all of 127.0.0.0/8 counts, because service meshes deliver remote connections from addresses in that range.
+    pub fn is_loopback(&self) -> bool {
+        self.address == Ipv4Addr::LOCALHOST || self.address == Ipv6Addr::LOCALHOST
+    }
 }
 
 /// A request of a console to a broker. The response is a `Result` with a message for the user as its error.

@@ -82,6 +82,17 @@ impl Tls {
     }
 }
 
+/// Errors are ignored, because the connection also works without these options.
+fn set_options(stream: &TcpStream) {
+    let _ = stream.set_nodelay(true);
+    #[cfg(target_os = "linux")]
+    {
+        /// The kernel closes a connection whose client stops reading, which frees the memory of its response.
+        const STALL_MS_MAX: u32 = 60_000;
+        let _ = rustix::net::sockopt::set_tcp_user_timeout(stream, STALL_MS_MAX);
+    }
+}
+
 fn plaintext_peer(address: IpAddr) -> HttpPeer {
     HttpPeer { address, tls: None, certificates: Vec::new() }
 }
@@ -98,8 +109,7 @@ impl Listener for HttpListener {
                 Some(connection) = self.established.recv() => return connection,
                 accepted = Listener::accept(&mut self.listener) => accepted,
             };
-            // Without this option, the connection is only slower.
-            let _ = stream.set_nodelay(true);
+            set_options(&stream);
             let address = address.ip().to_canonical();
             let Some(tls) = self.tls.clone() else { return (Box::new(stream), plaintext_peer(address)) };
             self.host.spawn_isolated("http handshake", tls.establish(self.host.clone(), stream, address));
