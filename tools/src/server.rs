@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{Broker, BrokerConfig, ControllerEndpoints, HttpConfig, QuorumSource};
+use console::ConsoleConfig;
 use controller::{Controller, ControllerConfig, Joining, KvKind, Listen};
 use host::Host;
 use protocol::config::{
@@ -33,6 +34,7 @@ pub(crate) mod state_topics;
 mod volume_claim;
 mod volume_command;
 mod web;
+mod web_console;
 
 /// The error message of a failed start or run.
 pub type Failure = String;
@@ -94,6 +96,7 @@ pub(crate) struct Plan {
     quorum: Quorum,
     /// `weir.http.address`
     http: Option<HttpConfig>,
+    console: Option<ConsoleConfig>,
     audit: Option<AuditSettings>,
 }
 
@@ -185,6 +188,7 @@ impl Plan {
             None
         };
         let (http, audit) = (HttpConfig::of(&configs), AuditSettings::of(&configs)?);
+        let console = ConsoleConfig::of(&configs, &values)?;
         let is_broker = roles.iter().any(|r| r == "broker");
         if is_broker {
             state_topics::advice(&configs).for_each(|advice| write_note(&advice));
@@ -193,7 +197,7 @@ impl Plan {
             true => Some(BrokerConfig::from_server(configs).map_err(|e| e.to_string())?),
             false => None,
         };
-        Ok(Plan { broker, cluster_id, controller, quorum, http, audit })
+        Ok(Plan { broker, cluster_id, controller, quorum, http, console, audit })
     }
 
     /// Loads the security configuration as start-up would. Returns notices about certificates that expire soon.
@@ -448,7 +452,7 @@ async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
     }
     let alone = plan.controller.as_ref().filter(|_| plan.broker.is_none());
     let alone = alone.map(|config| (config.node_id, properties_of(config)));
-    let controller = match plan.controller {
+    let controller = match plan.controller.take() {
         Some(config) => Some(Arc::new(Controller::start(&host, config).await.map_err(|e| e.to_string())?)),
         None => None,
     };
@@ -457,11 +461,13 @@ async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
     let known = controller.as_ref().map(|controller| controller.certificates()).zip(quorum.clone());
     if let (Some((node_id, properties)), Some(known), Some(http)) = (alone, known, &plan.http) {
         let served = broker::serve_controller(&host, http, node_id, properties, known).await;
-        served.map_err(|e| e.to_string())?;
+        let port = served.map_err(|e| e.to_string())?;
+        if let (Some(port), Some(config), Some(controller)) = (port, plan.console.take(), &controller) {
+            web_console::serve_on_controller(&host, config, controller, &port);
+        }
     }
     // Stop the controller and close its store even if the broker fails to start.
-    let ended =
-        serve_broker(&host, plan.broker, plan.cluster_id, &plan.quorum, controller.as_ref(), quorum).await;
+    let ended = serve_broker(&host, plan, controller.as_ref(), quorum).await;
     if let Some(controller) = &controller {
         controller.stop().await;
     }
@@ -474,21 +480,20 @@ async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
 /// Runs the broker, if there is one, until a signal or a failure of the node.
 async fn serve_broker(
     host: &Host,
-    config: Option<BrokerConfig>,
-    cluster_id: Option<ClusterId>,
-    controllers: &Quorum,
+    plan: Plan,
     controller: Option<&Arc<Controller>>,
     quorum: Option<QuorumSource>,
 ) -> Result<(), Failure> {
-    let broker = match config {
+    let broker = match plan.broker {
         Some(mut config) => {
-            config.cluster_id = controller.map(|c| c.cluster_id().clone()).or(cluster_id);
+            config.cluster_id = controller.map(|c| c.cluster_id().clone()).or(plan.cluster_id);
             let by_claim = volume_claim::grower(host, &config.server);
             config.text_fetcher = Some(web::fetcher());
             config.volume_grower = by_claim.or_else(|| volume_command::grower(host, &config.server));
-            let endpoints = controllers.endpoints(controller);
+            let endpoints = plan.quorum.endpoints(controller);
             let broker = Broker::start(host, config, endpoints).await.map_err(|e| e.to_string())?;
             quorum.into_iter().for_each(|quorum| broker.tell_of_quorum(quorum));
+            plan.console.into_iter().for_each(|config| web_console::serve_on_broker(host, config, &broker));
             Some(broker)
         }
         None => None,

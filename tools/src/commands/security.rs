@@ -236,6 +236,10 @@ fn init(host: &Host, dir: &Path, named: &[String]) -> Result<Output, String> {
          user set alice --command-config {0}/admin.properties`",
         dir.display()
     ));
+    if let Some(first) = nodes.first() {
+        output
+            .note(format!("each node serves the console, for example https://{}/", first.address(HTTP_PORT)));
+    }
     Ok(output)
 }
 
@@ -290,16 +294,25 @@ fn server_properties(dir: &Path, at: usize, nodes: &[Node], cluster_id: &str) ->
         format!("super.users=User:{NODE};User:{ADMIN}"),
     ];
     lines.iter().for_each(|line| writeln!(text, "{line}").expect("into a string"));
-    let before = nodes[..at].iter().filter(|other| other.host == node.host).count();
-    if let (1.., Ok(before)) = (before, u16::try_from(before)) {
-        let port = HTTP_PORT + before;
-        writeln!(
-            text,
-            "\n# Metrics and health checks; another node uses the default port.\nweir.http.address=127.0.0.1:{port}"
-        )
-        .expect("into a string");
-    }
-    text
+    text + &console_properties(at, nodes)
+}
+
+/// The HTTP port of `nodes[at]`. Nodes on one host use consecutive ports.
+fn http_port(at: usize, nodes: &[Node]) -> u16 {
+    let before = nodes[..at].iter().filter(|other| other.host == nodes[at].host);
+    before.fold(HTTP_PORT, |port, _| port + 1)
+}
+
+fn console_properties(at: usize, nodes: &[Node]) -> String {
+    format!(
+        "\n# The console uses HTTPS. Users log in with a password or a certificate.\n\
+         weir.http.address=0.0.0.0:{}\n\
+         weir.console.tls.enable=true\n\
+         listener.name.http.ssl.client.auth=requested\n\
+         # Metrics contain the names of topics and groups. Set weir.http.token before you remove this line.\n\
+         weir.http.remote.metrics.enable=false\n",
+        http_port(at, nodes)
+    )
 }
 
 fn admin_properties(dir: &Path, nodes: &[Node]) -> String {
@@ -361,10 +374,10 @@ mod tests {
             "transaction.state.log.min.isr=2",
             "share.coordinator.state.topic.replication.factor=3",
             "share.coordinator.state.topic.min.isr=2",
-            "weir.http.address=127.0.0.1:9645",
+            "weir.http.address=0.0.0.0:9645",
         ] {
             assert!(text.lines().any(|other| other == line), "{line} is not in {text}");
         }
-        assert!(!server_properties(Path::new("/etc"), 2, &three, "id").contains("weir.http.address"));
+        assert_eq!(http_port(2, &three), 9644);
     }
 }

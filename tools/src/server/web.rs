@@ -8,13 +8,14 @@ use bytes::Bytes;
 use futures_util::future::join;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, HOST};
+use hyper::header::{ACCEPT, HOST, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use security::TextFetcher;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use wire::BoxFuture;
 use wire::client::ClientSecurity;
 
 /// Expected responses, such as a Kubernetes object or a key set, have a few kilobytes.
@@ -53,35 +54,42 @@ async fn exchange(
 
 /// Fetches URLs from the configuration, such as that of the token signing keys.
 pub(super) fn fetcher() -> TextFetcher {
-    TextFetcher(Arc::new(|url, security| {
-        Box::pin(async move {
-            let fetched = tokio::time::timeout(FETCH_LIMIT, fetch(&url, security.as_ref())).await;
-            fetched.unwrap_or_else(|_| Err("the request timed out".to_owned()))
-        })
-    }))
+    TextFetcher(Arc::new(|url, security| Box::pin(async move { fetch(&url, security.as_ref()).await })))
 }
 
 async fn fetch(url: &str, security: Option<&ClientSecurity>) -> Result<String, String> {
-    let uri: Uri = url.parse().map_err(|e| format!("invalid URL: {e}"))?;
-    let host = uri.host().ok_or("the URL has no host")?;
-    let (trust, port) = match uri.scheme_str() {
-        Some("https") => {
-            let trust = security.and_then(ClientSecurity::tls);
-            (Some(trust.ok_or("no trusted certificates are available for https")?), 443)
-        }
-        Some("http") => (None, 80),
-        _ => return Err("the URL must begin with https://, http:// or file://".to_owned()),
-    };
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let authority = uri.authority().map_or(host, |authority| authority.as_str());
-    let request = Request::builder().uri(path).header(HOST, authority).header(ACCEPT, "application/json");
-    let request = request.body(Full::default()).map_err(|e| e.to_string())?;
-    let host = host.trim_matches(['[', ']']);
-    let (status, body) = ask((host, uri.port_u16().unwrap_or(port)), trust, request).await?;
+    let request = Request::get(url).header(ACCEPT, "application/json").body(Bytes::new());
+    let (status, body) = send(request.map_err(|e| format!("invalid URL: {e}"))?, security.cloned()).await?;
     match status.is_success() {
         true => Ok(String::from_utf8_lossy(&body).into_owned()),
         false => Err(format!("the server returned {status}")),
     }
+}
+
+/// Sends a request with an absolute URL. It does not follow redirects.
+pub(super) fn send(
+    mut request: Request<Bytes>,
+    security: Option<ClientSecurity>,
+) -> BoxFuture<'static, Result<(StatusCode, Bytes), String>> {
+    Box::pin(async move {
+        let uri = request.uri().clone();
+        let authority = uri.authority().ok_or("the URL has no host")?;
+        let (trust, port) = match uri.scheme_str() {
+            Some("https") => {
+                let trust = security.as_ref().and_then(ClientSecurity::tls);
+                (Some(trust.ok_or("no trusted certificates are available for https")?), 443)
+            }
+            Some("http") => (None, 80),
+            _ => return Err("the URL must begin with https://, http:// or file://".to_owned()),
+        };
+        *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
+        request
+            .headers_mut()
+            .insert(HOST, HeaderValue::from_str(authority.as_str()).map_err(|e| e.to_string())?);
+        let server = (authority.host().trim_matches(['[', ']']), uri.port_u16().unwrap_or(port));
+        let response = tokio::time::timeout(FETCH_LIMIT, ask(server, trust, request.map(Full::new))).await;
+        response.unwrap_or_else(|_| Err("the request timed out".to_owned()))
+    })
 }
 
 #[cfg(test)]

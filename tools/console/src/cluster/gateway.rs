@@ -1,0 +1,117 @@
+//! The broker that authenticates visitors and receives all requests that any broker can handle.
+//!
+//! It is the broker of this process. A controller uses the broker that responds first, until that one fails.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::select_ok;
+use protocol::messages::EnvelopeRequest;
+use security::console::{self, Call, Identity, SessionToken};
+use serde::de::DeserializeOwned;
+use wire::Principal;
+use wire::client::{Node, Target};
+
+use super::links::{Links, envelope};
+use crate::http::cookies::Cookie;
+use crate::http::incoming::Incoming;
+use crate::problem::Problem;
+
+/// How long a new session may take to reach the metadata of all brokers.
+const NEW_SESSION_MS: u64 = 3000;
+const NEW_SESSION_POLL: Duration = Duration::from_millis(50);
+/// A log-in may wait for the provider's keys and for a controller.
+const LOG_IN_WAIT: Duration = Duration::from_secs(30);
+const NO_BROKER: &str = "No broker is available. If brokers are running, set `inter.broker.listener.name` and the \
+                         security settings of that listener on this controller.";
+
+pub(crate) struct Gateway {
+    links: Arc<Links>,
+    current: Mutex<Option<Node>>,
+}
+
+/// What a broker knows about the sender of a request.
+pub(crate) struct Visitor {
+    pub(crate) identity: Identity,
+    /// The address of that broker.
+    pub(crate) broker: String,
+}
+
+impl Gateway {
+    pub(crate) fn new(links: Arc<Links>) -> Gateway {
+        Gateway { links, current: Mutex::default() }
+    }
+
+    pub(crate) async fn identify(&self, request: &Incoming) -> Result<Visitor, Problem> {
+        let session =
+            request.cookie(Cookie::Session).filter(|_| request.source.is_confidential()).map(SessionToken);
+        let issued_ms = session.as_ref().and_then(SessionToken::issued_ms);
+        let call = Call::Identify { session, certificates: request.source.certificates.clone() };
+        let envelope = envelope(Principal::ANONYMOUS, request.source.address, &call)?;
+        let clock = self.links.host.clock();
+        loop {
+            let visitor = self.ask_any(request, &envelope).await?;
+            let is_new =
+                issued_ms.is_some_and(|issued_ms| issued_ms.abs_diff(clock.wall_ms()) < NEW_SESSION_MS);
+            if visitor.identity.user.is_some() || !is_new {
+                return Ok(visitor);
+            }
+            clock.sleep(NEW_SESSION_POLL).await;
+        }
+    }
+
+    /// Sends a log-in or log-out on its own connection, because its wait would delay all responses after it.
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &self,
+        request: &Incoming,
+        visitor: &Visitor,
+        call: &Call,
+    ) -> Result<T, Problem> {
+        if matches!(call, Call::LogIn(_)) && !self.links.is_confidential(&visitor.broker) {
+            return Err(Problem::denied(
+                "This controller reaches the brokers without TLS. Log in on a broker.",
+            ));
+        }
+        let envelope = envelope(Principal::ANONYMOUS, request.source.address, call)?;
+        send(&self.node(&visitor.broker, LOG_IN_WAIT), &envelope).await
+    }
+
+    async fn ask_any(&self, request: &Incoming, envelope: &EnvelopeRequest) -> Result<Visitor, Problem> {
+        let current = || self.current.lock().expect("no code that holds this lock panics");
+        let addresses = self.links.bootstrap_addresses(&(request.console.image)());
+        let known = current().clone().filter(|node| addresses.iter().any(|address| address == node.name()));
+        if let Some(node) = known
+            && let Ok((visitor, _)) = ask(node, envelope).await
+        {
+            return Ok(visitor);
+        }
+        let wait = request.console.config.wait;
+        let attempts: Vec<_> =
+            addresses.iter().map(|it| Box::pin(ask(self.node(it, wait), envelope))).collect();
+        if attempts.is_empty() {
+            return Err(Problem::unavailable(NO_BROKER));
+        }
+        let ((visitor, node), _) = select_ok(attempts).await?;
+        *current() = Some(node);
+        Ok(visitor)
+    }
+
+    fn node(&self, address: &str, wait: Duration) -> Node {
+        Node::new(&self.links.host, Target::address(address), self.links.options(None, wait))
+    }
+}
+
+async fn ask(node: Node, envelope: &EnvelopeRequest) -> Result<(Visitor, Node), Problem> {
+    let identity = send(&node, envelope).await?;
+    Ok((Visitor { identity, broker: node.name().to_owned() }, node))
+}
+
+async fn send<T: DeserializeOwned>(node: &Node, envelope: &EnvelopeRequest) -> Result<T, Problem> {
+    let response = async { node.session().await?.call_unadvertised(0, envelope).await }.await;
+    // The visitor is not authenticated, so only the log gets addresses and reasons.
+    let response = response.inspect_err(|error| tracing::debug!(%error, "the console cannot reach a broker"));
+    let result: Option<Result<T, String>> = response.ok().and_then(|it| console::decode(&it.response_data?));
+    let unavailable =
+        "No broker responds to this node. It may still be starting or waiting for the controllers.";
+    result.ok_or_else(|| Problem::unavailable(unavailable))?.map_err(Problem::denied)
+}

@@ -1,0 +1,151 @@
+//! How this node connects to the inter-broker listeners. It authenticates as itself, and keeps no secret of a user.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host::Host;
+use metadata::{Endpoint, Image};
+use protocol::Str;
+use protocol::messages::EnvelopeRequest;
+use security::console::{self, Call};
+use wire::client::{ClientSecurity, Connect, ConnectionOptions, Node, NodeOptions, Relay, Target};
+use wire::{BoxFuture, EnvelopeSender, Principal, SecurityProtocol};
+
+use super::probe::Probe;
+
+/// Quotas and the audit log see this client id.
+const CLIENT_ID: &str = "weir-console";
+const REQUEST_TIMEOUT_MIN: Duration = Duration::from_secs(10);
+const PROBES_MAX: usize = 1000;
+
+/// Where the console finds its first broker, whose metadata then names the others.
+pub enum Bootstrap {
+    /// The broker of this process, with its advertised address.
+    Local(String, Connect),
+    /// The registered endpoints with this listener name.
+    Listener(String),
+    /// The registered endpoints with this protocol. Only the inter-broker listener will accept envelopes.
+    Protocol(SecurityProtocol),
+}
+
+pub(crate) struct Links {
+    pub(super) host: Host,
+    bootstrap: Bootstrap,
+    security: Option<ClientSecurity>,
+    probes: Mutex<BTreeMap<String, Arc<Probe>>>,
+}
+
+impl Links {
+    pub(crate) fn new(host: &Host, bootstrap: Bootstrap, security: Option<ClientSecurity>) -> Links {
+        Links { host: host.clone(), bootstrap, security, probes: Mutex::default() }
+    }
+
+    pub(super) fn bootstrap_addresses(&self, image: &Image) -> Vec<String> {
+        let live =
+            image.cluster.brokers().filter(|broker| !broker.fenced).flat_map(|broker| &broker.listeners);
+        let address = |endpoint: &Endpoint| format!("{}:{}", endpoint.host, endpoint.port);
+        match &self.bootstrap {
+            Bootstrap::Local(address, _) => vec![address.clone()],
+            Bootstrap::Listener(name) => {
+                live.filter(|it| it.name.eq_ignore_ascii_case(name)).map(address).collect()
+            }
+            Bootstrap::Protocol(protocol) => {
+                live.filter(|it| it.security_protocol == protocol.id()).map(address).collect()
+            }
+        }
+    }
+
+    /// Whether a password is safe on its way to this broker.
+    pub(super) fn is_confidential(&self, address: &str) -> bool {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host.trim_matches(['[', ']']));
+        let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        is_loopback
+            || self.local(address).is_some()
+            || self.security.as_ref().is_some_and(|it| it.tls().is_some())
+    }
+
+    /// The options of connections that start with `envelope`, and whose calls fail within `wait` if a broker hangs.
+    pub(super) fn options(
+        self: &Arc<Self>,
+        envelope: Option<EnvelopeRequest>,
+        wait: Duration,
+    ) -> NodeOptions {
+        let relay = LinkRelay { links: Arc::clone(self), envelope, wait };
+        NodeOptions { relay: Some(Arc::new(relay)), ..self.direct_options(wait) }
+    }
+
+    fn direct_options(&self, wait: Duration) -> NodeOptions {
+        NodeOptions {
+            connection: ConnectionOptions {
+                client_id: Some(Str::from_static(CLIENT_ID)),
+                ..Default::default()
+            },
+            request_timeout: wait.max(REQUEST_TIMEOUT_MIN),
+            connect_timeout: wait.max(REQUEST_TIMEOUT_MIN),
+            // A page must not wait because an earlier one could not connect.
+            reconnect_wait_min: Duration::ZERO,
+            reconnect_wait_max: Duration::ZERO,
+            security: self.security.clone(),
+            relay: None,
+        }
+    }
+
+    fn local(&self, address: &str) -> Option<Connect> {
+        match &self.bootstrap {
+            Bootstrap::Local(own, connect) if own == address => Some(Arc::clone(connect)),
+            _ => None,
+        }
+    }
+
+    fn probe(&self, address: &str, wait: Duration) -> Arc<Probe> {
+        let mut probes = self.probes.lock().expect("no code that holds this lock panics");
+        if probes.len() >= PROBES_MAX {
+            probes.clear();
+        }
+        Arc::clone(probes.entry(address.to_owned()).or_insert_with(|| {
+            let node = Node::new(&self.host, Target::address(address), self.direct_options(wait));
+            Arc::new(Probe::new(&self.host, node))
+        }))
+    }
+}
+
+/// Wraps a call on behalf of a visitor.
+pub(super) fn envelope(
+    principal: Principal,
+    address: IpAddr,
+    call: &Call,
+) -> Result<EnvelopeRequest, String> {
+    let sender = EnvelopeSender { principal, is_by_token: false, address: Some(address) };
+    sender.wrap(console::encode(call)).map_err(|error| format!("cannot encode the user's name: {error}"))
+}
+
+struct LinkRelay {
+    links: Arc<Links>,
+    envelope: Option<EnvelopeRequest>,
+    wait: Duration,
+}
+
+impl Relay for LinkRelay {
+    fn envelope(&self) -> Option<&EnvelopeRequest> {
+        self.envelope.as_ref()
+    }
+
+    fn local(&self, address: &str) -> Option<Connect> {
+        self.links.local(address)
+    }
+
+    fn until_hung(&self, address: &str) -> BoxFuture<'static, ()> {
+        match self.links.local(address) {
+            Some(_) => Box::pin(std::future::pending()),
+            None => Box::pin(self.links.probe(address, self.wait).until_hung(self.wait)),
+        }
+    }
+}
+
+impl std::fmt::Debug for LinkRelay {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("LinkRelay")
+    }
+}

@@ -1,0 +1,179 @@
+//! The console of one node, and the path of a request through it. Start reading here.
+//!
+//! ```text
+//!   source and initiator ─► asset? ─► identify at a broker ─► log-in page, or a page with the user's client
+//! ```
+
+use std::sync::{Arc, Mutex};
+
+use axum::body::Body;
+use axum::http::{Extensions, Request, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
+use host::Host;
+use metadata::Image;
+use security::console::{HttpPeer, User};
+use tokio::sync::Semaphore;
+use wire::client::ClientSecurity;
+use wire::{BoxFuture, Principal};
+
+use crate::cluster::clients::{ClientKey, Clients};
+use crate::cluster::gateway::Gateway;
+use crate::cluster::links::{Bootstrap, Links};
+use crate::config::{ConsoleConfig, RemoteAccess};
+use crate::html::layout;
+use crate::http::incoming::Incoming;
+use crate::http::response;
+use crate::http::source::{Refusal, Source};
+use crate::prelude::*;
+use crate::route::{self, Content};
+use crate::{log_in, page, pages};
+
+/// Enough for a message of 10 MB in which every byte is escaped.
+const FORM_BYTES_MAX: usize = 32 << 20;
+const PAGES_IN_FLIGHT_MAX: usize = 64;
+
+/// Sends a request with an absolute URL to an external service. An `https` URL requires trust settings.
+pub type HttpClient =
+    fn(Request<Bytes>, Option<ClientSecurity>) -> BoxFuture<'static, Result<(StatusCode, Bytes), String>>;
+
+type ImageSource = Box<dyn Fn() -> Arc<Image> + Send + Sync>;
+
+/// What the console needs from the broker or controller in its process.
+pub struct NodeAccess {
+    pub cluster_id: String,
+    pub image: ImageSource,
+    pub bootstrap: Bootstrap,
+    /// How this node authenticates to brokers.
+    pub security: Option<ClientSecurity>,
+}
+
+pub struct Console {
+    pub(crate) host: Host,
+    pub(crate) config: ConsoleConfig,
+    pub(crate) cluster_id: String,
+    /// The node's metadata. It is not filtered by any user's permissions.
+    pub(crate) image: ImageSource,
+    pub(crate) http_client: HttpClient,
+    pub(crate) gateway: Gateway,
+    pub(crate) lanes: log_in::Lanes,
+    /// The state of pages, by its type.
+    pub(crate) shared: Mutex<Extensions>,
+    clients: Arc<Clients>,
+    routes: Vec<Route>,
+    pages_in_flight: Semaphore,
+}
+
+impl Console {
+    /// The console opens no connection before its first request.
+    pub fn start(
+        host: &Host,
+        config: ConsoleConfig,
+        node: NodeAccess,
+        http_client: HttpClient,
+    ) -> Arc<Console> {
+        let links = Arc::new(Links::new(host, node.bootstrap, node.security));
+        let clients = Arc::new(Clients::new(Arc::clone(&links)));
+        host.spawn_isolated("console clients", Arc::clone(&clients).close_idle());
+        Arc::new(Console {
+            host: host.clone(),
+            config,
+            cluster_id: node.cluster_id,
+            image: node.image,
+            http_client,
+            gateway: Gateway::new(links),
+            lanes: log_in::Lanes::default(),
+            shared: Mutex::default(),
+            clients,
+            routes: pages::routes().into_iter().chain(layout::assets()).collect(),
+            pages_in_flight: Semaphore::new(PAGES_IN_FLIGHT_MAX),
+        })
+    }
+
+    pub fn respond(self: Arc<Self>, peer: HttpPeer, request: Request<Body>) -> BoxFuture<'static, Response> {
+        Box::pin(async move {
+            let target = request.uri().path_and_query().map_or("/", |target| target.as_str()).to_owned();
+            let response = self.admit(peer, request).await;
+            response::protected(response.unwrap_or_else(|refusal| self.refuse(refusal, &target)))
+        })
+    }
+
+    async fn admit(self: &Arc<Self>, peer: HttpPeer, request: Request<Body>) -> Result<Response, Refusal> {
+        let (parts, body) = request.into_parts();
+        let source = Source::of(&self.config, peer, &parts)?;
+        source.check_initiator(&parts.method, &parts.headers)?;
+        let request = Arc::new(Incoming::new(Arc::clone(self), source, parts));
+        if request.path.is_empty() {
+            return Ok(response::redirect(&request.url("/").to_string()));
+        }
+        if let Some((Content::Asset { media_type, text }, _)) =
+            route::find(&self.routes, &request.method, &request.path)
+        {
+            return Ok(response::asset(&request.headers, media_type, text));
+        }
+        let visitor = match self.gateway.identify(&request).await {
+            Ok(visitor) => visitor,
+            Err(problem) => return Ok(problem_page(&request, &problem)),
+        };
+        let admits_anonymous =
+            request.source.is_local || self.config.remote_access == RemoteAccess::Anonymous;
+        let outcome = match visitor.identity.user.clone() {
+            Some(User::Anonymous) if !admits_anonymous => return Err(Refusal::Remote),
+            Some(User::Anonymous) => self.show(&request, User::Anonymous, visitor.broker, body).await,
+            _ if !request.source.is_confidential() => return Err(Refusal::Remote),
+            Some(user) if !log_in::has_path(&request.path) => {
+                self.show(&request, user, visitor.broker, body).await
+            }
+            _ => Box::pin(log_in::respond(&request, &visitor, body)).await,
+        };
+        Ok(outcome.unwrap_or_else(|problem| problem_page(&request, &problem)))
+    }
+
+    /// Runs a page with the rights of the user.
+    async fn show(&self, request: &Arc<Incoming>, user: User, bootstrap: String, body: Body) -> Outcome {
+        let busy = |_| Problem::unavailable("The console of this node is busy. Try again in a moment.");
+        let _permit = self.pages_in_flight.try_acquire().map_err(busy)?;
+        let principal = match &user {
+            User::Anonymous => Principal::ANONYMOUS,
+            User::Session(name) | User::Certificate(name) => Principal::user(name.as_str().into()),
+        };
+        let wait = request.wait();
+        let lease =
+            self.clients.lease(ClientKey { principal, address: request.source.address, bootstrap, wait })?;
+        let (content, captures) = route::find(&self.routes, &request.method, &request.path).unzip();
+        let mut params = captures.unwrap_or_default();
+        params.extend(request.form(body, FORM_BYTES_MAX).await?);
+        let visit = Visit::new(Arc::clone(request), user, lease, params);
+        let outcome = match content {
+            Some(Content::Page(handler)) => handler(visit.clone()).await,
+            _ => Err(Problem::not_found("The console has no page at this address.")),
+        };
+        outcome.inspect(|_| visit.finish()).or_else(|problem| page::of_problem(&visit, problem))
+    }
+
+    /// These responses contain nothing about the cluster.
+    fn refuse(&self, refusal: Refusal, target: &str) -> Response {
+        match refusal {
+            Refusal::Remote if self.config.remote_access == RemoteAccess::None => {
+                response::text(StatusCode::NOT_FOUND, "")
+            }
+            Refusal::Remote => response::text(
+                StatusCode::NOT_FOUND,
+                "Outside of loopback, the console requires HTTPS and a cluster with authentication.\n\
+                 See weir.console.tls.enable, weir.console.trusted.proxies and weir.console.remote.access.\n",
+            ),
+            Refusal::NeedsTls(origin) => response::redirect(&format!("{origin}{target}")),
+            Refusal::UnknownHost => {
+                response::text(StatusCode::FORBIDDEN, "This host name is not in weir.console.hosts.\n")
+            }
+            Refusal::ForeignPage => response::text(
+                StatusCode::FORBIDDEN,
+                "The request comes from another site. Behind a proxy, see weir.console.trusted.proxies.\n",
+            ),
+        }
+    }
+}
+
+fn problem_page(request: &Incoming, problem: &Problem) -> Response {
+    response::html(problem.status, layout::entrance(request, problem.title(), widgets::alert(&problem.text)))
+}

@@ -1,0 +1,36 @@
+//! Formats numbers of any integer type in the same way as the `weir` command.
+
+use admin::words::{bytes_in_words, grouped, time_in_words};
+
+/// Every digit, in groups of three.
+pub(crate) fn count(number: impl TryInto<i128>) -> String {
+    let number = number.try_into().unwrap_or(i128::MAX);
+    let digits = grouped(u64::try_from(number.unsigned_abs()).unwrap_or(u64::MAX));
+    if number < 0 { format!("-{digits}") } else { digits }
+}
+
+/// A count with a noun that has a regular plural.
+pub(crate) fn counted(number: impl TryInto<i128>, noun: &str) -> String {
+    let count = count(number);
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+pub(crate) fn bytes(bytes: impl TryInto<u64>) -> String {
+    bytes_in_words(bytes.try_into().unwrap_or(0))
+}
+
+pub(crate) fn duration(ms: impl TryInto<i64>) -> String {
+    match ms.try_into().unwrap_or(i64::MAX) {
+        ms @ 1..1000 => format!("{ms} ms"),
+        ms => time_in_words(ms),
+    }
+}
+
+/// A number per second.
+pub(crate) fn rate(rate: f64) -> String {
+    if rate > 0.0 && rate < 10.0 {
+        format!("{rate:.1}/s")
+    } else {
+        format!("{}/s", count(rate.round() as i64))
+    }
+}

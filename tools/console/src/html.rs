@@ -1,0 +1,6 @@
+//! The building blocks of pages. `maud` escapes all text, and `assets/console.css` styles the classes.
+
+pub(crate) mod form;
+pub(crate) mod layout;
+pub(crate) mod table;
+pub(crate) mod widgets;

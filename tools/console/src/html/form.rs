@@ -1,0 +1,141 @@
+//! Forms and their labelled fields. They work without scripts.
+
+use std::fmt::Display;
+
+use maud::Render;
+
+use crate::prelude::*;
+
+/// A form that changes something.
+pub(crate) fn post(url: Url, fields: Markup) -> Markup {
+    html! { form.stack method="post" action=(url) { (fields) } }
+}
+
+/// A form that selects what a page shows. Browsers drop the query of its target, so hidden fields carry it.
+pub(crate) fn get(url: Url, fields: Markup) -> Markup {
+    html! {
+        form.stack method="get" action=(url.path) {
+            (fields)
+            @for (name, value) in &url.query { (hidden(name, value)) }
+        }
+    }
+}
+
+pub(crate) fn hidden(name: &str, value: impl Display) -> Markup {
+    html! { input type="hidden" name=(name) value=(value.to_string()); }
+}
+
+pub(crate) fn submit(label: impl Render) -> Markup {
+    html! { button.primary { (label) } }
+}
+
+/// The button for a change that cannot be undone.
+pub(crate) fn danger(label: impl Render) -> Markup {
+    html! { button.danger { (label) } }
+}
+
+/// Asks the user to type a name. `Visit::confirm` checks it.
+pub(crate) fn confirmation(name: &str) -> Markup {
+    html! {
+        label.field {
+            span { "Type " code { (widgets::name(name)) } " to confirm" }
+            input name="confirmation" required[!name.is_empty()] autocomplete="off" autocapitalize="off";
+        }
+    }
+}
+
+/// A field that shows the submitted value, or else its default.
+pub(crate) struct Field<'a> {
+    visit: &'a Visit,
+    name: &'a str,
+    label: &'a str,
+    hint: Option<String>,
+    default: String,
+    is_required: bool,
+}
+
+impl<'a> Field<'a> {
+    pub(crate) fn new(visit: &'a Visit, name: &'a str, label: &'a str) -> Field<'a> {
+        Field { visit, name, label, hint: None, default: String::new(), is_required: false }
+    }
+
+    pub(crate) fn hint(self, hint: impl Display) -> Self {
+        Field { hint: Some(hint.to_string()), ..self }
+    }
+
+    pub(crate) fn value(self, default: impl Display) -> Self {
+        Field { default: default.to_string(), ..self }
+    }
+
+    pub(crate) fn required(self) -> Self {
+        Field { is_required: true, ..self }
+    }
+
+    pub(crate) fn text(self) -> Markup {
+        self.input(None)
+    }
+
+    /// A text field, because browsers round large values in fields of the type `number`.
+    pub(crate) fn number(self) -> Markup {
+        self.input(Some("decimal"))
+    }
+
+    /// Never shows the submitted value.
+    pub(crate) fn password(self) -> Markup {
+        self.labelled(html! {
+            input type="password" name=(self.name) required[self.is_required] autocomplete="new-password"
+                aria-description=[&self.hint];
+        })
+    }
+
+    pub(crate) fn area(self) -> Markup {
+        self.labelled(html! {
+            // Browsers drop the first line break of the content.
+            textarea name=(self.name) rows="5" required[self.is_required] spellcheck="false"
+                aria-label=(self.label) aria-description=[&self.hint] { "\n" (self.shown()) }
+        })
+    }
+
+    /// Submits `on` if it is checked, and nothing otherwise.
+    pub(crate) fn checkbox(self) -> Markup {
+        let value = if self.visit.is_post() { self.visit.param(self.name) } else { self.shown() };
+        self.with_hint(html! {
+            label.check {
+                input type="checkbox" name=(self.name) checked[!matches!(value, "" | "false")]
+                    required[self.is_required] aria-description=[&self.hint];
+                (self.label)
+            }
+        })
+    }
+
+    /// `options` are values with their labels.
+    pub(crate) fn select(self, options: &[(impl AsRef<str>, impl AsRef<str>)]) -> Markup {
+        let shown = self.shown();
+        self.labelled(html! {
+            select name=(self.name) aria-label=(self.label) aria-description=[&self.hint] {
+                @for (value, label) in options {
+                    option value=(value.as_ref()) selected[value.as_ref() == shown] { (label.as_ref()) }
+                }
+            }
+        })
+    }
+
+    fn shown(&self) -> &str {
+        self.visit.params(self.name).first().copied().unwrap_or(&self.default)
+    }
+
+    fn input(&self, mode: Option<&str>) -> Markup {
+        self.labelled(html! {
+            input name=(self.name) value=(self.shown()) inputmode=[mode] required[self.is_required]
+                autocomplete="off" autocapitalize="off" spellcheck="false" aria-description=[&self.hint];
+        })
+    }
+
+    fn labelled(&self, control: Markup) -> Markup {
+        self.with_hint(html! { label { span { (self.label) } (control) } })
+    }
+
+    fn with_hint(&self, label: Markup) -> Markup {
+        html! { div.field { (label) @if let Some(hint) = &self.hint { small { (widgets::sentence(hint)) } } } }
+    }
+}

@@ -1,0 +1,80 @@
+//! The table from method and path to a page or an asset.
+
+use axum::http::Method;
+use percent_encoding::percent_decode_str;
+use wire::BoxFuture;
+
+use crate::problem::Outcome;
+use crate::url::Pairs;
+use crate::visit::Visit;
+
+pub(crate) type Handler = Box<dyn Fn(Visit) -> BoxFuture<'static, Outcome> + Send + Sync>;
+
+pub(crate) enum Content {
+    /// Runs with the rights of a user.
+    Page(Handler),
+    /// A file that is built into the binary. It needs no log-in.
+    Asset { media_type: &'static str, text: &'static str },
+}
+
+pub(crate) struct Route {
+    method: Method,
+    /// A path, in which `{name}` matches one segment.
+    pattern: &'static str,
+    content: Content,
+}
+
+impl Route {
+    /// A page that changes nothing. Other sites can link to it.
+    pub(crate) fn get<F>(pattern: &'static str, page: fn(Visit) -> F) -> Route
+    where
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        let content = Content::Page(Box::new(move |visit| Box::pin(page(visit))));
+        Route { method: Method::GET, pattern, content }
+    }
+
+    /// The target of a form. Only pages of the console can submit it.
+    pub(crate) fn post<F>(pattern: &'static str, page: fn(Visit) -> F) -> Route
+    where
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        Route { method: Method::POST, ..Route::get(pattern, page) }
+    }
+
+    pub(crate) fn script(path: &'static str, text: &'static str) -> Route {
+        Route::asset(path, "text/javascript; charset=utf-8", text)
+    }
+
+    pub(crate) fn style(path: &'static str, text: &'static str) -> Route {
+        Route::asset(path, "text/css; charset=utf-8", text)
+    }
+
+    pub(crate) fn asset(path: &'static str, media_type: &'static str, text: &'static str) -> Route {
+        Route { method: Method::GET, pattern: path, content: Content::Asset { media_type, text } }
+    }
+
+    /// The values of the pattern's placeholders, if the path matches.
+    fn captures(&self, path: &str) -> Option<Pairs> {
+        let (mut segments, mut captures) = (path.split('/'), Pairs::new());
+        for expected in self.pattern.split('/') {
+            let segment = segments.next()?;
+            match expected.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {
+                Some(name) if !segment.is_empty() => {
+                    let value = percent_decode_str(segment).decode_utf8().ok()?;
+                    captures.push((name.to_owned(), value.into_owned()));
+                }
+                _ if segment == expected => {}
+                _ => return None,
+            }
+        }
+        segments.next().is_none().then_some(captures)
+    }
+}
+
+/// Finds the matching route with the fewest placeholders.
+pub(crate) fn find<'a>(routes: &'a [Route], method: &Method, path: &str) -> Option<(&'a Content, Pairs)> {
+    let routes = routes.iter().filter(|route| route.method == method);
+    let matching = routes.filter_map(|route| Some((&route.content, route.captures(path)?)));
+    matching.min_by_key(|(_, captures)| captures.len())
+}
