@@ -73,6 +73,7 @@ impl StreamsGroup {
                 id,
                 &Assignment { epoch: EPOCH_AWAY, revoking: Tasks::new(), ..assignment },
             );
+            self.end_completed_shutdown();
         } else {
             self.fence(turn, id);
         }
@@ -85,23 +86,28 @@ impl StreamsGroup {
         Ok(StreamsResponse { response, missing_topics: Arc::default() })
     }
 
-    /// The request lasts until the group is empty.
     pub(super) fn note_shutdown_request(&mut self, request: &StreamsGroupHeartbeatRequest) {
         if request.shutdown_application {
             self.shutdown_requester.get_or_insert_with(|| request.member_id.detached());
         }
     }
 
+    /// Static members stay in the group after they stop. They must not be told to shut down again when they restart.
+    fn end_completed_shutdown(&mut self) {
+        self.shutdown_requester
+            .take_if(|_| self.members.values().all(|member| member.assignment.epoch == EPOCH_AWAY));
+    }
+
     /// Removes a member, so that the others get its tasks.
     pub(super) fn fence(&mut self, turn: &mut Turn<'_>, id: &Str) {
         self.remove(turn, id);
         self.bump_epoch(turn, self.metadata.clone());
+        self.end_completed_shutdown();
         if self.is_empty() {
             // Without a timestamp, the next member does not wait for the assignment interval.
             self.write_target_epoch(turn, 0);
             turn.timers.cancel(&self.deadline(StreamsDeadline::InitialDelay));
             self.is_in_initial_delay = false;
-            self.shutdown_requester = None;
             // An empty group gets no heartbeat that would replace this snapshot.
             self.seen_topics = SeenTopics::default();
         }
