@@ -11,7 +11,7 @@ use protocol::{ApiKey, Uuid};
 use serde_json::{Map, Value as Json, json};
 
 use crate::scenario::{Action, Scenario, read_line};
-use crate::transaction_steps;
+use crate::{group_steps, mask, transaction_steps};
 
 /// A topic id that nobody has.
 const UNKNOWN_ID: &str = "AAAAAAAAAAAAAAAAAAAABQ";
@@ -20,7 +20,7 @@ const UNKNOWN_ID: &str = "AAAAAAAAAAAAAAAAAAAABQ";
 const FOREIGN_PRODUCER: i64 = 7_000_000;
 
 /// Ends the name of a story of a transactional producer.
-pub const TRANSACTIONAL: &str = "-in-transactions";
+const TRANSACTIONAL: &str = "-in-transactions";
 
 /// Requests of one story.
 const STORY_REQUESTS: usize = 25;
@@ -30,6 +30,9 @@ const LEFT_OUT: &[ApiKey] = &[
     ApiKey::JoinGroup,
     ApiKey::SyncGroup,
     ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::ShareFetch,
+    ApiKey::StreamsGroupHeartbeat,
     ApiKey::DescribeQuorum,
     ApiKey::DescribeLogDirs,
     ApiKey::GetTelemetrySubscriptions,
@@ -51,8 +54,13 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    fn below(&mut self, bound: usize) -> usize {
+    pub fn below(&mut self, bound: usize) -> usize {
         (self.next() % bound as u64) as usize
+    }
+
+    /// One of the words of a text.
+    pub fn word(&mut self, choices: &'static str) -> &'static str {
+        self.one_of(&choices.split(' ').collect::<Vec<_>>())
     }
 
     pub fn one_of<T: Clone>(&mut self, all: &[T]) -> T {
@@ -67,9 +75,19 @@ pub fn stories(seed: u64, count: usize, served: &[ApiKey], users: Option<usize>)
     let one = |nth: usize| {
         // The first ones are those of scenarios.
         let user = users.map(|users| format!("u{}", 10 + nth % (users - 10)));
-        story(seed.wrapping_add(nth as u64), &keys, user.as_deref())
+        let seed = seed.wrapping_add(nth as u64);
+        match seed % 9 {
+            1 => group_story(seed, group_steps::share, user.as_deref()),
+            5 => group_story(seed, group_steps::streams, user.as_deref()),
+            _ => story(seed, &keys, user.as_deref()),
+        }
     };
     (0..count.div_ceil(STORY_REQUESTS)).map(one).collect()
+}
+
+/// Whether this is the name of a story whose steps build on each other.
+pub fn is_stateful(name: &str) -> bool {
+    name.ends_with(TRANSACTIONAL) || name.ends_with(group_steps::SUFFIX)
 }
 
 /// Entries for a user, in the numbers of the protocol.
@@ -102,12 +120,8 @@ fn story(seed: u64, keys: &[ApiKey], user: Option<&str>) -> Scenario {
     let is_transactional = seed.is_multiple_of(3);
     let mut lines = vec![if is_transactional { "begin" } else { "own-topic" }.to_owned()];
     if let Some(user) = user {
-        if is_transactional {
-            let needed = ["type=5 operation=4", "type=2 operation=2", "type=3 operation=3"];
-            let granted = needed.iter().filter(|_| random.below(5) > 0);
-            lines.extend(granted.map(|right| format!("allow user={user} {right}")));
-        }
-        lines.push(format!("CreateAcls 3 {}", json!({"creations": rights(&mut random, user)})));
+        let needed = ["type=5 operation=4", "type=2 operation=2", "type=3 operation=3"];
+        lines.extend(permissions(&mut random, user, if is_transactional { &needed } else { &[] }));
     }
     let connection = user.map_or_else(String::new, |user| format!("@as-{user} "));
     let mut keys = if is_transactional { transaction_steps::KEYS } else { keys }.to_vec();
@@ -125,6 +139,10 @@ fn story(seed: u64, keys: &[ApiKey], user: Option<&str>) -> Scenario {
             keys.retain(|key| {
                 !matches!(key, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit | ApiKey::OffsetFetch)
             });
+        }
+        if matches!(key, ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics) {
+            // Kafka's coordinators learn of the change some time after the response.
+            keys.retain(|key| !key.name().contains("ShareGroup"));
         }
         let versions: Vec<i16> = key.stable_versions().collect();
         let version = random.one_of(&versions);
@@ -144,12 +162,35 @@ fn story(seed: u64, keys: &[ApiKey], user: Option<&str>) -> Scenario {
     if is_transactional {
         lines.extend(transaction_steps::LAST.lines().map(str::to_owned));
     }
+    scenario(seed, if is_transactional { TRANSACTIONAL } else { "" }, &lines)
+}
+
+fn group_story(seed: u64, steps: fn(&mut Random, &str, usize) -> String, user: Option<&str>) -> Scenario {
+    let mut random = Random(seed);
+    let mut lines = vec!["own-topic partitions=1".to_owned()];
+    if let Some(user) = user {
+        lines.extend(permissions(&mut random, user, &["type=2 operation=3", "type=3 operation=3"]));
+    }
+    let connection = user.map_or("a".to_owned(), |user| format!("as-{user}"));
+    lines.extend(steps(&mut random, &connection, STORY_REQUESTS).lines().map(str::to_owned));
+    scenario(seed, group_steps::SUFFIX, &lines)
+}
+
+/// Gives a user most of the `needed` permissions, and random other ACLs.
+fn permissions(random: &mut Random, user: &str, needed: &[&str]) -> Vec<String> {
+    let granted = needed.iter().filter(|_| random.below(5) > 0);
+    let mut lines: Vec<String> = granted.map(|right| format!("allow user={user} {right}")).collect();
+    lines.push(format!("CreateAcls 3 {}", json!({"creations": rights(random, user)})));
+    lines
+}
+
+fn scenario(seed: u64, suffix: &str, lines: &[String]) -> Scenario {
     let mut steps = Vec::new();
     for (at, line) in lines.iter().enumerate() {
         read_line(at + 1, line, &mut steps).unwrap_or_else(|e| panic!("{line}: {e}"));
     }
     // No story's name begins another's: what a node has is told by the beginnings of names.
-    let name = format!("{seed}-seed{}", if is_transactional { TRANSACTIONAL } else { "" });
+    let name = format!("{seed}-seed{suffix}");
     Scenario { file: "generated".to_owned(), name, version: None, steps }
 }
 
@@ -196,11 +237,7 @@ fn bounded(key: ApiKey, version: i16, body: &mut Json) {
             }
         }),
         // Kafka never answers an AlterConfigs with a resource that stands twice: a scenario asks it.
-        ApiKey::AlterConfigs => {
-            if let Some(resources) = body.get_mut("resources").and_then(Json::as_array_mut) {
-                resources.truncate(1);
-            }
-        }
+        ApiKey::AlterConfigs => keep_first(body, "resources"),
         // Two partitions of the topic without an id: Kafka compares names that are null, and fails.
         ApiKey::Fetch if version >= 13 => {
             for topic in items(body, "topics") {
@@ -212,6 +249,7 @@ fn bounded(key: ApiKey, version: i16, body: &mut Json) {
         _ => {}
     }
     bound_transactions(key, version, body);
+    bound_share_groups(key, body);
     match key {
         ApiKey::UpdateFeatures => body["featureUpdates"] = json!([]),
         // Kafka shuffles the results, and ids cannot be sorted.
@@ -256,6 +294,34 @@ fn bound_transactions(key: ApiKey, version: i16, body: &mut Json) {
     }
 }
 
+/// Kafka fails with an exception for empty or negative keys, and retries for long if a partition does not exist. The
+/// scenario `malformed share offsets` sends such requests.
+fn bound_share_groups(key: ApiKey, body: &mut Json) {
+    match key {
+        ApiKey::DescribeShareGroupOffsets => {
+            items(body, "groups").for_each(|group| group["groupId"] = json!("$g"));
+            items(body, "groups").for_each(|group| keep_first(group, "topics"));
+            each(body, "groups", "topics", &mut |topic| topic["partitions"] = json!([0]));
+        }
+        ApiKey::AlterShareGroupOffsets => {
+            keep_first(body, "topics");
+            items(body, "topics").for_each(|topic| topic["partitions"] = json!([{"partitionIndex": 0}]));
+        }
+        // Kafka reports only one result for a key that is named twice.
+        _ if key.name().contains("ShareGroupState") => {
+            keep_first(body, "topics");
+            items(body, "topics").for_each(|topic| keep_first(topic, "partitions"));
+        }
+        _ => {}
+    }
+}
+
+fn keep_first(json: &mut Json, list: &str) {
+    if let Some(all) = json.get_mut(list).and_then(Json::as_array_mut) {
+        all.truncate(1);
+    }
+}
+
 /// Removes the second of two topics with the same name.
 fn distinct_topics(json: &mut Json, list: &str) {
     if let Some(topics) = json.get_mut(list).and_then(Json::as_array_mut) {
@@ -287,7 +353,7 @@ impl Maker<'_> {
     fn structure(&mut self, s: &'static Struct) -> Json {
         let mut map = Map::new();
         let version = self.version;
-        for f in s.fields.iter().filter(|f| f.versions.contains(version)) {
+        for f in s.fields.iter().filter(|f| f.versions.contains(version) && !mask::is_weirs(f)) {
             let nullable = f.nullable.contains(version);
             let value = match self.random.below(8) {
                 0 | 1 if nullable => Json::Null,
@@ -327,7 +393,7 @@ impl Maker<'_> {
             (Some("topicName"), _) | (_, "TopicName" | "TopicNames") => {
                 &["$t", "$t", "$t", "$t-b", "$t-none", "", "a b"]
             }
-            (Some("groupId"), _) | (_, "GroupsNames" | "Groups" | "CoordinatorKeys") => {
+            (Some("groupId"), _) | (_, "GroupId" | "GroupsNames" | "Groups" | "CoordinatorKeys") => {
                 &["$g", "$g", "$g-none", ""]
             }
             (Some("transactionalId"), _) => &["$t", "$t", "$t", "$t", "$t-none", ""],
@@ -405,7 +471,7 @@ const CONFIGS: &[&str] =
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::play::body_bytes;
+    use crate::connection::body_bytes;
     use crate::text::{Names, resolve};
 
     #[test]

@@ -7,10 +7,13 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, unreachable_pub)]
 
 mod compare;
+mod connection;
 mod files;
 mod generate;
+mod group_steps;
 mod macros;
 mod mask;
+mod member;
 mod page;
 mod peers;
 mod play;
@@ -42,7 +45,7 @@ const STORIES: &str = "random";
 const SLOW: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// How many random requests are sent to both, where a real Kafka is asked: `DIFFERENTIAL_REQUESTS` says otherwise.
-const REQUESTS: u64 = 2000;
+const REQUESTS: u64 = 2500;
 
 fn here() -> PathBuf {
     root().join("tests/differential")
@@ -131,7 +134,9 @@ impl Suite {
         }
         let told = format!("Kafka answers otherwise than recorded, asked again: {names:?}\n");
         std::io::stderr().write_all(told.as_bytes()).ok();
-        let is_again = |s: &&Scenario| s.file == START || names.contains(&s.name);
+        // The scenarios of the standalone node build on each other.
+        let is_again =
+            |s: &&Scenario| self.folder == DYNAMIC_QUORUM || s.file == START || names.contains(&s.name);
         let scenarios: Vec<Scenario> = self.scenarios.iter().filter(is_again).cloned().collect();
         let again = Suite::of(scenarios);
         let mut differences = again.differences(&again.play(&peers::kafka(self.layout())), recorded);
@@ -160,7 +165,7 @@ impl Suite {
         let is_played = |s: &Scenario| compare::matches(pattern, &s.name);
         match self.layout() {
             // Whether random requests need an entry depends on their seed and number.
-            _ if pattern.ends_with(generate::TRANSACTIONAL) || pattern == "*-seed" => false,
+            _ if generate::is_stateful(pattern) || pattern == "*-seed" => false,
             Layout::OneNode => ![THREE_NODES, DYNAMIC_QUORUM, SECURED]
                 .iter()
                 .any(|folder| Suite::read(folder).concerns(pattern)),
@@ -227,9 +232,10 @@ impl Sides {
         let mut compared = 0;
         for story in &suite.scenarios {
             let mut differences = compare::scenario(story, &kafka[&story.name], &weir[&story.name]);
-            // After a deliberate difference, the two transactions can be in different states.
-            let is_transactional = story.name.ends_with(generate::TRANSACTIONAL);
-            let last = differences.first().filter(|_| is_transactional).map_or(usize::MAX, |d| d.line);
+            differences.retain(|d| !group_steps::is_other_split(d));
+            // After a deliberate difference, the two transactions or groups can be in different states.
+            let is_stateful = generate::is_stateful(&story.name);
+            let last = differences.first().filter(|_| is_stateful).map_or(usize::MAX, |d| d.line);
             differences.retain(|d| d.line <= last);
             compared += weir[&story.name].iter().filter(|outcome| outcome.line <= last).count();
             let mut unexplained = differences.iter().filter(|d| accepted.reason(d).is_none()).peekable();
@@ -251,9 +257,10 @@ impl Sides {
     fn served(&self) -> Vec<ApiKey> {
         let text = "== offers\nApiVersions 4 {clientSoftwareName: tests, clientSoftwareVersion: \"1\"}\n";
         let suite = Suite::of(scenario::read("offers", text));
-        let served = page::served(&suite.play(&self.weir));
+        let played = suite.play(&self.weir);
+        let rows = played["offers"][0].answer["apiKeys"].as_array().expect("Weir responds");
         let served: Vec<ApiKey> =
-            ApiKey::all().filter(|key| served.contains(&i64::from(key.code()))).collect();
+            ApiKey::all().filter(|key| rows.iter().any(|row| row["apiKey"] == key.code())).collect();
         assert!(served.len() > 30, "ApiVersions tells what is served: {served:?}");
         served
     }

@@ -28,6 +28,10 @@ const IDS: &[(&str, &str)] = &[
 /// Tagged fields from here on are Weir's: see `protocol/import/schema.py`.
 const OWN_TAGS_FROM: u32 = 10_000;
 
+pub fn is_weirs(field: &Field) -> bool {
+    field.tag.is_some_and(|(tag, _)| tag >= OWN_TAGS_FROM)
+}
+
 /// Fields that tell of the machine or of the moment: by message (or `*`) and name.
 const VOLATILE: &[(&str, &str)] = &[
     ("*", "ThrottleTimeMs"),
@@ -56,6 +60,8 @@ const VOLATILE: &[(&str, &str)] = &[
     ("NodeEndpoints", "Port"),
     ("ProduceResponse", "Port"),
     ("FetchResponse", "Port"),
+    ("ShareFetchResponse", "Port"),
+    ("ShareAcknowledgeResponse", "Port"),
 ];
 
 /// Fields with the id of a node that was chosen by chance, where there are several; those of none (-1, 0) are compared.
@@ -97,6 +103,22 @@ const UNORDERED: &[&str] = &[
     "TopicResults",
     "TransactionStates",
     "UnknownStateFilters",
+    "SubscribedTopicNames",
+    "Subtopologies",
+    "SourceTopics",
+    "RepartitionSinkTopics",
+    "RepartitionSourceTopics",
+    "StateChangelogTopics",
+    "TopicConfigs",
+    "ClientTags",
+    "ActiveTasks",
+    "StandbyTasks",
+    "WarmupTasks",
+    "TaskOffsets",
+    "TaskEndOffsets",
+    "PartitionsByUserEndpoint",
+    "ActivePartitions",
+    "StandbyPartitions",
 ];
 
 /// Configs that say where a node is.
@@ -152,9 +174,8 @@ impl Mask<'_> {
         let Value::Struct(values) = value else { return Json::Null };
         let mut map = Map::new();
         for (f, (_, value)) in s.fields.iter().zip(values) {
-            let is_own = f.tag.is_some_and(|(tag, _)| tag >= OWN_TAGS_FROM);
             let untold = f.is_tagged(self.version) && *value == default_of(self.message, f);
-            if f.versions.contains(self.version) && !untold && !is_own {
+            if f.versions.contains(self.version) && !untold && !is_weirs(f) {
                 map.insert(value::field_name(&f.name), self.field(s, f, value));
             }
         }
@@ -167,8 +188,9 @@ impl Mask<'_> {
         let is_among = |list: &[(&str, &str)]| {
             list.iter().any(|(m, n)| *n == name && (*m == "*" || *m == self.message.name || *m == s.name))
         };
-        let is_acl_host = name == "Host" && self.message.name.contains("Acls");
-        if is_among(VOLATILE) && !is_acl_host
+        let is_clients_host =
+            name == "Host" && ["Acls", "Streams"].iter().any(|m| self.message.name.contains(m));
+        if is_among(VOLATILE) && !is_clients_host
             || self.ids.of_several && is_among(CHOSEN) && matches!(value, Value::Int(id) if *id > 0)
         {
             return Json::from("~");
@@ -183,9 +205,7 @@ impl Mask<'_> {
         }
         match (name, value) {
             // The words are each broker's own; whether there are any is not.
-            (name, Value::String(text)) if name.ends_with("ErrorMessage") && !text.is_empty() => {
-                Json::from("~")
-            }
+            (name, Value::String(text)) if is_message(name) && !text.is_empty() => Json::from("~"),
             (_, Value::Int(time)) if is_time(name) => masked_time(*time),
             (_, Value::Array(items)) => self.array(name, &f.kind, items),
             (_, value) => self.value(&f.kind, value),
@@ -243,6 +263,10 @@ impl Mask<'_> {
     }
 }
 
+fn is_message(name: &str) -> bool {
+    name.ends_with("ErrorMessage") || name == "StatusDetail"
+}
+
 fn is_time(name: &str) -> bool {
     ["Timestamp", "TimestampMs", "TimeMs"].iter().any(|end| name.ends_with(end))
 }
@@ -259,14 +283,12 @@ fn sort_key(item: &Value) -> String {
         return format!("{id:020}");
     }
     let made_up = |(name, value): &&(&str, Value)| {
-        !(IDS.iter().any(|(id, _)| id == name)
-            || name.ends_with("ErrorMessage")
-            || matches!(value, Value::Uuid(_)))
+        !(IDS.iter().any(|(id, _)| id == name) || is_message(name) || matches!(value, Value::Uuid(_)))
     };
     let key = fields.iter().filter(made_up).map(|(_, value)| match value {
         Value::Int(n) => format!("{:020}", i128::from(*n) + i128::from(i64::MAX)),
-        // Of quotas: whom they are for, in whatever order that is told.
-        Value::Array(parts) if item.field("Entity").is_some() => {
+        // Quota entities, and topics that have only an id, sort by their parts.
+        Value::Array(parts) if item.field("Entity").is_some() || fields[0].0 == "TopicId" => {
             let mut parts: Vec<String> = parts.iter().map(sort_key).collect();
             parts.sort_unstable();
             parts.join(",")

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex};
 use tests::kafka::Kafka;
 use tests::process::{CLUSTER_ID, Node, Server, free_port, servers};
 
-use crate::play::{PASSWORD, Ports, Side};
+use crate::connection::PASSWORD;
+use crate::play::{Ports, Side};
 
 /// What both are told. Internal topics are small, so that their coordinators load at once.
 const SETTINGS: &[&str] = &[
@@ -19,6 +20,24 @@ const SETTINGS: &[&str] = &[
     "share.coordinator.state.topic.min.isr=1",
     "share.coordinator.state.topic.num.partitions=3",
     "group.initial.rebalance.delay.ms=0",
+    "group.share.assignment.interval.ms=0",
+    "group.streams.assignment.interval.ms=0",
+    "group.streams.initial.rebalance.delay.ms=0",
+    // Kafka stores topology descriptions only with a plugin. Weir always stores them.
+    "group.streams.topology.description.plugin.class=org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin",
+];
+
+/// The standalone node has limits and time-outs that a scenario can reach.
+const LOW_LIMITS: &[&str] = &[
+    "group.share.max.size=2",
+    "group.share.max.share.sessions=2",
+    "group.share.min.record.lock.duration.ms=1000",
+    "group.share.min.heartbeat.interval.ms=100",
+    "group.share.min.session.timeout.ms=200",
+    "group.streams.max.size=2",
+    "group.streams.min.heartbeat.interval.ms=100",
+    "group.streams.min.session.timeout.ms=200",
+    "transaction.remove.expired.transaction.cleanup.interval.ms=500",
 ];
 
 /// Where there are three: leaders move when a scenario says so, and the dead are found before it has waited long.
@@ -64,7 +83,7 @@ pub fn weir(layout: Layout, changes: &[&str]) -> Side {
     let settings = [SETTINGS, changes].concat();
     let nodes = match layout {
         Layout::OneNode => vec![Node::start(&settings)],
-        Layout::Standalone => vec![Node::standalone(&settings)],
+        Layout::Standalone => vec![Node::standalone(&[&settings, LOW_LIMITS].concat())],
         Layout::ThreeNodes => Node::cluster(3, &[&settings, OF_THREE, &[CLUSTER_ID]].concat()),
         Layout::Secured => {
             let (mut nodes, port) = (Node::unstarted(1, &settings), free_port());
@@ -84,7 +103,7 @@ pub fn weir(layout: Layout, changes: &[&str]) -> Side {
 pub fn kafka(layout: Layout) -> Side {
     let nodes = match layout {
         Layout::OneNode => Kafka::cluster(1, SETTINGS),
-        Layout::Standalone => vec![Kafka::standalone(SETTINGS)],
+        Layout::Standalone => vec![Kafka::standalone(&[SETTINGS, LOW_LIMITS].concat())],
         Layout::ThreeNodes => Kafka::cluster(3, &[SETTINGS, OF_THREE].concat()),
         Layout::Secured => {
             let (mut nodes, port) = (Kafka::cluster(1, SETTINGS), free_port());

@@ -1,27 +1,22 @@
 //! Runs scenarios against one node and records its responses.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use protocol::header::{RequestHeader, decode_response_header};
 use protocol::schema::{Kind, Message, Struct};
-use protocol::value::{self, Value};
-use protocol::{ApiKey, Decoder, Encoder, Str};
+use protocol::{ApiKey, value};
 use serde_json::{Value as Json, json};
 use tests::process::Server;
 
+use crate::connection::{Answer, Connection, LOGGED_IN, body_bytes};
 use crate::files;
-use crate::mask::{self, Ids};
+use crate::mask::Ids;
+use crate::member::Member;
 use crate::scenario::{Action, Process, Scenario, Step, Waits};
 use crate::text::{self, Names, resolve};
 
-/// A node takes this long at most for any answer of a scenario.
-const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 /// `until` asks this often for this long.
 const UNTIL_EVERY: Duration = Duration::from_millis(30);
 const UNTIL_WITHIN: Duration = Duration::from_secs(45);
@@ -57,11 +52,8 @@ impl Side {
 
 /// The connection to the listener of the active controller.
 const ACTIVE_CONTROLLER: &str = "controller";
-/// A connection that logs in as whom the rest of its name says, and one on which a scenario does that itself.
-const LOGGED_IN: &str = "as-";
+/// On a connection whose name starts with this, the scenario performs the authentication.
 const LOGS_IN: &str = "sasl";
-/// Of all users.
-pub const PASSWORD: &str = "secret";
 
 /// Begins the outcome of a request that cannot be written: a name that it needs was bound to nothing.
 pub const NOT_SENT: &str = "not sent: ";
@@ -91,6 +83,7 @@ struct Player<'a> {
     names: Names,
     ids: Ids,
     connections: BTreeMap<String, Connection>,
+    members: BTreeMap<String, Member>,
     outcomes: Vec<Outcome>,
 }
 
@@ -107,6 +100,7 @@ impl Player<'_> {
             names,
             ids: Ids::of(side.ports.len()),
             connections: BTreeMap::new(),
+            members: BTreeMap::new(),
             outcomes: Vec::new(),
         }
     }
@@ -114,12 +108,9 @@ impl Player<'_> {
     fn step(&mut self, step: &Step) {
         match &step.action {
             Action::Request { key, versions, body, waits } => {
-                let looped = self.scenario.version.map(|v| {
-                    let all = key.stable_versions();
-                    v.clamp(*all.start(), *all.end())
-                });
-                let versions =
-                    if versions.is_empty() { looped.into_iter().collect() } else { versions.clone() };
+                let all = key.stable_versions();
+                let looped = self.scenario.version.unwrap_or(i16::MAX).clamp(*all.start(), *all.end());
+                let versions = if versions.is_empty() { vec![looped] } else { versions.clone() };
                 for version in &versions {
                     self.names.insert("v".to_owned(), Json::from(self.scenario.version.unwrap_or(*version)));
                     let prune = versions.len() > 1 || self.scenario.version.is_some() || step.call.is_some();
@@ -127,10 +118,9 @@ impl Player<'_> {
                 }
             }
             Action::Answer => {
-                let connection = self.connection(&step.connection);
-                let asked = connection.asked.front().map(|a| (a.key, a.version));
-                let answer = connection.answer();
-                let (key, version) = asked.unwrap_or((ApiKey::ApiVersions, 0));
+                let pending = self.connection(&step.connection).pending();
+                let (key, version) = pending.unwrap_or((ApiKey::ApiVersions, 0));
+                let answer = self.receive(&step.connection, key, version);
                 self.take(step, key, version, &answer);
             }
             Action::Raw { bytes, key, version } => {
@@ -167,25 +157,26 @@ impl Player<'_> {
     fn request(&mut self, step: &Step, key: ApiKey, version: i16, body: &Json, waits: Waits, prune: bool) {
         let deadline = Instant::now() + UNTIL_WITHIN;
         loop {
-            let frame = match self.encoded(key, version, body, prune) {
+            let frame = match self.encoded(&step.connection, key, version, body, prune) {
                 Ok(frame) => frame,
                 Err(why) => {
                     let why = Json::String(format!("{NOT_SENT}{why}"));
                     return self.note(step.line, format!("{} {version}", key.name()), why);
                 }
             };
-            let connection = self.connection(&step.connection);
-            connection.send(frame, key, version, waits);
+            self.connection(&step.connection).send(frame, key, version, waits);
             if waits != Waits::Now {
                 return;
             }
-            let answer = connection.answer();
+            let answer = self.receive(&step.connection, key, version);
             let json = answer.json(key, version);
             let done = step.until.iter().all(|(path, wanted)| {
                 let wanted = resolve(wanted, &self.names).expect("a value to wait for");
                 json.as_ref().and_then(|json| at(json, path)).is_some_and(|is| is_same(is, &wanted))
             });
-            if done || Instant::now() > deadline {
+            let member = self.member(&step.connection);
+            let is_repeated = json.as_ref().is_some_and(|response| member.fetches_again(key, response));
+            if (done && !is_repeated) || Instant::now() > deadline {
                 self.take(step, key, version, &answer);
                 if body["validateOnly"] != true {
                     self.await_topics(key, json.as_ref());
@@ -200,9 +191,19 @@ impl Player<'_> {
         }
     }
 
-    fn encoded(&mut self, key: ApiKey, version: i16, body: &Json, prune: bool) -> Result<Vec<u8>, String> {
+    fn encoded(
+        &mut self,
+        connection: &str,
+        key: ApiKey,
+        version: i16,
+        body: &Json,
+        prune: bool,
+    ) -> Result<Vec<u8>, String> {
         let message = value::of_key(key, "request").expect("every key has a request");
-        let mut json = resolve(body, &self.names)?;
+        let mut names = self.member(connection).names.clone();
+        names.extend(self.names.clone());
+        let mut json = resolve(body, &names)?;
+        self.member(connection).sent(&json);
         if prune {
             leave_out(message, message.root(), &mut json, version);
         }
@@ -252,6 +253,17 @@ impl Player<'_> {
             let all = at(offsets, "topics[0].partitions").and_then(Json::as_array);
             all.is_some_and(|all| all.iter().all(|p| p["errorCode"] == 0))
         });
+        if let Some(created) = created.filter(|json| has_only_successes(&json["topics"])) {
+            self.await_coordinators(&created["topics"][0]["topicId"]);
+        }
+    }
+
+    /// Kafka's coordinators learn of a topic after its leader does, and the share coordinator is the last of them.
+    fn await_coordinators(&mut self, topic_id: &Json) {
+        let request = json!({"groupId": "$g", "topics": [{"topicId": topic_id, "partitions": [{}]}]});
+        self.ask_until(ApiKey::ReadShareGroupStateSummary, 0, &request, |summary| {
+            summary["results"][0]["partitions"][0]["errorCode"] != 3
+        });
     }
 
     /// Waits until the broker, too, knows what the controller did: Kafka answers before, and what comes next would race with it.
@@ -286,8 +298,9 @@ impl Player<'_> {
 
     /// A request of the player's own, on a connection of its own.
     fn ask(&mut self, key: ApiKey, version: i16, body: &Json) -> Option<Json> {
-        let frame =
-            self.encoded(key, version, body, false).expect("the player's own requests are well-formed");
+        let frame = self
+            .encoded("player", key, version, body, false)
+            .expect("the player's own requests are well-formed");
         let connection = self.connection("player");
         connection.send(frame, key, version, Waits::Now);
         connection.answer().json(key, version)
@@ -359,14 +372,24 @@ impl Player<'_> {
     }
 
     fn connection(&mut self, name: &str) -> &mut Connection {
-        let is_open = self.connections.get(name).is_some_and(|c| !c.closed || !c.asked.is_empty());
-        let port = if is_open { 0 } else { self.port(name) };
-        let connection =
-            self.connections.entry(name.to_owned()).or_insert_with(|| Connection::open(name, port));
-        if connection.closed && connection.asked.is_empty() {
-            *connection = Connection::open(name, port);
+        if !self.connections.get(name).is_some_and(Connection::is_open) {
+            let port = self.port(name);
+            self.connections.insert(name.to_owned(), Connection::open(name, port));
         }
-        connection
+        self.connections.get_mut(name).expect("it is open")
+    }
+
+    fn member(&mut self, connection: &str) -> &mut Member {
+        self.members.entry(connection.to_owned()).or_insert_with(|| Member::new(connection))
+    }
+
+    /// Reads the response to the oldest request of a connection.
+    fn receive(&mut self, connection: &str, key: ApiKey, version: i16) -> Answer {
+        let answer = self.connection(connection).answer();
+        if let Some(response) = answer.json(key, version) {
+            self.member(connection).received(key, &response);
+        }
+        answer
     }
 }
 
@@ -387,13 +410,6 @@ fn is_same(value: &Json, wanted: &Json) -> bool {
         Some(numbers)
     };
     value == wanted || numbers(value).is_some() && numbers(value) == numbers(wanted)
-}
-
-/// Writes the body of a request.
-pub fn body_bytes(message: &'static Message, value: &Value, version: i16) -> Result<Vec<u8>, String> {
-    let mut out = Encoder::new();
-    value::encode(message, value, &mut out, version).map_err(|e| e.to_string())?;
-    Ok(out.into_bytes().expect("in memory").to_vec())
 }
 
 /// Takes out the fields that a version lacks.
@@ -430,145 +446,4 @@ pub fn at<'a>(json: &'a Json, path: &str) -> Option<&'a Json> {
     let pointer: String =
         path.split(['.', '[', ']']).filter(|p| !p.is_empty()).map(|p| format!("/{p}")).collect();
     json.pointer(&pointer)
-}
-
-/// What came back for a request.
-pub enum Answer {
-    /// The body behind the response header.
-    Body(Bytes),
-    Not(String),
-}
-
-impl Answer {
-    fn value(&self, key: ApiKey, version: i16) -> Result<(&'static Message, Value, i16), String> {
-        let body = match self {
-            Answer::Body(body) => body,
-            Answer::Not(why) => return Err(why.clone()),
-        };
-        let message = value::of_key(key, "response").expect("every key has a response");
-        let mut input = Decoder::new(body.clone());
-        let read = value::decode(message, &mut input, version).and_then(|v| input.finish().map(|()| v));
-        match read {
-            Ok(value) => Ok((message, value, version)),
-            // An unknown version of ApiVersions is answered in version 0.
-            Err(_) if key == ApiKey::ApiVersions && version != 0 => {
-                self.value(key, 0).map_err(|_| format!("not readable: {}", value::base64(body)))
-            }
-            Err(error) => Err(format!("not readable ({error}): {}", value::base64(body))),
-        }
-    }
-
-    pub fn json(&self, key: ApiKey, version: i16) -> Option<Json> {
-        let (message, value, version) = self.value(key, version).ok()?;
-        Some(value::to_json(message, &value, version))
-    }
-
-    pub fn masked(&self, key: ApiKey, version: i16, ids: &mut Ids, own: &str) -> Json {
-        match self.value(key, version) {
-            Ok((message, value, version)) => mask::answer(message, &value, version, ids, own),
-            Err(why) => Json::String(why),
-        }
-    }
-}
-
-struct Asked {
-    key: ApiKey,
-    version: i16,
-    correlation_id: i32,
-}
-
-/// A connection; answers are taken in the order of the requests.
-pub struct Connection {
-    stream: TcpStream,
-    client_id: String,
-    next_id: i32,
-    asked: VecDeque<Asked>,
-    closed: bool,
-}
-
-impl Connection {
-    pub fn open(client_id: &str, port: u16) -> Connection {
-        let stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
-        stream.set_nodelay(true).expect("an option of TCP");
-        stream.set_read_timeout(Some(ANSWER_WITHIN)).expect("a time-out can be set");
-        let (client_id, asked) = (client_id.to_owned(), VecDeque::new());
-        let mut connection = Connection { stream, client_id, next_id: 0, asked, closed: false };
-        if let Some(user) = connection.client_id.strip_prefix(LOGGED_IN).map(str::to_owned) {
-            connection.log_in(&user);
-        }
-        connection
-    }
-
-    fn log_in(&mut self, user: &str) {
-        let token = value::base64(format!("\0{user}\0{PASSWORD}").as_bytes());
-        for (key, version, body) in [
-            (ApiKey::SaslHandshake, 1, json!({"mechanism": "PLAIN"})),
-            (ApiKey::SaslAuthenticate, 2, json!({"authBytes": token})),
-        ] {
-            let message = value::of_key(key, "request").expect("every key has a request");
-            let request = value::from_json(message, &body, version).expect("well-formed");
-            self.send(body_bytes(message, &request, version).expect("well-formed"), key, version, Waits::Now);
-            let answer = self.answer().json(key, version).expect("an answer");
-            assert_eq!(answer["errorCode"], 0, "{user} does not get in: {answer}");
-        }
-    }
-
-    pub fn send(&mut self, body: Vec<u8>, key: ApiKey, version: i16, waits: Waits) {
-        self.next_id += 1;
-        let client_id = Some(Str::from(self.client_id.as_str()));
-        let header = RequestHeader { key, version, correlation_id: self.next_id, client_id };
-        let mut out = Encoder::new();
-        header.encode(&mut out).expect("a header has nothing that could be refused");
-        let mut frame = out.into_bytes().expect("in memory").to_vec();
-        frame.extend_from_slice(&body);
-        if waits != Waits::Never {
-            self.asked.push_back(Asked { key, version, correlation_id: self.next_id });
-        }
-        self.write(&frame);
-    }
-
-    /// A frame as it is. An answer that can be read bears the id at its bytes 4 to 8.
-    fn send_raw(&mut self, frame: &[u8], key: ApiKey, version: i16) {
-        let correlation_id =
-            frame.get(4..8).map_or(0, |b| i32::from_be_bytes(b.try_into().expect("four bytes")));
-        self.asked.push_back(Asked { key, version, correlation_id });
-        self.write(frame);
-    }
-
-    fn write(&mut self, frame: &[u8]) {
-        let mut all = (frame.len() as u32).to_be_bytes().to_vec();
-        all.extend_from_slice(frame);
-        // A peer that has closed is seen by the read.
-        self.closed |= self.stream.write_all(&all).is_err();
-    }
-
-    /// The answer to the oldest request that has none.
-    pub fn answer(&mut self) -> Answer {
-        let Some(asked) = self.asked.pop_front() else { return Answer::Not("nothing was asked".to_owned()) };
-        match self.read_frame() {
-            Ok(frame) => {
-                let mut input = Decoder::new(frame);
-                match decode_response_header(&mut input, asked.key, asked.version) {
-                    Ok(id) if id == asked.correlation_id => Answer::Body(input.into_rest()),
-                    Ok(id) => {
-                        Answer::Not(format!("answered another request: {id}, not {}", asked.correlation_id))
-                    }
-                    Err(error) => Answer::Not(format!("the header is not readable: {error}")),
-                }
-            }
-            Err(error) => {
-                self.closed = true;
-                let silent = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
-                Answer::Not(if silent { "silent" } else { "closed" }.to_owned())
-            }
-        }
-    }
-
-    fn read_frame(&mut self) -> std::io::Result<Bytes> {
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length)?;
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut frame)?;
-        Ok(Bytes::from(frame))
-    }
 }

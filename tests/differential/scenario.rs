@@ -24,7 +24,7 @@
 //!
 //! A line indented by more than two spaces continues the previous line. `$t` and `$g` are the scenario's name. A
 //! request for several versions, or from a macro, omits the fields that a version lacks. `| v of Fetch 4..6` limits the
-//! versions of a scenario.
+//! versions of a scenario. Without `| v of`, a request for `$v` has the last version. `member.rs` defines more names.
 
 use std::ops::RangeInclusive;
 use std::path::Path;

@@ -33,7 +33,7 @@ pub const LAST: &str = "describe\nproducers\nread\nread partition=1\noffsets\nin
 /// Returns one line of a scenario. The batches of a story have one transaction version, because Kafka applies the
 /// version of a rejected batch to the next one.
 pub fn next(random: &mut Random, produces_version_2: bool) -> String {
-    let mut pick = |choices: &'static str| random.one_of(&choices.split(' ').collect::<Vec<_>>());
+    let mut pick = |choices| random.word(choices);
     let epoch = pick("$e $e $e $e $e $e $e $e add($e,-1) add($e,1)");
     let (partition, flag) = (pick("0 0 0 1"), pick("true false"));
     let step = pick(
