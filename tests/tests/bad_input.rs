@@ -2,15 +2,18 @@
 //! bounded memory, never panic, and keep serving other clients.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+#[path = "bad_input/groups.rs"]
+mod groups;
+
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use protocol::batch::{BatchBuilder, BatchOptions};
-use protocol::header::{RequestHeader, decode_response_header};
 use protocol::ids::ProducerId;
-use protocol::{ApiKey, Decoder, Encoder, value};
-use serde_json::{Value as Json, json};
+use protocol::{ApiKey, value};
+use serde_json::json;
+use tests::process::requests::{ask_all, ask_until, frame};
 use tests::process::{Node, Server as _};
 
 /// The node still answers an ApiVersions v0 request, and did not panic on the way.
@@ -33,12 +36,6 @@ fn closes(node: &Node, bytes: &[u8]) -> bool {
     }
     let mut answer = [0u8; 4096];
     matches!(peer.read(&mut answer), Ok(0) | Err(_))
-}
-
-fn frame(body: &[u8]) -> Vec<u8> {
-    let mut all = (body.len() as u32).to_be_bytes().to_vec();
-    all.extend_from_slice(body);
-    all
 }
 
 #[test]
@@ -156,55 +153,6 @@ fn a_client_that_never_reads_is_bounded() {
     let grown = node.rss_kib().saturating_sub(before);
     assert!(grown < 32 << 10, "{grown} KiB");
     still_well(&mut node);
-}
-
-const TRANSACTIONS_WITHIN: Duration = Duration::from_secs(120);
-
-/// Sends the requests in their newest version on one connection, without waiting for the responses in between.
-fn ask_all(
-    node: &Node,
-    key: ApiKey,
-    bodies: impl ExactSizeIterator<Item = Json>,
-    mut each: impl FnMut(Json),
-) {
-    // Produce 13 needs topic ids.
-    let version = if key == ApiKey::Produce { 12 } else { *key.stable_versions().end() };
-    let [request, response] = ["request", "response"].map(|kind| value::of_key(key, kind).unwrap());
-    let (count, mut frames) = (bodies.len(), Vec::new());
-    for body in bodies {
-        let mut out = Encoder::new();
-        RequestHeader { key, version, correlation_id: 0, client_id: None }.encode(&mut out).unwrap();
-        value::encode(request, &value::from_json(request, &body, version).unwrap(), &mut out, version)
-            .unwrap();
-        frames.extend(frame(&out.into_bytes().unwrap()));
-    }
-    let mut peer = node.connect();
-    peer.set_read_timeout(Some(TRANSACTIONS_WITHIN)).unwrap();
-    let mut responses = std::io::BufReader::new(peer.try_clone().unwrap());
-    std::thread::spawn(move || peer.write_all(&frames));
-    for _ in 0..count {
-        let mut length = [0; 4];
-        responses.read_exact(&mut length).unwrap();
-        let mut bytes = vec![0; u32::from_be_bytes(length) as usize];
-        responses.read_exact(&mut bytes).unwrap();
-        let mut input = Decoder::new(bytes.into());
-        decode_response_header(&mut input, key, version).unwrap();
-        each(value::to_json(response, &value::decode(response, &mut input, version).unwrap(), version));
-    }
-}
-
-/// Repeats a request until its response has the value at the JSON pointer.
-fn ask_until(node: &Node, key: ApiKey, body: &Json, pointer: &str, wanted: impl Into<Json>) -> Json {
-    let (deadline, wanted) = (Instant::now() + TRANSACTIONS_WITHIN, wanted.into());
-    loop {
-        let mut response = Json::Null;
-        ask_all(node, key, [body.clone()].into_iter(), |one| response = one);
-        if response.pointer(pointer) == Some(&wanted) {
-            return response;
-        }
-        assert!(Instant::now() < deadline, "{key} {pointer} is not {wanted}: {response}\n{}", node.log());
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 fn await_coordinator(node: &Node) {

@@ -276,7 +276,11 @@ fn without_rights_nothing_is_told_and_nothing_is_done() {
         for (key, version, filling, request) in requests() {
             let mut stream = logged_in(port, "nobody");
             stream.write_all(&request).unwrap();
-            let Some(frame) = answer(&mut stream) else { continue };
+            let Some(frame) = answer(&mut stream) else {
+                let is_of_groups = ["Share", "Streams"].iter().any(|kind| key.name().contains(kind));
+                assert!(!is_of_groups || port == node.controller_port, "{key} {version} has no response");
+                continue;
+            };
             let what = format!("{key} {version} {filling:?} on port {port}");
             let has = |name: &str| frame.windows(name.len()).any(|part| part == name.as_bytes());
             // A token's answer says again whose it should be.

@@ -116,6 +116,8 @@ fn a_bad_config_is_named_with_its_place() {
         ("transaction.max.timeout.ms=0\n", "transaction.max.timeout.ms"),
         ("transaction.state.log.num.partitions=0\n", "transaction.state.log.num.partitions"),
         ("max.decompressed.message.bytes=0\n", "max.decompressed.message.bytes"),
+        ("group.share.delivery.count.limit=1\n", "group.share.delivery.count.limit"),
+        ("share.coordinator.state.topic.min.isr=0\n", "share.coordinator.state.topic.min.isr"),
         ("log.dirs=\n", "log.dirs"),
     ];
     for (text, named) in cases {
