@@ -70,7 +70,7 @@ impl<'a> Page<'a> {
         Page { problem, ..self }
     }
 
-    /// A page with one form that posts to the page itself. Only POST runs `submit`. If it fails, the form is shown again.
+    /// A page with one form that posts to the page itself. Only POST runs `submit`. If it fails, the form reappears.
     pub(crate) fn form(
         self,
         fields: Markup,

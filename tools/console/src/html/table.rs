@@ -189,7 +189,8 @@ impl Frame<'_> {
         let label = format!("Filter {}", self.caption.to_lowercase());
         let fields = html! {
             div.row {
-                input type="search" name=(self.name("q")) value=(self.param("q")) aria-label=(label) placeholder=(label);
+                input type="search" name=(self.name("q")) value=(self.param("q"))
+                    aria-label=(label) placeholder=(label);
                 button { "Filter" }
                 span.muted.total { (format::count(total)) @if total == 1 { " row" } @else { " rows" } }
             }
