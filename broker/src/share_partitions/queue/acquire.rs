@@ -65,8 +65,8 @@ impl Queue {
         )
     }
 
-    /// Starts to renew the lease if the request needs that, and returns how long to wait for it. A partition that is new
-    /// in its session always gets a write, which fails if an operator has changed the offsets.
+    /// Starts to renew the lease if the request needs that, and returns how long to wait for it. A partition that is
+    /// new in its session always gets a write, which fails if an operator has changed the offsets.
     pub(crate) fn request_lease(&self, request: &Request<'_>, is_new: bool) -> Option<Instant> {
         let mut state = lock(&self.state);
         let time = if is_new { request.arrived + LEASE } else { request.arrived };
