@@ -1,7 +1,7 @@
 //! Simulates share groups and streams groups under random faults. `sim::chaos::{shares, streams}` describe the runs.
 //!
-//! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG=info,tests=debug` shows its faults and requests. `WEIR_SIM_SEEDS` sets
-//! the number of seeds.
+//! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG=info,tests=debug` shows its faults and requests. `WEIR_SIM_SEEDS`
+//! sets the number of seeds.
 
 use broker::Broken;
 use tests::sim::chaos::{shares, streams};

@@ -1,6 +1,6 @@
 //! The stored states of offset ranges, and how overlapping ranges are merged.
 //!
-//! **Invariant:** the result of merging does not depend on the order. A repeated or delayed write cannot undo a newer one.
+//! **Invariant:** the order of merging does not matter. A repeated or delayed write cannot undo a newer one.
 
 use std::collections::BinaryHeap;
 

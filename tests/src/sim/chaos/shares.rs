@@ -1,5 +1,5 @@
 //! Runs one seed with a share group. Half of the faults are the random ones of `faults.rs`. The others strike a leader
-//! of the topic, of the dead-letter topic or of a coordinator's partition. Afterwards the group must finish all records.
+//! of the topic, of the dead-letter topic or of a coordinator's partition. Then the group must finish all records.
 //!
 //! `aimed::layout` selects the cluster. In addition:
 //!
