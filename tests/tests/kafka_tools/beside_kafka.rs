@@ -8,7 +8,6 @@ use std::path::Path;
 use std::process::Command;
 
 use tests::kafka::{Kafka, Told, Tools};
-use tests::member;
 use tests::process::{Node, Server as _, runtimes, weir_binary};
 
 use crate::scenario::{self, Step};
@@ -21,6 +20,13 @@ const SETTINGS: &[&str] = &[
     "transaction.state.log.min.isr=1",
     "group.initial.rebalance.delay.ms=0",
     "log.retention.hours=5",
+    "share.coordinator.state.topic.replication.factor=1",
+    "share.coordinator.state.topic.min.isr=1",
+    "share.coordinator.state.topic.num.partitions=1",
+    "group.share.assignment.interval.ms=0",
+    "group.share.min.heartbeat.interval.ms=100",
+    "group.share.heartbeat.interval.ms=100",
+    "group.streams.initial.rebalance.delay.ms=0",
 ];
 
 /// One of the two clusters.
@@ -63,11 +69,6 @@ impl Side {
         runtimes::told(command, input.as_bytes())
     }
 
-    /// A member of group `live` that stays as long as its session lasts.
-    fn join(&self) {
-        member::join(&format!("127.0.0.1:{}", self.port), "live", "t");
-    }
-
     fn mask(&self, text: &str) -> String {
         let ports = [(self.port, "BROKER"), (self.controller_port, "CONTROLLER")];
         let text = ports.iter().fold(text.replace(&self.data, "DATA"), |text, (port, name)| {
@@ -91,12 +92,9 @@ fn kafkas_tools_say_of_weir_what_they_say_of_kafka() {
     let real = Side { port: kafka.port, controller_port: kafka.controller_port, data: data(kafka.data()) };
     kafka.await_ready();
     let mut faults = String::new();
-    let mut is_joined = false;
     for step in scenario::steps() {
-        if step.args.contains("--group live") && !std::mem::replace(&mut is_joined, true) {
-            weir.join();
-            real.join();
-        }
+        (step.setup)(&node);
+        (step.setup)(&kafka);
         let ours = weir.run(&mut tools, files.path(), &step);
         let theirs = real.run(&mut tools, files.path(), &step);
         if let Some(fault) = fault(&step, &ours, &theirs) {

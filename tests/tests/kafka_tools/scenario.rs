@@ -1,6 +1,9 @@
 //! The commands that run against both clusters, and the rules for comparing their output.
 
-use crate::kcat;
+use tests::member;
+use tests::process::Server;
+
+use crate::{kcat, share_groups, streams_groups};
 
 /// How what two clusters say is compared. By default: whole, but for the number of spaces.
 #[derive(Clone, Copy, Default)]
@@ -48,11 +51,22 @@ pub(crate) struct Step {
     pub(crate) is_refused: bool,
     pub(crate) contains: &'static [&'static str],
     pub(crate) compared: Compared,
+    /// Prepares each node before the command runs.
+    pub(crate) setup: fn(&dyn Server),
 }
 
 pub(crate) fn step(tool: &'static str, args: &'static str) -> Step {
     let (input, files, contains): (_, &[_], &[_]) = ("", &[], &[]);
-    Step { tool, args, input, files, is_refused: false, contains, compared: Compared::default() }
+    Step {
+        tool,
+        args,
+        input,
+        files,
+        is_refused: false,
+        contains,
+        compared: Compared::default(),
+        setup: |_| {},
+    }
 }
 
 impl Step {
@@ -62,6 +76,10 @@ impl Step {
 
     pub(crate) fn file(self, files: &'static [(&'static str, &'static str)]) -> Step {
         Step { files, ..self }
+    }
+
+    pub(crate) fn after(self, setup: fn(&dyn Server)) -> Step {
+        Step { setup, ..self }
     }
 
     pub(crate) fn refused(self) -> Step {
@@ -105,6 +123,8 @@ pub(crate) fn steps() -> Vec<Step> {
     all.extend(load());
     all.extend(consoles());
     all.extend(kcat::steps());
+    all.extend(share_groups::steps());
+    all.extend(streams_groups::steps());
     all
 }
 
@@ -257,11 +277,12 @@ fn groups() -> Vec<Step> {
     ]
 }
 
-/// Group `live` has a member all the while, see `Side::join`.
+/// Group `live` has a member that stays as long as its session lasts.
 fn live_group() -> Vec<Step> {
+    let join = |node: &dyn Server| drop(member::join(&format!("127.0.0.1:{}", node.port()), "live", "t"));
     let at = |args| step("consumer-groups", args);
     vec![
-        at("{at} --describe --group live").contains(&["CONSUMER-ID"]),
+        at("{at} --describe --group live").after(join).contains(&["CONSUMER-ID"]),
         at("{at} --describe --group live --members"),
         // Kafka's epoch of a group of one is 2 when ours is 1.
         at("{at} --describe --group live --members --verbose").shape().contains(&["t:0,1,2,3,4"]),
@@ -304,7 +325,7 @@ fn configs() -> Vec<Step> {
             "{at} --entity-type groups --entity-name g --alter --add-config consumer.session.timeout.ms=50000",
         ),
         at("{at} --entity-type groups --entity-name g --describe"),
-        at("{at} --entity-type groups --entity-name g --describe --all"),
+        at("{at} --entity-type groups --entity-name g --describe --all").but(&["weir."]),
         at(
             "{at} --entity-type client-metrics --entity-name m --alter --add-config interval.ms=5000,metrics=[a.,b.]",
         ),
@@ -337,8 +358,7 @@ fn cluster() -> Vec<Step> {
             .refused()
             .by_contents()
             .contains(&[DISABLED]),
-        // What is not served is not told.
-        step("features", "{at} describe").shape().but(&["weir.version", "share.version", "streams.version"]),
+        step("features", "{at} describe").shape().but(&["weir.version"]),
         step("features", "{at} upgrade --feature group.version=1 --dry-run"),
         step("features", "{at} downgrade --feature share.version=0"),
         step("features", "{at} upgrade --metadata 4.4-IV2"),
@@ -349,7 +369,7 @@ fn cluster() -> Vec<Step> {
             .refused()
             .by_contents()
             .contains(&["Could not upgrade share.version to 9.", "only supports versions 0-2"]),
-        step("broker-api-versions", "{at}").part().but(&["UNSUPPORTED", "Telemetry", "weir"]),
+        step("broker-api-versions", "{at}").part().but(&["Telemetry", "weir"]),
         step("log-dirs", "{at} --describe --topic-list t --broker-list 1").shape(),
     ]
 }
