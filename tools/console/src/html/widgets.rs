@@ -1,8 +1,13 @@
 //! Small elements that look the same on all pages.
 
+use std::borrow::Cow;
+
 use maud::{Markup, Render, html};
 
 use crate::url::Url;
+
+/// Names and messages can repeat a form field, and the markup for one byte can have 35 bytes.
+const SHOWN_BYTES_MAX: usize = 4096;
 
 /// The colour of a badge or note. The text must convey the same meaning without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,8 +37,16 @@ pub(crate) fn is_invisible(c: char) -> bool {
         || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
 }
 
+fn shortened(text: &str) -> Cow<'_, str> {
+    match text.len() > SHOWN_BYTES_MAX {
+        true => format!("{}…", &text[..text.floor_char_boundary(SHOWN_BYTES_MAX)]).into(),
+        false => text.into(),
+    }
+}
+
 /// A name that a client chose. Invisible characters appear as their code, so a name cannot imitate another.
 pub(crate) fn name(name: &str) -> Markup {
+    let name: &str = &shortened(name);
     match name.trim_matches(' ').is_empty() {
         true => html! { span.control { "\"" (name) "\"" } },
         false => html! { bdi { (with_codes(name, is_invisible)) } },
@@ -58,6 +71,7 @@ fn with_codes(text: &str, is_replaced: fn(char) -> bool) -> Markup {
 
 /// A message in which backticks enclose commands.
 pub(crate) fn sentence(sentence: &str) -> Markup {
+    let sentence = shortened(sentence);
     html! {
         @for (at, piece) in sentence.split('`').enumerate() {
             @if at % 2 == 1 { code { (text(piece)) } } @else { (text(piece)) }
@@ -124,6 +138,14 @@ pub(crate) fn meter(label: &str, used: impl Render, total: impl Render) -> Marku
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_names_and_messages_are_shortened() {
+        let long = "\u{1}é".repeat(100_000);
+        for shown in [name(&long), sentence(&long)].map(Markup::into_string) {
+            assert!(shown.len() < 100_000 && shown.contains('…'));
+        }
+    }
 
     #[test]
     fn names_are_escaped_and_show_invisible_characters() {
