@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::http::{Extensions, Request, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
@@ -26,11 +26,10 @@ use crate::http::incoming::Incoming;
 use crate::http::response;
 use crate::http::source::{Refusal, Source};
 use crate::prelude::*;
-use crate::route::{self, Content};
+use crate::route::{self, Content, FORM_BYTES_MAX};
 use crate::{log_in, page, pages};
 
-/// Enough for a message of 10 MB in which every byte is escaped.
-const FORM_BYTES_MAX: usize = 32 << 20;
+const LARGE_FORMS_IN_FLIGHT_MAX: usize = 2;
 const PAGES_IN_FLIGHT_MAX: usize = 64;
 
 /// Sends a request with an absolute URL to an external service. An `https` URL requires trust settings.
@@ -62,6 +61,7 @@ pub struct Console {
     clients: Arc<Clients>,
     routes: Vec<Route>,
     pages_in_flight: Semaphore,
+    large_forms_in_flight: Semaphore,
 }
 
 impl Console {
@@ -87,6 +87,7 @@ impl Console {
             clients,
             routes: pages::routes().into_iter().chain(layout::assets()).collect(),
             pages_in_flight: Semaphore::new(PAGES_IN_FLIGHT_MAX),
+            large_forms_in_flight: Semaphore::new(LARGE_FORMS_IN_FLIGHT_MAX),
         })
     }
 
@@ -142,10 +143,17 @@ impl Console {
             self.clients.lease(ClientKey { principal, address: request.source.address, bootstrap, wait })?;
         let (content, captures) = route::find(&self.routes, &request.method, &request.path).unzip();
         let mut params = captures.unwrap_or_default();
-        params.extend(request.form(body, FORM_BYTES_MAX).await?);
+        let bytes_max = match content {
+            Some(Content::Page { form_bytes_max, .. }) => *form_bytes_max,
+            _ => FORM_BYTES_MAX,
+        };
+        let is_large = bytes_max > FORM_BYTES_MAX
+            && body.size_hint().upper().is_none_or(|bytes| bytes > FORM_BYTES_MAX as u64);
+        let _large = is_large.then(|| self.large_forms_in_flight.try_acquire()).transpose().map_err(busy)?;
+        params.extend(request.form(body, bytes_max).await?);
         let visit = Visit::new(Arc::clone(request), user, lease, params);
         let outcome = match content {
-            Some(Content::Page(handler)) => handler(visit.clone()).await,
+            Some(Content::Page { handler, .. }) => handler(visit.clone()).await,
             _ => Err(Problem::not_found("The console has no page at this address.")),
         };
         outcome.inspect(|_| visit.finish()).or_else(|problem| page::of_problem(&visit, problem))

@@ -8,11 +8,15 @@ use crate::problem::Outcome;
 use crate::url::Pairs;
 use crate::visit::Visit;
 
+pub(crate) const FORM_BYTES_MAX: usize = 1 << 20;
+/// Enough for a message of 10 MB in which every byte is escaped.
+const LARGE_FORM_BYTES_MAX: usize = 32 << 20;
+
 pub(crate) type Handler = Box<dyn Fn(Visit) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
 pub(crate) enum Content {
     /// Runs with the rights of a user.
-    Page(Handler),
+    Page { handler: Handler, form_bytes_max: usize },
     /// A file that is built into the binary. It needs no log-in.
     Asset { media_type: &'static str, text: &'static str },
 }
@@ -30,7 +34,8 @@ impl Route {
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
-        let content = Content::Page(Box::new(move |visit| Box::pin(page(visit))));
+        let handler: Handler = Box::new(move |visit| Box::pin(page(visit)));
+        let content = Content::Page { handler, form_bytes_max: FORM_BYTES_MAX };
         Route { method: Method::GET, pattern, content }
     }
 
@@ -40,6 +45,14 @@ impl Route {
         F: Future<Output = Outcome> + Send + 'static,
     {
         Route { method: Method::POST, ..Route::get(pattern, page) }
+    }
+
+    /// For a form that contains a message or a list of partitions.
+    pub(crate) fn with_large_form(mut self) -> Route {
+        if let Content::Page { form_bytes_max, .. } = &mut self.content {
+            *form_bytes_max = LARGE_FORM_BYTES_MAX;
+        }
+        self
     }
 
     pub(crate) fn script(path: &'static str, text: &'static str) -> Route {

@@ -37,9 +37,9 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/brokers", list),
         Route::get("/brokers/rebalance", plan::show),
-        Route::post("/brokers/rebalance", execute::start),
+        Route::post("/brokers/rebalance", execute::start).with_large_form(),
         Route::get("/brokers/{broker}/drain", plan::show),
-        Route::post("/brokers/{broker}/drain", execute::start),
+        Route::post("/brokers/{broker}/drain", execute::start).with_large_form(),
         Route::post("/brokers/{broker}/uncordon", uncordon),
         Route::post("/brokers/cancel", moves::cancel),
     ]

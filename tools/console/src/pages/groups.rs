@@ -23,7 +23,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/groups/topology", topology::show),
         Route::get("/groups/in-flight", in_flight::show),
         Route::get("/groups/reset", reset::show),
-        Route::post("/groups/reset", reset::apply),
+        Route::post("/groups/reset", reset::apply).with_large_form(),
         Route::get("/groups/delete", delete::show),
         Route::post("/groups/delete", delete::apply),
         Route::style(drawing::STYLE, include_str!("../../assets/topology.css")),

@@ -34,7 +34,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/topics/{topic}/messages/{partition}/{offset}", detail::show),
         Route::get("/topics/{topic}/messages/{partition}/{offset}/{part}", detail::download),
         Route::get("/topics/{topic}/produce", produce::page),
-        Route::post("/topics/{topic}/produce", produce::page),
+        Route::post("/topics/{topic}/produce", produce::page).with_large_form(),
         Route::get("/topics/{topic}/copy", copy::page),
         Route::post("/topics/{topic}/copy", copy::page),
     ]
