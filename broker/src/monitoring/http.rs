@@ -202,7 +202,7 @@ impl Bound {
             .route("/healthz", get(|| async { "ok\n" }))
             .route("/readyz", get(readyz))
             .route("/readyz/in-sync", get(in_sync))
-            .fallback(move |ConnectInfo(Peer(peer)): ConnectInfo<Peer>, request: Request| {
+            .fallback(move |ConnectInfo(Peer { http: peer, .. }): ConnectInfo<Peer>, request: Request| {
                 self.port.respond(peer, request)
             })
             .with_state(Site {
@@ -237,14 +237,14 @@ async fn msk_metrics(State(site): State<Site>, peer: ConnectInfo<Peer>, headers:
 /// Streams the text as it is generated. Slow clients are cut off, and excess concurrent requests are rejected.
 fn tell<F>(
     site: Site,
-    Peer(peer): &Peer,
+    peer: &Peer,
     headers: &HeaderMap,
     write: impl FnOnce(Host, Sources, Pages) -> F,
 ) -> Response
 where
     F: Future<Output = Result<(), ReaderGone>> + Send + 'static,
 {
-    if !site.has_remote_metrics && !peer.is_loopback() {
+    if !site.has_remote_metrics && !peer.http.is_loopback() {
         return (StatusCode::FORBIDDEN, "weir.http.remote.metrics.enable is false\n").into_response();
     }
     if !site.is_told_to(headers) {

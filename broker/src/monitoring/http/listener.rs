@@ -2,9 +2,10 @@
 //! client does not delay others.
 #![allow(clippy::disallowed_types)] // axum serves tokio's listener.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
@@ -19,6 +20,8 @@ use wire::LiveSecurity;
 
 /// The limit on concurrent handshakes. It does not delay connections without TLS.
 const HANDSHAKES_MAX: usize = 64;
+/// Keeps one client from using up the node's file descriptors. A limit for all addresses would let it block the probes.
+const CONNECTIONS_PER_ADDRESS_MAX: usize = 256;
 /// The first byte of a TLS connection. No HTTP request starts with it.
 const TLS_HANDSHAKE: u8 = 0x16;
 
@@ -26,13 +29,33 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-type Connection = (Box<dyn Stream>, HttpPeer);
+type Connection = (Box<dyn Stream>, Peer);
+
+/// Counts the open connections of each address. Each connection holds one strong reference.
+#[derive(Default)]
+struct Slots(BTreeMap<IpAddr, Weak<()>>);
+
+/// A connection's share of the limit for its address.
+#[derive(Debug, Default)]
+struct Slot {
+    _count: Arc<()>,
+}
+
+impl Slots {
+    fn take(&mut self, address: IpAddr) -> Option<Arc<Slot>> {
+        self.0.retain(|_, count| count.strong_count() > 0);
+        let count = self.0.get(&address).and_then(Weak::upgrade).unwrap_or_default();
+        self.0.insert(address, Arc::downgrade(&count));
+        (Arc::strong_count(&count) <= CONNECTIONS_PER_ADDRESS_MAX).then(|| Arc::new(Slot { _count: count }))
+    }
+}
 
 pub(super) struct HttpListener {
     host: Host,
     listener: TcpListener,
     tls: Option<Arc<Tls>>,
     established: mpsc::Receiver<Connection>,
+    slots: Slots,
 }
 
 struct Tls {
@@ -53,13 +76,14 @@ impl HttpListener {
         let (done, established) = mpsc::channel(HANDSHAKES_MAX);
         let handshakes = Semaphore::new(HANDSHAKES_MAX);
         let tls = tls.map(|security| Arc::new(Tls { security, is_optional, handshakes, done }));
-        HttpListener { host, listener, tls, established }
+        HttpListener { host, listener, tls, established, slots: Slots::default() }
     }
 }
 
 impl Tls {
-    async fn establish(self: Arc<Self>, host: Host, stream: TcpStream, address: IpAddr) {
-        match host.clock().timeout(LOG_IN_TIMEOUT, Box::pin(self.shake_hands(stream, address))).await {
+    async fn establish(self: Arc<Self>, host: Host, stream: TcpStream, peer: Peer) {
+        let address = peer.http.address;
+        match host.clock().timeout(LOG_IN_TIMEOUT, Box::pin(self.shake_hands(stream, peer))).await {
             // An error means that the server has stopped.
             Ok(Ok(connection)) => drop(self.done.send(connection).await),
             Ok(Err(error)) => tracing::debug!(%address, %error, "TLS handshake for HTTP failed"),
@@ -67,18 +91,19 @@ impl Tls {
         }
     }
 
-    async fn shake_hands(&self, stream: TcpStream, address: IpAddr) -> io::Result<Connection> {
+    async fn shake_hands(&self, stream: TcpStream, mut peer: Peer) -> io::Result<Connection> {
         let mut first = [0];
         stream.peek(&mut first).await?;
         if self.is_optional && first != [TLS_HANDSHAKE] {
-            return Ok((Box::new(stream), plaintext_peer(address)));
+            return Ok((Box::new(stream), peer));
         }
         let _permit = self.handshakes.acquire().await.map_err(io::Error::other)?;
         let config = self.security.tls().ok_or(io::ErrorKind::Unsupported)?;
         let stream = TlsAcceptor::from(config).accept(stream).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let certificates = chain.iter().map(|certificate| certificate.to_vec()).collect();
-        Ok((Box::new(stream), HttpPeer { address, tls: Some(self.security.clone()), certificates }))
+        peer.http.certificates = chain.iter().map(|certificate| certificate.to_vec()).collect();
+        peer.http.tls = Some(self.security.clone());
+        Ok((Box::new(stream), peer))
     }
 }
 
@@ -90,16 +115,18 @@ fn set_options(stream: &TcpStream) {
         /// The kernel closes a connection whose client stops reading, which frees the memory of its response.
         const STALL_MS_MAX: u32 = 60_000;
         let _ = rustix::net::sockopt::set_tcp_user_timeout(stream, STALL_MS_MAX);
+        // Frees the slot of a client that has disappeared.
+        let _ = rustix::net::sockopt::set_socket_keepalive(stream, true);
     }
 }
 
-fn plaintext_peer(address: IpAddr) -> HttpPeer {
-    HttpPeer { address, tls: None, certificates: Vec::new() }
+fn plaintext_peer(address: IpAddr, slot: Arc<Slot>) -> Peer {
+    Peer { http: HttpPeer { address, tls: None, certificates: Vec::new() }, _slot: slot }
 }
 
 impl Listener for HttpListener {
     type Io = Box<dyn Stream>;
-    type Addr = HttpPeer;
+    type Addr = Peer;
 
     async fn accept(&mut self) -> Connection {
         loop {
@@ -111,22 +138,45 @@ impl Listener for HttpListener {
             };
             set_options(&stream);
             let address = address.ip().to_canonical();
-            let Some(tls) = self.tls.clone() else { return (Box::new(stream), plaintext_peer(address)) };
-            self.host.spawn_isolated("http handshake", tls.establish(self.host.clone(), stream, address));
+            let Some(slot) = self.slots.take(address) else {
+                tracing::debug!(%address, "closed an HTTP connection because its address has too many");
+                continue;
+            };
+            let peer = plaintext_peer(address, slot);
+            let Some(tls) = self.tls.clone() else { return (Box::new(stream), peer) };
+            self.host.spawn_isolated("http handshake", tls.establish(self.host.clone(), stream, peer));
         }
     }
 
-    fn local_addr(&self) -> io::Result<HttpPeer> {
-        self.listener.local_addr().map(|address| plaintext_peer(address.ip()))
+    fn local_addr(&self) -> io::Result<Peer> {
+        self.listener.local_addr().map(|address| plaintext_peer(address.ip(), Arc::default()))
     }
 }
 
-/// Gives handlers the peer of their connection.
-#[derive(Clone)]
-pub(super) struct Peer(pub(super) HttpPeer);
+/// Gives handlers the peer of their connection. axum keeps it until the connection closes.
+#[derive(Clone, Debug)]
+pub(super) struct Peer {
+    pub(super) http: HttpPeer,
+    _slot: Arc<Slot>,
+}
 
 impl Connected<IncomingStream<'_, HttpListener>> for Peer {
     fn connect_info(stream: IncomingStream<'_, HttpListener>) -> Peer {
-        Peer(stream.remote_addr().clone())
+        stream.remote_addr().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_address_has_its_own_limit_of_connections() {
+        let (mut slots, one) = (Slots::default(), IpAddr::from([192, 0, 2, 1]));
+        let mut open: Vec<_> = (0..=CONNECTIONS_PER_ADDRESS_MAX).filter_map(|_| slots.take(one)).collect();
+        assert_eq!(open.len(), CONNECTIONS_PER_ADDRESS_MAX);
+        assert!(slots.take(IpAddr::from([192, 0, 2, 2])).is_some());
+        open.pop();
+        assert!(slots.take(one).is_some());
     }
 }
