@@ -17,6 +17,7 @@ use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOff
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
 
+use super::repeated_groups::RepeatedGroups;
 use crate::broker::Broker;
 use crate::group_lag::{Reporter, high_watermarks};
 
@@ -29,10 +30,10 @@ pub async fn handle(
         return Reply::Now(super::share_in_flight::describe(&broker, &cx, &request));
     }
     Reply::later(async move {
-        let mut groups = Vec::new();
+        let (mut groups, mut repeated) = (Vec::new(), RepeatedGroups::default());
         for group in request.groups {
             let group_id = group.group_id;
-            groups.push(match describe(&broker, &cx, &group_id, group.topics).await {
+            groups.push(match describe(&broker, &cx, &group_id, group.topics, &mut repeated).await {
                 Ok(topics) => ResponseGroup { group_id, topics, ..Default::default() },
                 Err(error) => ResponseGroup { group_id, error_code: error.code(), ..Default::default() },
             });
@@ -46,8 +47,10 @@ async fn describe(
     cx: &Context,
     group: &Str,
     requested: Option<Vec<RequestTopic>>,
+    repeated: &mut RepeatedGroups,
 ) -> Result<Vec<ResponseTopic>, ErrorCode> {
     broker.groups.check_share_access(cx, Operation::Describe, group)?;
+    repeated.check(group)?;
     let image = broker.metadata.current();
     let requested = match requested {
         Some(requested) => requested,

@@ -66,6 +66,7 @@ pub mod read_share_group_state;
 pub mod read_share_group_state_summary;
 pub mod remove_raft_voter;
 pub mod renew_delegation_token;
+mod repeated_groups;
 pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod share_group_describe;

@@ -8,6 +8,7 @@ use protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource, ResourceType};
 
+use super::repeated_groups::RepeatedGroups;
 use crate::broker::Broker;
 use crate::group_coordinator::{GroupError, accepted};
 
@@ -16,9 +17,11 @@ pub async fn handle(
     cx: Context,
     request: ShareGroupDescribeRequest,
 ) -> Reply<ShareGroupDescribeResponse> {
+    let mut repeated = RepeatedGroups::default();
     let submit = |group: &Str| {
         broker.groups.check_share_access(&cx, Operation::Describe, group)?;
         check_group_id(group)?;
+        repeated.check(group)?;
         broker.groups.submit_share(group, |ticket| ShareOperation::Describe(group.clone(), ticket))
     };
     let waiting: Vec<_> = request.group_ids.iter().map(submit).collect();

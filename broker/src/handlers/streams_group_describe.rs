@@ -8,6 +8,7 @@ use protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeRespon
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource, ResourceType};
 
+use super::repeated_groups::RepeatedGroups;
 use crate::broker::Broker;
 use crate::group_coordinator::{GroupError, accepted};
 
@@ -17,9 +18,11 @@ pub async fn handle(
     request: StreamsGroupDescribeRequest,
 ) -> Reply<StreamsGroupDescribeResponse> {
     let with_description = request.include_topology_description;
+    let mut repeated = RepeatedGroups::default();
     let submit = |group: &Str| {
         broker.groups.check_streams_access(&cx, Operation::Describe, group)?;
         check_group_id(group)?;
+        repeated.check(group)?;
         let operation =
             |ticket| StreamsOperation::Describe { group: group.clone(), with_description, ticket };
         broker.groups.submit_streams(group, operation)

@@ -16,8 +16,15 @@ const ONLY: &[(&str, &str)] = &[
 const TOP_MODULES: &[&str] = &["lib", "broker", "dispatch", "handlers"];
 
 /// Files in a `handlers` directory that serve no API key of their own.
-const NOT_HANDLERS: &[&str] =
-    &["consumer_quotas", "share_in_flight", "share_request", "share_state_calls", "mod", "forwarding"];
+const NOT_HANDLERS: &[&str] = &[
+    "consumer_quotas",
+    "repeated_groups",
+    "share_in_flight",
+    "share_request",
+    "share_state_calls",
+    "mod",
+    "forwarding",
+];
 
 pub(super) struct Crate {
     level: u8,
