@@ -123,13 +123,13 @@ impl QueueTask {
 
     /// Returns only if the share coordinator rejects a write.
     async fn write_changes(&self) -> Result<(), ErrorCode> {
-        let (queue, mut stored_start) = (&self.queue, -1);
+        let (queue, mut written) = (&self.queue, (-1, -1));
         loop {
             let Some((change, version, acknowledgements)) = self.begin_write() else {
                 queue.write_due.notified().await;
                 continue;
             };
-            let result = self.write(change, &mut stored_start).await.map_err(client_error);
+            let result = self.write(change, &mut written).await.map_err(client_error);
             lock(&queue.state).lease.end_write(result.is_ok());
             match result {
                 Ok(()) => self.mark_stored(version),
@@ -143,19 +143,24 @@ impl QueueTask {
         }
     }
 
-    /// `stored_start` is the start offset of the last successful write.
-    async fn write(&self, change: ShareState, stored_start: &mut i64) -> WriteResult {
-        let (queue, coordinator, start_offset) = (&self.queue, &self.shares.state, change.start_offset);
+    /// `written` is the start offset and the number of finished records in the last successful write.
+    async fn write(&self, change: ShareState, written: &mut (i64, i32)) -> WriteResult {
+        let (queue, coordinator) = (&self.queue, &self.shares.state);
+        let progress = (change.start_offset, change.delivery_complete_count);
         let was_unused = lock(&queue.state).was_unused;
         if was_unused {
             // A group that was deleted and created again repeats its state epochs, so they do not fence this write.
-            if Box::pin(coordinator.summary(&queue.key)).await?.start_offset < *stored_start {
+            let stored = Box::pin(coordinator.summary(&queue.key)).await?;
+            if stored.state_epoch != change.state_epoch
+                || stored.start_offset > change.start_offset
+                || (stored.start_offset, stored.delivery_complete_count) < *written
+            {
                 return Err(ErrorCode::FencedStateEpoch);
             }
             lock(&queue.state).was_unused = false;
         }
         coordinator.write(&queue.key, change).await?;
-        *stored_start = start_offset;
+        *written = progress;
         Ok(())
     }
 

@@ -87,3 +87,20 @@ fn a_queue_that_outlives_its_group_does_not_overwrite_a_new_group_of_that_name()
         assert_eq!(b.fetch().await, [(0, 2, 1)]);
     });
 }
+
+#[test]
+fn a_queue_that_outlives_its_group_follows_the_offsets_of_a_new_group_of_that_name() {
+    for start in [0_i64, 2] {
+        with_share(&[], &[("weir.share.redelivery.backoff.ms", "600000")], async move |share: Share| {
+            share.produce(3).await;
+            let (mut a, mut b) = (share.member("a").await, share.member("b").await);
+            a.fetch().await;
+            a.request.share_session_epoch = -1;
+            a.acknowledge(1, 1, &[Accept]).await;
+            share.rig.broker.share_state.delete(&share.key("g")).await.unwrap();
+            share.rig.broker.share_state.initialize(&share.key("g"), 1, start).await.unwrap();
+            assert_eq!(b.fetch_error().await, ErrorCode::NotLeaderOrFollower);
+            assert_eq!(b.fetch().await, [(start, 2, 1)]);
+        });
+    }
+}
