@@ -2,7 +2,8 @@
 //! from that list, the definitions and their notes.
 //!
 //! A setting has an effect if its name is a string literal in non-test code, or if it provides the default for such a
-//! topic or group setting. `make settings` regenerates the list and the page.
+//! topic or group setting. `composed` adds the names that the code builds from parts. `make settings` regenerates the
+//! list and the page.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
@@ -41,11 +42,33 @@ fn literals_of_file(path: &Path, found: &mut BTreeSet<String>) {
     found.extend(code.split('"').filter(|part| part.len() < 80).map(str::to_owned));
 }
 
+/// The names that the code builds from a prefix and a literal suffix.
+fn composed(literals: &BTreeSet<String>) -> Vec<String> {
+    let intervals = ["session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"];
+    let delivery = ["delivery.count.limit", "partition.max.record.locks", "record.lock.duration.ms"];
+    let mut names = Vec::new();
+    let mut add = |prefix: &str, suffixes: [&str; 3]| {
+        let found = suffixes.into_iter().filter(|suffix| literals.contains(*suffix));
+        names.extend(found.map(|suffix| format!("{prefix}.{suffix}")));
+    };
+    for (kind, suffixes) in
+        [("consumer", intervals), ("share", intervals), ("streams", intervals), ("share", delivery)]
+    {
+        add(kind, suffixes);
+        for limit in ["", ".min", ".max"] {
+            add(&format!("group.{kind}{limit}"), suffixes);
+        }
+    }
+    add("weir.console.oidc", ["client.secret", "issuer.url", "scope"]);
+    names
+}
+
 fn without_effect() -> String {
     let mut used = BTreeSet::new();
     CRATES.iter().for_each(|name| literals(&root().join(name), &mut used));
     // The one file of `protocol` that reads settings; the others define them.
     literals_of_file(&root().join("protocol/src/internal_topics.rs"), &mut used);
+    used.extend(composed(&used));
     assert!(used.contains("process.roles"), "the sources were read");
     let topic: BTreeSet<&str> =
         config::topic().iter().map(|d| d.name).filter(|n| used.contains(*n)).collect();
