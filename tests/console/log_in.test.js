@@ -118,6 +118,7 @@ test('the audit log names the address of the user, which a header cannot change'
   await becomes(200, `${node(4).url}/topics/orders`, options);
   const relay = { principal: 'User:node', address: '127.0.0.1' };
   await audited(2, { event: 'access', principal: 'User:paul', address: REMOTE, console: relay });
+  await becomes(200, `${node(1).url}/topics`, options);
   await request(`${node(1).url}/topics/orders/delete`, { ...options, form: { confirmation: 'orders' } });
   await audited(1, { event: 'change', request: 'DeleteTopics', principal: 'User:paul', address: REMOTE });
   assert.match(await suite.cluster.weir(['topic', 'list']), /orders/);
@@ -241,6 +242,7 @@ test('behind nginx at /weir/, which ends TLS: log-in, links and live tail', asyn
     assert.deepEqual(targets.filter((target) => !new URL(target, page.url()).href.startsWith(url)), []);
   }
   await page.getByRole('button', { name: 'Live tail' }).click();
+  await page.locator('#progress[data-state=Tailing]').waitFor();
   await page.getByRole('button', { name: 'Stop' }).waitFor();
   await suite.cluster.weir(['produce', 'orders'], 'through the proxy\n');
   await page.getByText('through the proxy').waitFor();

@@ -29,7 +29,10 @@ test('long lists have pages, and sorting covers all of them', async () => {
   const page = await suite.open();
   assert.doesNotMatch(await shows(page, '/topics', /topic-00000/), /topic-00119/);
   await shows(page, '/topics?page=2', /topic-00119/);
-  assert.doesNotMatch(await shows(page, '/groups?sort=-name', /group-00239/), /group-00100/);
+  // If a broker responds late, other groups fill the page.
+  await eventually(async () => {
+    assert.doesNotMatch(await shows(page, '/groups?sort=-name', /group-00239/), /group-00100/);
+  });
 });
 
 test('a broker that hangs is named, and then its consequences with their remedies', async () => {

@@ -94,6 +94,9 @@ impl Drop for Consumer {
 /// `option` is `--group` or `--share`. The topic and the group have the name of the group type.
 fn check_life_cycle(cli: &Cli, kind: &str, option: &str) {
     cli.create(kind, 1);
+    for broker in cli.0.split(',').map(|address| Cli(address.to_owned())) {
+        wait_until("each broker has the topic", || broker.run(&format!("topic offsets {kind}")).code == 0);
+    }
     cli.produce(kind, 0..20);
     let member = format!("{kind} {option} {kind} --from earliest");
     let first = cli.consume(&format!("{member} --max 7"));

@@ -22,6 +22,10 @@ const DEFAULTS = [
   'weir.console.wait.ms=20000',
   'weir.history.interval.ms=1000',
 ];
+// The commands that change the metadata, and the metrics that show how much of it a node has applied.
+const CHANGE = /^(acl|config|mirror|topic|user) (add|create|delete|remove|set) /;
+const CONTROLLER_OFFSET = /^kafka_controller_kafkacontroller_lastappliedrecordoffset (\S+)/m;
+const BROKER_OFFSET = /^kafka_server_broker_metadata_metrics_last_applied_record_offset (\S+)/m;
 
 const children = new Set();
 process.on('exit', () => children.forEach((child) => child.kill('SIGKILL')));
@@ -95,6 +99,11 @@ class Node {
     return fs.readFileSync(this.cluster.file(`node-${this.id}.log`), 'utf8');
   }
 
+  async metric(pattern) {
+    const response = await fetch(`http://127.0.0.1:${this.ports.http}/metrics`);
+    return Number((await response.text()).match(pattern)[1]);
+  }
+
   // The CPU time and the resident memory of the process.
   usage() {
     const fields = fs.readFileSync(`/proc/${this.process.pid}/stat`, 'utf8').split(' ').map(Number);
@@ -155,9 +164,22 @@ class Cluster {
     return ['kcat', ['-b', this.bootstrap, ...(this.isSecured ? tls : []), ...args]];
   }
 
-  // Runs `weir` as the administrator and returns its output as text.
+  // Runs `weir` as the administrator and returns its output as text. Waits until a change has reached all brokers.
   async weir(args, input) {
-    return String(await run(...this.#command('weir', args), input));
+    const output = String(await run(...this.#command('weir', args), input));
+    if (CHANGE.test(args.join(' '))) await this.#awaitMetadata();
+    return output;
+  }
+
+  async #awaitMetadata() {
+    const running = this.nodes.filter((node) => children.has(node.process));
+    const brokers = running.filter((node) => node.isBroker);
+    if (brokers.length < 2) return;
+    const offsets = await eventually(() => Promise.all(running.map((node) => node.metric(CONTROLLER_OFFSET))));
+    for (const node of brokers) {
+      const isCurrent = async () => (await node.metric(BROKER_OFFSET)) >= Math.max(...offsets);
+      await eventually(async () => assert(await isCurrent(), `the metadata of broker ${node.id} is behind`));
+    }
   }
 
   // Runs kcat as the administrator and returns its output as a Buffer.
