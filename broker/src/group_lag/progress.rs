@@ -120,7 +120,9 @@ impl Progress {
         }
         if self.rated_ms != 0 && passed_ms > 0 {
             let per_second = |records: i64| records.max(0) as f64 * 1000.0 / passed_ms as f64;
-            let new = (per_second(committed - self.committed_then), per_second(end - self.end_then));
+            // A client can commit any number.
+            let consumed = committed.saturating_sub(self.committed_then);
+            let new = (per_second(consumed), per_second(end - self.end_then));
             let weight = 1.0 - (-(passed_ms as f64) / RATE_MS).exp();
             let mix = |old: f64, new: f64| old + (new - old) * weight;
             self.rates = Some(self.rates.map_or(new, |old| (mix(old.0, new.0), mix(old.1, new.1))));
@@ -223,6 +225,16 @@ mod tests {
         let sample =
             Sample { now_ms, committed, first_unread: committed, end: Some(end), lag: end - committed };
         progress.note(&sample, None);
+    }
+
+    #[test]
+    fn extreme_committed_offsets_give_a_finite_rate() {
+        let mut progress = Progress::default();
+        for (step, committed) in (0..).zip([5, i64::MIN, i64::MAX, -2]) {
+            let now_ms = BEGIN_MS + step * RATE_STEP_MS;
+            progress.note(&Sample { now_ms, committed, first_unread: 0, end: Some(9), lag: 9 }, None);
+        }
+        assert!(progress.consumed_per_second().is_finite());
     }
 
     /// A group that reads, and a partition that is written, so many records a second, looked at every 15 s for ten minutes; from

@@ -59,7 +59,8 @@ impl Total {
 /// The lag of a partition in records, or `None` if its end offset is unknown.
 pub fn records(lag: &PartitionLag) -> Option<i64> {
     // Brokers of earlier releases report only the offsets.
-    let told = || if lag.lag >= 0 { lag.lag } else { (lag.end_offset - lag.committed_offset).max(0) };
+    let told =
+        || if lag.lag >= 0 { lag.lag } else { lag.end_offset.saturating_sub(lag.committed_offset).max(0) };
     (lag.end_offset >= 0).then(told)
 }
 
