@@ -25,6 +25,8 @@ const FORM_BYTES_MAX: usize = 16 * 1024;
 const USER_BYTES_MAX: usize = 1024;
 /// The time between two failed attempts in one lane.
 const FAILURE_DELAY: Duration = Duration::from_millis(500);
+/// A successful attempt also costs a password hash, and it writes to the metadata log.
+const SUCCESS_DELAY: Duration = Duration::from_millis(100);
 const LANE_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// Attempts from one address run one after the other. This limits password guessing and the CPU time for hashing.
@@ -115,7 +117,7 @@ async fn in_lane<T>(
     // The delay is set in advance, so that a client cannot avoid it by disconnecting.
     *not_before = clock.now() + FAILURE_DELAY;
     let result = Box::pin(attempt).await?;
-    *not_before = clock.now();
+    *not_before = clock.now() + SUCCESS_DELAY;
     Ok(result)
 }
 
