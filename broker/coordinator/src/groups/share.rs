@@ -65,6 +65,8 @@ pub(crate) struct ShareGroup {
     state_topics: StateTopics,
 
     // The following fields are not in the log.
+    /// The number of members that subscribe to each topic name.
+    subscribed: BTreeMap<Str, usize>,
     seen_topics: SeenTopics,
     /// Set while the share coordinator works for this group.
     running: Option<Purpose>,
@@ -83,6 +85,7 @@ impl ShareGroup {
             target_timestamp_ms: 0,
             target: BTreeMap::new(),
             state_topics: StateTopics::default(),
+            subscribed: BTreeMap::new(),
             seen_topics: SeenTopics::default(),
             running: None,
             parked: Vec::new(),
@@ -116,7 +119,17 @@ impl ShareGroup {
         turn.timers.set(session, turn.now.timer_ms + i64::from(timeout_ms));
     }
 
-    fn subscribed_names(&self) -> BTreeSet<&Str> {
-        self.members.values().flat_map(|member| &member.subscription.topics).collect()
+    fn subscribed_names(&self) -> impl Iterator<Item = &Str> {
+        self.subscribed.keys()
+    }
+
+    fn count_names(&mut self, names: &BTreeSet<Str>, by: isize) {
+        for name in names {
+            let count = self.subscribed.entry(name.clone()).or_default();
+            *count = count.checked_add_signed(by).expect("a removed member was counted when it was added");
+            if *count == 0 {
+                self.subscribed.remove(name);
+            }
+        }
     }
 }

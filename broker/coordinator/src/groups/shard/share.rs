@@ -16,11 +16,16 @@ impl GroupShard {
         match operation {
             ShareOperation::Heartbeat(beat, ticket) => {
                 let id = &beat.request.group_id;
-                if beat.request.member_epoch == 0 {
+                let is_new_group = beat.request.member_epoch == 0 && !self.groups.contains_key(id);
+                if is_new_group {
                     self.ensure_share_group(id);
                 }
                 let group = self.share_group(now, effects, id);
                 let response = group.and_then(|(group, mut turn)| group.heartbeat(&mut turn, &beat));
+                if is_new_group && response.is_err() {
+                    // A rejected join writes no record, so the group is not in the log.
+                    self.groups.remove(id);
+                }
                 effects.respond(ticket, response);
             }
             ShareOperation::Describe(id, ticket) => {

@@ -18,7 +18,7 @@ use crate::groups::turn::{Deadline, Turn};
 
 /// The length of a UUID with hyphens.
 const MEMBER_ID_CHARS_MAX: usize = 36;
-/// The topic names of a member must fit one record.
+/// Limits the topic names of a member. Its record must also fit a batch, which may be smaller.
 const SUBSCRIPTION_BYTES_MAX: usize = 512 * 1024;
 
 /// Checks the fields of a request, independently of the group's state.
@@ -61,7 +61,7 @@ impl ShareGroup {
         }
 
         let timing = turn.config.share.of_group(turn.image, &self.id);
-        let is_changed = self.subscribe(turn, &id, beat) | self.follow_topics(&turn.image.topics);
+        let is_changed = self.subscribe(turn, &id, beat)? | self.follow_topics(&turn.image.topics);
         if is_changed {
             self.bump_epoch(turn);
             self.update_state(turn);
@@ -104,7 +104,7 @@ impl ShareGroup {
     }
 
     /// Adds or updates a member. Returns true if its topics have changed.
-    fn subscribe(&mut self, turn: &mut Turn<'_>, id: &Str, beat: &ShareHeartbeat) -> bool {
+    fn subscribe(&mut self, turn: &mut Turn<'_>, id: &Str, beat: &ShareHeartbeat) -> Result<bool, Refusal> {
         let nothing = Subscription::default();
         let before = self.members.get(id).map_or(&nothing, |member| &member.subscription);
         let topics = beat.request.subscribed_topic_names.as_ref();
@@ -116,9 +116,9 @@ impl ShareGroup {
         };
         let has_other_topics = subscription.topics != before.topics;
         if subscription != *before {
-            self.write_subscription(turn, id, subscription);
+            self.write_subscription(turn, id, subscription)?;
         }
-        has_other_topics
+        Ok(has_other_topics)
     }
 
     /// Returns true if a subscribed topic has changed, or if the target lacks partitions that now have state. Only the
@@ -132,7 +132,7 @@ impl ShareGroup {
     }
 
     fn has_unassigned_partitions(&self, topics: &Topics) -> bool {
-        self.subscribed_names().into_iter().filter_map(|name| topics.id(name)).any(|topic| {
+        self.subscribed_names().filter_map(|name| topics.id(name)).any(|topic| {
             let assigned: BTreeSet<&i32> =
                 self.target.values().filter_map(|target| target.get(&topic)).flatten().collect();
             self.state_topics.partitions(topic).any(|id| !assigned.contains(&id.partition))

@@ -25,6 +25,7 @@ use protocol::messages::{
 use super::{ShareGroup, StateTopics, Subscription};
 use crate::groups::consumer::Partitions;
 use crate::groups::records;
+use crate::groups::refusal::Refusal;
 use crate::groups::seen_topics::hash_of;
 use crate::groups::turn::Turn;
 
@@ -89,12 +90,16 @@ impl ShareGroup {
     pub(crate) fn apply(&mut self, key: &GroupKey, value: Option<&GroupValue>) {
         match (key, value) {
             (GroupKey::ShareGroupMemberMetadata(key), Some(GroupValue::ShareGroupMemberMetadata(value))) => {
-                self.members.entry(key.member_id.detached()).or_default().subscription = Subscription {
+                let subscription = Subscription {
                     rack_id: value.rack_id.as_ref().map(Str::detached),
                     client_id: value.client_id.detached(),
                     client_host: value.client_host.detached(),
                     topics: value.subscribed_topic_names.iter().map(Str::detached).collect(),
                 };
+                self.count_names(&subscription.topics, 1);
+                let member = self.members.entry(key.member_id.detached()).or_default();
+                let former = std::mem::replace(&mut member.subscription, subscription);
+                self.count_names(&former.topics, -1);
             }
             (_, Some(GroupValue::ShareGroupMetadata(value))) => {
                 (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);
@@ -126,7 +131,11 @@ impl ShareGroup {
             (_, Some(GroupValue::ShareGroupStatePartitionMetadata(value))) => {
                 self.state_topics = StateTopics::from_record(value);
             }
-            (GroupKey::ShareGroupMemberMetadata(key), None) => drop(self.members.remove(&key.member_id)),
+            (GroupKey::ShareGroupMemberMetadata(key), None) => {
+                if let Some(member) = self.members.remove(&key.member_id) {
+                    self.count_names(&member.subscription.topics, -1);
+                }
+            }
             (GroupKey::ShareGroupTargetAssignmentMember(key), None) => {
                 drop(self.target.remove(&key.member_id))
             }
@@ -141,12 +150,14 @@ impl ShareGroup {
         turn.effects.entries.push(records::modern(&key, value.as_ref()));
     }
 
+    /// # Errors
+    /// `INVALID_REQUEST` if the record does not fit a batch. The group is then unchanged.
     pub(super) fn write_subscription(
         &mut self,
         turn: &mut Turn<'_>,
         member: &Str,
         subscription: Subscription,
-    ) {
+    ) -> Result<(), Refusal> {
         let value = ShareGroupMemberMetadataValue {
             rack_id: subscription.rack_id,
             client_id: subscription.client_id,
@@ -154,7 +165,18 @@ impl ShareGroup {
             subscribed_topic_names: subscription.topics.into_iter().collect(),
             ..Default::default()
         };
-        self.write(turn, Key::Subscription(member), Some(GroupValue::ShareGroupMemberMetadata(value)));
+        let key = Key::Subscription(member).in_group(self.id.clone());
+        let value = GroupValue::ShareGroupMemberMetadata(value);
+        let entry = records::modern(&key, Some(&value));
+        if entry.size_bytes() > turn.config.batch_bytes_max {
+            return Err(Refusal::invalid(format!(
+                "The subscription has {} bytes, which exceeds max.message.bytes of __consumer_offsets.",
+                entry.size_bytes()
+            )));
+        }
+        self.apply(&key, Some(&value));
+        turn.effects.entries.push(entry);
+        Ok(())
     }
 
     pub(super) fn bump_epoch(&mut self, turn: &mut Turn<'_>) {

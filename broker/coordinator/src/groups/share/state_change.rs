@@ -41,7 +41,7 @@ impl ShareGroup {
             return;
         }
         let topics = &turn.image.topics;
-        let subscribed = self.subscribed_names().into_iter().filter_map(|name| topics.id(name));
+        let subscribed = self.subscribed_names().filter_map(|name| topics.id(name));
         let missing = subscribed
             .flat_map(|id| partitions_of(topics, id))
             .filter(|id| self.state_topics.needs_state(*id));

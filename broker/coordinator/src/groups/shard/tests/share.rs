@@ -193,6 +193,37 @@ fn invalid_heartbeats_are_rejected_without_a_record() {
 }
 
 #[test]
+fn a_subscription_that_does_not_fit_a_batch_is_rejected_without_a_change() {
+    let mut bench = Bench::with(GroupConfig { batch_bytes_max: 200, ..config() });
+    let long = "x".repeat(200);
+    assert_eq!(bench.share_heartbeat("a", 0, &[long.as_str()]), Err(ErrorCode::InvalidRequest));
+    assert_eq!((bench.shard.group_count(), bench.log.len()), (0, 0));
+
+    bench.subscribe_share("a", &["t"]);
+    let (before, written) = (bench.describe_share(), bench.log.len());
+    for (member, epoch) in [("a", before.group_epoch), ("b", 0)] {
+        assert_eq!(bench.share_heartbeat(member, epoch, &[long.as_str()]), Err(ErrorCode::InvalidRequest));
+    }
+    assert_eq!((bench.describe_share(), bench.log.len()), (before, written));
+}
+
+#[test]
+fn a_topic_stays_subscribed_until_its_last_member_leaves_or_unsubscribes() {
+    let reloads: [fn(&mut Bench); 3] = [|_| {}, Bench::fail_over, Bench::reload_share_compacted];
+    for reload in reloads {
+        let mut bench = cluster(&[]);
+        bench.subscribe_share("a", &["t", "u"]);
+        bench.subscribe_share("b", &["t", "v"]);
+        bench.subscribe_share("a", &["t"]);
+        assert!(bench.share_heartbeat("b", -1, &[]).is_ok());
+        reload(&mut bench);
+        bench.show(&topics(&[("t", 1), ("u", 1), ("v", 1)]));
+        bench.subscribe_share("a", &["t"]);
+        assert_eq!(bench.finish_change(&[]).initialize, [(partition("t", 0), -1)].into());
+    }
+}
+
+#[test]
 fn offsets_are_altered_one_request_at_a_time_with_rising_epochs_while_members_wait() {
     let mut bench = cluster(&[("t", 1)]);
     let tickets: Vec<_> = (0..6).map(|offset| bench.alter_share(partition("t", 0), offset)).collect();
