@@ -22,7 +22,7 @@ async function runWorkload(cluster) {
 async function main([path]) {
   const [cluster, browser] = await Promise.all([Cluster.start(), Browser.launch()]);
   try {
-    const page = await browser.open(cluster.nodes[0].url, { user: 'admin', viewport: { width: 1400, height: 800 } });
+    const page = await browser.open(cluster.nodes[0].url, { user: 'admin', viewport: { width: 1400, height: 835 } });
     await runWorkload(cluster);
     await shows(page, '/', /Traffic/);
     await page.screenshot({ path, caret: 'initial' });

@@ -95,9 +95,9 @@ impl ShareRequest {
 
     /// Applies the acknowledgements for one partition. They are None if the request's batches are malformed.
     pub(super) fn acknowledge(&mut self, id: PartitionId, acknowledgements: Option<Vec<Acknowledgement>>) {
-        if self.outcomes.contains_key(&id) {
+        if let Some(earlier) = self.outcomes.get_mut(&id) {
             // The response has one result for a partition, so a repeated partition must not appear to succeed.
-            self.outcomes.insert(id, (ErrorCode::InvalidRequest, None));
+            *earlier = (ErrorCode::InvalidRequest, None);
             return;
         }
         let outcome = match (self.check_partition(id), acknowledgements) {

@@ -13,7 +13,7 @@ async fn the_peer_sees_a_reset_only_with_resets_on_close() {
     let mut listener = host.net().listen("127.0.0.1:0").await.unwrap();
     for (resets_on_close, expected) in [(false, Ok(0)), (true, Err(ErrorKind::ConnectionReset))] {
         let options = ConnectionOptions { resets_on_close, ..ConnectionOptions::default() };
-        let connection =
+        let (connection, _) =
             Connection::open(&host, &listener.local_addr().to_string(), options, None).await.unwrap();
         let (mut read, _write) = listener.accept().await.unwrap().0.split();
         let mut buffer = BytesMut::with_capacity(1024);

@@ -107,8 +107,7 @@ fn read_committed_skips_aborted_records_and_stops_at_an_open_transaction() {
         assert_eq!(share.timed(a.fetch()).await, (vec![(100, 100, 1)], 0));
         a.acknowledge(100, 100, &[Release]).await;
         a.request.max_records = 10;
-        let records =
-            Option::<Records>::from(a.send().await.responses.remove(0).partitions.remove(0).records);
+        let records = a.send().await.responses.remove(0).partitions.remove(0).records;
         let sent = batches(records.unwrap().to_bytes().unwrap());
         assert_eq!(
             sent.map(|batch| batch.unwrap().header.base_offset.0).collect::<Vec<_>>(),

@@ -128,8 +128,8 @@ fn fault_of(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
         ),
         (is_blank(&request.member_id), "MemberId is empty."),
         (is_blank(&request.group_id), "GroupId is empty."),
-        (request.instance_id.iter().any(|id| is_blank(id)), "InstanceId is empty."),
-        (request.rack_id.iter().any(|id| is_blank(id)), "RackId is empty."),
+        (request.instance_id.iter().any(is_blank), "InstanceId is empty."),
+        (request.rack_id.iter().any(is_blank), "RackId is empty."),
         (is_joining && request.rebalance_timeout_ms == -1, "A joining member must set RebalanceTimeoutMs."),
         (
             is_joining && !lists.iter().all(|list| list.as_ref().is_some_and(Vec::is_empty)),
