@@ -4,7 +4,8 @@
 #   tests/bench_groups.sh share|streams [SECONDS [SYSTEM...]]     default: 10 kafka weir
 #
 # SECONDS is the length of each measurement. MEMBERS sets the size of the group (16 and 10,000), and RECORDS the backlog
-# of the share group (4,000,000). WEIR_BINARY selects another build of Weir. tests/clients/go/groupbench describes the load.
+# of the share group (4,000,000). FETCH_KIB is its byte limit for a fetch (51,200, as in the Java client).
+# WEIR_BINARY selects another build of Weir. tests/clients/go/groupbench describes the load.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 mode=${1:-}
@@ -32,7 +33,10 @@ for system in "${systems[@]}"; do
   # Only Kafka has a JIT compiler to wait for.
   if [ "$system" = kafka ]; then warm_up=$((seconds * 6)); else warm_up=$((seconds / 3)); fi
   case $mode in
-    share) measure "$system" "$warm_up" -members "${MEMBERS:-16}" -records "${RECORDS:-4000000}" ;;
+    share)
+      measure "$system" "$warm_up" -members "${MEMBERS:-16}" -records "${RECORDS:-4000000}" \
+        -fetch-kib "${FETCH_KIB:-51200}"
+      ;;
     streams) measure "$system" $((warm_up / 2)) -members "${MEMBERS:-10000}" ;;
   esac
   stop_node

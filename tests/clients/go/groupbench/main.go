@@ -25,6 +25,7 @@ var (
 	name      = flag.String("name", "", "first column of the output")
 	members   = flag.Int("members", 1, "size of the group")
 	records   = flag.Int64("records", 0, "backlog of the share group")
+	fetchKiB  = flag.Int("fetch-kib", 0, "byte limit of a share fetch")
 	warmUp    = flag.Duration("warm-up", 0, "time before the measurement")
 	duration  = flag.Duration("duration", 0, "time of the measurement")
 )

@@ -94,7 +94,7 @@ func joinShareGroup() []*shareMember {
 // Fetches and accepts records until `report`, which gets the number of confirmed records, returns false.
 func (m *shareMember) consume(size fetchSize, report func(int64) bool) {
 	request := kmsg.ShareFetchRequest{GroupID: &m.group, MemberID: &m.id, MaxWaitMillis: 500, MinBytes: 1,
-		MaxBytes: 50 << 20, MaxRecords: size.records, BatchSize: size.records, ShareAcquireMode: size.mode,
+		MaxBytes: int32(*fetchKiB << 10), MaxRecords: size.records, BatchSize: size.records, ShareAcquireMode: size.mode,
 		Topics: []kmsg.ShareFetchRequestTopic{m.assigned}}
 	for held, confirmed := int64(0), int64(0); report(confirmed); request.ShareSessionEpoch++ {
 		response := m.call(&request).(*kmsg.ShareFetchResponse)
