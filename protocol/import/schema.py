@@ -60,6 +60,11 @@ OWN_FIELDS = {
         ("MirrorObstacle", "string", "2+", None),
         ("SourceEndOffset", "int64", "2+", "-1"),
         ("MirrorBehindMs", "int64", "2+", "-1"),
+        ("RemoteBytes", "int64", "2+", "-1"),
+        ("UncopiedBytes", "int64", "2+", "-1"),
+        ("LocalStartOffset", "int64", "2+", "-1"),
+        ("CopiedEndOffset", "int64", "2+", "-1"),
+        ("TieringError", "string", "2+", None),
     ],
     "DescribeLogDirsResponse": [
         (

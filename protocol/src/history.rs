@@ -42,6 +42,7 @@ pub enum ProblemKind {
     MirrorFails = 9,
     TransactionBlocks = 10,
     GroupBehind = 11,
+    TieringFails = 12,
 }
 
 /// What the name of a series or problem refers to. A user needs the right to describe it.
@@ -101,6 +102,7 @@ impl ProblemKind {
             MirrorFails,
             TransactionBlocks,
             GroupBehind,
+            TieringFails,
         ];
         all.into_iter().find(|kind| *kind as i8 == code)
     }
@@ -108,7 +110,7 @@ impl ProblemKind {
     pub fn scope(self) -> Scope {
         use ProblemKind::*;
         match self {
-            NoLeader | UnderMinIsr | UnderReplicated | TransactionBlocks => Scope::Topic,
+            NoLeader | UnderMinIsr | UnderReplicated | TransactionBlocks | TieringFails => Scope::Topic,
             GroupBehind => Scope::Group,
             _ => Scope::Cluster,
         }

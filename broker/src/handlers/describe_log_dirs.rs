@@ -84,6 +84,7 @@ async fn describe(broker: &Broker, request: &DescribeLogDirsRequest, dir: &Dir) 
             mirror_obstacle: copy.as_ref().map(|copy| Str::from(copy.state.obstacle())).unwrap_or_default(),
             source_end_offset: copy.as_ref().map_or(-1, |copy| copy.source_end.0),
             mirror_behind_ms: copy.map_or(-1, |copy| copy.behind_ms(broker.host.clock().now())),
+            ..Default::default()
         });
     }
     for arrival in broker.log_dir_moves.arrivals(dir) {

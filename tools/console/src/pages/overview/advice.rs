@@ -25,6 +25,7 @@ pub(super) fn advice(kind: ProblemKind) -> Advice {
         ProblemKind::MirrorFails => MIRROR_FAILS,
         ProblemKind::TransactionBlocks => TRANSACTION_BLOCKS,
         ProblemKind::GroupBehind => GROUP_BEHIND,
+        ProblemKind::TieringFails => TIERING_FAILS,
     }
 }
 
@@ -114,6 +115,14 @@ const GROUP_BEHIND: Advice = Advice {
     remedy: "The page of a group shows the cause. Start or add consumers, or delete a group that is no \
              longer used.",
     command: "weir group lag NAME --why",
+    button: None,
+};
+
+const TIERING_FAILS: Advice = Advice {
+    title: "Tiered storage fails",
+    remedy: "Fix the cause that the error names. Brokers retry, and keep segments on their disks until they \
+             are copied. Older records may be unreadable until then.",
+    command: "weir topic describe TOPIC",
     button: None,
 };
 
