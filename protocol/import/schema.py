@@ -65,6 +65,8 @@ OWN_FIELDS = {
         ("LocalStartOffset", "int64", "2+", "-1"),
         ("CopiedEndOffset", "int64", "2+", "-1"),
         ("TieringError", "string", "2+", None),
+        ("LocalEndOffset", "int64", "2+", "-1"),
+        ("NewReplicaBytes", "int64", "2+", "-1"),
     ],
     "DescribeLogDirsResponse": [
         (
