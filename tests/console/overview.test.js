@@ -3,8 +3,9 @@ const { assert, assertAccessible, eventually, setUp, shows, test } = require('./
 const { createGroups, createTopics } = require('./support/crowd');
 
 const [TOPICS, GROUPS, UNREAD] = [120, 240, 7];
+const WAIT_MS = 2000;
 
-const suite = setUp({ settings: ['weir.console.wait.ms=2000'] }, async (cluster) => {
+const suite = setUp({ settings: [`weir.console.wait.ms=${WAIT_MS}`] }, async (cluster) => {
   await createTopics(cluster, TOPICS, 1);
   await createGroups(cluster, GROUPS, TOPICS);
   for (const topic of ['orders', 'wages']) await cluster.weir(['topic', 'create', topic, '-p', '3', '-r', '1']);
@@ -35,14 +36,36 @@ test('long lists have pages, and sorting covers all of them', async () => {
   });
 });
 
+test('two clicks lead from the overview to each kind of information', async () => {
+  const page = await suite.open();
+  const links = async (path) => {
+    await page.goto(path);
+    return page.locator('a[href]').evaluateAll((all) => all.map((link) => link.pathname));
+  };
+  const wanted = [
+    '/topic/new', '/topics/orders', '/topics/orders/partitions', '/topics/orders/settings', '/groups/show',
+    '/groups/members', '/groups/reset', '/transactions', '/mirrors', '/brokers/2/drain', '/brokers/rebalance',
+    '/users', '/acls', '/acls/check', '/quotas', '/audit',
+  ];
+  await eventually(async () => {
+    const reached = new Set(await links('/'));
+    for (const path of [...reached]) (await links(path)).forEach((link) => reached.add(link));
+    assert.deepEqual(wanted.filter((path) => !reached.has(path)), []);
+  });
+});
+
 test('a broker that hangs is named, and then its consequences with their remedies', async () => {
   const [page, restricted] = [await suite.open(), await suite.open('alice')];
   // The administrator may also be warned about the disk of this machine.
   await shows(restricted, '/', /Healthy/);
   const hung = suite.cluster.nodes[2].process;
   hung.kill('SIGSTOP');
-  await page.goto('/');
-  assert.match(await page.locator('main').innerText(), /broker 3/i);
+  // The margin is for a busy machine. Without the limit, a page would wait at least for the broker's session of 9 s.
+  const load = async (path) => (await page.request.get(path, { timeout: 3 * WAIT_MS })).text();
+  const paths = ['/', '/topics', '/groups', '/brokers', '/transactions'];
+  for (const [at, html] of (await Promise.all(paths.map(load))).entries()) {
+    assert.match(html, /information is missing[^]*broker 3/i, paths[at]);
+  }
 
   const text = await shows(page, '/', /Failing[^]*Brokers are offline\s+Since .*UTC[^]*Controller 3/);
   assert.match(text, /Partitions have no leader[^]*weir partition elect unclean[^]*Broker 3[^]*weir broker drain/);
