@@ -6,6 +6,7 @@ use coordinator::share_partition::AcknowledgeError;
 use protocol::ErrorCode;
 use protocol::batch::BatchError;
 use storage::ProducerError;
+use tiered::FindError;
 
 use crate::cluster::producer_ids::NoProducerId;
 use crate::partition::{AppendError, DeleteRecordsError, LeaderError, OffsetError, ReadError};
@@ -78,7 +79,10 @@ impl Coded for ReadError {
             ReadError::Leader(error) => error.code(),
             ReadError::NotReplica(_) => ErrorCode::NotLeaderOrFollower,
             ReadError::OutOfRange => ErrorCode::OffsetOutOfRange,
-            ReadError::Remote | ReadError::Io(_) | ReadError::Disk(_) => ErrorCode::KafkaStorageError,
+            ReadError::MovedToBucket => ErrorCode::OffsetMovedToTieredStorage,
+            // As in Kafka. Consumers retry.
+            ReadError::Remote(_) => ErrorCode::UnknownServerError,
+            ReadError::Io(_) | ReadError::Disk(_) => ErrorCode::KafkaStorageError,
         }
     }
 }
@@ -92,7 +96,10 @@ impl Coded for OffsetError {
                 Some(BatchError::RecordTooLarge { .. }) => ErrorCode::InvalidRecord,
                 _ => ErrorCode::KafkaStorageError,
             },
-            OffsetError::Disk(_) => ErrorCode::KafkaStorageError,
+            OffsetError::Remote(FindError::Batch(BatchError::RecordTooLarge { .. })) => {
+                ErrorCode::InvalidRecord
+            }
+            OffsetError::Remote(_) | OffsetError::Disk(_) => ErrorCode::KafkaStorageError,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! **Invariant:** the broker uses the controller only through the wire protocol.
 #![allow(clippy::needless_update)] // Messages grow with Kafka: a field that is new must not break the build.
 
+mod backups;
 mod broker;
 pub mod clients;
 pub mod cluster;
@@ -25,6 +26,7 @@ pub mod settings;
 mod share_partitions;
 mod share_state;
 mod start_error;
+mod tiering;
 mod transactions;
 
 pub use broker::{Broker, check_security};

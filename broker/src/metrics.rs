@@ -11,6 +11,7 @@ pub(crate) mod exposition;
 mod histogram;
 pub(crate) mod names;
 mod recent_durations;
+pub(crate) mod remote;
 mod requests;
 mod share_state;
 mod shares;
@@ -109,6 +110,7 @@ impl TopicCounters {
 pub struct TopicMetrics {
     pub(crate) topic: Str,
     counters: TopicCounters,
+    pub remote: Arc<tiered::Counters>,
     shared: Arc<Shared>,
 }
 
@@ -149,6 +151,7 @@ impl Drop for TopicMetrics {
         for (retired, own) in self.shared.retired.all().into_iter().zip(self.counters.all()) {
             retired.inc_by(own.get());
         }
+        remote::retire(&self.remote, &self.shared.retired_remote);
     }
 }
 
@@ -159,6 +162,7 @@ struct Shared {
     window: Arc<Window>,
     /// The counts of topics that were removed.
     retired: TopicCounters,
+    retired_remote: tiered::Counters,
     flushes: Histogram,
     flush_count: Counter,
     replication: Arc<Replication>,
@@ -211,6 +215,7 @@ impl Metrics {
             clock,
             window: Arc::clone(&window),
             retired: TopicCounters::default(),
+            retired_remote: tiered::Counters::default(),
             flushes: Histogram::default(),
             flush_count: Counter::default(),
             replication: Arc::clone(&replication),
@@ -239,6 +244,7 @@ impl Metrics {
         let metrics = Arc::new(TopicMetrics {
             topic: Str::from(topic),
             counters: TopicCounters::default(),
+            remote: Arc::default(),
             shared: Arc::clone(&self.shared),
         });
         topics.insert(metrics.topic.clone(), Arc::downgrade(&metrics));

@@ -25,10 +25,13 @@ mod isr;
 mod listing;
 mod measure;
 mod mirrored;
+mod offset_lookup;
 mod read;
 pub mod read_set;
 mod relocation;
+mod remote_reads;
 mod role;
+mod tiers;
 mod transactions;
 pub mod waiters;
 
@@ -42,6 +45,7 @@ use protocol::config::Configs;
 use protocol::ids::{Offset, PartitionId};
 use protocol::{Str, Uuid};
 use storage::{Log, OpenTransaction};
+use tiered::{RemoteLog, RemoteStore};
 use tokio::sync::Notify;
 
 use crate::disks::log_dirs::Dir;
@@ -58,9 +62,11 @@ pub use followers::FollowerFetch;
 pub use isr::{IsrChange, IsrOutcome};
 pub use measure::{LogMeasure, Measure, Rest, Unread};
 pub use mirrored::{ForwardedProduce, MirrorError, MirrorPosition, MirroredRecords};
-pub use read::{Fetched, LeaderError, OffsetError, OffsetQuery, ReadError, ReadRequest};
+pub use offset_lookup::{OffsetError, OffsetFound, OffsetQuery};
+pub use read::{Fetched, LeaderError, ReadError, ReadRequest, Tier};
 pub use relocation::{LogCopy, Relocated, RelocationError};
 pub use role::{Registration, Role};
+pub use tiers::RemoteStatus;
 
 /// The services and settings of the broker that a partition uses.
 #[derive(Clone, Debug)]
@@ -72,6 +78,8 @@ pub struct PartitionContext {
     pub log_start_due: Arc<Notify>,
     /// Notified when the topic sets `flush.ms`.
     pub timed_flush_due: Arc<Notify>,
+    /// None if the broker has no bucket.
+    pub remote: Option<Arc<RemoteStore>>,
     pub broken: Broken,
 }
 
@@ -101,6 +109,11 @@ pub struct Partition {
     state: Mutex<State>,
     /// Notified when a follower reports a new log start offset, or this replica checkpoints its own.
     log_start_moved: Notify,
+    /// The records in the bucket. None if the broker has no bucket.
+    remote: Option<Arc<RemoteLog>>,
+    /// Notified when a round of tiering must not wait for its regular time.
+    tiering_due: Notify,
+    role_changed: Notify,
 }
 
 /// Everything about a partition that can be read without the lock of the log. Each part is defined next to its code.
@@ -121,6 +134,7 @@ struct State {
     checkpoint: checkpoint::Checkpoint,
     cleanup: cleaning::Cleanup,
     copy: mirrored::CopyFlow,
+    tiers: tiers::Tiers,
     waiters: Waiters,
     measured: LogMeasure,
 }
@@ -156,6 +170,8 @@ impl Partition {
         mut log: Log,
     ) -> Partition {
         let now = context.clock.now();
+        let remote =
+            context.remote.as_ref().map(|store| RemoteLog::new(store, id, Arc::clone(&metrics.remote)));
         let state = State {
             context,
             settings: None,
@@ -174,20 +190,32 @@ impl Partition {
             checkpoint: checkpoint::Checkpoint::new(&log),
             cleanup: cleaning::Cleanup::new(&mut log),
             copy: mirrored::CopyFlow::default(),
+            tiers: tiers::Tiers::new(&log),
             waiters: Waiters::default(),
             measured: LogMeasure::default(),
         };
         let (log, state) = (Mutex::new(log), Mutex::new(state));
-        let log_start_moved = Notify::new();
+        let (log_start_moved, tiering_due, role_changed) = (Notify::new(), Notify::new(), Notify::new());
         let place = RwLock::new(Arc::new(place));
-        Partition { id, topic, metrics, place, log, state, log_start_moved }
+        Partition {
+            id,
+            topic,
+            metrics,
+            place,
+            log,
+            state,
+            log_start_moved,
+            remote,
+            tiering_due,
+            role_changed,
+        }
     }
 
     pub fn place(&self) -> Arc<Place> {
         Arc::clone(&self.place.read().expect("no code that holds this lock panics"))
     }
 
-    fn disk(&self) -> Disk {
+    pub(crate) fn disk(&self) -> Disk {
         self.place().disk.clone()
     }
 
@@ -218,6 +246,11 @@ impl Partition {
         state.replication.min_insync_replicas = settings.min_insync_replicas;
         state.durability.counts_flushed = settings.flush_on_acknowledge;
         state.copy.is_complete &= settings.copy_end != CopyEnd::Never;
+        let tiering =
+            |settings: &TopicSettings| (settings.tiering, settings.deletes_remote, settings.retention);
+        if state.settings.as_ref().is_some_and(|(_, before)| tiering(before) != tiering(settings)) {
+            self.request_tiering();
+        }
         state.settings = Some((Arc::clone(of), Arc::clone(settings)));
         if state.flush_interval().is_some() {
             state.context.timed_flush_due.notify_one();
@@ -301,6 +334,7 @@ impl State {
         let before = self.offsets;
         self.offsets.log_start = log.log_start_offset();
         self.offsets.log_end = log.log_end_offset();
+        self.tiers.local_start = log.local_log_start_offset();
         self.cleanup.cleaned_to = log.cleaned_to();
         self.durability.observe(log, &self.context.clock);
         if self.offsets.log_start != before.log_start {

@@ -5,5 +5,6 @@ pub mod config;
 pub(crate) mod cordoned_dirs;
 pub(crate) mod http_config;
 pub mod throttled_partitions;
+pub mod tiering;
 pub mod topic_settings;
 pub(crate) mod volume_grower;

@@ -86,6 +86,14 @@ impl LeaderEpochs {
         self.dirty = true;
     }
 
+    /// Adds the entries of `earlier` that begin before `end`, where the known ones begin.
+    pub(crate) fn prepend(&mut self, earlier: &[(i32, i64)], end: i64) {
+        let known = std::mem::take(&mut self.entries);
+        let epoch_max = known.first().map_or(i32::MAX, |(epoch, _)| *epoch);
+        let earlier = earlier.iter().filter(|(epoch, start)| *start < end && *epoch <= epoch_max);
+        earlier.chain(&known).for_each(|(epoch, start)| self.assign(*epoch, *start));
+    }
+
     /// The epoch of an offset.
     pub(crate) fn epoch_of(&self, offset: i64) -> Option<i32> {
         self.entries.iter().rev().find(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)

@@ -6,12 +6,14 @@
 //! **Invariant:** knows nothing of leaders, requests or other replicas; never reads the clock.
 
 mod append_times;
+mod batch_file;
 mod checkpoint;
 mod cleaner;
 mod index_file;
 mod leader_epochs;
 mod log;
 mod log_dirs;
+mod meta_properties;
 mod move_mark;
 mod offset_index;
 mod partition_metadata;
@@ -24,14 +26,15 @@ mod txn_index;
 mod verification;
 
 pub use append_times::{AppendMark, AppendTime};
+pub use batch_file::BatchFile;
 pub use cleaner::{CleanedSegment, Cleaning, CleaningRules, CleaningStats, CleaningStep};
 pub use log::{
-    AppendError, Appended, BatchList, Cleanable, CleaningLags, Flush, FoundTimestamp, LeaderBatch,
-    ListedBatch, Log, LogConfig, LogFiles, OpenError, Origin, Read, ReadError, ReadLimits, Retention, Slice,
+    AppendError, Appended, BatchList, Cleanable, CleaningLags, ClosedSegment, Flush, FoundTimestamp,
+    LeaderBatch, ListedBatch, Log, LogConfig, LogFiles, OpenError, Origin, Read, ReadError, ReadLimits,
+    Remainder, RemotePart, Retention, Slice, first_record,
 };
-pub use log_dirs::{
-    CheckpointKind, CleanShutdown, FoundLogs, LogCheckpoint, LogDir, LogDirError, MetaProperties,
-};
+pub use log_dirs::{CheckpointKind, CleanShutdown, FoundLogs, LogCheckpoint, LogDir, LogDirError};
+pub use meta_properties::MetaProperties;
 pub use move_mark::MoveMark;
 pub use producer_state::{Marker, OpenTransaction, Producer, ProducerBatch, ProducerError, ProducerState};
 pub use txn_index::AbortedTransaction;

@@ -22,6 +22,7 @@ mod open;
 mod read;
 mod recover;
 mod retention;
+mod tiered;
 mod transactions;
 mod truncate;
 mod unflushed;
@@ -47,12 +48,14 @@ use unflushed::Unflushed;
 pub(crate) use append::marker_of;
 pub use append::{AppendError, Appended, LeaderBatch, Origin};
 pub use clean::{Cleanable, CleaningLags};
-pub use find::FoundTimestamp;
+pub use find::{FoundTimestamp, first_record};
 pub use flush::Flush;
+pub(crate) use list::list_from;
 pub use list::{BatchList, ListedBatch};
 pub use open::{LogFiles, OpenError};
 pub use read::{Read, ReadError, ReadLimits, Slice};
 pub use retention::Retention;
+pub use tiered::{ClosedSegment, Remainder, RemotePart};
 
 /// The settings of a log, named after Kafka's configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +107,8 @@ pub struct Log {
     log_start_offset: i64,
     /// The first offset that is on this disk; below it, down to the log start, records are in tiered storage.
     local_log_start_offset: i64,
+    /// The file `tiered` exists.
+    is_tiered: bool,
     log_end_offset: i64,
     /// Everything below is durable.
     recovery_point: i64,
@@ -182,7 +187,7 @@ impl Log {
 
     /// Sets the high watermark from the partition's leader, limited to the range of the log.
     pub fn set_high_watermark(&mut self, high_watermark: Offset) {
-        self.high_watermark = high_watermark.0.clamp(self.log_start_offset, self.log_end_offset);
+        self.high_watermark = high_watermark.0.clamp(self.local_log_start_offset, self.log_end_offset);
         self.producers.advance_high_watermark(self.high_watermark);
     }
 
@@ -321,6 +326,11 @@ impl Log {
         self.segments.partition_point(|s| s.base_offset <= offset).saturating_sub(1)
     }
 
+    /// The offset at which the next segment begins, or the log end.
+    fn end_of_segment(&self, at: usize) -> i64 {
+        self.segments.get(at + 1).map_or(self.log_end_offset, |next| next.base_offset)
+    }
+
     fn check_failed(&self) -> io::Result<()> {
         match &self.failed {
             Some(reason) => Err(io::Error::other(format!("{} is offline: {reason}", self.dir.display()))),
@@ -427,30 +437,15 @@ impl Log {
         }
         assert!(start.0 <= self.log_end_offset, "the log start is within the log");
         self.guarded(|log| {
+            if start.0 >= log.local_log_start_offset {
+                log.set_tiered(fs, false)?;
+            }
             log.log_start_offset = start.0;
             log.local_log_start_offset = log.local_log_start_offset.max(start.0);
             log.high_watermark = log.high_watermark.max(start.0);
             log.leader_epochs.truncate_from_start(start.0);
             log.append_times.advance_start(start);
             log.producers.advance_high_watermark(start.0);
-            log.delete_segments_below(fs, start.0)
-        })
-    }
-
-    /// Advances the local log start offset and deletes the segments below it, which are in tiered storage.
-    ///
-    /// # Errors
-    /// When deleting fails. The log is then offline.
-    ///
-    /// # Panics
-    /// When `start` is beyond the log end.
-    pub fn advance_local_log_start(&mut self, fs: &Fs, start: Offset) -> io::Result<()> {
-        if start.0 <= self.local_log_start_offset {
-            return Ok(());
-        }
-        assert!(start.0 <= self.log_end_offset, "the local log start is within the log");
-        self.guarded(|log| {
-            log.local_log_start_offset = start.0;
             log.delete_segments_below(fs, start.0)
         })
     }

@@ -24,13 +24,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock};
 
 use host::{Fs, LockGuard};
+use protocol::Uuid;
 use protocol::ids::METADATA_TOPIC;
-use protocol::{ClusterId, Uuid, properties};
 
 use crate::checkpoint;
+use crate::meta_properties::MetaProperties;
 use crate::move_mark::MoveMark;
 
-const META: &str = "meta.properties";
 const LOCK: &str = ".lock";
 const CLEAN: &str = ".kafka_cleanshutdown";
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
@@ -59,7 +59,7 @@ pub enum LogDirError {
         file.display()
     )]
     Damaged { file: PathBuf, name: &'static str },
-    #[error("{} has version {found}, but this release supports only version 1: start the newer release that wrote it", file.display())]
+    #[error("{} has version {found}, but this release supports only versions 1 and 2: start the newer release that wrote it", file.display())]
     Version { file: PathBuf, found: String },
 }
 
@@ -86,6 +86,8 @@ pub struct LogDir {
     failed: OnceLock<String>,
     /// None while the directory is released.
     lock: Mutex<Option<LockGuard>>,
+    /// This process has written version 2 of `meta.properties`.
+    is_tiered: Mutex<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -140,71 +142,6 @@ impl CheckpointKind {
             CheckpointKind::HighWatermark => HIGH_WATERMARKS,
             CheckpointKind::Cleaned => CLEANED,
         }
-    }
-}
-
-/// The content of `meta.properties`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MetaProperties {
-    pub cluster_id: String,
-    pub node_id: i32,
-    pub directory_id: Uuid,
-}
-
-impl MetaProperties {
-    /// None if the file does not exist.
-    ///
-    /// # Errors
-    /// `Damaged`, `Version`, `Io`.
-    pub fn read(fs: &Fs, dir: &Path) -> Result<Option<MetaProperties>, LogDirError> {
-        let path = dir.join(META);
-        if !fs.exists(&path) {
-            return Ok(None);
-        }
-        let bytes =
-            fs.read_to_end(&path).map_err(|source| LogDirError::Io { dir: dir.to_owned(), source })?;
-        // Treat a file that is not text as empty.
-        let read = properties::read(&bytes).unwrap_or_default();
-        let find = |name: &str| {
-            let found = read.iter().rfind(|property| property.name == name);
-            found.map(|property| property.value.trim())
-        };
-        let damaged = |name| LogDirError::Damaged { file: path.clone(), name };
-        let value = |name: &'static str| find(name).filter(|value| !value.is_empty()).ok_or(damaged(name));
-        let version = value("version")?;
-        if version != "1" {
-            return Err(LogDirError::Version { file: path.clone(), found: version.to_owned() });
-        }
-        Ok(Some(MetaProperties {
-            cluster_id: value("cluster.id")?.to_owned(),
-            node_id: value("node.id")?.parse().map_err(|_| damaged("node.id"))?,
-            directory_id: value("directory.id")?.parse().map_err(|_| damaged("directory.id"))?,
-        }))
-    }
-
-    /// Checks that the directory belongs to this node and cluster.
-    ///
-    /// # Errors
-    /// `OtherNode`, `OtherCluster`.
-    pub fn check(&self, dir: &Path, cluster_id: &str, node_id: i32) -> Result<(), LogDirError> {
-        let dir = || dir.to_owned();
-        if self.node_id != node_id {
-            return Err(LogDirError::OtherNode { dir: dir(), found: self.node_id, expected: node_id });
-        }
-        if !ClusterId::from(cluster_id).is(&self.cluster_id) {
-            let (found, expected) = (self.cluster_id.clone(), cluster_id.to_owned());
-            return Err(LogDirError::OtherCluster { dir: dir(), found, expected });
-        }
-        Ok(())
-    }
-
-    /// # Errors
-    /// When writing fails.
-    pub fn write(&self, fs: &Fs, dir: &Path) -> io::Result<()> {
-        let MetaProperties { cluster_id, node_id, directory_id } = self;
-        let cluster_id = properties::line("cluster.id", cluster_id);
-        let text = format!("version=1\n{cluster_id}node.id={node_id}\ndirectory.id={directory_id}\n");
-        fs.atomic_write(&dir.join(META), text.as_bytes())
     }
 }
 
@@ -292,6 +229,7 @@ impl LogDir {
             checkpoints,
             failed: OnceLock::new(),
             lock: Mutex::new(Some(lock)),
+            is_tiered: Mutex::new(false),
         })
     }
 
@@ -383,6 +321,25 @@ impl LogDir {
             None => Ok(()),
             Some(reason) => Err(io::Error::other(format!("{} is offline: {reason}", self.path.display()))),
         }
+    }
+
+    /// Whether `mark_tiered` has succeeded. Never waits.
+    pub fn is_marked_tiered(&self) -> bool {
+        self.is_tiered.try_lock().is_ok_and(|is_tiered| *is_tiered)
+    }
+
+    /// Makes releases without tiered storage refuse this directory. They would hide the records in the bucket.
+    ///
+    /// # Errors
+    /// When reading or writing fails.
+    pub fn mark_tiered(&self, fs: &Fs) -> io::Result<()> {
+        let mut is_tiered = self.is_tiered.lock().expect("no code that holds this lock panics");
+        if !*is_tiered {
+            let meta = MetaProperties::read(fs, &self.path).map_err(io::Error::other)?;
+            meta.ok_or(io::ErrorKind::NotFound)?.write_version(fs, &self.path, 2)?;
+            *is_tiered = true;
+        }
+        Ok(())
     }
 
     pub fn partition_dir(&self, topic: &str, partition: i32) -> PathBuf {
@@ -517,6 +474,7 @@ impl LogDir {
         let strays = found.map(|((topic, partition), _)| self.mark_stray(fs, &topic, partition, unique()));
         let strays = strays.collect::<io::Result<_>>().map_err(io)?;
         *self.lock.lock().expect("no code that holds this lock panics") = Some(lock);
+        *self.is_tiered.lock().expect("no code that holds this lock panics") = false;
         Ok(strays)
     }
 }

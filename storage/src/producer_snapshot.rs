@@ -65,7 +65,7 @@ fn entries(id: i64, producer: &Producer) -> impl Iterator<Item = ProducerEntry> 
     of_batches.chain(producer.batches.is_empty().then_some(without_batch))
 }
 
-pub(crate) fn write(fs: &Fs, dir: &Path, offset: i64, state: &ProducerState, sync: bool) -> io::Result<()> {
+pub(crate) fn encode(state: &ProducerState) -> io::Result<Vec<u8>> {
     let entries = state.producers().iter().flat_map(|(id, producer)| entries(*id, producer));
     let snapshot =
         ProducerSnapshot { crc: 0, producer_entries: entries.collect(), ..ProducerSnapshot::default() };
@@ -79,6 +79,11 @@ pub(crate) fn write(fs: &Fs, dir: &Path, offset: i64, state: &ProducerState, syn
     let mut bytes = out.into_bytes().expect("it is in memory").to_vec();
     let crc = crc32c::crc32c(&bytes[CRC_COVERS_FROM..]);
     bytes[2..CRC_COVERS_FROM].copy_from_slice(&crc.to_be_bytes());
+    Ok(bytes)
+}
+
+pub(crate) fn write(fs: &Fs, dir: &Path, offset: i64, state: &ProducerState, sync: bool) -> io::Result<()> {
+    let bytes = encode(state)?;
     let file = fs.open(&path(dir, offset), host::OpenMode::Create)?;
     file.set_len(0)?;
     file.write_all_at(&bytes, 0)?;
@@ -102,6 +107,13 @@ pub(crate) fn read(fs: &Fs, dir: &Path, offset: i64) -> io::Result<Option<Produc
         tracing::warn!(file = %path.display(), "removing a damaged producer snapshot; the producer state is rebuilt from the log");
     }
     Ok(state)
+}
+
+impl ProducerState {
+    /// Reads the content of a snapshot file. None if it is damaged.
+    pub fn from_snapshot(bytes: Bytes) -> Option<ProducerState> {
+        decode(bytes)
+    }
 }
 
 fn decode(bytes: Bytes) -> Option<ProducerState> {

@@ -248,10 +248,10 @@ fn a_directory_that_a_newer_release_wrote_is_refused_by_brokers_and_by_controlle
         node.stop();
         let path = node.data().join("meta.properties");
         let text = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(&path, text.replace("version=1", "version=2")).unwrap();
+        std::fs::write(&path, text.replace("version=1", "version=3")).unwrap();
         let said = refused(node.command());
         assert!(
-            said.contains("meta.properties has version 2, but this release supports only version 1"),
+            said.contains("meta.properties has version 3, but this release supports only versions 1 and 2"),
             "{said}"
         );
     }

@@ -213,7 +213,7 @@ fn a_directory_of_a_newer_format_is_refused_before_anything_is_touched() {
     let meta = node.data().join("meta.properties");
     let text = std::fs::read_to_string(&meta).expect("a directory has one");
     assert!(text.contains("version=1\n"), "{text}");
-    std::fs::write(&meta, text.replace("version=1\n", "version=2\n")).expect("it can be written");
+    std::fs::write(&meta, text.replace("version=1\n", "version=3\n")).expect("it can be written");
     let before = files(&node.data());
     let refused = node.command().output().expect("weir runs");
     let told = String::from_utf8_lossy(&refused.stderr).into_owned();

@@ -12,6 +12,7 @@ use security::{NodeCertificates, NodeSecurity, SecurityRefresh};
 use wire::{Bound, ConnectionQuotas};
 
 use super::Broker;
+use crate::backups::{self, BackupContext};
 use crate::clients::listeners;
 use crate::cluster::{advertised, controller_link};
 use crate::maintenance::log_dir_moves::{self, MoveContext};
@@ -25,6 +26,7 @@ use crate::monitoring::collect::{BrokerSources, Sources};
 use crate::monitoring::{http, internal_topics, open_transactions, overridden_settings};
 use crate::replication::isr_changes;
 use crate::share_state::pruning;
+use crate::tiering;
 use crate::transactions::hanging;
 
 impl Broker {
@@ -42,6 +44,15 @@ impl Broker {
         self.start_maintenance_tasks();
         self.start_monitoring_tasks(certificates.clone());
         self.keep_running("mirrors", async |b| mirrors::run(&b.mirrors, b.mirror_context()).await);
+        if self.replicas.remote.is_some() {
+            self.keep_running("backups", async |b| {
+                b.ready().await;
+                let store = b.replicas.remote.as_ref().expect("the store is set at the start");
+                let (logs, groups, auto_creation) = (&b.logs, &b.groups, &b.auto_creation);
+                let (bucket, layout) = (&store.bucket, &store.layout);
+                backups::run(&BackupContext { logs, groups, auto_creation, bucket, layout }).await;
+            });
+        }
         if let Some(http) = http {
             self.spawn("http", http.serve(self.host.clone(), self.metric_sources(certificates)));
         }
@@ -122,6 +133,10 @@ impl Broker {
         self.keep_running("timed flushes", async |b| timed_flushes::run(&b.logs).await);
         self.keep_running("expected time", async |b| expected_time::run(b.host.clock(), &b.log_dirs).await);
         self.keep_running("log cleanup", async |b| retention::run(&b.logs).await);
+        self.keep_running("tiered storage", async |b| {
+            b.ready().await;
+            tiering::run(&b.logs, &b.link).await;
+        });
         self.keep_running("producer expiry", async |b| producer_expiry::run(&b.logs).await);
         self.keep_running("free space check", async |b| space_check::run(&b.logs).await);
         self.keep_running("hanging transactions", async |b| {

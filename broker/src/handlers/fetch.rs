@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{Image, Topic};
+use protocol::config::Value;
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, FetchResponse};
@@ -34,7 +35,7 @@ use crate::errors::Coded;
 use crate::metrics::Held;
 use crate::partition::read_set::{Budget, Entry, Limits, Outcome, ReadSet, Reader};
 use crate::partition::waiters::Isolation;
-use crate::partition::{Fetched, Offsets, Partition, ReadError, ReadRequest};
+use crate::partition::{Fetched, Offsets, Partition, ReadError, ReadRequest, Tier};
 
 pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> Reply<FetchResponse> {
     let limit = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
@@ -48,8 +49,10 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> 
         Ok(set) => set,
         Err(error) => return Reply::Now(refused_all(&request, fetch.cx.version, error)),
     };
-    let deadline = fetch.broker.host.clock().now() + limit.min(bounds::CLIENT_WAIT_MAX);
+    let began = fetch.broker.host.clock().now();
     set.read_all(&fetch).await;
+    let limit = if set.is_downloading() { limit.max(fetch.remote_wait()) } else { limit };
+    let deadline = began + limit.min(bounds::CLIENT_WAIT_MAX);
     if set.is_enough() || limit.is_zero() {
         return Reply::Now(fetch.response(set));
     }
@@ -88,15 +91,24 @@ impl Reader for Fetch {
             Err(error) => Err(*error),
         };
         match read {
-            Ok((response, offsets)) => {
+            Ok((response, offsets, tier)) => {
                 // A client that must truncate its log or switch to another replica needs the response immediately.
                 let may_wait = response.diverging_epoch.end_offset < 0 && response.preferred_read_replica < 0;
                 let bytes = response.records.as_ref().map_or(0, Records::len);
-                Outcome { response, bytes, wait_from: may_wait.then_some(offsets) }
+                let (may_wait, download) = match tier {
+                    Tier::Local => (may_wait, None),
+                    // As in Kafka, `min_bytes` does not apply to remote records.
+                    Tier::Remote => (bytes == 0, None),
+                    Tier::Downloading(download) => (true, Some(download)),
+                };
+                Outcome { response, bytes, wait_from: may_wait.then_some(offsets), download }
             }
-            Err(error) => {
-                Outcome { response: self.failed(request, partition, error), bytes: 0, wait_from: None }
-            }
+            Err(error) => Outcome {
+                response: self.failed(request, partition, error),
+                bytes: 0,
+                wait_from: None,
+                download: None,
+            },
         }
     }
 }
@@ -166,6 +178,14 @@ impl Fetch {
         Ok(ReadSet::new(entries, isolation, Budget { bytes_min, bytes_max }))
     }
 
+    /// `remote.fetch.max.wait.ms`: how long a fetch waits for a download at least.
+    fn remote_wait(&self) -> Duration {
+        match self.broker.logs.configs(&self.image).value("remote.fetch.max.wait.ms") {
+            Value::Int(millis) => Duration::from_millis(millis.unsigned_abs().into()),
+            _ => Duration::ZERO,
+        }
+    }
+
     /// Finds the local replicas. Partitions that are unknown or not authorized go to `refused`.
     fn resolve(&mut self, requested: Vec<PartitionRequest>) -> Vec<Entry<PartitionRequest>> {
         let mut entries = Vec::with_capacity(requested.len());
@@ -217,7 +237,7 @@ impl Fetch {
         partition: &Arc<Partition>,
         asked: &PartitionRequest,
         limits: Limits,
-    ) -> Result<(PartitionData, Offsets), ErrorCode> {
+    ) -> Result<(PartitionData, Offsets, Tier), ErrorCode> {
         let isolation = limits.isolation;
         let of_partition =
             u64::try_from(asked.partition_bytes_max).map_err(|_| ErrorCode::UnknownServerError)?;
@@ -237,8 +257,8 @@ impl Fetch {
             whole_batches: self.has_quota,
         };
         partition.metrics.fetch_requests.inc();
-        if let Some(redirect) = self.redirect(partition, asked) {
-            return Ok(redirect);
+        if let Some((redirect, offsets)) = self.redirect(partition, asked) {
+            return Ok((redirect, offsets, Tier::Local));
         }
         match partition.read(request).await {
             Ok(fetched) => {
@@ -250,8 +270,8 @@ impl Fetch {
                     }
                     self.update_follower(partition, asked, follower).await;
                 }
-                let seen = fetched.offsets;
-                Ok((partition_response(asked.partition, fetched, isolation), seen))
+                let (seen, tier) = (fetched.offsets, fetched.tier.clone());
+                Ok((partition_response(asked.partition, fetched, isolation), seen, tier))
             }
             Err(error) => {
                 partition.metrics.failed_fetch_requests.inc();

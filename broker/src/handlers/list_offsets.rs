@@ -5,10 +5,14 @@
 //!   -5 last in tiered storage (9+)   -6 first not yet in tiered storage (11+)     0 and more: a time in ms
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use metadata::Image;
+use protocol::config::Value;
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -28,12 +32,16 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// The lookup that the timestamp of a request selects.
-enum Lookup {
-    Log(OffsetQuery),
-    /// An offset in tiered storage, which is not supported.
-    Tiered,
+/// The look-up for one partition.
+struct Lookup {
+    partition: Arc<Partition>,
+    asked: ListOffsetsPartition,
+    query: OffsetQuery,
+    isolation: Isolation,
 }
+
+/// A look-up that may wait for tiered storage, with the indexes of its topic and partition in the response.
+type RemoteLookup = ((usize, usize), Lookup);
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -56,47 +64,83 @@ pub async fn handle(
         partitions.for_each(|partition| partition.error_code = ErrorCode::UnknownServerError.code());
         return Reply::Now(response);
     }
-    let image = broker.metadata.current();
-    let mut seen = BTreeSet::new();
-    let mut twice = BTreeSet::new();
-    for topic in &request.topics {
-        for partition in &topic.partitions {
-            if !seen.insert((topic.name.clone(), partition.partition_index)) {
-                twice.insert((topic.name.clone(), partition.partition_index));
-            }
-        }
-    }
     let mut response = ListOffsetsResponse { topics: denied, ..Default::default() };
-    // A repeated partition gets one error, and a repeated topic appears once in the response.
-    let mut told_twice = BTreeSet::new();
-    let mut places: BTreeMap<Str, usize> = BTreeMap::new();
-    for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in &topic.partitions {
-            let key = (topic.name.clone(), partition.partition_index);
-            let is_twice = twice.contains(&key);
-            if is_twice && !told_twice.insert(key) {
-                continue;
-            }
-            let found = if is_twice {
-                Err(ErrorCode::InvalidRequest)
-            } else {
-                let reader = (request.replica_id, request.isolation_level);
-                find(&broker, &cx, &image, (topic, partition), reader).await
-            };
-            partitions.push(found.unwrap_or_else(|error| refused(partition, error)));
-        }
-        let name = topic.name.clone();
-        match places.get(&name) {
-            Some(place) => response.topics[*place].partitions.extend(partitions),
-            None if partitions.is_empty() => {}
-            None => {
-                places.insert(name.clone(), response.topics.len());
-                response.topics.push(ListOffsetsTopicResponse { name, partitions, ..Default::default() });
-            }
+    let remote = find_all(&broker, cx.version, &request, &mut response).await;
+    if remote.is_empty() {
+        return Reply::Now(response);
+    }
+    Reply::later(async move {
+        let limit = remote_wait(&broker, request.timeout_ms);
+        let (broker, version) = (&*broker, cx.version);
+        let lookups = remote
+            .into_iter()
+            .map(|(place, lookup)| async move { (place, lookup.run(broker, version).await) });
+        let mut results: FuturesUnordered<_> = lookups.collect();
+        // Cancellation is safe: the unfinished partitions keep REQUEST_TIMED_OUT.
+        let _ = broker
+            .host
+            .clock()
+            .timeout(limit, async {
+                while let Some(((topic, partition), result)) = results.next().await {
+                    response.topics[topic].partitions[partition] = result;
+                }
+            })
+            .await;
+        response
+    })
+}
+
+/// Adds all partitions to the response. Those that need tiered storage get REQUEST_TIMED_OUT and are returned.
+async fn find_all(
+    broker: &Broker,
+    version: i16,
+    request: &ListOffsetsRequest,
+    response: &mut ListOffsetsResponse,
+) -> Vec<RemoteLookup> {
+    let image = broker.metadata.current();
+    let mut counts: BTreeMap<(&Str, i32), usize> = BTreeMap::new();
+    for topic in &request.topics {
+        for asked in &topic.partitions {
+            *counts.entry((&topic.name, asked.partition_index)).or_default() += 1;
         }
     }
-    Reply::Now(response)
+    // A repeated partition gets one error, and a repeated topic appears once in the response.
+    let (mut places, mut remote) = (BTreeMap::new(), Vec::new());
+    for topic in &request.topics {
+        for asked in &topic.partitions {
+            let Some(count) = counts.remove(&(&topic.name, asked.partition_index)) else { continue };
+            let place = *places.entry(&topic.name).or_insert_with(|| {
+                response
+                    .topics
+                    .push(ListOffsetsTopicResponse { name: topic.name.clone(), ..Default::default() });
+                response.topics.len() - 1
+            });
+            let lookup = match count {
+                1 => Lookup::new(broker, &image, (request, version), &topic.name, asked),
+                _ => Err(ErrorCode::InvalidRequest),
+            };
+            let result = match lookup {
+                Ok(lookup) if lookup.query.is_by_time() && lookup.partition.remote_status().is_some() => {
+                    remote.push(((place, response.topics[place].partitions.len()), lookup));
+                    refused(asked, ErrorCode::RequestTimedOut)
+                }
+                Ok(lookup) => lookup.run(broker, version).await,
+                Err(error) => refused(asked, error),
+            };
+            response.topics[place].partitions.push(result);
+        }
+    }
+    remote
+}
+
+/// The time-out of the request (version 10), or else `remote.list.offsets.request.timeout.ms`.
+fn remote_wait(broker: &Broker, timeout_ms: i32) -> Duration {
+    let image = broker.metadata.current();
+    let millis = match broker.logs.configs(&image).value("remote.list.offsets.request.timeout.ms") {
+        Value::Long(millis) if timeout_ms <= 0 => millis,
+        _ => i64::from(timeout_ms),
+    };
+    Duration::from_millis(millis.unsigned_abs()).min(bounds::CLIENT_WAIT_MAX)
 }
 
 fn refused(asked: &ListOffsetsPartition, error: ErrorCode) -> ListOffsetsPartitionResponse {
@@ -118,49 +162,52 @@ fn refused_topic(topic: &ListOffsetsTopic, error: ErrorCode) -> ListOffsetsTopic
     }
 }
 
-async fn find(
-    broker: &Broker,
-    cx: &Context,
-    image: &Image,
-    (topic, asked): (&ListOffsetsTopic, &ListOffsetsPartition),
-    (replica_id, isolation_level): (i32, i8),
-) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
-    let wanted = wanted(cx.version, asked.timestamp).ok_or(ErrorCode::UnsupportedVersion)?;
-    let isolation = match isolation_level {
-        // A follower requests the log end offset.
-        _ if replica_id >= 0 => Isolation::LogEnd,
-        0 => Isolation::ReadUncommitted,
-        _ => Isolation::ReadCommitted,
-    };
-    let known = image.topics.by_name(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    known.partition(asked.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let id = PartitionId { topic_id: known.id, partition: asked.partition_index };
-    let partition = broker.replicas.find(id).ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let query = match wanted {
-        Lookup::Log(query) => query,
-        Lookup::Tiered => return Ok(nothing(asked.partition_index)),
-    };
-    let settings = broker.logs.settings(&partition, image);
-    let record_bytes_max = settings.decompressed_record_bytes_max;
-    match partition.find_offset(query, asked.current_leader_epoch, isolation, record_bytes_max).await {
-        Ok(None) => Ok(nothing(asked.partition_index)),
-        Ok(Some(found)) => {
-            let mut response = ListOffsetsPartitionResponse {
-                partition_index: asked.partition_index,
-                timestamp: found.timestamp,
-                offset: found.offset.0,
-                // Versions below 4 lack this field.
-                leader_epoch: found.leader_epoch.filter(|_| cx.version >= 4).unwrap_or(-1),
-                ..Default::default()
-            };
-            if !asked.unread_offsets.is_empty() {
-                tell_unread(broker, &partition, asked, &mut response).await;
+impl Lookup {
+    fn new(
+        broker: &Broker,
+        image: &Image,
+        (request, version): (&ListOffsetsRequest, i16),
+        topic: &str,
+        asked: &ListOffsetsPartition,
+    ) -> Result<Lookup, ErrorCode> {
+        let query = query(version, asked.timestamp).ok_or(ErrorCode::UnsupportedVersion)?;
+        let isolation = match request.isolation_level {
+            // A follower requests the log end offset.
+            _ if request.replica_id >= 0 => Isolation::LogEnd,
+            0 => Isolation::ReadUncommitted,
+            _ => Isolation::ReadCommitted,
+        };
+        let known = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        known.partition(asked.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let id = PartitionId { topic_id: known.id, partition: asked.partition_index };
+        let partition = broker.replicas.find(id).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        Ok(Lookup { partition, asked: asked.clone(), query, isolation })
+    }
+
+    async fn run(self, broker: &Broker, version: i16) -> ListOffsetsPartitionResponse {
+        let Lookup { partition, asked, query, isolation } = &self;
+        let settings = broker.logs.settings(partition, &broker.metadata.current());
+        let record_bytes_max = settings.decompressed_record_bytes_max;
+        match partition.find_offset(*query, asked.current_leader_epoch, *isolation, record_bytes_max).await {
+            Ok(None) => nothing(asked.partition_index),
+            Ok(Some(found)) => {
+                let mut response = ListOffsetsPartitionResponse {
+                    partition_index: asked.partition_index,
+                    timestamp: found.timestamp,
+                    offset: found.offset.0,
+                    // Versions below 4 lack this field.
+                    leader_epoch: found.leader_epoch.filter(|_| version >= 4).unwrap_or(-1),
+                    ..Default::default()
+                };
+                if !asked.unread_offsets.is_empty() {
+                    tell_unread(broker, partition, asked, &mut response).await;
+                }
+                response
             }
-            Ok(response)
+            // Older versions do not support OFFSET_NOT_AVAILABLE.
+            Err(OffsetError::NotAvailable) if version < 5 => refused(asked, ErrorCode::LeaderNotAvailable),
+            Err(error) => refused(asked, error.code()),
         }
-        // Older versions do not support OFFSET_NOT_AVAILABLE.
-        Err(OffsetError::NotAvailable) if cx.version < 5 => Err(ErrorCode::LeaderNotAvailable),
-        Err(error) => Err(error.code()),
     }
 }
 
@@ -197,15 +244,15 @@ fn nothing(index: i32) -> ListOffsetsPartitionResponse {
 }
 
 /// Returns None for a special timestamp that the version does not support.
-fn wanted(version: i16, timestamp: i64) -> Option<Lookup> {
+fn query(version: i16, timestamp: i64) -> Option<OffsetQuery> {
     Some(match timestamp {
-        LATEST => Lookup::Log(OffsetQuery::Latest),
-        EARLIEST => Lookup::Log(OffsetQuery::Earliest),
-        MAX_TIMESTAMP if version >= 7 => Lookup::Log(OffsetQuery::MaxTimestamp),
-        EARLIEST_LOCAL if version >= 8 => Lookup::Log(OffsetQuery::EarliestLocal),
-        LATEST_TIERED if version >= 9 => Lookup::Tiered,
-        EARLIEST_PENDING_UPLOAD if version >= 11 => Lookup::Tiered,
-        0.. => Lookup::Log(OffsetQuery::At(timestamp)),
+        LATEST => OffsetQuery::Latest,
+        EARLIEST => OffsetQuery::Earliest,
+        MAX_TIMESTAMP if version >= 7 => OffsetQuery::MaxTimestamp,
+        EARLIEST_LOCAL if version >= 8 => OffsetQuery::EarliestLocal,
+        LATEST_TIERED if version >= 9 => OffsetQuery::LatestTiered,
+        EARLIEST_PENDING_UPLOAD if version >= 11 => OffsetQuery::EarliestPendingUpload,
+        0.. => OffsetQuery::At(timestamp),
         _ => return None,
     })
 }

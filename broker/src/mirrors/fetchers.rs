@@ -14,8 +14,6 @@ use futures_util::future::join_all;
 use metadata::mirrors::TOPIC_SOURCE_ID;
 use metadata::{ConfigResource, Image};
 use protocol::ids::{Offset, PartitionId};
-use protocol::messages::AlterPartitionRequest;
-use protocol::messages::alter_partition_request::TopicData;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Uuid, batch, bounds};
 use wire::client::{Node, Target, View};
@@ -27,6 +25,7 @@ use super::fetch::{self, FetchItem, NoAnswer, SourceLink};
 use super::log_start::LogStarts;
 use super::status::CopyState;
 use crate::partition::{MirrorError, MirroredRecords, Partition};
+use crate::replication::isr_changes::raise_leader_epoch;
 use crate::replication::replica_fetchers::Fetcher;
 
 const EARLIEST: i64 = -2;
@@ -268,7 +267,7 @@ async fn take_over(
         // The response belongs to an earlier role or leader epoch.
         Err(NotCopied::Local(MirrorError::Stale | MirrorError::Disk(_))) => {}
         Err(NotCopied::Local(MirrorError::EpochBehind { newest })) => {
-            raise_leader_epoch(copying, partition, newest).await;
+            raise_leader_epoch(&copying.context.link, partition, newest).await;
             fetcher.waits(followed, now + bounds::MIRROR_RETRY_WAIT_MIN);
         }
         Err(NotCopied::Local(error)) if error.is_failure() => {
@@ -391,17 +390,4 @@ async fn mend(
         Remedy::CopyAgainFrom(start) => partition.copy_again(epoch, start).await?,
     }
     Ok(Some((partition.id, remedy.skips_to())))
-}
-
-/// Asks the controller for a leader epoch that is not below that of the source's records.
-async fn raise_leader_epoch(copying: &Copying, partition: &Partition, epoch: i32) {
-    let Some(data) = partition.leader_epoch_request(epoch) else { return };
-    let link = &copying.context.link;
-    let (broker_id, broker_epoch) = link.registration();
-    let topic = TopicData { topic_id: partition.id.topic_id, partitions: vec![data], ..Default::default() };
-    let request =
-        AlterPartitionRequest { broker_id, broker_epoch, topics: vec![topic], ..Default::default() };
-    // The metadata shows the result. After a failure, the next fetch response triggers a retry.
-    let answer = link.ask(&request, |answer| answer.error_code).await;
-    tracing::debug!(topic = %partition.topic, partition = partition.id.partition, epoch, ?answer, "raising the leader epoch");
 }

@@ -110,7 +110,8 @@ async fn is_by_retention(
 ) -> Result<bool, String> {
     let time_ms = partition.batch_time_ms(Offset(start.0 - 1)).await;
     let age_ms = age_ms_max(copying.context.host.clock().bounds(), time_ms)?;
-    let (offsets, size_bytes) = (partition.offsets(), partition.measure().log.size_bytes);
+    let size_bytes = partition.total_bytes().ok_or("the size in tiered storage is not known yet")?;
+    let offsets = partition.offsets();
     let share =
         (offsets.log_end.0 - start.0) as f64 / (offsets.log_end.0 - offsets.log_start.0).max(1) as f64;
     let retention = source_retention(copying, &partition.topic).await?;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use host::{DiskGone, FileRegion, Fs};
 use protocol::ids::Offset;
 use storage::{Producer, Read, ReadLimits};
+use tiered::RemoteError;
 
 use super::role::expected_epoch;
 use super::{LeaderError, OffsetError, Partition};
@@ -31,8 +32,8 @@ pub enum ReplayError {
     Read(#[from] storage::ReadError),
     #[error("the log cannot be read: {0}")]
     Io(#[from] std::io::Error),
-    #[error("part of the log is in tiered storage, which is not supported yet")]
-    Remote,
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
     #[error(transparent)]
     Disk(#[from] DiskGone),
 }
@@ -43,10 +44,8 @@ impl Partition {
     ///
     /// The batches are located in the queue of the log directory but read outside it, so a load does not block appends.
     pub async fn replay_from(self: &Arc<Self>, from: Offset, bytes_max: u64) -> Result<Bytes, ReplayError> {
-        let partition = Arc::clone(self);
+        let Some(region) = self.find_to_replay(from, bytes_max).await? else { return Ok(Bytes::new()) };
         let disk = self.disk();
-        let found = disk.run(move |fs| partition.find_to_replay(fs, from, bytes_max)).await??;
-        let Some(region) = found else { return Ok(Bytes::new()) };
         let read = disk.read_slow(move |_| {
             let mut bytes = vec![0; region.length as usize];
             region.file.read_exact_at(&mut bytes, region.position)?;
@@ -55,18 +54,28 @@ impl Partition {
         Ok(read.await??)
     }
 
-    fn find_to_replay(
-        &self,
-        fs: &Fs,
-        from: Offset,
+    async fn find_to_replay(
+        self: &Arc<Self>,
+        mut from: Offset,
         bytes_max: u64,
     ) -> Result<Option<FileRegion>, ReplayError> {
-        let mut log = self.log();
-        let from = from.max(log.log_start_offset());
-        let limits = ReadLimits { upper: log.log_end_offset(), bytes_max, at_least_one: true };
-        match log.read(fs, from, limits)? {
-            Read::Local(slice) => Ok(slice.region),
-            Read::Remote => Err(ReplayError::Remote),
+        loop {
+            let (partition, disk) = (Arc::clone(self), self.disk());
+            let read = disk.run(move |fs| {
+                let mut log = partition.log();
+                let remote = (from.max(log.log_start_offset()), log.local_log_start_offset());
+                let limits = ReadLimits { upper: log.log_end_offset(), bytes_max, at_least_one: true };
+                log.read(fs, remote.0, limits).map(|read| (read, remote, limits))
+            });
+            match read.await?? {
+                (Read::Local(slice), ..) => return Ok(slice.region),
+                (Read::Remote, remote, limits) => {
+                    match Box::pin(tiered::wait_for(|| self.read_remote(remote, limits))).await? {
+                        Some(slice) => return Ok(slice.region),
+                        None => from = remote.1,
+                    }
+                }
+            }
         }
     }
 
@@ -163,6 +172,7 @@ impl Partition {
         };
         log.advance_log_start(fs, start)?;
         self.state().observe(&mut log);
+        self.request_tiering();
         Ok(log.log_start_offset())
     }
 }

@@ -105,6 +105,7 @@ impl Partition {
         if state.check_follower(replicated.leader_epoch).is_ok() {
             // A follower that is caught up must not be throttled, even if it never receives records.
             state.replication.leader_high_watermark = replicated.high_watermark;
+            state.tiers.has_fetched();
         }
         !replicated.records.is_empty()
             || replicated.high_watermark.min(state.offsets.log_end) > state.offsets.high_watermark
@@ -228,7 +229,9 @@ impl Partition {
             let mut log = partition.log();
             partition.state().check_follower(leader_epoch)?;
             log.truncate_fully_and_start_at(fs, start)?;
-            partition.state().observe(&mut log);
+            let mut state = partition.state();
+            state.tiers.is_unverified = true;
+            state.observe(&mut log);
             Ok(())
         });
         restarted.await?

@@ -25,23 +25,41 @@ impl Partition {
         offsets: Range<Offset>,
         limits: Limits,
     ) -> Result<BatchList, ReadError> {
-        let partition = Arc::clone(self);
-        self.disk().read(move |fs| partition.list_in_log(fs, offsets, limits)).await?
-    }
-
-    fn list_in_log(&self, fs: &Fs, offsets: Range<Offset>, limits: Limits) -> Result<BatchList, ReadError> {
         let Limits { isolation, bytes_max, at_least_one } = limits;
-        let mut log = self.log();
-        let (from, upper) = (offsets.start, self.leader_offsets()?.readable_end(isolation));
-        let mut list = log.list_batches(fs, offsets, ReadLimits { upper, bytes_max, at_least_one })?;
+        let limits =
+            ReadLimits { upper: self.leader_offsets()?.readable_end(isolation), bytes_max, at_least_one };
+        let (partition, wanted) = (Arc::clone(self), offsets.clone());
+        let local =
+            self.disk().read(move |fs| partition.list_in_log(fs, wanted, limits, isolation)).await??;
+        let (mut list, aborted) = match local {
+            Some(listed) => listed,
+            None => Box::pin(self.list_remote(offsets, self.local_start(), limits)).await?,
+        };
         list.batches.retain(|batch| batch.header.record_count > 0);
-        if isolation == Isolation::ReadCommitted
-            && list.batches.iter().any(|batch| batch.header.is_transactional())
-        {
-            let aborted = log.aborted_transactions(fs, from, list.end)?;
+        if isolation == Isolation::ReadCommitted && !aborted.is_empty() {
             remove_aborted(&mut list, &aborted);
         }
         Ok(list)
+    }
+
+    /// Returns None if the first offset is in tiered storage.
+    fn list_in_log(
+        &self,
+        fs: &Fs,
+        offsets: Range<Offset>,
+        limits: ReadLimits,
+        isolation: Isolation,
+    ) -> Result<Option<(BatchList, Vec<AbortedTransaction>)>, ReadError> {
+        let (mut log, from) = (self.log(), offsets.start);
+        self.leader_offsets()?;
+        if (log.log_start_offset()..log.local_log_start_offset()).contains(&from) {
+            return Ok(None);
+        }
+        let list = log.list_batches(fs, offsets, limits)?;
+        let may_be_aborted = isolation == Isolation::ReadCommitted
+            && list.batches.iter().any(|batch| batch.header.is_transactional());
+        let aborted = if may_be_aborted { log.aborted_transactions(fs, from, list.end)? } else { Vec::new() };
+        Ok(Some((list, aborted)))
     }
 }
 

@@ -83,6 +83,11 @@ impl Partition {
     fn find_batch_time_ms(&self, fs: &Fs, offset: Offset) -> Option<i64> {
         let mut log = self.log();
         let start = log.log_start_offset();
+        if offset < log.local_log_start_offset() {
+            let manifest = self.remote()?.manifest()?;
+            let segment = manifest.segment_of(offset.max(start).0)?;
+            return Some(segment.appended_ms.0.min(segment.youngest_ms));
+        }
         let header = read_header(fs, &mut log, offset).filter(|header| header.base_offset <= offset);
         let header = header.or_else(|| read_header(fs, &mut log, start))?;
         Some(log.append_time(header.base_offset).of(header.max_timestamp).min(header.max_timestamp))
@@ -92,6 +97,18 @@ impl Partition {
         let retention = self.state().settings.as_ref().and_then(|(_, settings)| settings.retention);
         let mut log = self.log();
         let mut offset = offset.max(log.log_start_offset());
+        if offset < log.local_log_start_offset() {
+            // The manifest gives an estimate. A metrics scrape must not wait for a download.
+            let manifest = self.remote()?.manifest()?;
+            let segment = manifest.segment_of(offset.0)?;
+            let age_ms_max = retention.and_then(|retention| retention.age_ms_max);
+            let expires_ms =
+                age_ms_max.map(|age_ms_max| segment.youngest_ms.saturating_add(age_ms_max).max(0));
+            return Some(Rest::Records(Unread {
+                since_ms: segment.appended_ms_of(offset.0).max(0),
+                expires_ms,
+            }));
+        }
         for _ in 0..BATCHES_MAX {
             if offset >= log.log_end_offset() {
                 return Some(Rest::Nothing);

@@ -316,8 +316,14 @@ impl Partition {
         let changed = disk.run_slow(move |fs| {
             let mut log = partition.log();
             partition.state().check_mirrored(leader_epoch)?;
+            let end_before = log.log_end_offset();
             change(fs, &mut log)?;
-            partition.state().observe(&mut log);
+            let mut state = partition.state();
+            if log.log_end_offset() < end_before {
+                state.tiers.was_truncated(log.log_end_offset());
+                partition.request_tiering();
+            }
+            state.observe(&mut log);
             Ok(())
         });
         changed.await?

@@ -1,13 +1,15 @@
-//! Reads records from one partition, and looks up offsets by timestamp.
+//! Reads records from one partition, from the disk or from tiered storage.
 
 use std::sync::Arc;
 
 use host::{DiskGone, FileRegion, Fs};
 use protocol::ids::Offset;
 use protocol::{Chunk, Records, Region, bounds};
-use storage::{AbortedTransaction, AppendMark, FoundTimestamp, Read, ReadLimits};
+use storage::{AbortedTransaction, AppendMark, Read, ReadLimits};
+use tiered::{Download, Lookup, RemoteError};
 
 use super::followers::Follower;
+use super::remote_reads::RemoteSlice;
 use super::role::expected_epoch;
 use super::{Offsets, Partition, Role, State};
 use crate::partition::waiters::Isolation;
@@ -32,8 +34,10 @@ pub enum ReadError {
     NotReplica(i32),
     #[error("the offset is outside of the log")]
     OutOfRange,
-    #[error("the records are in tiered storage, which is not supported yet")]
-    Remote,
+    #[error("the follower must continue after the records in tiered storage")]
+    MovedToBucket,
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
     #[error("the log cannot be read: {0}")]
     Io(#[from] std::io::Error),
     #[error(transparent)]
@@ -81,6 +85,23 @@ pub struct Fetched {
     pub diverging: Option<(i32, Offset)>,
     /// For followers: when the records were appended.
     pub append_marks: Vec<AppendMark>,
+    pub tier: Tier,
+}
+
+/// Where the requested records are.
+#[derive(Clone, Debug)]
+pub enum Tier {
+    Local,
+    Remote,
+    /// The result has no records. The caller may read again when the download has finished.
+    Downloading(Download),
+}
+
+/// The result of a read from the local log.
+enum LocalRead {
+    Done(Fetched),
+    /// The offset is below the local log start.
+    Below(Offset, Offsets, ReadLimits),
 }
 
 impl Fetched {
@@ -92,40 +113,9 @@ impl Fetched {
             aborted: None,
             diverging: None,
             append_marks: Vec::new(),
+            tier: Tier::Local,
         }
     }
-}
-
-/// The offset that a ListOffsets request asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OffsetQuery {
-    Earliest,
-    EarliestLocal,
-    Latest,
-    MaxTimestamp,
-    At(i64),
-}
-
-/// The result of an [`OffsetQuery`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OffsetFound {
-    pub timestamp: i64,
-    pub offset: Offset,
-    pub leader_epoch: Option<i32>,
-}
-
-/// Why an offset lookup failed.
-#[derive(Debug, thiserror::Error)]
-pub enum OffsetError {
-    #[error(transparent)]
-    Leader(#[from] LeaderError),
-    /// A new leader does not know yet which records of earlier epochs are committed.
-    #[error("the high watermark is not known yet")]
-    NotAvailable,
-    #[error("the log cannot be read: {0}")]
-    Io(#[from] std::io::Error),
-    #[error(transparent)]
-    Disk(#[from] DiskGone),
 }
 
 impl State {
@@ -161,8 +151,37 @@ impl Partition {
         if let Some(nothing) = self.nothing_new(&request)? {
             return Ok(nothing);
         }
+        let mut from = request.offset;
+        loop {
+            let (local_start, offsets, limits) = match self.read_local(request, from).await? {
+                LocalRead::Done(fetched) => return Ok(fetched),
+                LocalRead::Below(local_start, offsets, limits) => (local_start, offsets, limits),
+            };
+            let (slice, tier) = match Box::pin(self.read_remote((from, local_start), limits)).await? {
+                Lookup::Ready(Some(slice)) => (slice, Tier::Remote),
+                Lookup::Pending(download) => (RemoteSlice::default(), Tier::Downloading(download)),
+                Lookup::Ready(None) => {
+                    from = local_start;
+                    continue;
+                }
+            };
+            let aborted = (request.isolation == Isolation::ReadCommitted).then_some(slice.aborted);
+            return Ok(Fetched {
+                records: records_of(slice.region),
+                aborted,
+                tier,
+                ..Fetched::nothing(offsets)
+            });
+        }
+    }
+
+    async fn read_local(
+        self: &Arc<Self>,
+        request: ReadRequest,
+        from: Offset,
+    ) -> Result<LocalRead, ReadError> {
         let partition = Arc::clone(self);
-        match self.disk().read(move |fs| partition.read_log(fs, &request)).await? {
+        match self.disk().read(move |fs| partition.read_log(fs, &request, from)).await? {
             // The leader may have an offset that a follower lacks. OFFSET_OUT_OF_RANGE would make the consumer reset.
             Err(ReadError::OutOfRange) if self.role() != Role::Leader => Err(LeaderError::NotLeader.into()),
             Err(ReadError::OutOfRange)
@@ -195,12 +214,12 @@ impl Partition {
         Ok(is_at_end.then_some(Fetched { aborted, ..Fetched::nothing(offsets) }))
     }
 
-    fn read_log(&self, fs: &Fs, request: &ReadRequest) -> Result<Fetched, ReadError> {
+    fn read_log(&self, fs: &Fs, request: &ReadRequest, from: Offset) -> Result<LocalRead, ReadError> {
         let mut log = self.log();
-        let (offsets, readable_end) = {
+        let (offsets, readable_end, new_replicas_start) = {
             let state = self.state();
             state.check_reader(request)?;
-            (state.offsets, state.readable_end(request.isolation))
+            (state.offsets, state.readable_end(request.isolation), state.tiers.new_replicas_start)
         };
         let mut fetched = Fetched::nothing(offsets);
         if request.last_fetched_epoch >= 0 {
@@ -211,84 +230,39 @@ impl Partition {
             }
             if epoch < request.last_fetched_epoch || end < request.offset {
                 fetched.diverging = Some((epoch, end));
-                return Ok(fetched);
+                return Ok(LocalRead::Done(fetched));
             }
+        } else if request.follower.is_some()
+            && from == offsets.log_start
+            && new_replicas_start.is_some_and(|start| from < start)
+        {
+            return Err(ReadError::MovedToBucket);
         }
         let limits = ReadLimits {
             upper: readable_end,
             bytes_max: request.bytes_max,
             at_least_one: request.at_least_one,
         };
-        let slice = match log.read(fs, request.offset, limits)? {
+        let slice = match log.read(fs, from, limits)? {
             Read::Local(slice) if request.whole_batches => log.without_partial_batch(fs, slice)?,
             Read::Local(slice) => slice,
-            Read::Remote => return Err(ReadError::Remote),
+            Read::Remote if request.follower.is_some() => return Err(ReadError::MovedToBucket),
+            Read::Remote => return Ok(LocalRead::Below(log.local_log_start_offset(), offsets, limits)),
         };
         if request.isolation == Isolation::ReadCommitted {
-            fetched.aborted = Some(log.aborted_in_slice(fs, request.offset, &slice)?);
+            fetched.aborted = Some(log.aborted_in_slice(fs, from, &slice)?);
         }
         if request.follower.is_some() && slice.region.is_some() {
             fetched.append_marks = log.append_marks(request.offset, bounds::APPEND_MARKS_MAX);
         }
         drop(log);
-        if let Some(FileRegion { file, position, length }) = slice.region {
-            let region = Region { source: Arc::new(file), position, length };
-            fetched.records = Records::from(vec![Chunk::Region(region)]);
-        }
-        Ok(fetched)
+        fetched.records = records_of(slice.region);
+        Ok(LocalRead::Done(fetched))
     }
+}
 
-    /// Finds an offset by timestamp, or a special offset such as the earliest or latest.
-    pub async fn find_offset(
-        self: &Arc<Self>,
-        query: OffsetQuery,
-        leader_epoch: i32,
-        isolation: Isolation,
-        record_bytes_max: usize,
-    ) -> Result<Option<OffsetFound>, OffsetError> {
-        let partition = Arc::clone(self);
-        self.disk()
-            .read(move |fs| partition.find_in_log(fs, query, leader_epoch, isolation, record_bytes_max))
-            .await?
-    }
-
-    fn find_in_log(
-        &self,
-        fs: &Fs,
-        query: OffsetQuery,
-        leader_epoch: i32,
-        isolation: Isolation,
-        record_bytes_max: usize,
-    ) -> Result<Option<OffsetFound>, OffsetError> {
-        let mut log = self.log();
-        let (current_epoch, readable_end) = {
-            let state = self.state();
-            state.check_leader(expected_epoch(leader_epoch))?;
-            let is_known = isolation == Isolation::LogEnd
-                || state.offsets.high_watermark >= state.replication.epoch_start;
-            if query == OffsetQuery::Latest && !is_known {
-                return Err(OffsetError::NotAvailable);
-            }
-            (state.membership.leader_epoch, state.offsets.readable_end(isolation))
-        };
-        // An empty log has no epoch yet. Its next record will have the current one.
-        let named = |offset: Offset, epoch: Option<i32>| {
-            Some(OffsetFound { timestamp: -1, offset, leader_epoch: epoch.or(Some(current_epoch)) })
-        };
-        let (start, local) = (log.log_start_offset(), log.local_log_start_offset());
-        let found = match query {
-            OffsetQuery::Earliest => return Ok(named(start, log.leader_epoch_of(start))),
-            OffsetQuery::EarliestLocal => return Ok(named(local, log.leader_epoch_of(local))),
-            OffsetQuery::Latest => return Ok(named(readable_end, Some(current_epoch))),
-            OffsetQuery::MaxTimestamp => log.max_timestamp(fs, record_bytes_max)?,
-            OffsetQuery::At(timestamp) => log.offset_of_timestamp(fs, timestamp, record_bytes_max)?,
-        };
-        Ok(found.filter(|f| f.offset < readable_end).map(
-            |FoundTimestamp { timestamp, offset, leader_epoch }| OffsetFound {
-                timestamp,
-                offset,
-                leader_epoch,
-            },
-        ))
-    }
+fn records_of(region: Option<FileRegion>) -> Records {
+    region.map_or_else(Records::default, |FileRegion { file, position, length }| {
+        Records::from(vec![Chunk::Region(Region { source: Arc::new(file), position, length })])
+    })
 }

@@ -10,8 +10,10 @@
 
 use std::sync::Arc;
 
+use futures_util::future::select_all;
 use host::{Clock, Instant};
 use protocol::ErrorCode;
+use tiered::Download;
 
 use super::waiters::{Isolation, Parked};
 use super::{Offsets, ParkGuard, Partition};
@@ -64,6 +66,8 @@ pub struct Outcome<T> {
     pub bytes: u64,
     /// The offsets of the partition at the time of the read. None ends the wait, for example after an error.
     pub wait_from: Option<Offsets>,
+    /// The records are on their way from tiered storage.
+    pub download: Option<Download>,
 }
 
 /// The partitions of one request, and the latest result for each.
@@ -97,6 +101,11 @@ impl<R: Reader> ReadSet<R> {
             || self.outcomes.iter().any(|outcome| outcome.wait_from.is_none())
     }
 
+    /// Whether a partition waits for tiered storage.
+    pub fn is_downloading(&self) -> bool {
+        self.outcomes.iter().any(|outcome| outcome.download.is_some())
+    }
+
     /// After `read_all`: reads partitions again when they change, until there is enough data or the deadline passes.
     ///
     /// Dropping the future removes the set from the waiters of all partitions.
@@ -104,7 +113,7 @@ impl<R: Reader> ReadSet<R> {
         while !self.is_enough() {
             let parked = Parked::new((self.budget.bytes_min - self.bytes) as i64);
             let places = self.park(&parked);
-            let woken = clock.timeout_at(deadline, parked.woken()).await;
+            let woken = clock.timeout_at(deadline, self.woken(&parked)).await;
             drop(places);
             for index in parked.take_moved() {
                 self.bytes -= self.outcomes[index].bytes;
@@ -114,6 +123,29 @@ impl<R: Reader> ReadSet<R> {
             if woken.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Waits until a partition wakes the set or a download finishes.
+    fn woken<'a>(&self, parked: &'a Parked) -> impl Future<Output = ()> + Send + use<'a, R> {
+        let all = self.outcomes.iter().enumerate();
+        let mut downloads: Vec<(usize, Download)> =
+            all.filter_map(|(index, outcome)| Some((index, outcome.download.clone()?))).collect();
+        async move {
+            if downloads.is_empty() {
+                return parked.woken().await;
+            }
+            let first = select_all(downloads.iter_mut().map(|(_, download)| Box::pin(download.finished())));
+            // Cancellation is safe: neither branch changes state.
+            tokio::select! {
+                biased;
+                () = parked.woken() => {}
+                _ = first => {}
+            }
+            downloads
+                .iter()
+                .filter(|(_, download)| download.is_finished())
+                .for_each(|(index, _)| parked.note(*index));
         }
     }
 

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use host::{DiskGone, FileRegion, Fs};
 use protocol::Uuid;
 use protocol::ids::Offset;
-use storage::{AppendError, Log, LogFiles, MoveMark, OpenError, Read, ReadError, ReadLimits};
+use storage::{AppendError, Log, LogFiles, MoveMark, OpenError, Read, ReadError, ReadLimits, RemotePart};
 
 use super::follower::begin_within_batch;
 use super::{Partition, Place};
@@ -60,6 +60,8 @@ enum Missing {
     Parted(i32, Offset),
     /// The original log no longer has any record of the copy.
     All(Offset),
+    /// The next records of the copy are only in tiered storage.
+    Remote(Box<RemotePart>),
     Records(FileRegion),
 }
 
@@ -112,7 +114,9 @@ impl LogCopy {
         let limits = ReadLimits { upper: end, bytes_max, at_least_one: true };
         match log.read(fs, own_end, limits) {
             Ok(Read::Local(slice)) => Ok(slice.region.map_or(Missing::Nothing, Missing::Records)),
-            Ok(Read::Remote) => Err(RelocationError::Source(io::Error::other("it is in tiered storage"))),
+            Ok(Read::Remote) => {
+                Ok(Missing::Remote(Box::new(log.remote_part(fs).map_err(RelocationError::Source)?)))
+            }
             Err(ReadError::Io(error)) => Err(RelocationError::Source(error)),
             Err(error) => Err(RelocationError::Source(io::Error::other(error))),
         }
@@ -125,6 +129,11 @@ impl LogCopy {
             Missing::Nothing => Ok(0),
             Missing::All(start) => {
                 self.log.truncate_fully_and_start_at(fs, start).map_err(io)?;
+                Ok(0)
+            }
+            Missing::Remote(part) => {
+                self.to.files.mark_tiered(fs).map_err(io)?;
+                self.log.continue_after(fs, *part).map_err(io)?;
                 Ok(0)
             }
             Missing::Parted(epoch, end) => {
@@ -187,7 +196,7 @@ impl Partition {
             })
             .await??;
         let taken = to.run_in_background(move |fs| {
-            let has_parted = matches!(missing, Missing::All(_) | Missing::Parted(..));
+            let has_parted = matches!(missing, Missing::All(_) | Missing::Remote(_) | Missing::Parted(..));
             let bytes = copy.take(fs, missing, now_ms)?;
             // After a truncation there may be more to copy.
             Ok((copy, bytes.max(u64::from(has_parted))))
@@ -273,6 +282,9 @@ impl Partition {
     ) -> Result<Log, RelocationError> {
         let (topic, index) = (&self.topic, self.id.partition);
         let io = RelocationError::Target;
+        if self.state().tiering().is_some() {
+            copy.to.files.mark_tiered(fs).map_err(io)?;
+        }
         copy.log.advance_log_start(fs, log.log_start_offset()).map_err(io)?;
         let left = copy.log.take_deleted();
         left.iter().try_for_each(|path| fs.remove_file(path)).map_err(io)?;

@@ -80,6 +80,27 @@ impl Partition {
         self.state().membership.leader_epoch
     }
 
+    pub fn role_and_epoch(&self) -> (Role, i32) {
+        let membership = &self.state().membership;
+        (membership.role, membership.leader_epoch)
+    }
+
+    /// Waits until the role or the leader epoch is another. Cancellation is safe.
+    pub async fn leaves(&self, role: (Role, i32)) {
+        loop {
+            let changed = self.role_changed.notified();
+            if self.role_and_epoch() != role {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    fn announce_role(&self) {
+        self.role_changed.notify_waiters();
+        self.request_tiering();
+    }
+
     /// Applies the metadata. Runs inside a disk job, in order with the appends.
     pub fn apply(&self, fs: &Fs, registration: &Registration) {
         let registered = &registration.registered;
@@ -94,6 +115,10 @@ impl Partition {
         }
         let is_leader = registered.leader == registration.node_id;
         let begins = is_leader && !state.membership.leads_in(registered.leader_epoch);
+        if begins || state.membership.leader_epoch != registered.leader_epoch {
+            state.tiers.new_replicas_start = None;
+            self.announce_role();
+        }
         let isr_before = state.membership.isr.len();
         let left: Vec<i32> =
             state.membership.isr.iter().copied().filter(|member| !registered.isr.contains(member)).collect();
@@ -106,12 +131,13 @@ impl Partition {
         let others = registered.replicas.iter().copied().filter(|id| *id != registration.node_id);
         if begins || !is_leader {
             log.cancel_verifications();
+            state.tiers.awaits_manifest = begins && state.needs_manifest(&log);
         }
         if begins {
             if state.mirror().is_some() {
                 // A copy uses the epochs of its source, which continue across local leader elections.
                 log.forget_empty_epochs();
-            } else {
+            } else if !state.tiers.awaits_manifest {
                 // Followers need the end of the previous epoch. An error can be ignored: a failed log serves no
                 // requests.
                 let _ = log.begin_leader_epoch(fs, registered.leader_epoch);
@@ -149,6 +175,7 @@ impl Partition {
         state.membership.is_retired = true;
         state.membership.pending = None;
         state.waiters.lose();
+        self.announce_role();
     }
 
     /// Whether the replica was removed from this broker. Its directory may be deleted.
@@ -171,7 +198,8 @@ impl State {
                 return Err(LeaderError::UnknownEpoch { current: self.membership.leader_epoch });
             }
         }
-        if self.membership.role == Role::Leader { Ok(()) } else { Err(LeaderError::NotLeader) }
+        let serves = self.membership.role == Role::Leader && !self.tiers.awaits_manifest;
+        if serves { Ok(()) } else { Err(LeaderError::NotLeader) }
     }
 }
 

@@ -140,3 +140,15 @@ pub async fn shrink(host: Host, replicas: Arc<Replicas>, changes: Arc<IsrChanges
         }
     }
 }
+
+/// Asks the controller for a leader epoch of at least `epoch`, because records from elsewhere have reached it.
+pub(crate) async fn raise_leader_epoch(link: &ControllerLink, partition: &Partition, epoch: i32) {
+    let Some(data) = partition.leader_epoch_request(epoch) else { return };
+    let (broker_id, broker_epoch) = link.registration();
+    let topic = TopicData { topic_id: partition.id.topic_id, partitions: vec![data], ..Default::default() };
+    let request =
+        AlterPartitionRequest { broker_id, broker_epoch, topics: vec![topic], ..Default::default() };
+    // The metadata shows the result. The caller retries if the epoch stays too low.
+    let answer = link.ask(&request, |answer| answer.error_code).await;
+    tracing::debug!(topic = %partition.topic, partition = partition.id.partition, epoch, ?answer, "raising the leader epoch");
+}

@@ -21,6 +21,7 @@ use protocol::config::{Configs, Value};
 use protocol::ids::{Offset, PartitionId};
 use protocol::{Str, Uuid, bounds};
 use storage::{CheckpointKind, Log, LogCheckpoint, LogFiles, OpenError};
+use tiered::RemoteStore;
 use tokio::sync::Notify;
 
 use crate::cluster::directory_assignments::DirectoryAssignments;
@@ -42,6 +43,8 @@ pub struct Replicas {
     log_dirs: Arc<LogDirs>,
     fetchers: ReplicaFetchers,
     pub(crate) directory_assignments: Arc<DirectoryAssignments>,
+    /// None if the broker has no bucket.
+    pub(crate) remote: Option<Arc<RemoteStore>>,
     broken: Broken,
     /// Notified when a log start offset differs from its checkpoint.
     pub(crate) log_start_due: Arc<Notify>,
@@ -78,6 +81,11 @@ impl Replicas {
         metrics: Arc<Metrics>,
     ) -> Replicas {
         let partitions = RwLock::new(host.map());
+        let count = |name| usize::try_from(config.server.int(name)).unwrap_or(1);
+        let transfers =
+            (count("remote.log.manager.copier.thread.pool.size"), count("remote.log.reader.threads"));
+        let store = |bucket| Arc::new(RemoteStore::new(host, bucket, &log_dirs.cluster_id, transfers));
+        let remote = config.bucket.clone().map(store);
         let (host, server) = (host.clone(), Arc::clone(&config.server));
         let (node_id, broken) = (config.node_id, config.broken);
         let directory_assignments = Arc::default();
@@ -88,6 +96,7 @@ impl Replicas {
             log_dirs,
             fetchers,
             directory_assignments,
+            remote,
             broken,
             log_start_due: Arc::default(),
             timed_flush_due: Arc::default(),
@@ -285,6 +294,7 @@ impl Replicas {
             lag_max: self.lag_max(),
             log_start_due: Arc::clone(&self.log_start_due),
             timed_flush_due: Arc::clone(&self.timed_flush_due),
+            remote: self.remote.clone(),
             broken: self.broken,
         };
         let unique: Vec<Uuid> =

@@ -35,4 +35,12 @@ pub struct Broken {
     pub activates_tasks_early: bool,
     /// The assignor of streams groups ignores the current owners of tasks.
     pub forgets_task_owners: bool,
+    /// A leader treats a failed write of its manifest as successful, and deletes the local segments.
+    pub trusts_failed_manifest_writes: bool,
+    /// A leader replaces the manifest without checking its version and its leader epoch.
+    pub overwrites_manifests: bool,
+    /// A leader copies segments that are not committed or have open transactions.
+    pub copies_unstable_segments: bool,
+    /// A leader never deletes objects that its manifest does not list.
+    pub leaks_objects: bool,
 }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bucket::Bucket;
 use protocol::config::{
     Configs, Endpoint, EndpointError, SecurityProtocol, SecurityProtocols, parse_listeners,
 };
@@ -83,6 +84,8 @@ pub struct BrokerConfig {
     pub http: Option<HttpConfig>,
     /// Resizes the volumes of log dirs. None disables resizing.
     pub volume_grower: Option<VolumeGrower>,
+    /// The object store for tiered storage. None if `remote.log.storage.system.enable` is false.
+    pub bucket: Option<Bucket>,
     /// Downloads the URLs that settings refer to. None disables downloads.
     pub text_fetcher: Option<TextFetcher>,
     /// Writes the audit log; None if auditing is disabled.
@@ -145,6 +148,7 @@ impl BrokerConfig {
             http: HttpConfig::of(&server),
             selects_replicas_by_rack: selects_by_rack(&server)?,
             volume_grower: None,
+            bucket: None,
             text_fetcher: None,
             auditor: None,
             audit_log: None,

@@ -15,6 +15,7 @@ use protocol::{InternalTopic, Str, bounds};
 use storage::{CleaningLags, LogConfig, Retention};
 
 use crate::settings::throttled_partitions::ThrottledPartitions;
+use crate::settings::tiering::{self, Tiering};
 
 /// When a copy of another cluster's topic ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +66,10 @@ pub struct TopicSettings {
     pub compacted: bool,
     /// None if `cleanup.policy` lacks `delete`, and for internal topics, whose state stays valid regardless of age.
     pub retention: Option<Retention>,
+    /// None without `remote.storage.enable`, and for internal topics.
+    pub tiering: Option<Tiering>,
+    /// Tiering is off, and `remote.log.delete.on.disable` allows the deletion of the records in the bucket.
+    pub deletes_remote: bool,
     /// `min.cleanable.dirty.ratio`
     pub cleanable_ratio_min: f64,
     pub cleaning_lags: CleaningLags,
@@ -157,6 +162,10 @@ impl<'a> Lookup<'a> {
         self.value(name).to_string()
     }
 
+    fn is_on(&self, name: &str) -> bool {
+        self.value(name) == Value::Boolean(true)
+    }
+
     fn settings(&self) -> TopicSettings {
         let compression = match self.text("compression.type").as_str() {
             "uncompressed" => Some(Compression::None),
@@ -181,6 +190,9 @@ impl<'a> Lookup<'a> {
             decompressed_record_bytes_max: self.size("max.decompressed.message.bytes") as usize,
             compacted: self.has_policy("compact"),
             retention: (self.internal.is_none() && self.has_policy("delete")).then(|| self.retention()),
+            tiering: self.tiering(),
+            deletes_remote: !self.is_on("remote.storage.enable")
+                && self.is_on("remote.log.delete.on.disable"),
             cleanable_ratio_min: self.double("min.cleanable.dirty.ratio"),
             cleaning_lags: CleaningLags {
                 min_ms: self.long("min.compaction.lag.ms"),
@@ -193,7 +205,7 @@ impl<'a> Lookup<'a> {
             compression,
             compression_level: level.map(|name| self.long(name) as i32),
             min_insync_replicas: self.size("min.insync.replicas").max(1) as usize,
-            flush_on_acknowledge: self.value("weir.flush.on.acknowledge") == Value::Boolean(true),
+            flush_on_acknowledge: self.is_on("weir.flush.on.acknowledge"),
             leader_throttled: self.throttled("leader.replication.throttled.replicas"),
             follower_throttled: self.throttled("follower.replication.throttled.replicas"),
             mirror: self.mirror(),
@@ -224,12 +236,16 @@ impl<'a> Lookup<'a> {
         u64::try_from(self.long(name)).unwrap_or(0)
     }
 
-    /// A negative value means no limit.
     fn retention(&self) -> Retention {
-        Retention {
-            age_ms_max: Some(self.long("retention.ms")).filter(|ms| *ms >= 0),
-            size_bytes_max: u64::try_from(self.long("retention.bytes")).ok(),
-        }
+        tiering::limits(self.long("retention.ms"), self.long("retention.bytes"))
+    }
+
+    /// The controller rejects compaction for a tiered topic, but the default of the brokers can change later.
+    fn tiering(&self) -> Option<Tiering> {
+        (self.internal.is_none() && self.is_on("remote.storage.enable")).then(|| {
+            let copies = !self.is_on("remote.log.copy.disable") && !self.has_policy("compact");
+            Tiering::new(|name| self.long(name), copies, !self.text("weir.remote.restored.from").is_empty())
+        })
     }
 
     /// A compacted log rolls segments within `max.compaction.lag.ms`, because the active segment is not compacted.
@@ -254,7 +270,7 @@ impl<'a> Lookup<'a> {
             },
             segment_ms: self.segment_ms(),
             segment_jitter_ms: self.long("segment.jitter.ms"),
-            preallocate: self.value("preallocate") == Value::Boolean(true),
+            preallocate: self.is_on("preallocate"),
             segment_index_bytes: self.size("segment.index.bytes"),
             index_interval_bytes: self.size("index.interval.bytes"),
             flush_messages: self.long("flush.messages"),

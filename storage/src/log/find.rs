@@ -19,7 +19,7 @@ pub struct FoundTimestamp {
 }
 
 impl Log {
-    /// The first record at or after the log start whose timestamp is at least `timestamp`.
+    /// The first local record whose timestamp is at least `timestamp`.
     ///
     /// # Errors
     /// When the log cannot be read. Wraps `BatchError::RecordTooLarge` if a compressed record exceeds the limit.
@@ -49,7 +49,7 @@ impl Log {
         Ok(None)
     }
 
-    /// The record with the largest timestamp; the earliest of several.
+    /// The local record with the largest timestamp; the earliest of several.
     ///
     /// # Errors
     /// When the log cannot be read. Wraps `BatchError::RecordTooLarge` if a compressed record exceeds the limit.
@@ -75,7 +75,6 @@ impl Log {
         }
     }
 
-    /// The first record of a batch whose timestamp and offset satisfy `fits`.
     fn first_record(
         &mut self,
         fs: &Fs,
@@ -85,24 +84,34 @@ impl Log {
         fits: impl Fn(i64, i64) -> bool,
     ) -> io::Result<Option<FoundTimestamp>> {
         let bytes = self.segments[at].read_batch(fs, located)?;
-        let malformed =
-            |e| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {e}", self.dir.display()));
-        let batch = Batch::read(&bytes).map_err(malformed)?;
-        check_record_sizes(&batch.header, &batch.payload, record_bytes_max).map_err(|error| match error {
+        let found = Batch::read(&bytes).and_then(|batch| first_record(&batch, record_bytes_max, fits));
+        found.map_err(|error| match error {
             BatchError::RecordTooLarge { .. } => io::Error::new(io::ErrorKind::InvalidData, error),
-            error => malformed(error),
-        })?;
-        for record in batch.records(DECOMPRESSED_BATCH_BYTES_MAX).map_err(malformed)? {
-            let record = record.map_err(malformed)?;
-            if fits(record.timestamp, record.offset.0) {
-                let leader_epoch = Some(located.header.leader_epoch.0).filter(|e| *e >= 0);
-                return Ok(Some(FoundTimestamp {
-                    timestamp: record.timestamp,
-                    offset: record.offset,
-                    leader_epoch,
-                }));
-            }
-        }
-        Ok(None)
+            error => io::Error::new(io::ErrorKind::InvalidData, format!("{}: {error}", self.dir.display())),
+        })
     }
+}
+
+/// The first record of a batch whose timestamp and offset satisfy `fits`.
+///
+/// # Errors
+/// When the batch is malformed, or a compressed record exceeds the limit.
+pub fn first_record(
+    batch: &Batch,
+    record_bytes_max: usize,
+    mut fits: impl FnMut(i64, i64) -> bool,
+) -> Result<Option<FoundTimestamp>, BatchError> {
+    check_record_sizes(&batch.header, &batch.payload, record_bytes_max)?;
+    for record in batch.records(DECOMPRESSED_BATCH_BYTES_MAX)? {
+        let record = record?;
+        if fits(record.timestamp, record.offset.0) {
+            let leader_epoch = Some(batch.header.leader_epoch.0).filter(|e| *e >= 0);
+            return Ok(Some(FoundTimestamp {
+                timestamp: record.timestamp,
+                offset: record.offset,
+                leader_epoch,
+            }));
+        }
+    }
+    Ok(None)
 }

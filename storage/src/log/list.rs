@@ -48,30 +48,43 @@ impl Log {
             return Ok(BatchList { file: None, batches: Vec::new(), end: limits.upper.max(from) });
         };
         let file = self.segments[at].log_file(fs)?.clone();
-        let (mut batches, mut end) = (Vec::new(), from);
-        let mut visit = |batch: Located| {
-            let Located { header, position } = batch;
-            end = end.max(header.base_offset.min(limits.upper));
-            let fits = batch.end() - first.position <= limits.bytes_max
-                || (limits.at_least_one && batches.is_empty());
-            if !fits || header.base_offset >= offsets.end || header.next_offset() > limits.upper {
-                return false;
-            }
-            let appended_ms = self.append_times.at(header.base_offset).of(header.max_timestamp);
-            batches.push(ListedBatch { header, position, appended_ms });
-            end = header.next_offset();
-            end < offsets.end
-        };
-        if visit(first) {
-            // Reading ahead pays only if one read covers several headers.
-            let read_bytes =
-                if first.header.size_bytes() > LOOKUP_BYTES / 2 { HEADER_BYTES } else { LOOKUP_BYTES };
-            scan::headers(&file, first.end(), self.segments[at].size_bytes, read_bytes, visit)?;
-        }
-        if let Some(ListedBatch { header, position, .. }) = batches.last() {
+        let appended_ms =
+            |header: &BatchHeader| self.append_times.at(header.base_offset).of(header.max_timestamp);
+        let list = list_from((&file, self.segments[at].size_bytes), first, offsets, limits, appended_ms)?;
+        if let Some(ListedBatch { header, position, .. }) = list.batches.last() {
             self.segments[at].listed_end =
                 Some((header.next_offset().0, position + header.size_bytes() as u64));
         }
-        Ok(BatchList { file: Some(file), batches, end })
+        Ok(list)
     }
+}
+
+/// Lists the batches of a file of `size_bytes`, beginning with `first`.
+pub(crate) fn list_from(
+    (file, size_bytes): (&File, u64),
+    first: Located,
+    offsets: Range<Offset>,
+    limits: ReadLimits,
+    appended_ms: impl Fn(&BatchHeader) -> i64,
+) -> std::io::Result<BatchList> {
+    let (mut batches, mut end) = (Vec::new(), offsets.start);
+    let mut visit = |batch: Located| {
+        let Located { header, position } = batch;
+        end = end.max(header.base_offset.min(limits.upper));
+        let fits =
+            batch.end() - first.position <= limits.bytes_max || (limits.at_least_one && batches.is_empty());
+        if !fits || header.base_offset >= offsets.end || header.next_offset() > limits.upper {
+            return false;
+        }
+        batches.push(ListedBatch { header, position, appended_ms: appended_ms(&header) });
+        end = header.next_offset();
+        end < offsets.end
+    };
+    if visit(first) {
+        // Reading ahead pays only if one read covers several headers.
+        let read_bytes =
+            if first.header.size_bytes() > LOOKUP_BYTES / 2 { HEADER_BYTES } else { LOOKUP_BYTES };
+        scan::headers(file, first.end(), size_bytes, read_bytes, visit)?;
+    }
+    Ok(BatchList { file: Some(file.clone()), batches, end })
 }

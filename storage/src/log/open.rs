@@ -16,7 +16,7 @@ use super::append::marker_of;
 use super::recover::{self, Recovery};
 use super::truncate::{self, Doubt};
 use super::unflushed::Unflushed;
-use super::{Log, LogConfig};
+use super::{Log, LogConfig, tiered};
 use crate::append_times::AppendTimes;
 use crate::leader_epochs::LeaderEpochs;
 use crate::partition_metadata;
@@ -110,21 +110,20 @@ impl Log {
         }
         let Recovery { from, log_end_offset, checked_bytes, .. } = recovery;
         leader_epochs.truncate_from_end(log_end_offset);
-        let start = files.log_start_offset.max(segments[0].base_offset);
+        let local_start = files.log_start_offset.max(segments[0].base_offset);
+        let is_tiered = names.iter().any(|name| name == tiered::MARK);
+        let recovery_point = if is_clean { log_end_offset } else { recovery_point };
         let append_times = AppendTimes::read(fs, &dir, Offset(log_end_offset))?;
         let mut log = Log {
             dir,
             topic_id: None,
             segments,
-            log_start_offset: start,
-            local_log_start_offset: start,
+            log_start_offset: if is_tiered { files.log_start_offset } else { local_start },
+            local_log_start_offset: local_start,
+            is_tiered,
             log_end_offset,
-            recovery_point: if is_clean {
-                log_end_offset
-            } else {
-                recovery_point.clamp(start, log_end_offset.max(start))
-            },
-            high_watermark: start,
+            recovery_point: recovery_point.min(log_end_offset).max(local_start),
+            high_watermark: local_start,
             leader_epochs,
             producers: ProducerState::default(),
             verifications: Verifications::default(),
@@ -186,7 +185,10 @@ impl Log {
         self.bytes_since_snapshot = 0;
         if from < self.log_end_offset {
             for at in self.segment_of(from)..self.segments.len() {
-                let aborted = self.replay_segment(fs, at, from)?;
+                let segment = &mut self.segments[at];
+                let position = segment.locate(fs, from)?.map_or(segment.size_bytes, |l| l.position);
+                self.bytes_since_snapshot += segment.size_bytes - position;
+                let aborted = replay_segment(fs, segment, position, &mut self.producers)?;
                 self.note_found_again(fs, at, &aborted)?;
             }
         }
@@ -216,32 +218,34 @@ impl Log {
         }
         Ok(())
     }
+}
 
-    /// Applies a segment's batches to the producer state, starting at `from`. Returns the aborted transactions.
-    fn replay_segment(&mut self, fs: &Fs, at: usize, from: i64) -> io::Result<Vec<AbortedTransaction>> {
-        let segment = &mut self.segments[at];
-        let position = segment.locate(fs, from)?.map_or(segment.size_bytes, |l| l.position);
-        self.bytes_since_snapshot += segment.size_bytes - position;
-        let mut batches: Vec<(BatchHeader, u64)> = Vec::new();
-        segment.scan(fs, position, |located| {
-            if located.header.has_producer_id() {
-                batches.push((located.header, located.position));
-            }
-            true
-        })?;
-        let mut aborted = Vec::new();
-        for (header, position) in batches {
-            if !header.is_control() {
-                self.producers.apply(&header);
-                continue;
-            }
-            let bytes = self.segments[at].read_batch(fs, &crate::scan::Located { header, position })?;
-            let Ok(batch) = Batch::read(&bytes) else { continue };
-            let Ok(Some(marker)) = marker_of(&batch) else { continue };
-            aborted.extend(self.producers.apply_marker(&header, marker));
+/// Applies a segment's batches from `position` on to a producer state. Returns the aborted transactions.
+pub(super) fn replay_segment(
+    fs: &Fs,
+    segment: &mut Segment,
+    position: u64,
+    producers: &mut ProducerState,
+) -> io::Result<Vec<AbortedTransaction>> {
+    let mut batches: Vec<(BatchHeader, u64)> = Vec::new();
+    segment.scan(fs, position, |located| {
+        if located.header.has_producer_id() {
+            batches.push((located.header, located.position));
         }
-        Ok(aborted)
+        true
+    })?;
+    let mut aborted = Vec::new();
+    for (header, position) in batches {
+        if !header.is_control() {
+            producers.apply(&header);
+            continue;
+        }
+        let bytes = segment.read_batch(fs, &crate::scan::Located { header, position })?;
+        let Ok(batch) = Batch::read(&bytes) else { continue };
+        let Ok(Some(marker)) = marker_of(&batch) else { continue };
+        aborted.extend(producers.apply_marker(&header, marker));
     }
+    Ok(aborted)
 }
 
 /// Loads the existing segments. `names` is the sorted listing of the log's directory.

@@ -126,7 +126,7 @@ impl Log {
         limits: ReadLimits,
     ) -> io::Result<Option<Slice>> {
         let size = self.segments[at].size_bytes;
-        let segment_end = self.segments.get(at + 1).map_or(self.log_end_offset, |next| next.base_offset);
+        let segment_end = self.end_of_segment(at);
         let end = if limits.upper.0 >= segment_end {
             size
         } else {

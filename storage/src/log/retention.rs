@@ -27,11 +27,15 @@ pub struct Retention {
 }
 
 impl Log {
-    /// Deletes expired segments, advances the log start, and returns the number of deleted segments.
+    /// Deletes expired segments, advances the log start, and returns the number of deleted segments. It does nothing
+    /// while older records are in tiered storage, because those must be deleted first.
     ///
     /// # Errors
     /// When reading, writing or deleting fails. The log is then offline.
     pub fn delete_old_segments(&mut self, fs: &Fs, retention: Retention, now_ms: i64) -> io::Result<usize> {
+        if self.has_remote_records() {
+            return Ok(0);
+        }
         let due = self.guarded(|log| Ok(log.too_old(fs, retention, now_ms)?.max(log.too_much(retention))))?;
         if due == 0 {
             return Ok(0);
@@ -71,7 +75,7 @@ impl Log {
         Ok(by_age.into_iter().chain(by_size).min())
     }
 
-    fn youngest_ms(&mut self, fs: &Fs, at: usize) -> io::Result<i64> {
+    pub(super) fn youngest_ms(&mut self, fs: &Fs, at: usize) -> io::Result<i64> {
         let segment = &mut self.segments[at];
         match segment.max_timestamp(fs)? {
             Some((timestamp, _)) => Ok(timestamp),
@@ -79,7 +83,7 @@ impl Log {
             // wrong then.
             None => {
                 let modified_ms = segment.modified_ms(fs)?;
-                let next = self.segments.get(at + 1).map_or(self.log_end_offset, |next| next.base_offset);
+                let next = self.end_of_segment(at);
                 Ok(match self.append_times.at(Offset(next - 1)) {
                     AppendTime::At { ms } => modified_ms.max(ms),
                     AppendTime::After { .. } => modified_ms,
@@ -89,8 +93,8 @@ impl Log {
     }
 
     /// Whether a segment can be deleted: all its records are committed, and it is not an empty active segment.
-    fn may_go(&self, at: usize) -> bool {
-        let end = self.segments.get(at + 1).map_or(self.log_end_offset, |next| next.base_offset);
+    pub(super) fn may_go(&self, at: usize) -> bool {
+        let end = self.end_of_segment(at);
         let is_empty = at + 1 == self.segments.len() && self.segments[at].size_bytes == 0;
         !is_empty && end <= self.high_watermark
     }

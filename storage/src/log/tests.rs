@@ -9,6 +9,7 @@ mod golden;
 mod model;
 mod partial_batches;
 mod segments;
+mod tiered;
 mod transactions;
 
 use std::path::{Path, PathBuf};

@@ -123,7 +123,7 @@ impl Log {
         if !self.segments[at..].iter().any(|segment| segment.txn_index.reaches(from.0)) {
             return Ok(Vec::new());
         }
-        let segment_end = self.segments.get(at + 1).map_or(self.log_end_offset, |next| next.base_offset);
+        let segment_end = self.end_of_segment(at);
         let to = self.segments[at].offset_index.offset_after(fs, region.position + region.length)?;
         self.aborted_transactions(fs, from, Offset(to.unwrap_or(segment_end)))
     }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use host::{Fs, OpenMode, lasting};
 use protocol::ids::Offset;
 
-use super::Log;
+use super::{Log, RemotePart};
 use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
 use crate::segment::Segment;
@@ -79,7 +79,11 @@ impl Log {
             return Ok(());
         }
         if end.0 < self.local_log_start_offset {
-            return self.truncate_fully_and_start_at(fs, end);
+            // The bucket keeps the records before `end`. The producer state at that offset is unknown.
+            let (offsets, leader_epochs) =
+                (self.log_start_offset().min(end)..end, self.leader_epochs().to_vec());
+            return self
+                .continue_after(fs, RemotePart { offsets, leader_epochs, producers: Default::default() });
         }
         self.guarded(|log| {
             log.begin_cut(fs, end.0)?;
@@ -161,6 +165,7 @@ impl Log {
         let mut gone = std::mem::take(&mut self.segments);
         gone.reverse();
         Segment::delete_all(fs, &self.dir, gone)?;
+        self.set_tiered(fs, false)?;
         self.segments.push(Segment::create(fs, &self.dir, start)?);
         self.leader_epochs.clear();
         self.producers = ProducerState::default();

@@ -18,6 +18,7 @@ use crate::partition::Position;
 /// The special timestamps of ListOffsets.
 pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
+pub(super) const EARLIEST_LOCAL: i64 = -4;
 
 /// A partition in a request.
 #[derive(Clone)]

@@ -162,6 +162,7 @@ async fn take_over(
     let done = match ErrorCode::from_code(data.error_code) {
         ErrorCode::None => follow(context, &asked, data).await,
         ErrorCode::OffsetOutOfRange => out_of_range(context, node, &asked).await,
+        ErrorCode::OffsetMovedToTieredStorage => moved_to_bucket(context, node, followed).await,
         error => Err(NotFollowed::Refused(error)),
     };
     let (now, is_done) = (context.host.clock().now(), done.is_ok());
@@ -221,6 +222,18 @@ async fn follow(context: &FetcherContext, asked: &FetchItem, data: PartitionData
         append_marks: append_marks::read(&data.append_marks),
     };
     Ok(partition.append_as_follower(replicated).await?)
+}
+
+/// Leaves the restart of the log to `tiering`, so that a slow store does not delay the other partitions. Fetches fail
+/// until it is done.
+async fn moved_to_bucket(
+    context: &FetcherContext,
+    node: &Node,
+    followed: &FollowedPartition,
+) -> Result<(), NotFollowed> {
+    let local_start = fetch::offset(context, node, followed, fetch::EARLIEST_LOCAL).await?;
+    followed.partition.redirect_to_bucket(followed.leader_epoch, local_start);
+    Err(NotFollowed::Refused(ErrorCode::OffsetMovedToTieredStorage))
 }
 
 /// Handles an out-of-range fetch offset by requesting the leader's offsets.

@@ -19,6 +19,8 @@ use crate::share_partitions::lock;
 
 /// Limits the reads of one attempt that find only aborted records, or records that other members take first.
 const READS_MAX: usize = 16;
+/// How often a fetch checks whether its records have arrived from tiered storage.
+const DOWNLOAD_CHECK_MS: i64 = 20;
 
 /// A fetch with the rest of its budget.
 #[derive(Clone, Copy)]
@@ -184,9 +186,9 @@ impl Queue {
 
     /// When a fetch that got nothing must try again even without a wake-up, in milliseconds from now.
     pub(crate) fn retry_in_ms(&self, request: &Request<'_>) -> Option<i64> {
-        if matches!(self.plan(request), Ok(Some(_))) {
-            // The last attempt ended at `READS_MAX`.
-            return Some(1);
+        if let Ok(Some(wanted)) = self.plan(request) {
+            // The last attempt waits for a download, or ended at `READS_MAX`.
+            return Some(if wanted.start < self.partition.local_start().0 { DOWNLOAD_CHECK_MS } else { 1 });
         }
         let (_, visible_ms) = lock(&self.state).delay.hidden(request.settings.delay_ms, self.clock())?;
         Some(visible_ms - self.now_ms())

@@ -1,0 +1,97 @@
+//! Reads the records below the local log start from tiered storage. The lock of the log is never held meanwhile.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use host::FileRegion;
+use protocol::ids::Offset;
+use storage::{AbortedTransaction, BatchList, FoundTimestamp, ReadLimits};
+use tiered::{CacheDir, CachedBlock, Lookup, RemoteError, RemoteLog, TimeQuery};
+
+use super::{OffsetError, Partition};
+
+/// Whole batches from one block.
+#[derive(Debug, Default)]
+pub(super) struct RemoteSlice {
+    /// None if no batch is within the limits.
+    pub(super) region: Option<FileRegion>,
+    pub(super) aborted: Vec<AbortedTransaction>,
+}
+
+impl Partition {
+    fn remote_log(&self) -> Result<&Arc<RemoteLog>, RemoteError> {
+        self.remote.as_ref().ok_or(RemoteError::NoStore)
+    }
+
+    fn cache_dir(&self) -> CacheDir {
+        let place = self.place();
+        CacheDir { path: place.log_dir.clone(), disk: place.disk.clone() }
+    }
+
+    /// Runs `job` on the block at `from`, which returns its result and the offset up to which it has read. The result
+    /// is None if the bucket has no record from there to `local_start`.
+    async fn with_block<T: Send + 'static>(
+        &self,
+        (from, local_start): (Offset, Offset),
+        job: impl FnOnce(&CachedBlock) -> std::io::Result<(T, Offset)> + Send + 'static,
+    ) -> Result<Lookup<Option<T>>, RemoteError> {
+        let (remote, dir) = (self.remote_log()?, self.cache_dir());
+        let block = match remote.block(from, local_start, &dir)? {
+            Lookup::Ready(Some(block)) => block,
+            Lookup::Ready(None) => return Ok(Lookup::Ready(None)),
+            Lookup::Pending(download) => return Ok(Lookup::Pending(download)),
+        };
+        let ((result, end), block) = dir.disk.read(move |_| job(&block).map(|done| (done, block))).await??;
+        remote.advance(&block, end, local_start, &dir);
+        Ok(Lookup::Ready(Some(result)))
+    }
+
+    pub(super) async fn read_remote(
+        &self,
+        (from, local_start): (Offset, Offset),
+        limits: ReadLimits,
+    ) -> Result<Lookup<Option<RemoteSlice>>, RemoteError> {
+        if from >= limits.upper || (limits.bytes_max == 0 && !limits.at_least_one) {
+            return Ok(Lookup::Ready(Some(RemoteSlice::default())));
+        }
+        let read = move |block: &CachedBlock| {
+            let limits = ReadLimits { upper: limits.upper.min(block.end), ..limits };
+            Ok(block.batches.read(from, limits)?.map_or((RemoteSlice::default(), from), |(region, end)| {
+                (RemoteSlice { region: Some(region), aborted: block.aborted_in(from, end) }, end)
+            }))
+        };
+        self.with_block((from, local_start), read).await
+    }
+
+    /// Lists batches and the aborted transactions among them. The list ends at its start while a download is running.
+    pub(super) async fn list_remote(
+        &self,
+        offsets: Range<Offset>,
+        local_start: Offset,
+        limits: ReadLimits,
+    ) -> Result<(BatchList, Vec<AbortedTransaction>), RemoteError> {
+        let from = offsets.start;
+        let list = move |block: &CachedBlock| {
+            let limits = ReadLimits { upper: limits.upper.min(block.end), ..limits };
+            let list = block.batches.list(offsets, limits, block.appended_ms)?;
+            let end = list.end;
+            Ok(((list, block.aborted_in(from, end)), end))
+        };
+        let empty = |end| (BatchList { file: None, batches: Vec::new(), end }, Vec::new());
+        Ok(match self.with_block((from, local_start), list).await? {
+            Lookup::Ready(listed) => listed.unwrap_or_else(|| empty(local_start)),
+            Lookup::Pending(_) => empty(from),
+        })
+    }
+
+    /// Searches the remote `offsets`. Waits for the store.
+    pub(super) async fn find_remote(
+        &self,
+        query: TimeQuery,
+        offsets: Range<Offset>,
+        record_bytes_max: usize,
+    ) -> Result<Option<FoundTimestamp>, OffsetError> {
+        let remote = self.remote_log().map_err(tiered::FindError::from)?;
+        Ok(Box::pin(remote.find(query, offsets, record_bytes_max, &self.disk())).await?)
+    }
+}

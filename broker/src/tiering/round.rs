@@ -1,0 +1,189 @@
+//! The rounds of one replica: when they run, what they share, and how their failures are reported.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::Image;
+use metadata::config_layers::Source;
+use protocol::ids::{Offset, PartitionId};
+use storage::Retention;
+use tiered::{Manifest, RemoteError, RemoteLog, RemoteStore};
+
+use super::leader::Leadership;
+use super::{follower, needs_rounds};
+use crate::cluster::controller_link::ControllerLink;
+use crate::partition::{Partition, Role};
+use crate::replication::deleted_files;
+use crate::replication::local_logs::LocalLogs;
+use crate::settings::tiering::Tiering;
+use crate::settings::topic_settings::TopicSettings;
+
+/// Why a round stopped.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RoundError {
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    #[error("the local log failed: {0}")]
+    Log(#[from] std::io::Error),
+}
+
+/// When the next round is needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    /// There is more to do.
+    Now,
+    /// The round waits for another broker or for a restore.
+    Soon,
+    Regular,
+}
+
+const SOON: Duration = Duration::from_secs(1);
+
+/// One round of one replica.
+pub(super) struct Round<'a> {
+    pub(super) logs: &'a LocalLogs,
+    pub(super) link: &'a ControllerLink,
+    pub(super) store: &'a RemoteStore,
+    pub(super) partition: &'a Arc<Partition>,
+    pub(super) remote: &'a Arc<RemoteLog>,
+    pub(super) image: Arc<Image>,
+    pub(super) settings: Arc<TopicSettings>,
+    /// The role and the leader epoch. The round changes the log only while they hold.
+    pub(super) role: (Role, i32),
+    /// The time against which ages are checked.
+    pub(super) now_ms: i64,
+}
+
+/// Runs rounds until the replica needs none.
+pub(super) async fn repeat(
+    logs: &LocalLogs,
+    link: &ControllerLink,
+    store: &RemoteStore,
+    partition: Arc<Partition>,
+) -> PartitionId {
+    let (clock, partition) = (logs.host.clock(), &partition);
+    let millis = |name| Duration::from_millis(logs.config.server.long(name).unsigned_abs());
+    let interval = millis("remote.log.manager.task.interval.ms");
+    let (mut leadership, mut failures) = (Leadership::default(), 0);
+    loop {
+        let image = logs.metadata.applied();
+        let Some(remote) = partition.remote().filter(|_| needs_rounds(logs, partition, &image)) else {
+            partition.set_tiering_error(None);
+            return partition.id;
+        };
+        let settings = logs.settings(partition, &image);
+        let now_ms = if logs.config.broken.believes_clock { clock.wall_ms() } else { clock.earliest_ms() };
+        let role = partition.role_and_epoch();
+        let round = Round { logs, link, store, partition, remote, image, settings, role, now_ms };
+        // Boxed, because thousands of replicas wait for their next round.
+        let result = Box::pin(round.run(&mut leadership)).await;
+        round.report(&result);
+        failures = if result.is_err() { failures + 1 } else { 0 };
+        let wait = match result {
+            Ok(Next::Now) => continue,
+            Ok(Next::Soon) => interval.min(SOON),
+            Ok(Next::Regular) if round.is_short_of_space() => interval.min(SOON),
+            Ok(Next::Regular) => interval,
+            Err(_) => {
+                let wait = millis("remote.log.manager.task.retry.backoff.ms")
+                    .saturating_mul(1 << (failures - 1).min(16));
+                wait.min(millis("remote.log.manager.task.retry.backoff.max.ms")).min(interval)
+            }
+        };
+        drop(round);
+        // The jitter spreads the requests of partitions that started together.
+        let wait = wait.mul_f64(1.0 - logs.host.entropy().below(200) as f64 / 1000.0);
+        let _ = clock.timeout(wait, partition.tiering_due()).await;
+    }
+}
+
+impl Round<'_> {
+    async fn run(&self, leadership: &mut Leadership) -> Result<Next, RoundError> {
+        let dir = self.logs.log_dirs.dir(&self.partition.place().log_dir).filter(|dir| dir.is_usable());
+        let Some(dir) = dir.cloned() else { return Ok(Next::Regular) };
+        if self.settings.tiering.is_some() && !dir.files.is_marked_tiered() {
+            dir.disk
+                .clone()
+                .run_slow(move |fs| dir.files.mark_tiered(fs))
+                .await
+                .map_err(RemoteError::from)??;
+        }
+        if self.settings.deletes_remote {
+            self.partition.delete_below(self.role, self.partition.local_start()).await?;
+        }
+        if self.role.0 != Role::Leader {
+            *leadership = Leadership::default();
+            return follower::run(self).await;
+        }
+        let result = leadership.run(self).await;
+        let copied_end = self.remote.manifest().map_or(0, |manifest| manifest.end());
+        self.partition.measure_uncopied(Offset(copied_end)).await?;
+        result
+    }
+
+    fn report(&self, result: &Result<Next, RoundError>) {
+        let (partition, logs) = (self.partition, self.logs);
+        let (topic, index) = (&partition.topic, partition.id.partition);
+        deleted_files::remove_later(&logs.host, &logs.log_dirs, partition, self.settings.file_delete_delay);
+        if partition.role_and_epoch() != self.role {
+            // A former leader is expected to fail.
+            return;
+        }
+        if let Err(RoundError::Log(error)) = result {
+            partition.operation_failed(&logs.log_dirs, error);
+        }
+        match (partition.set_tiering_error(result.as_ref().err().map(RoundError::to_string)), result) {
+            (true, Err(error)) => {
+                tracing::warn!(%topic, partition = index, %error, "tiered storage failed; retrying")
+            }
+            (true, Ok(_)) => tracing::info!(%topic, partition = index, "tiered storage works again"),
+            (false, _) => {}
+        }
+    }
+
+    pub(super) fn is_short_of_space(&self) -> bool {
+        self.logs.log_dirs.dir(&self.partition.place().log_dir).is_some_and(|dir| dir.room.is_short())
+    }
+
+    /// The settings, if segments move to the bucket.
+    pub(super) fn copying(&self) -> Option<Tiering> {
+        self.settings.tiering.filter(|tiering| tiering.copies)
+    }
+
+    /// A disk that is low on space keeps nothing that the bucket can take.
+    pub(super) fn unless_short_of_space(&self, limits: Retention) -> Retention {
+        if self.is_short_of_space() { Tiering::AT_ONCE } else { limits }
+    }
+
+    /// The end of the local segments that may be deleted once they are copied.
+    pub(super) async fn locally_expired(&self) -> Result<Option<Offset>, RoundError> {
+        let Some(tiering) = self.copying() else { return Ok(None) };
+        let retention = self.unless_short_of_space(tiering.local_retention);
+        Ok(self.partition.locally_expired(self.role, retention, self.now_ms).await?)
+    }
+
+    pub(super) async fn delete_copied(
+        &self,
+        manifest: &Arc<Manifest>,
+        end: Offset,
+    ) -> Result<(), RoundError> {
+        if manifest.end() <= self.partition.local_start().0 {
+            return Ok(());
+        }
+        let segments = self.partition.delete_copied(self.role, Arc::clone(manifest), end).await?;
+        if segments > 0 {
+            let (topic, partition) = (&self.partition.topic, self.partition.id.partition);
+            let local_start = self.partition.local_start();
+            tracing::info!(%topic, partition, segments, %local_start, "copied segments deleted from the disk");
+        }
+        Ok(())
+    }
+
+    /// `follower.fetch.last.tiered.offset.enable`. Unlike in Kafka, it applies unless it is set to false.
+    pub(super) fn replicas_skip_copied_records(&self) -> bool {
+        const NAME: &str = "follower.fetch.last.tiered.offset.enable";
+        let configs = self.logs.configs(&self.image);
+        let is_set = configs.of(NAME).iter().any(|layer| layer.source != Source::Default);
+        !is_set || configs.value(NAME) == protocol::config::Value::Boolean(true)
+    }
+}

@@ -1,0 +1,169 @@
+//! The handle through which all code uses an object store. It limits the duration of requests and counts them.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use host::Clock;
+use tokio::sync::Semaphore;
+
+use crate::store::{Condition, Listed, Object, ObjectStore, Parts, StoreError, StoreFuture, Version};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Listing a large directory takes many requests, and a copy moves a whole segment.
+const LONG_TIMEOUT: Duration = Duration::from_secs(600);
+/// Thousands of partitions need their manifests at once when a broker starts.
+const SMALL_REQUESTS_MAX: usize = 64;
+const DELETED_KEYS_MAX: usize = 1000;
+
+/// The kinds of requests that stores bill separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Get,
+    Put,
+    /// A piece of a large object.
+    Upload,
+    Copy,
+    Delete,
+    List,
+}
+
+impl Operation {
+    pub const ALL: [Operation; 6] = [
+        Operation::Get,
+        Operation::Put,
+        Operation::Upload,
+        Operation::Copy,
+        Operation::Delete,
+        Operation::List,
+    ];
+
+    pub fn name(self) -> &'static str {
+        ["get", "put", "upload", "copy", "delete", "list"][self as usize]
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RequestCounts {
+    pub sent: u64,
+    /// A missing object or a failed condition is a regular response.
+    pub failed: u64,
+}
+
+/// A location in an object store. Cloning is cheap.
+#[derive(Clone)]
+pub struct Bucket(Arc<Shared>);
+
+struct Shared {
+    store: Arc<dyn ObjectStore>,
+    clock: Clock,
+    small_requests: Semaphore,
+    /// Sent and failed requests, by operation.
+    counts: [(AtomicU64, AtomicU64); Operation::ALL.len()],
+}
+
+/// A large object that is being written. See [`Parts`].
+pub struct Upload {
+    bucket: Bucket,
+    parts: Box<dyn Parts>,
+}
+
+impl Bucket {
+    pub fn new(store: Arc<dyn ObjectStore>, clock: Clock) -> Bucket {
+        let small_requests = Semaphore::new(SMALL_REQUESTS_MAX);
+        Bucket(Arc::new(Shared { store, clock, small_requests, counts: Default::default() }))
+    }
+
+    pub fn location(&self) -> String {
+        self.0.store.location()
+    }
+
+    pub fn requests(&self, operation: Operation) -> RequestCounts {
+        let (sent, failed) = &self.0.counts[operation as usize];
+        RequestCounts { sent: sent.load(Ordering::Relaxed), failed: failed.load(Ordering::Relaxed) }
+    }
+
+    /// Reads a small object. None if it does not exist.
+    pub async fn get(&self, key: &str) -> Result<Option<Object>, StoreError> {
+        match self.send_small(Operation::Get, self.0.store.get(key, None)).await {
+            Err(StoreError::NotFound(_)) => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// Reads a part of an object. The caller limits how many reads run at once, and verifies the bytes.
+    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        Ok(self.send(Operation::Get, self.0.store.get(key, Some(range))).await?.bytes)
+    }
+
+    pub async fn put(&self, key: &str, bytes: Bytes, condition: Condition) -> Result<Version, StoreError> {
+        self.send_small(Operation::Put, self.0.store.put(key, bytes, condition)).await
+    }
+
+    pub async fn upload(&self, key: &str) -> Result<Upload, StoreError> {
+        let parts = self.send(Operation::Upload, self.0.store.begin(key)).await?;
+        Ok(Upload { bucket: self.clone(), parts })
+    }
+
+    pub async fn copy(&self, from: &str, to: &str) -> Result<(), StoreError> {
+        self.send_small(Operation::Copy, self.0.store.copy(from, to)).await
+    }
+
+    pub async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
+        for keys in keys.chunks(DELETED_KEYS_MAX) {
+            self.send_small(Operation::Delete, self.0.store.delete(keys)).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn list(&self, dir: &str) -> Result<Vec<Listed>, StoreError> {
+        self.send_small(Operation::List, self.0.store.list(dir)).await
+    }
+
+    pub async fn list_dirs(&self, dir: &str) -> Result<Vec<String>, StoreError> {
+        self.send_small(Operation::List, self.0.store.list_dirs(dir)).await
+    }
+
+    async fn send_small<T>(
+        &self,
+        operation: Operation,
+        request: StoreFuture<'_, T>,
+    ) -> Result<T, StoreError> {
+        let _permit = self.0.small_requests.acquire().await.expect("the semaphore is never closed");
+        self.send(operation, request).await
+    }
+
+    async fn send<T>(&self, operation: Operation, request: StoreFuture<'_, T>) -> Result<T, StoreError> {
+        let (sent, failed) = &self.0.counts[operation as usize];
+        sent.fetch_add(1, Ordering::Relaxed);
+        let limit =
+            if matches!(operation, Operation::List | Operation::Copy) { LONG_TIMEOUT } else { TIMEOUT };
+        let result = self.0.clock.timeout(limit, request).await.unwrap_or_else(|_| {
+            Err(StoreError::Failed(format!(
+                "{} did not respond within {} s: check the network and weir.remote.storage.endpoint",
+                self.location(),
+                limit.as_secs()
+            )))
+        });
+        failed.fetch_add(u64::from(matches!(result, Err(StoreError::Failed(_)))), Ordering::Relaxed);
+        result
+    }
+}
+
+impl Upload {
+    pub async fn write(&mut self, bytes: Bytes) -> Result<(), StoreError> {
+        self.bucket.send(Operation::Upload, self.parts.write(bytes)).await
+    }
+
+    pub async fn finish(self) -> Result<(), StoreError> {
+        self.bucket.send(Operation::Upload, self.parts.finish()).await
+    }
+}
+
+impl std::fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Bucket({})", self.location())
+    }
+}

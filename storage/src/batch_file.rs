@@ -1,0 +1,92 @@
+//! A file of whole batches that belongs to no log, such as a block that was downloaded from tiered storage.
+
+use std::io;
+use std::ops::Range;
+
+use host::{File, FileRegion};
+use protocol::batch::BatchHeader;
+use protocol::ids::Offset;
+
+use crate::log::{BatchList, ReadLimits, list_from};
+use crate::scan::{self, LOOKUP_BYTES, Located};
+
+#[derive(Debug)]
+pub struct BatchFile {
+    file: File,
+    size_bytes: u64,
+    /// The base offset and position of a batch in about every `LOOKUP_BYTES`.
+    marks: Vec<(Offset, u64)>,
+}
+
+impl BatchFile {
+    /// Writes `batches` to an empty file.
+    ///
+    /// # Errors
+    /// When writing fails.
+    pub fn write(file: File, batches: &[u8]) -> io::Result<BatchFile> {
+        file.write_all_at(batches, 0)?;
+        let (mut marks, mut position) = (Vec::<(Offset, u64)>::new(), 0);
+        while let Some(header) = batches.get(position..).and_then(|rest| BatchHeader::read(rest).ok()) {
+            if marks.last().is_none_or(|(_, last)| position - *last as usize >= LOOKUP_BYTES) {
+                marks.push((header.base_offset, position as u64));
+            }
+            position += header.size_bytes();
+        }
+        Ok(BatchFile { file, size_bytes: batches.len() as u64, marks })
+    }
+
+    /// Whole batches from the one that holds `from`, and the offset after them. None if no batch is within the limits.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn read(&self, from: Offset, limits: ReadLimits) -> io::Result<Option<(FileRegion, Offset)>> {
+        let Some(first) = self.locate(from)? else { return Ok(None) };
+        let least = if limits.at_least_one { first.end() } else { 0 };
+        let position_max = first.position.saturating_add(limits.bytes_max).max(least);
+        let mut last = None;
+        let start = self.last_mark(|offset, position| offset < limits.upper && position < position_max);
+        // The batch at the mark may not fit, so the scan begins one mark earlier.
+        let start = self.last_mark(|_, position| position < start).max(first.position);
+        scan::headers(&self.file, start, self.size_bytes, LOOKUP_BYTES, |batch| {
+            let fits = batch.end() <= position_max && batch.header.next_offset() <= limits.upper;
+            last = if fits { Some(batch) } else { last };
+            fits
+        })?;
+        Ok(last.map(|last| {
+            let (position, length) = (first.position, last.end() - first.position);
+            (FileRegion { file: self.file.clone(), position, length }, last.header.next_offset())
+        }))
+    }
+
+    /// Like `Log::list_batches`. All batches get the same append time.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn list(
+        &self,
+        offsets: Range<Offset>,
+        limits: ReadLimits,
+        appended_ms: i64,
+    ) -> io::Result<BatchList> {
+        match self.locate(offsets.start)? {
+            Some(first) => list_from((&self.file, self.size_bytes), first, offsets, limits, |_| appended_ms),
+            None => Ok(BatchList { file: None, batches: Vec::new(), end: offsets.start }),
+        }
+    }
+
+    fn locate(&self, offset: Offset) -> io::Result<Option<Located>> {
+        let mut found = None;
+        let start = self.last_mark(|base_offset, _| base_offset <= offset);
+        scan::headers(&self.file, start, self.size_bytes, LOOKUP_BYTES, |batch| {
+            found = Some(batch).filter(|batch| batch.header.last_offset() >= offset);
+            found.is_none()
+        })?;
+        Ok(found)
+    }
+
+    /// The position of the last of the leading marks that satisfy `fits`, or 0.
+    fn last_mark(&self, fits: impl Fn(Offset, u64) -> bool) -> u64 {
+        let count = self.marks.partition_point(|(offset, position)| fits(*offset, *position));
+        self.marks[..count].last().map_or(0, |(_, position)| *position)
+    }
+}

@@ -1,0 +1,254 @@
+//! The local side of tiered storage: which segments may be copied or deleted, and logs that begin in the bucket.
+//!
+//!     log start              local log start                    log end
+//!     |--- only in the bucket ---|[ copied ][ copied ][ closed ][ active ]
+//!
+//! Without the file `tiered`, a log starts at its first segment at the earliest. With it, the checkpointed log start
+//! counts. That may be too low after a crash, which the manifest corrects, but it is never too high.
+//!
+//! **Invariant:** the file `tiered` and the leader epochs are durable before a record exists only in the bucket.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use host::{FileRegion, Fs, OpenMode, lasting};
+use protocol::batch::NO_TIMESTAMP;
+use protocol::ids::Offset;
+
+use super::{Log, Retention};
+use crate::producer_snapshot;
+use crate::producer_state::ProducerState;
+use crate::segment::Segment;
+use crate::txn_index::AbortedTransaction;
+
+pub(super) const MARK: &str = "tiered";
+
+/// A closed segment, or its end, with all that a reader of its copy needs.
+#[derive(Clone, Debug)]
+pub struct ClosedSegment {
+    pub offsets: Range<Offset>,
+    pub region: FileRegion,
+    /// The time from which retention counts.
+    pub youngest_ms: i64,
+    /// When the first and the last batch were appended.
+    pub appended_ms: (i64, i64),
+    /// All aborted transactions that overlap it.
+    pub aborted: Vec<AbortedTransaction>,
+    /// The producer state at its end.
+    pub producer_snapshot: Bytes,
+    pub leader_epochs: Vec<(i32, i64)>,
+}
+
+/// The part of a log that is in the bucket. A local log can continue after it.
+#[derive(Clone, Debug)]
+pub struct RemotePart {
+    pub offsets: Range<Offset>,
+    pub leader_epochs: Vec<(i32, i64)>,
+    /// The producer state at its end.
+    pub producers: ProducerState,
+}
+
+/// The local data after an offset.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Remainder {
+    pub bytes: u64,
+    pub closed_bytes: u64,
+    pub closed_segments: usize,
+}
+
+fn mark(dir: &Path) -> PathBuf {
+    dir.join(MARK)
+}
+
+impl Log {
+    /// Whether some records are only in the bucket.
+    pub fn has_remote_records(&self) -> bool {
+        self.local_log_start_offset > self.log_start_offset
+    }
+
+    /// The end of the leading segments that exceed `limits`. It is the log end if the active segment does too.
+    ///
+    /// Unlike retention, this is not delayed by records that are dated in the future.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn end_of_old_segments(&mut self, fs: &Fs, limits: Retention, now_ms: i64) -> io::Result<Offset> {
+        let (mut later_bytes, mut end) = (self.size_bytes(), self.local_log_start_offset);
+        for at in 0..self.segments.len() {
+            later_bytes -= self.segments[at].size_bytes;
+            let is_closed = at + 1 < self.segments.len();
+            let mut is_old = is_closed && limits.size_bytes_max.is_some_and(|max| later_bytes >= max);
+            if let (false, Some(age_ms_max), true) = (is_old, limits.age_ms_max, self.may_go(at)) {
+                let youngest_ms = match self.youngest_ms(fs, at)? {
+                    future_ms if future_ms > now_ms => self.segments[at].modified_ms(fs)?,
+                    youngest_ms => youngest_ms,
+                };
+                is_old = now_ms.saturating_sub(youngest_ms) > age_ms_max;
+            }
+            if !is_old {
+                break;
+            }
+            end = end.max(self.end_of_segment(at));
+        }
+        Ok(Offset(end))
+    }
+
+    /// The closed segment that holds `from`, from that offset on, if it ends at or below `upper`. Its transactions
+    /// are complete if `upper` is at most the last stable offset.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn closed_segment(
+        &mut self,
+        fs: &Fs,
+        from: Offset,
+        upper: Offset,
+    ) -> io::Result<Option<ClosedSegment>> {
+        let at = self.segment_of(from.0);
+        let end = Offset(self.end_of_segment(at));
+        if at + 1 == self.segments.len() || end > upper || from.0 < self.local_log_start_offset {
+            return Ok(None);
+        }
+        let segment = &mut self.segments[at];
+        let first = segment.locate(fs, from.0)?;
+        let position = first.map_or(segment.size_bytes, |first| first.position);
+        let last_timestamp = segment.max_timestamp(fs)?.map_or(NO_TIMESTAMP, |(timestamp, _)| timestamp);
+        let first_timestamp = first.map_or(last_timestamp, |first| first.header.max_timestamp);
+        let length = segment.size_bytes - position;
+        let region = FileRegion { file: segment.log_file(fs)?.clone(), position, length };
+        Ok(Some(ClosedSegment {
+            offsets: from..end,
+            region,
+            youngest_ms: self.youngest_ms(fs, at)?,
+            appended_ms: (
+                self.append_time(from).of(first_timestamp),
+                self.append_time(Offset(end.0 - 1)).of(last_timestamp),
+            ),
+            aborted: self.aborted_transactions(fs, from, end)?,
+            producer_snapshot: producer_snapshot::encode(&self.producers_before(fs, at + 1)?)?.into(),
+            leader_epochs: self.leader_epochs().to_vec(),
+        }))
+    }
+
+    /// The producer state at the base offset of a segment. Replays earlier segments if its snapshot is lost.
+    fn producers_before(&mut self, fs: &Fs, at: usize) -> io::Result<ProducerState> {
+        let (mut state, mut from) = (ProducerState::default(), 0);
+        for earlier in (0..=at).rev() {
+            let base_offset = self.segments[earlier].base_offset;
+            if fs.exists(&producer_snapshot::path(&self.dir, base_offset))
+                && let Some(found) = producer_snapshot::read(fs, &self.dir, base_offset)?
+            {
+                (state, from) = (found, earlier);
+                break;
+            }
+        }
+        for segment in &mut self.segments[from..at] {
+            super::open::replay_segment(fs, segment, 0, &mut state)?;
+        }
+        Ok(state)
+    }
+
+    /// Measures the local data from `from` on.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn remainder(&mut self, fs: &Fs, from: Offset) -> io::Result<Remainder> {
+        let at = self.segment_of(from.0);
+        let first = &mut self.segments[at];
+        let skipped = match from.0 > first.base_offset {
+            true => first.locate(fs, from.0)?.map_or(first.size_bytes, |batch| batch.position),
+            false => 0,
+        };
+        let bytes = self.segments[at..].iter().map(|segment| segment.size_bytes).sum::<u64>() - skipped;
+        let closed_bytes = bytes.saturating_sub(self.active().size_bytes);
+        Ok(Remainder { bytes, closed_bytes, closed_segments: self.segments.len() - 1 - at })
+    }
+
+    /// Deletes the committed segments that end at or below `end`, because the bucket has them. Returns their number.
+    ///
+    /// # Errors
+    /// When deleting fails. The log is then offline.
+    pub fn delete_copied_segments(&mut self, fs: &Fs, end: Offset) -> io::Result<usize> {
+        let count = self.segment_of(end.0.min(self.high_watermark));
+        if count == 0 {
+            return Ok(0);
+        }
+        self.guarded(|log| {
+            let start = log.segments[count].base_offset;
+            log.leader_epochs.write(fs)?;
+            log.set_tiered(fs, true)?;
+            log.delete_segments_below(fs, start).map_err(lasting)?;
+            log.local_log_start_offset = start;
+            Ok(count)
+        })
+    }
+
+    /// Durably creates or removes the file `tiered`.
+    pub(super) fn set_tiered(&mut self, fs: &Fs, is_tiered: bool) -> io::Result<()> {
+        if is_tiered != self.is_tiered {
+            match is_tiered {
+                true => drop(fs.open(&mark(&self.dir), OpenMode::Create)?),
+                false => fs.remove_file(&mark(&self.dir))?,
+            }
+            fs.sync_dir(&self.dir).map_err(lasting)?;
+            self.is_tiered = is_tiered;
+        }
+        Ok(())
+    }
+
+    /// Describes the records that are only in the bucket, for a copy of this log.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn remote_part(&mut self, fs: &Fs) -> io::Result<RemotePart> {
+        Ok(RemotePart {
+            offsets: self.log_start_offset()..self.local_log_start_offset(),
+            leader_epochs: self.leader_epochs().to_vec(),
+            producers: self.producers_before(fs, 0)?,
+        })
+    }
+
+    /// Removes all local data. The log then consists of `part`, and continues at its end.
+    ///
+    /// # Errors
+    /// When writing or syncing fails. The log is then offline.
+    pub fn continue_after(&mut self, fs: &Fs, part: RemotePart) -> io::Result<()> {
+        self.truncate_fully_and_start_at(fs, part.offsets.start)?;
+        if part.offsets.is_empty() {
+            return Ok(());
+        }
+        self.guarded(|log| log.replace_empty_segment(fs, part).map_err(lasting))
+    }
+
+    /// The new segment is created last. Until then, a crash leaves an empty log at the log start.
+    fn replace_empty_segment(&mut self, fs: &Fs, part: RemotePart) -> io::Result<()> {
+        let end = part.offsets.end.0;
+        for (epoch, start) in part.leader_epochs.into_iter().filter(|(_, start)| *start < end) {
+            self.leader_epochs.assign(epoch, start.max(self.log_start_offset));
+        }
+        self.leader_epochs.write(fs)?;
+        producer_snapshot::write(fs, &self.dir, end, &part.producers, true)?;
+        self.set_tiered(fs, true)?;
+        let empty =
+            std::mem::replace(&mut self.segments, vec![Segment::new(&self.dir, end, Default::default())]);
+        Segment::delete_all(fs, &self.dir, empty)?;
+        fs.sync_dir(&self.dir)?;
+        self.segments[0] = Segment::create(fs, &self.dir, end)?;
+        fs.sync_dir(&self.dir)?;
+        (self.local_log_start_offset, self.log_end_offset, self.recovery_point) = (end, end, end);
+        self.producers = part.producers;
+        self.set_high_watermark(Offset(end));
+        Ok(())
+    }
+
+    /// Completes the leader epochs of remote records, which cannot be rebuilt locally if their file is lost.
+    pub fn adopt_earlier_epochs(&mut self, remote: &[(i32, i64)], remote_end: Offset) {
+        let first = self.leader_epochs().first().map_or(self.log_end_offset, |(_, start)| *start);
+        if self.has_remote_records() && first > self.log_start_offset && first <= remote_end.0 {
+            self.leader_epochs.prepend(remote, first);
+            self.leader_epochs.truncate_from_start(self.log_start_offset);
+        }
+    }
+}

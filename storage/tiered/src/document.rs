@@ -1,0 +1,74 @@
+//! The format of all objects that do not hold records: a header line, then JSON.
+//!
+//!     weir manifest 1 8a9136aa          the kind, the format version, and the CRC32C of what follows the line
+//!     {"revision":17,...}
+//!
+//! Operators can read a document. The checksum detects a partial response or a change by hand.
+
+use bucket::{Bucket, Condition, Version};
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::error::RemoteError;
+
+const FORMAT_VERSION: u32 = 1;
+
+pub trait Document: Serialize + DeserializeOwned + Send + Sync {
+    /// One word for the header line.
+    const KIND: &'static str;
+
+    /// Checks the invariants that other code relies on.
+    fn check(&self) -> Result<(), &'static str> {
+        Ok(())
+    }
+
+    fn encode(&self) -> Bytes {
+        let body = serde_json::to_string(self).expect("documents have only string keys");
+        let crc = crc32c::crc32c(body.as_bytes());
+        Bytes::from(format!("weir {} {FORMAT_VERSION} {crc:08x}\n{body}", Self::KIND))
+    }
+
+    /// `key` is used in errors.
+    fn decode(key: &str, bytes: &[u8]) -> Result<Self, RemoteError> {
+        let damaged = |why: &str| RemoteError::damaged(key, why);
+        let parts = std::str::from_utf8(bytes).ok().and_then(|text| text.split_once('\n'));
+        let (header, body) = parts.ok_or_else(|| damaged("it has no header"))?;
+        let ["weir", kind, version, crc] = header.split(' ').collect::<Vec<_>>()[..] else {
+            return Err(damaged("it has no header"));
+        };
+        match version.parse() {
+            Ok(FORMAT_VERSION) if kind == Self::KIND => {}
+            Ok(found) if found > FORMAT_VERSION => {
+                return Err(RemoteError::NewerFormat { key: key.to_owned(), found });
+            }
+            _ => return Err(damaged("its header is wrong")),
+        }
+        if u32::from_str_radix(crc, 16) != Ok(crc32c::crc32c(body.as_bytes())) {
+            return Err(damaged("its checksum is wrong"));
+        }
+        let document: Self = serde_json::from_str(body).map_err(|error| RemoteError::damaged(key, error))?;
+        document.check().map_err(damaged)?;
+        Ok(document)
+    }
+
+    /// None if the object does not exist.
+    fn read(
+        bucket: &Bucket,
+        key: &str,
+    ) -> impl Future<Output = Result<Option<(Self, Version)>, RemoteError>> + Send {
+        async move {
+            let Some(object) = bucket.get(key).await? else { return Ok(None) };
+            Ok(Some((Self::decode(key, &object.bytes)?, object.version)))
+        }
+    }
+
+    fn write(
+        &self,
+        bucket: &Bucket,
+        key: &str,
+        condition: Condition,
+    ) -> impl Future<Output = Result<Version, RemoteError>> + Send {
+        async move { Ok(bucket.put(key, self.encode(), condition).await?) }
+    }
+}

@@ -1,0 +1,47 @@
+//! The failures of tiered storage. Each message names the cause and the remedy.
+
+use bucket::StoreError;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RemoteError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("the object {key} is damaged ({why}): restore it from a backup or an earlier object version")]
+    Damaged { key: String, why: String },
+    #[error("the object {key} has format version {found}, which is newer than this release: upgrade Weir")]
+    NewerFormat { key: String, found: u32 },
+    #[error(
+        "the bucket lacks the records from offset {from} to {to}: check that weir.remote.storage.url is the same \
+         as before, or give up these records with `weir topic delete-records`"
+    )]
+    Missing { from: i64, to: i64 },
+    #[error("the manifest belongs to the newer leader epoch {0}")]
+    Fenced(i32),
+    #[error("the local disk failed: {0}")]
+    Local(String),
+    #[error("the cache for remote records is full: raise weir.remote.cache.bytes")]
+    CacheFull,
+    #[error(
+        "the topic has records in tiered storage, but this broker has no store: set \
+         remote.log.storage.system.enable and weir.remote.storage.url"
+    )]
+    NoStore,
+}
+
+impl RemoteError {
+    pub fn damaged(key: &str, why: impl ToString) -> RemoteError {
+        RemoteError::Damaged { key: key.to_owned(), why: why.to_string() }
+    }
+}
+
+impl From<std::io::Error> for RemoteError {
+    fn from(error: std::io::Error) -> RemoteError {
+        RemoteError::Local(error.to_string())
+    }
+}
+
+impl From<host::DiskGone> for RemoteError {
+    fn from(error: host::DiskGone) -> RemoteError {
+        RemoteError::Local(error.to_string())
+    }
+}

@@ -1,0 +1,31 @@
+//! Stores the old segments of partitions in a bucket, and reads them back.
+//!
+//! Start with `layout.rs` and `manifest.rs`.
+//!
+//! **Invariant:** this crate knows nothing of roles or requests. The broker decides when to copy and to delete.
+
+pub mod backup;
+mod cache;
+mod counters;
+mod document;
+mod error;
+mod layout;
+mod manifest;
+mod manifest_writer;
+mod remote_log;
+mod remote_store;
+pub mod restore;
+mod segment_index;
+mod topic_entry;
+
+pub use cache::{Download, Lookup, wait_for};
+pub use counters::Counters;
+pub use document::Document;
+pub use error::RemoteError;
+pub use layout::{Layout, PartitionKeys, segment_name};
+pub use manifest::{LocalView, Manifest, RemoteSegment};
+pub use manifest_writer::ManifestWriter;
+pub use remote_log::{CacheDir, CachedBlock, FindError, RemoteLog, TimeQuery};
+pub use remote_store::{RemoteStore, TransferLimits};
+pub use segment_index::{BLOCK_BYTES, Block, SegmentIndex};
+pub use topic_entry::TopicEntry;

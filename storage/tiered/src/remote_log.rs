@@ -1,0 +1,113 @@
+//! One partition in the bucket, as one broker sees it.
+
+mod find;
+mod read;
+mod upload;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bucket::{StoreError, Version};
+use protocol::ids::{Offset, PartitionId};
+use storage::{ProducerState, RemotePart};
+
+use crate::counters::{Counters, counted};
+use crate::document::Document;
+use crate::error::RemoteError;
+use crate::layout::PartitionKeys;
+use crate::manifest::{Manifest, RemoteSegment};
+use crate::remote_store::RemoteStore;
+use crate::segment_index::SegmentIndex;
+
+pub use find::{FindError, TimeQuery};
+pub use read::{CacheDir, CachedBlock};
+
+#[derive(Debug)]
+pub struct RemoteLog {
+    pub(crate) store: Arc<RemoteStore>,
+    pub(crate) keys: PartitionKeys,
+    pub(crate) counters: Arc<Counters>,
+    /// The newest manifest that this broker has read or written.
+    manifest: Mutex<Option<Arc<Manifest>>>,
+}
+
+impl RemoteLog {
+    pub fn new(store: &Arc<RemoteStore>, id: PartitionId, counters: Arc<Counters>) -> Arc<RemoteLog> {
+        let (store, keys) = (Arc::clone(store), store.layout.partition(id));
+        Arc::new(RemoteLog { store, keys, counters, manifest: Mutex::default() })
+    }
+
+    fn known(&self) -> MutexGuard<'_, Option<Arc<Manifest>>> {
+        self.manifest.lock().expect("no code that holds this lock panics")
+    }
+
+    /// The last known manifest. On a follower it may be old.
+    pub fn manifest(&self) -> Option<Arc<Manifest>> {
+        self.known().clone()
+    }
+
+    pub(crate) fn publish(&self, manifest: Option<Arc<Manifest>>) {
+        *self.known() = manifest;
+    }
+
+    /// Reads the current manifest. None if the partition has none.
+    pub async fn load(&self) -> Result<Option<(Arc<Manifest>, Version)>, RemoteError> {
+        let before = self.manifest();
+        let found = Manifest::read(&self.store.bucket, &self.keys.manifest()).await?;
+        let found = found.map(|(manifest, version)| (Arc::new(manifest), version));
+        let manifest = found.as_ref().map(|(manifest, _)| Arc::clone(manifest));
+        let revision = |manifest: &Option<Arc<Manifest>>| manifest.as_ref().map(|manifest| manifest.revision);
+        let mut known = self.known();
+        // A slow response must not replace a manifest that was published in the meantime.
+        if revision(&known) == revision(&before) || revision(&known) < revision(&manifest) {
+            *known = manifest;
+        }
+        Ok(found)
+    }
+
+    pub(crate) async fn load_index(&self, segment_name: &str) -> Result<SegmentIndex, RemoteError> {
+        let key = self.keys.index(segment_name);
+        match SegmentIndex::read(&self.store.bucket, &key).await? {
+            Some((index, _)) if index.name == segment_name => Ok(index),
+            Some(_) => Err(RemoteError::damaged(&key, "it belongs to another segment")),
+            None => Err(lost(&key, StoreError::NotFound(key.clone()))),
+        }
+    }
+
+    /// What a replica needs to continue its log after `last`, or after an empty manifest.
+    pub async fn part_until(
+        &self,
+        manifest: &Manifest,
+        last: Option<&RemoteSegment>,
+    ) -> Result<RemotePart, RemoteError> {
+        let counters = (&self.counters.rebuild_requests, &self.counters.rebuild_errors);
+        let producers = match last {
+            Some(last) => counted(counters, self.producers_after(last)).await?,
+            None => ProducerState::default(),
+        };
+        let end = last.map_or(manifest.start(), |last| last.end_offset);
+        Ok(RemotePart {
+            offsets: Offset(manifest.start())..Offset(end),
+            leader_epochs: manifest.epochs.clone(),
+            producers,
+        })
+    }
+
+    async fn producers_after(&self, segment: &RemoteSegment) -> Result<ProducerState, RemoteError> {
+        let index = self.load_index(&segment.name).await?;
+        if index.blocks.last().is_some_and(|last| last.end_offset > segment.end_offset) {
+            // The snapshot describes abandoned records.
+            return Ok(ProducerState::default());
+        }
+        let damaged =
+            || RemoteError::damaged(&self.keys.index(&segment.name), "its producers are unreadable");
+        index.producer_state().ok_or_else(damaged)
+    }
+}
+
+/// An object that the manifest lists must exist.
+fn lost(key: &str, error: StoreError) -> RemoteError {
+    match error {
+        StoreError::NotFound(_) => RemoteError::damaged(key, "it was deleted"),
+        error => error.into(),
+    }
+}

@@ -1,0 +1,105 @@
+//! Uploads one segment: its records, then its index. The segment does not count until the manifest lists it.
+
+use std::io;
+
+use bucket::Condition;
+use bytes::Bytes;
+use host::{Disk, FileRegion};
+use protocol::batch::{BatchHeader, NO_TIMESTAMP};
+use storage::ClosedSegment;
+
+use super::RemoteLog;
+use crate::counters::{add, counted};
+use crate::document::Document;
+use crate::error::RemoteError;
+use crate::layout::segment_name;
+use crate::manifest::RemoteSegment;
+use crate::segment_index::{BLOCK_BYTES, Block, SegmentIndex};
+
+impl RemoteLog {
+    /// Cancellation is safe: it leaves objects that no manifest lists, and the next sweep deletes them.
+    pub async fn upload(
+        &self,
+        segment: &ClosedSegment,
+        leader_epoch: i32,
+        disk: Disk,
+    ) -> Result<RemoteSegment, RemoteError> {
+        let _slot = self.store.uploads.slots.acquire().await.expect("the semaphore is never closed");
+        let name = segment_name(segment.offsets.start.0, leader_epoch, self.store.host.entropy().u64());
+        let attempt = async {
+            let blocks = self.upload_records(&name, &segment.region, &disk).await?;
+            let aborted = segment.aborted.iter().map(|a| (a.producer_id, a.first_offset, a.last_offset));
+            let mut index =
+                SegmentIndex { name: name.clone(), blocks, aborted: aborted.collect(), ..Default::default() };
+            index.set_producer_snapshot(&segment.producer_snapshot);
+            index.write(&self.store.bucket, &self.keys.index(&name), Condition::Always).await?;
+            Ok::<_, RemoteError>(index)
+        };
+        let index = counted((&self.counters.copy_requests, &self.counters.copy_errors), attempt).await?;
+        Ok(RemoteSegment {
+            name,
+            base_offset: segment.offsets.start.0,
+            end_offset: segment.offsets.end.0,
+            size_bytes: segment.region.length,
+            max_timestamp: index.blocks.iter().map(|block| block.max_timestamp).max().unwrap_or(NO_TIMESTAMP),
+            youngest_ms: segment.youngest_ms,
+            appended_ms: segment.appended_ms,
+        })
+    }
+
+    async fn upload_records(
+        &self,
+        name: &str,
+        region: &FileRegion,
+        disk: &Disk,
+    ) -> Result<Vec<Block>, RemoteError> {
+        let (store, key) = (&self.store, self.keys.records(name));
+        let mut upload = match region.length > BLOCK_BYTES {
+            true => Some(store.bucket.upload(&key).await?),
+            false => None,
+        };
+        let (mut blocks, mut position, mut whole) = (Vec::new(), 0, Bytes::new());
+        while position < region.length {
+            let region = region.clone();
+            let (block, bytes) = disk.read_slow(move |_| read_block(&region, position)).await??;
+            store.uploads.pace(&store.host, block.size_bytes).await;
+            match &mut upload {
+                Some(upload) => upload.write(bytes).await?,
+                None => whole = bytes,
+            }
+            add(&self.counters.copy_bytes, block.size_bytes);
+            position += block.size_bytes;
+            blocks.push(block);
+        }
+        match upload {
+            Some(upload) => upload.finish().await?,
+            None => drop(store.bucket.put(&key, whole, Condition::Always).await?),
+        }
+        Ok(blocks)
+    }
+}
+
+/// Reads and verifies the block at a position of the region.
+fn read_block(region: &FileRegion, position: u64) -> io::Result<(Block, Bytes)> {
+    let at = region.position + position;
+    let corrupt = |why: &dyn std::fmt::Display| {
+        io::Error::other(format!(
+            "the segment is corrupt after byte {at} ({why}); move the leadership with `weir partition elect` or \
+             `weir partition reassign`"
+        ))
+    };
+    let read = |size_bytes: u64| {
+        let mut bytes = vec![0; size_bytes.min(region.length - position) as usize];
+        region.file.read_exact_at(&mut bytes, at).map(|()| Bytes::from(bytes))
+    };
+    let mut bytes = read(BLOCK_BYTES)?;
+    let first_bytes = BatchHeader::read(&bytes).map_err(|error| corrupt(&error))?.size_bytes();
+    if first_bytes > bytes.len() {
+        bytes = read(first_bytes as u64)?;
+    }
+    let block = Block::describe(&bytes, position).map_err(|error| corrupt(&error))?;
+    if block.size_bytes == 0 {
+        return Err(corrupt(&"a batch is incomplete"));
+    }
+    Ok((block, bytes.slice(..block.size_bytes as usize)))
+}

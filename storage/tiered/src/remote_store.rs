@@ -1,0 +1,124 @@
+//! What all partitions of a broker share: the bucket, the caches, and the limits of transfers.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bucket::Bucket;
+use host::{Host, Instant};
+use storage::BatchFile;
+use tokio::sync::Semaphore;
+
+use crate::cache::Cache;
+use crate::layout::Layout;
+use crate::segment_index::SegmentIndex;
+
+/// The memory for segment indexes. An index without aborted transactions has 10 KB per GB of records.
+const INDEX_BYTES_MAX: u64 = 64 << 20;
+
+/// The limits that can change while a broker runs.
+#[derive(Clone, Copy, Debug)]
+pub struct TransferLimits {
+    /// `weir.remote.cache.bytes`
+    pub cache_bytes: u64,
+    /// `remote.log.manager.copy.max.bytes.per.second`
+    pub copy_bytes_per_second: u64,
+    /// `remote.log.manager.fetch.max.bytes.per.second`
+    pub fetch_bytes_per_second: u64,
+}
+
+pub struct RemoteStore {
+    pub bucket: Bucket,
+    pub layout: Layout,
+    pub(crate) host: Host,
+    pub(crate) blocks: Arc<Cache<BatchFile>>,
+    pub(crate) indexes: Arc<Cache<SegmentIndex>>,
+    /// Only shares the downloads of manifests. Each `RemoteLog` keeps its own.
+    pub(crate) manifests: Arc<Cache<()>>,
+    pub(crate) uploads: Transfers,
+    pub(crate) downloads: Transfers,
+}
+
+/// Limits the number and the rate of transfers in one direction.
+pub(crate) struct Transfers {
+    pub(crate) slots: Semaphore,
+    bytes_per_second: AtomicU64,
+    /// When the bytes that were granted so far are paid for.
+    free_at: Mutex<Instant>,
+}
+
+impl RemoteStore {
+    /// `uploads` and `downloads` are the numbers of transfers that may run at once.
+    pub fn new(
+        host: &Host,
+        bucket: Bucket,
+        cluster_id: &str,
+        (uploads, downloads): (usize, usize),
+    ) -> RemoteStore {
+        let transfers = |count: usize| Transfers {
+            slots: Semaphore::new(count.clamp(1, Semaphore::MAX_PERMITS)),
+            bytes_per_second: AtomicU64::new(u64::MAX),
+            free_at: Mutex::new(host.clock().now()),
+        };
+        RemoteStore {
+            bucket,
+            layout: Layout::new(cluster_id),
+            host: host.clone(),
+            blocks: Cache::new(host, 0),
+            indexes: Cache::new(host, INDEX_BYTES_MAX),
+            manifests: Cache::new(host, 0),
+            uploads: transfers(uploads),
+            downloads: transfers(downloads),
+        }
+    }
+
+    /// Applies the limits and drops idle cache entries. Call it regularly.
+    pub fn maintain(&self, limits: TransferLimits) {
+        self.blocks.shrink_to(limits.cache_bytes);
+        self.indexes.shrink_to(INDEX_BYTES_MAX);
+        self.manifests.shrink_to(0);
+        for (transfers, rate) in
+            [(&self.uploads, limits.copy_bytes_per_second), (&self.downloads, limits.fetch_bytes_per_second)]
+        {
+            if transfers.bytes_per_second.swap(rate, Ordering::Relaxed) != rate {
+                *transfers.free_at.lock().expect("no code that holds this lock panics") =
+                    self.host.clock().now();
+            }
+        }
+    }
+
+    /// The disk space that downloaded records may occupy now.
+    pub fn cached_bytes(&self) -> u64 {
+        self.blocks.bytes()
+    }
+
+    pub fn pending_downloads(&self) -> usize {
+        self.blocks.downloads() + self.indexes.downloads() + self.manifests.downloads()
+    }
+}
+
+impl Transfers {
+    /// Waits until the rate limit allows another transfer, and counts its bytes.
+    pub(crate) async fn pace(&self, host: &Host, bytes: u64) {
+        loop {
+            let now = host.clock().now();
+            let wait = {
+                let mut free_at = self.free_at.lock().expect("no code that holds this lock panics");
+                if *free_at <= now {
+                    let rate = self.bytes_per_second.load(Ordering::Relaxed).max(1);
+                    *free_at = now + Duration::from_micros(bytes.saturating_mul(1_000_000) / rate);
+                    return;
+                }
+                *free_at - now
+            };
+            // The limit may be raised in the meantime.
+            host.clock().sleep(wait.min(Duration::from_secs(1))).await;
+        }
+    }
+}
+
+impl std::fmt::Debug for RemoteStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.bucket.fmt(f)
+    }
+}

@@ -1,0 +1,97 @@
+//! The index object of a remote segment. A reader needs no other segment to serve the records of this one.
+//!
+//!     records object   [ block 0: whole batches, about 4 MiB ][ block 1 ][ block 2 ]
+//!
+//! A block is the unit of downloads, of the cache and of checksums.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use protocol::batch::{BatchError, NO_TIMESTAMP, batches};
+use serde::{Deserialize, Serialize};
+use storage::AbortedTransaction;
+
+use crate::document::Document;
+
+/// A block has at most this size, unless it is a single batch.
+pub const BLOCK_BYTES: u64 = 4 << 20;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SegmentIndex {
+    /// The name of the segment. It detects an index that was copied over another one.
+    pub name: String,
+    pub blocks: Vec<Block>,
+    /// Every aborted transaction that overlaps the segment, even if its marker is in a later one: the producer id, the
+    /// first offset, and the offset of the marker. Sorted by the last.
+    pub aborted: Vec<(i64, i64, i64)>,
+    /// The producer snapshot at the end of the segment, in Base64. Empty if there is no producer.
+    pub producers: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Block {
+    pub position: u64,
+    pub size_bytes: u64,
+    /// The offset after its last batch.
+    pub end_offset: i64,
+    /// The largest timestamp of a record, or -1.
+    pub max_timestamp: i64,
+    /// The CRC32C of the block. The checksums of batches do not cover offsets and epochs.
+    pub crc: u32,
+}
+
+impl Document for SegmentIndex {
+    const KIND: &'static str = "index";
+}
+
+impl Block {
+    /// Describes the whole batches at the start of `bytes`, which will be stored at `position`.
+    ///
+    /// # Errors
+    /// If a batch is corrupt. It must not replace the good copies of other replicas.
+    pub fn describe(bytes: &Bytes, position: u64) -> Result<Block, BatchError> {
+        let mut block = Block { position, size_bytes: 0, end_offset: 0, max_timestamp: NO_TIMESTAMP, crc: 0 };
+        for batch in batches(bytes.clone()) {
+            let batch = batch?;
+            batch.check_crc()?;
+            block.size_bytes += batch.size_bytes() as u64;
+            block.end_offset = batch.header.next_offset().0;
+            if batch.header.record_count > 0 {
+                block.max_timestamp = block.max_timestamp.max(batch.header.max_timestamp);
+            }
+        }
+        block.crc = crc32c::crc32c(&bytes[..block.size_bytes as usize]);
+        Ok(block)
+    }
+}
+
+impl SegmentIndex {
+    /// The number of the first block that ends after `offset`. It may be the number of blocks.
+    pub fn block_of(&self, offset: i64) -> usize {
+        self.blocks.partition_point(|block| block.end_offset <= offset)
+    }
+
+    /// The aborted transactions that overlap `from..to`.
+    pub fn aborted_in(&self, from: i64, to: i64) -> Vec<AbortedTransaction> {
+        let later = &self.aborted[self.aborted.partition_point(|(.., marker)| *marker < from)..];
+        let transaction = |&(producer_id, first_offset, last_offset)| AbortedTransaction {
+            producer_id,
+            first_offset,
+            last_offset,
+            last_stable_offset: -1,
+        };
+        later.iter().filter(|(_, first_offset, _)| *first_offset < to).map(transaction).collect()
+    }
+
+    pub fn set_producer_snapshot(&mut self, snapshot: &[u8]) {
+        self.producers = BASE64_STANDARD.encode(snapshot);
+    }
+
+    /// The producer state at the end of the segment. None if the snapshot is damaged.
+    pub fn producer_state(&self) -> Option<storage::ProducerState> {
+        if self.producers.is_empty() {
+            return Some(storage::ProducerState::default());
+        }
+        storage::ProducerState::from_snapshot(BASE64_STANDARD.decode(&self.producers).ok()?.into())
+    }
+}
