@@ -113,6 +113,30 @@ security:
   # Settings whose values are stored in Secrets: {sasl.jaas.config: {secret: users-of-plain, key: jaas}}
   secretSettings: {}
 
+# Keeps the old segments of topics with remote.storage.enable=true in an object store.
+tieredStorage:
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Empty: no tiered storage.
+  url: ""
+  # The address of a store that is compatible with S3, or of an Azure storage account: https://minio.example.com:9000
+  endpoint: ""
+  # The region of an S3 bucket.
+  region: ""
+  # Without a Secret, brokers use the identity of their service account.
+  credentials:
+    # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    secret: ""
+    # If it is set, only this key of the Secret is used, as weir.remote.storage.credentials.file. Brokers then apply new
+    # credentials without a restart.
+    key: ""
+  # Lets brokers ask the cloud's instance metadata service for credentials. Workload Identity on GKE needs it.
+  instanceMetadata: false
+  # A Secret with ca.crt, for an S3 endpoint whose certificate is from a private authority.
+  caSecret: ""
+
+serviceAccount:
+  # Gives the pods an identity in the cloud: {eks.amazonaws.com/role-arn: "arn:aws:iam::123456789012:role/weir"}
+  annotations: {}
+
 # The Kubernetes node label that provides a broker's rack. Requires Kubernetes 1.35; on older versions brokers have no
 # rack.
 rackLabel: topology.kubernetes.io/zone

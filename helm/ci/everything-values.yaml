@@ -10,4 +10,6 @@ broker:
   podAnnotations: {note: "yes"}
 settings: {log.retention.hours: 72, log.retention.bytes: 107374182400, auto.create.topics.enable: false, compression.type: zstd}
 external: {type: LoadBalancer, host: "b{id}.kafka.example.com", hosts: {100: 192.0.2.10}, annotations: {external-dns.alpha.kubernetes.io/hostname: "b{id}.kafka.example.com"}, sourceRanges: [192.0.2.0/24]}
+tieredStorage: {url: "s3://logs/weir", endpoint: "https://minio.example.com:9000", region: eu-west-1, credentials: {secret: bucket, key: credentials}, caSecret: minio}
+serviceAccount: {annotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::123456789012:role/weir"}}
 monitoring: {serviceMonitor: true, alerts: true, dashboards: true, labels: {release: prometheus}}

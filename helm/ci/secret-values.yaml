@@ -10,3 +10,4 @@ security:
   secretSettings:
     delegation.token.secret.key: {secret: tokens, key: secret}
     listener.name.external.plain.sasl.jaas.config: {secret: users, key: jaas}
+tieredStorage: {url: "s3://logs", credentials: {secret: bucket}}

@@ -1,5 +1,5 @@
 {{/* A pod that runs `weir` commands in order and exits: {root, commands: argument lists, files: files from Secrets,
-keyed by their path in /etc/weir}. */}}
+keyed by their path in /etc/weir, usesStore: whether the commands get the credentials of the object store}. */}}
 {{- define "weir.commands" -}}
 {{- $root := .root }}{{ $last := last .commands -}}
 restartPolicy: {{ .restartPolicy | default "Never" }}
@@ -19,15 +19,19 @@ imagePullSecrets:
 {{- with initial .commands }}
 initContainers:
 {{- range $index, $words := . }}
-  - {{- include "weir.command" (dict "root" $root "name" (printf "step-%d" (add1 $index)) "words" $words) | nindent 4 }}
+  - {{- include "weir.command" (dict "root" $root "name" (printf "step-%d" (add1 $index)) "words" $words "usesStore" $.usesStore) | nindent 4 }}
 {{- end }}
 {{- end }}
 containers:
-  - {{- include "weir.command" (dict "root" $root "name" "weir" "words" $last) | nindent 4 }}
-{{- if include "weir.isSecured" $root }}
+  - {{- include "weir.command" (dict "root" $root "name" "weir" "words" $last "usesStore" .usesStore) | nindent 4 }}
+{{- $storeVolume := and .usesStore (include "weir.storeVolume" $root) }}
+{{- if or (include "weir.isSecured" $root) $storeVolume }}
 volumes:
+{{- end }}
+{{- if include "weir.isSecured" $root }}
   - {{- include "weir.settingsVolume" (dict "root" $root "isCommand" true "files" .files) | nindent 4 }}
 {{- end }}
+{{- with $storeVolume }}{{ . }}{{ end }}
 {{- end }}
 
 {{- define "weir.command" -}}
@@ -43,10 +47,15 @@ env:
   # The node settings refer to these variables.
   - {name: RACK, value: ""}
   - {name: MACHINE, value: 127.0.0.1}
-{{- if include "weir.isSecured" .root }}
+{{- if .usesStore }}{{ include "weir.storeEnvironment" .root }}{{ end }}
+{{- $storeMount := and .usesStore (include "weir.storeMount" .root) }}
+{{- if or (include "weir.isSecured" .root) $storeMount }}
 volumeMounts:
+{{- end }}
+{{- if include "weir.isSecured" .root }}
   - {name: settings, mountPath: /etc/weir, readOnly: true}
 {{- end }}
+{{- with $storeMount }}{{ . }}{{ end }}
 resources: {requests: {cpu: 10m, memory: 32Mi}}
 securityContext:
   allowPrivilegeEscalation: false

@@ -37,6 +37,7 @@ containers:
   - {{- include "weir.container" . | nindent 4 }}
 volumes:
   - {{- include "weir.settingsVolume" (dict "root" .root) | nindent 4 }}
+{{- if $isBroker }}{{ include "weir.storeVolume" .root }}{{ end }}
 {{- end }}
 
 {{- define "weir.container" -}}
@@ -59,6 +60,7 @@ env:
 {{- if include "weir.isSecured" .root }}
   - {name: WEIR_COMMAND_CONFIG, value: /etc/weir/client.properties}
 {{- end }}
+{{- if $isBroker }}{{ include "weir.storeEnvironment" .root }}{{ end }}
 ports:
   - {name: http, containerPort: 9644}
 {{- if $isBroker }}
@@ -92,4 +94,5 @@ securityContext:
 volumeMounts:
   - {name: data, mountPath: /var/lib/weir}
   - {name: settings, mountPath: /etc/weir, readOnly: true}
+{{- if $isBroker }}{{ include "weir.storeMount" .root }}{{ end }}
 {{- end }}

@@ -22,6 +22,7 @@ share.coordinator.state.topic.min.isr={{ max 1 (sub $replicas 1) }}
 {{ include "weir.brokerProperties" . }}
 {{- else }}{{ include "weir.providers" (dict "root" $root "names" list) }}
 {{- end }}
+{{- include "weir.storeProperties" . }}
 {{- if include "weir.isSecured" $root }}
 {{ include "weir.securityProperties" $root }}
 {{- end }}

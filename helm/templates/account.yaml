@@ -3,6 +3,9 @@ kind: ServiceAccount
 metadata:
   name: {{ include "weir.name" . }}
   labels: {{- include "weir.labels" . | nindent 4 }}
+  {{- with (.Values.serviceAccount).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false
 {{- if .Values.broker.volume.autoscaling.enabled }}
 ---

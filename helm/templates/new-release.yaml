@@ -4,8 +4,10 @@ settings of the first node of each set. */}}
 {{- $commands := list }}
 {{- range $set := include "weir.sets" . | fromYamlArray }}
 {{- $words := list "server" "--check" }}
-{{- /* The check must not fail because cert-manager has not issued the certificate yet. */}}
-{{- if and (include "weir.isSecured" $) (not $.Values.security.certificate.secret) }}
+{{- /* The check must not fail because cert-manager has not issued the certificate yet, or because the job lacks the
+identity of the brokers' service account. */}}
+{{- $store := $.Values.tieredStorage | default dict }}
+{{- if or (and (include "weir.isSecured" $) (not $.Values.security.certificate.secret)) (and $store.url (not ($store.credentials).secret)) }}
 {{- $words = append $words "--files-may-be-missing" }}
 {{- end }}
 {{- range include "weir.properties" (dict "root" $ "set" $set "id" $set.first) | splitList "\n" | compact }}
@@ -30,5 +32,5 @@ spec:
     metadata:
       labels: {{- include "weir.labels" . | nindent 8 }}
         app.kubernetes.io/component: check
-    spec: {{- include "weir.commands" (dict "root" . "commands" $commands) | nindent 6 }}
+    spec: {{- include "weir.commands" (dict "root" . "commands" $commands "usesStore" true) | nindent 6 }}
 {{- end }}
