@@ -13,6 +13,7 @@ use wire::{Context, Operation, Reply, Resource};
 use crate::broker::Broker;
 use crate::disks::log_dirs::Dir;
 use crate::maintenance::storage_autoscaling::{GrowthDecision, GrowthPolicy, GrowthRecord};
+use crate::partition::Partition;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -84,7 +85,7 @@ async fn describe(broker: &Broker, request: &DescribeLogDirsRequest, dir: &Dir) 
             mirror_obstacle: copy.as_ref().map(|copy| Str::from(copy.state.obstacle())).unwrap_or_default(),
             source_end_offset: copy.as_ref().map_or(-1, |copy| copy.source_end.0),
             mirror_behind_ms: copy.map_or(-1, |copy| copy.behind_ms(broker.host.clock().now())),
-            ..Default::default()
+            ..tier_fields(&partition)
         });
     }
     for arrival in broker.log_dir_moves.arrivals(dir) {
@@ -107,6 +108,24 @@ async fn describe(broker: &Broker, request: &DescribeLogDirsRequest, dir: &Dir) 
     };
     result.topics = topics.into_iter().map(topic).collect();
     result
+}
+
+/// The fields of tiered storage. Those of other topics keep their defaults, which are not sent.
+fn tier_fields(partition: &Partition) -> DescribeLogDirsPartition {
+    let Some(status) = partition.remote_status() else { return DescribeLogDirsPartition::default() };
+    let (bytes, measure) = (|n: u64| i64::try_from(n).unwrap_or(i64::MAX), partition.measure());
+    let fetched =
+        if status.new_replicas_skip_copied { status.uncopied_bytes } else { measure.log.size_bytes };
+    DescribeLogDirsPartition {
+        remote_bytes: bytes(status.remote_bytes),
+        uncopied_bytes: bytes(status.uncopied_bytes),
+        new_replica_bytes: bytes(fetched),
+        local_start_offset: status.local_start.0,
+        local_end_offset: measure.offsets.log_end.0,
+        copied_end_offset: status.copied_end.map_or(-1, |end| end.0),
+        tiering_error: Str::from(status.error.unwrap_or_default()),
+        ..Default::default()
+    }
 }
 
 /// Adds the time until the dir is full and its growth status. -1 means never, or that no command is configured.

@@ -8,11 +8,13 @@
 mod groups;
 mod share_state;
 mod shares;
+mod tiering;
 mod transactions;
 
 pub(crate) use groups::*;
 pub(crate) use share_state::*;
 pub(crate) use shares::*;
+pub(crate) use tiering::*;
 pub(crate) use transactions::*;
 
 /// The Prometheus metric type.

@@ -13,6 +13,7 @@ mod node;
 mod partitions;
 mod quorum;
 mod shares;
+mod tiering;
 mod volumes;
 
 use std::sync::atomic::Ordering;
@@ -96,6 +97,7 @@ pub(crate) async fn write(host: &Host, sources: &Sources, mut pages: Pages) -> R
         write_fetch_sessions(&broker.fetch_sessions, pages);
         topics::write(&broker.metrics, pages).await?;
         partitions::write(broker, pages).await?;
+        tiering::write(broker, pages).await?;
         super::open_transactions::write(&broker.logs, pages).await?;
         cluster::write(broker, pages).await?;
         groups::write(broker, pages).await?;

@@ -132,6 +132,7 @@ pub(super) fn of_node(
 ) -> Vec<Finding> {
     let (config, clock) = (&sources.logs.config, sources.logs.host.clock());
     let mut found = of_log_dirs(sources);
+    found.extend(of_tiering(&sources.logs));
     let age = link.unanswered_for();
     if age > config.heartbeat_interval * MISSED_HEARTBEATS {
         found.push(Finding { age, ..finding(ProblemKind::NoController, config.node_id.to_string(), "") });
@@ -155,6 +156,15 @@ pub(super) fn of_node(
         });
     }
     found
+}
+
+/// One finding for each failing replica. `Problems` keeps the first of each topic.
+fn of_tiering(logs: &LocalLogs) -> impl Iterator<Item = Finding> {
+    logs.replicas.all().into_iter().filter_map(|partition| {
+        let (error, index) = (partition.remote_status()?.error?, partition.id.partition);
+        let detail = format!("partition {index} on broker {}: {error}", logs.config.node_id);
+        Some(finding(ProblemKind::TieringFails, partition.topic.clone(), detail))
+    })
 }
 
 fn of_log_dirs(sources: &BrokerSources) -> Vec<Finding> {

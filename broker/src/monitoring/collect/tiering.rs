@@ -1,0 +1,71 @@
+//! Metrics of tiered storage: what is in the store, what is behind or fails, and the requests to the store.
+
+use std::collections::BTreeMap;
+
+use bucket::Operation;
+use protocol::Str;
+use tiered::RemoteStore;
+
+use super::BrokerSources;
+use crate::metrics::exposition::{Pages, ReaderGone};
+use crate::metrics::names::{self, Name};
+use crate::metrics::remote;
+use crate::partition::{RemoteStatus, Role};
+
+type Value = fn(&RemoteStatus) -> u64;
+
+/// Only leaders know the current manifest.
+const OF_LEADERS: [(&Name, Value); 6] = [
+    (&names::REMOTE_SIZE, |status| status.remote_bytes),
+    (&names::REMOTE_SEGMENTS, |status| status.remote_segments as u64),
+    (&names::REMOTE_COPY_LAG_BYTES, |status| status.uncopied_closed_bytes),
+    (&names::REMOTE_COPY_LAG_SEGMENTS, |status| status.uncopied_segments as u64),
+    (&names::REMOTE_DELETE_LAG_BYTES, |status| status.undeleted_bytes),
+    (&names::REMOTE_DELETE_LAG_SEGMENTS, |status| status.undeleted_segments as u64),
+];
+
+pub(super) async fn write(sources: &BrokerSources, pages: &mut Pages) -> Result<(), ReaderGone> {
+    let Some(store) = &sources.logs.replicas.remote else { return Ok(()) };
+    write_store(store, pages);
+    remote::write(&sources.metrics, pages).await?;
+    let (mut led, mut failing) = (BTreeMap::<Str, Vec<RemoteStatus>>::new(), BTreeMap::<Str, u64>::new());
+    for (at, partition) in sources.logs.replicas.all().into_iter().enumerate() {
+        if let Some(status) = partition.remote_status() {
+            *failing.entry(partition.topic.clone()).or_default() += u64::from(status.error.is_some());
+            if partition.role() == Role::Leader {
+                led.entry(partition.topic.clone()).or_default().push(status);
+            }
+        }
+        if at % 256 == 255 {
+            pages.pause().await;
+        }
+    }
+    for (name, value) in OF_LEADERS {
+        let sums = led.iter().map(|(topic, all)| (topic.clone(), all.iter().map(value).sum())).collect();
+        write_family(pages, name, sums).await?;
+    }
+    write_family(pages, &names::REMOTE_FAILING, failing).await
+}
+
+async fn write_family(pages: &mut Pages, name: &Name, topics: BTreeMap<Str, u64>) -> Result<(), ReaderGone> {
+    pages.single(name, topics.values().sum::<u64>() as f64);
+    for (topic, value) in topics {
+        pages.sample(&[("topic", &topic)], value as f64);
+        pages.turn().await?;
+    }
+    Ok(())
+}
+
+fn write_store(store: &RemoteStore, pages: &mut Pages) {
+    let counts = Operation::ALL.map(|operation| (operation.name(), store.bucket.requests(operation)));
+    pages.family(&names::REMOTE_REQUESTS);
+    for (operation, count) in counts {
+        pages.sample(&[("operation", operation)], count.sent as f64);
+    }
+    pages.family(&names::REMOTE_REQUEST_FAILURES);
+    for (operation, count) in counts {
+        pages.sample(&[("operation", operation)], count.failed as f64);
+    }
+    pages.single(&names::REMOTE_CACHE_BYTES, store.cached_bytes() as f64);
+    pages.single(&names::REMOTE_PENDING_DOWNLOADS, store.pending_downloads() as f64);
+}
