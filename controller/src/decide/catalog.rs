@@ -9,7 +9,7 @@ use protocol::config::{self, Definition, Definitions, Mode, Type, Value};
 use protocol::messages::create_topics_response::CreatableTopicConfigs;
 use protocol::{ErrorCode, Str};
 
-use super::{Context, Refusal, group_configs};
+use super::{Context, Refusal, group_configs, tiering_configs};
 
 /// Kafka's `ConfigSource` codes.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
@@ -53,16 +53,30 @@ pub(super) fn topic_value(
     own: Option<&Str>,
     definition: &Definition,
 ) -> (Option<Str>, i8) {
+    value_in(own, broker_layers(context), definition)
+}
+
+/// This node's dynamic configs, the cluster's dynamic defaults, and this node's properties.
+pub(super) fn broker_layers<'a>(context: &'a Context<'_>) -> [Option<&'a Values>; 3] {
+    let dynamic = |resource: &ConfigResource| context.image.configs.values(resource).map(|values| &**values);
+    [
+        dynamic(&ConfigResource::broker(context.settings.node_id)),
+        dynamic(&ConfigResource::cluster_default()),
+        Some(&context.settings.properties),
+    ]
+}
+
+/// Like `topic_value`, with layers in the order of `broker_layers`.
+pub(super) fn value_in(
+    own: Option<&Str>,
+    layers: [Option<&Values>; 3],
+    definition: &Definition,
+) -> (Option<Str>, i8) {
     if let Some(value) = own {
         return (Some(value.clone()), DYNAMIC_TOPIC_CONFIG);
     }
-    let dynamic = |resource: &ConfigResource| context.image.configs.values(resource).map(|values| &**values);
-    let layers = [
-        (dynamic(&ConfigResource::broker(context.settings.node_id)), DYNAMIC_BROKER_CONFIG),
-        (dynamic(&ConfigResource::cluster_default()), DYNAMIC_DEFAULT_BROKER_CONFIG),
-        (Some(&context.settings.properties), STATIC_BROKER_CONFIG),
-    ];
-    for (values, source) in layers {
+    let sources = [DYNAMIC_BROKER_CONFIG, DYNAMIC_DEFAULT_BROKER_CONFIG, STATIC_BROKER_CONFIG];
+    for (values, source) in layers.into_iter().zip(sources) {
         let found = config::topic_synonyms(definition.name)
             .iter()
             .find_map(|s| Some((values?.get(s.name)?, s.factor)));
@@ -113,8 +127,14 @@ pub(super) fn check(
         ResourceType::TOPIC if resource.name.is_empty() => {
             invalid_request("Default topic resources are not allowed.")
         }
-        ResourceType::TOPIC => check_topic(context, values),
-        ResourceType::BROKER => check_broker(resource, values, present),
+        ResourceType::TOPIC => {
+            check_topic(context, values)?;
+            tiering_configs::check_topic(context, &resource.name, values, present)
+        }
+        ResourceType::BROKER => {
+            check_broker(resource, values, present)?;
+            tiering_configs::check_broker(context, resource, values, present)
+        }
         ResourceType::GROUP if resource.name.is_empty() => {
             invalid_request("Default group resources are not allowed.")
         }
@@ -165,12 +185,6 @@ fn check_topic(context: &Context<'_>, values: &Values) -> Result<(), Refusal> {
         let message = format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
         );
-        return Err(Refusal::new(ErrorCode::InvalidConfig, message));
-    }
-    let has_remote_storage =
-        super::configs::static_value(context, "remote.log.storage.system.enable") == "true";
-    if value("remote.storage.enable") == "true" && !has_remote_storage {
-        let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }
     Ok(())

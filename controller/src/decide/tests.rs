@@ -7,6 +7,7 @@ mod delegation_tokens;
 mod kafka_log;
 mod partitions;
 mod random;
+mod tiering_configs;
 mod topics;
 mod upgrades;
 

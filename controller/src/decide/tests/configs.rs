@@ -19,7 +19,11 @@ pub(super) fn set(
     change(kind, resource, &[(name, if value.is_some() { 0 } else { 1 }, value)])
 }
 
-fn change(kind: i8, resource: &str, changes: &[(&str, i8, Option<&str>)]) -> IncrementalAlterConfigsRequest {
+pub(super) fn change(
+    kind: i8,
+    resource: &str,
+    changes: &[(&str, i8, Option<&str>)],
+) -> IncrementalAlterConfigsRequest {
     let config = |(name, operation, value): &(&str, i8, Option<&str>)| AlterableConfig {
         name: Str::from(*name),
         config_operation: *operation,
@@ -33,7 +37,7 @@ fn change(kind: i8, resource: &str, changes: &[(&str, i8, Option<&str>)]) -> Inc
     IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() }
 }
 
-fn alter(world: &mut World, request: &IncrementalAlterConfigsRequest) -> (ErrorCode, String) {
+pub(super) fn alter(world: &mut World, request: &IncrementalAlterConfigsRequest) -> (ErrorCode, String) {
     let decision = incremental_alter_configs(&world.context(), request);
     world.apply(&decision.records);
     let response = &decision.answer.responses[0];
@@ -43,7 +47,7 @@ fn alter(world: &mut World, request: &IncrementalAlterConfigsRequest) -> (ErrorC
     )
 }
 
-fn ok() -> (ErrorCode, String) {
+pub(super) fn ok() -> (ErrorCode, String) {
     (ErrorCode::None, String::new())
 }
 
