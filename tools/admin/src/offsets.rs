@@ -10,6 +10,8 @@ use crate::client::{Client, in_words};
 pub const EARLIEST: i64 = -2;
 /// Selects the offset after the last readable record.
 pub const LATEST: i64 = -1;
+/// Selects the first offset on the broker's disk. Earlier records are in tiered storage.
+pub const EARLIEST_LOCAL: i64 = -4;
 
 pub type Offsets = BTreeMap<NamedPartition, i64>;
 

@@ -102,7 +102,8 @@ pub async fn verify_topic(client: &Client, topic: &str, contains: Option<&str>) 
         let offset = async |time| client.cluster.offset_for(&name, partition, time).await.map_err(in_words);
         let (mut next, end) = (offset(EARLIEST).await?, offset(LATEST).await?);
         while next < end {
-            let fetched = client.cluster.fetch(&name, partition, next, FetchOptions::default()).await;
+            let fetched =
+                client.cluster.fetch_existing(&name, partition, next, FetchOptions::default()).await;
             let records = fetched.map_err(in_words)?.records.to_bytes().unwrap_or_default();
             match check.take(&format!("{topic}-{partition}"), next, records) {
                 Some(after) => next = after,

@@ -44,7 +44,7 @@ async fn record_at(
     offset: i64,
 ) -> Result<Option<Stamped>, String> {
     let options = FetchOptions { max_wait: Duration::ZERO, max_bytes: 1, ..Default::default() };
-    let fetched = match cluster.fetch(topic, partition, offset, options).await {
+    let fetched = match cluster.fetch_existing(topic, partition, offset, options).await {
         Err(ClusterError::Refused { code: ErrorCode::OffsetOutOfRange, .. }) => return Ok(None),
         fetched => fetched.map_err(in_words)?,
     };

@@ -160,6 +160,10 @@ impl Cluster {
         *self.inner.view.lock().expect("the lock is not poisoned") = Arc::default();
     }
 
+    pub(super) fn clock(&self) -> &host::Clock {
+        self.inner.host.clock()
+    }
+
     pub(super) fn options(&self) -> &ClusterOptions {
         &self.inner.options
     }

@@ -6,9 +6,15 @@ use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{FetchRequest, InitProducerIdRequest, ListOffsetsRequest, ProduceRequest};
-use protocol::{Records, Request, Str};
+use protocol::{ErrorCode, Records, Request, Str};
 
 use super::cluster::{Cluster, ClusterError, Leader};
+
+/// Selects the first offset on the broker's disk in ListOffsets.
+const EARLIEST_LOCAL: i64 = -4;
+/// Longer than a broker waits for its object store, so that the broker's error arrives first.
+const DOWNLOAD_WAIT_MAX: Duration = Duration::from_secs(90);
+const DOWNLOAD_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The result of a produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,6 +153,42 @@ impl Cluster {
                 Err(error) if retry.wait(&error).await => {}
                 result => return result,
             }
+        }
+    }
+
+    /// Like `fetch`, but an empty result proves that no readable record is at or after `offset`. A broker also responds
+    /// without records while it downloads them from tiered storage. This function waits for that download.
+    pub async fn fetch_existing(
+        &self,
+        topic: &Str,
+        partition: i32,
+        offset: i64,
+        mut options: FetchOptions,
+    ) -> Result<Fetched, ClusterError> {
+        let clock = self.clock();
+        let deadline = clock.now() + DOWNLOAD_WAIT_MAX;
+        loop {
+            let fetched = self.fetch(topic, partition, offset, options).await?;
+            let end =
+                if options.read_committed { fetched.last_stable_offset } else { fetched.high_watermark };
+            if !fetched.records.is_empty() || offset >= end {
+                return Ok(fetched);
+            }
+            // Compaction can also leave no records up to the end. Brokers without tiered storage may reject this query.
+            match self.offset_for(topic, partition, EARLIEST_LOCAL).await {
+                Ok(local_start) if offset < local_start => {}
+                Err(error) if error.code().is_none_or(ErrorCode::is_retriable) => return Err(error),
+                _ => return Ok(fetched),
+            }
+            if clock.now() >= deadline {
+                return Err(ClusterError::Refused {
+                    what: format!("{topic}-{partition} at offset {offset}"),
+                    code: ErrorCode::RequestTimedOut,
+                    message: "the broker has not received the records from its object store".to_owned(),
+                });
+            }
+            options = FetchOptions { max_wait: FetchOptions::default().max_wait, min_bytes: 1, ..options };
+            clock.sleep(DOWNLOAD_POLL_INTERVAL).await;
         }
     }
 

@@ -113,8 +113,11 @@ async fn read(
 ) -> Result<(), String> {
     while !offsets.is_empty() {
         let from = offsets.start;
-        let fetched =
-            client.cluster.fetch(topic, *index, from, FetchOptions::default()).await.map_err(in_words)?;
+        let fetched = client
+            .cluster
+            .fetch_existing(topic, *index, from, FetchOptions::default())
+            .await
+            .map_err(in_words)?;
         for batch in batches(fetched.records.to_bytes().unwrap_or_default()).map_while(Result::ok) {
             offsets.start = batch.header.next_offset().0;
             visit(&batch);

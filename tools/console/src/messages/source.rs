@@ -1,9 +1,11 @@
 //! Requests offsets and batches of one topic from all its leaders in parallel. Each partition has its own result.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use admin::client::told;
 use admin::fetched::data_batches;
+use admin::offsets::EARLIEST_LOCAL;
 use futures_util::future::join_all;
 use protocol::batch::{Batch, BatchError, Record};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -15,6 +17,13 @@ use wire::client::Fetched;
 use crate::prelude::*;
 use crate::topic::Topic;
 use crate::workers;
+
+/// How long one fetch waits for a download from tiered storage.
+const DOWNLOAD_WAIT: Duration = Duration::from_millis(250);
+/// How long a page waits for it. The broker continues the download, so the next attempt profits from it.
+const DOWNLOAD_WAIT_MAX: Duration = Duration::from_secs(5);
+const DOWNLOAD_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const DOWNLOADING: &str = "the broker is still downloading the messages from tiered storage; try again";
 
 pub(crate) type ByPartition<T> = BTreeMap<i32, Result<T, String>>;
 
@@ -145,14 +154,34 @@ impl<'a> Source<'a> {
             }
         };
         let partitions: Vec<FetchPartition> = partitions.into_iter().map(partition).collect();
-        let request = FetchRequest {
+        let mut request = FetchRequest {
             max_bytes: partitions.iter().map(|partition| partition.partition_max_bytes).sum(),
             isolation_level: self.read_committed.into(),
             session_epoch: -1,
             topics: vec![FetchTopic { topic: self.topic.name.clone(), topic_id: self.topic.id, partitions }],
             ..Default::default()
         };
-        let response = self.visit.client().call_broker(leader, &request).await?;
+        let clock = self.visit.host().clock();
+        let deadline = clock.now() + DOWNLOAD_WAIT_MAX;
+        loop {
+            let (found, is_empty) = self.send(leader, &request).await?;
+            let downloading =
+                if is_empty { self.downloading(leader, &found, windows).await? } else { Vec::new() };
+            if downloading.is_empty() || clock.now() >= deadline {
+                let chunk = |data: PartitionData| match downloading.contains(&data.partition_index) {
+                    true => (data.partition_index, Err(DOWNLOADING.to_owned())),
+                    false => (data.partition_index, self.chunk(data, is_empty)),
+                };
+                return Ok(found.into_iter().map(chunk).collect());
+            }
+            (request.min_bytes, request.max_wait_ms) = (1, DOWNLOAD_WAIT.as_millis() as i32);
+            clock.sleep(DOWNLOAD_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Also returns whether the response has no records at all.
+    async fn send(self, leader: i32, request: &FetchRequest) -> Result<(Vec<PartitionData>, bool), String> {
+        let response = self.visit.client().call_broker(leader, request).await?;
         told("cannot read messages", response.error_code, None)?;
         let found: Vec<PartitionData> =
             response.responses.into_iter().flat_map(|topic| topic.partitions).collect();
@@ -164,15 +193,41 @@ impl<'a> Source<'a> {
                 format::duration(response.throttle_time_ms)
             ));
         }
-        Ok(found.into_iter().map(|data| (data.partition_index, self.chunk(data, is_empty))).collect())
+        Ok((found, is_empty))
+    }
+
+    /// The partitions of an empty response whose window starts in tiered storage.
+    async fn downloading(
+        self,
+        leader: i32,
+        found: &[PartitionData],
+        windows: &BTreeMap<i32, Window>,
+    ) -> Result<Vec<i32>, String> {
+        let is_below = |index: i32, end: i64| windows.get(&index).is_some_and(|window| window.offset < end);
+        let mut suspects = Vec::new();
+        for data in found.iter().filter(|data| data.error_code == 0) {
+            if is_below(data.partition_index, self.readable_end(data)) {
+                suspects.push(data.partition_index);
+            }
+        }
+        if !suspects.is_empty() {
+            let local_starts = self.offsets_from(leader, suspects.clone(), EARLIEST_LOCAL).await?;
+            let start = |index: i32| local_starts.get(&index).and_then(|start| start.clone().ok());
+            // After an error, the next fetch shows whether this broker is still the leader.
+            suspects.retain(|index| is_below(*index, start(*index).unwrap_or(i64::MAX)));
+        }
+        Ok(suspects)
+    }
+
+    fn readable_end(self, data: &PartitionData) -> i64 {
+        if self.read_committed { data.last_stable_offset } else { data.high_watermark }
     }
 
     fn chunk(self, data: PartitionData, is_response_empty: bool) -> Result<Chunk, String> {
         told("cannot read messages", data.error_code, None)?;
         if is_response_empty {
             // The size limits did not apply, so the rest of the log has no batches.
-            let end = if self.read_committed { data.last_stable_offset } else { data.high_watermark };
-            return Ok(Chunk { batches: Vec::new(), end: Some(end) });
+            return Ok(Chunk { batches: Vec::new(), end: Some(self.readable_end(&data)) });
         }
         let aborted =
             data.aborted_transactions.iter().flatten().map(|a| (a.producer_id, a.first_offset)).collect();

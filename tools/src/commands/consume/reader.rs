@@ -82,7 +82,8 @@ impl Reader {
             ..FetchOptions::default()
         };
         while !sender.is_closed() && until.is_none_or(|until| from < until) {
-            let fetched = self.client.cluster.fetch(&self.topic, self.partition, from, options).await;
+            let fetched =
+                self.client.cluster.fetch_existing(&self.topic, self.partition, from, options).await;
             let fetched = fetched.map_err(|error| match error.code() {
                 Some(ErrorCode::OffsetOutOfRange) => format!(
                     "{}-{} has no offset {from}; use `--from earliest` to start at the first record",

@@ -94,8 +94,11 @@ impl<'a> Carrier<'a> {
         let (begun, mut end) = (self.sent, offset(self.here, self.key, LATEST).await?);
         let (mut bytes, mut has_more, mut is_hidden) = (0, true, false);
         while self.read < end && bytes < TURN_BYTES && has_more {
-            let fetched =
-                self.here.fetch(&self.key.0, self.key.1, self.read, STABLE).await.map_err(in_words)?;
+            let fetched = self
+                .here
+                .fetch_existing(&self.key.0, self.key.1, self.read, STABLE)
+                .await
+                .map_err(in_words)?;
             (end, has_more) = (end.min(fetched.last_stable_offset), false);
             let mut aborted = Aborted(fetched.aborted);
             for batch in batches(fetched.records.to_bytes().unwrap_or_default()) {
@@ -319,7 +322,8 @@ async fn record_at(
     key: &NamedPartition,
     offset: i64,
 ) -> Result<Option<(Batch, Record)>, String> {
-    let fetched = cluster.fetch(&key.0, key.1, offset, FetchOptions::default()).await.map_err(in_words)?;
+    let fetched =
+        cluster.fetch_existing(&key.0, key.1, offset, FetchOptions::default()).await.map_err(in_words)?;
     for batch in batches(fetched.records.to_bytes().unwrap_or_default()).map_while(Result::ok) {
         let records = batch.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX).map_err(|e| e.to_string())?;
         let found = records.map_while(Result::ok).find(|record| record.offset.0 >= offset);

@@ -145,7 +145,7 @@ impl Side<'_> {
             // Do not wait for an open transaction.
             options.max_wait = Duration::ZERO;
         }
-        self.cluster.fetch(&self.key.0, self.key.1, self.next, options).await.map_err(in_words)
+        self.cluster.fetch_existing(&self.key.0, self.key.1, self.next, options).await.map_err(in_words)
     }
 
     /// The next batch that begins below `to`, if any.
