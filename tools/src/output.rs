@@ -27,6 +27,8 @@ pub struct Output {
     columns: Vec<&'static str>,
     /// The number of trailing columns that tables omit because they are too wide.
     only_json: usize,
+    /// The number of trailing columns that a row may lack.
+    optional: usize,
     has_heads: bool,
     rows: Vec<Vec<Value>>,
     pub remarks: Remarks,
@@ -39,6 +41,7 @@ impl Output {
             rows_name: "rows",
             columns: columns.to_vec(),
             only_json: 0,
+            optional: 0,
             has_heads: true,
             rows: Vec::new(),
             remarks: Remarks::default(),
@@ -60,6 +63,14 @@ impl Output {
         self
     }
 
+    /// Adds columns that only some rows have. The other rows lack these JSON fields, and a table shows the columns only
+    /// if a row has them.
+    pub fn with_optional(mut self, columns: &[&'static str]) -> Output {
+        self.columns.extend(columns);
+        self.optional = columns.len();
+        self
+    }
+
     /// Omits the table header, so that shell scripts can use the output directly.
     pub fn bare(mut self) -> Output {
         self.has_heads = false;
@@ -68,7 +79,8 @@ impl Output {
 
     /// Adds a row; it has one value per column.
     pub fn row(&mut self, values: Vec<Value>) {
-        assert_eq!(values.len(), self.columns.len(), "a row has a value per column");
+        let lengths = [self.columns.len(), self.columns.len() - self.optional];
+        assert!(lengths.contains(&values.len()), "a row has a value per column");
         self.rows.push(values);
     }
 
@@ -128,9 +140,12 @@ impl Output {
         if !self.facts.is_empty() && self.rows.is_empty() {
             return Ok(());
         }
-        let shown = self.columns.len() - self.only_json;
+        let filled = self.rows.iter().map(Vec::len).max().unwrap_or(self.columns.len() - self.optional);
+        let shown = filled - self.only_json;
         let head = self.has_heads.then(|| self.columns[..shown].iter().map(|c| heading(c)).collect());
-        let body = self.rows.iter().map(|r| r[..shown].iter().map(text).collect());
+        let cells =
+            |row: &Vec<Value>| (0..shown).map(|at| text(row.get(at).unwrap_or(&Value::Null))).collect();
+        let body = self.rows.iter().map(cells);
         write_aligned(&head.into_iter().chain(body).collect::<Vec<_>>(), out)
     }
 }
@@ -215,6 +230,17 @@ mod tests {
         assert_eq!(written(&output, Format::Table), "CLUSTER-ID  x\nLEADER      1\n\nID\n1\n");
         let value: Value = serde_json::from_str(&written(&output, Format::Json)).expect("JSON");
         assert_eq!((&value["leader"], &value["nodes"][0]["wide"]), (&1.into(), &"very".into()));
+    }
+
+    #[test]
+    fn optional_columns_appear_only_with_the_rows_that_have_them() {
+        let mut output = Output::new(&["id"]).with_optional(&["more"]);
+        output.row(vec![1.into()]);
+        assert_eq!(written(&output, Format::Table), "ID\n1\n");
+        output.row(vec![2.into(), 3.into()]);
+        assert_eq!(written(&output, Format::Table), "ID  MORE\n1   -\n2   3\n");
+        let value: Value = serde_json::from_str(&written(&output, Format::Json)).expect("JSON");
+        assert_eq!(value, serde_json::json!([{ "id": 1 }, { "id": 2, "more": 3 }]));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::cluster_state::ClusterState;
 use crate::configs::{self, EntityKind};
 use crate::elections::{Election, ask_for_leaders};
 use crate::reassignments::Assignment;
+use crate::replica_sizes::MoveCost;
 use crate::words::bytes_in_words;
 
 /// The default for the allowed deviation of a broker from its share.
@@ -32,7 +33,7 @@ pub struct Balance {
 pub struct Proposal {
     /// The partitions whose replicas change.
     pub changed: Assignment,
-    pub copied_bytes: u64,
+    pub cost: MoveCost,
     before: Vec<Vec<i32>>,
     after: Vec<Vec<i32>>,
 }
@@ -58,16 +59,16 @@ impl Balance {
 
     fn propose(&self, planned: Result<Vec<Vec<i32>>, Obstacle>) -> Result<Proposal, String> {
         let after = planned.map_err(|obstacle| self.explain(&obstacle))?;
-        let (mut changed, mut copied_bytes) = (Assignment::new(), 0);
-        for ((partition, load), new) in self.state.partitions.iter().zip(&self.loads.partitions).zip(&after) {
+        let (mut changed, mut cost) = (Assignment::new(), MoveCost::default());
+        for (at, (load, new)) in self.loads.partitions.iter().zip(&after).enumerate() {
             if load.replicas != *new {
-                changed.push((partition.key(), new.clone()));
-                copied_bytes +=
-                    new.iter().filter(|id| !load.replicas.contains(id)).count() as u64 * load.bytes;
+                changed.push((self.state.partitions[at].key(), new.clone()));
+                cost += self.loads.sources[at]
+                    .cost_of(new.iter().filter(|id| !load.replicas.contains(id)).count());
             }
         }
         let before = self.loads.partitions.iter().map(|load| load.replicas.clone()).collect();
-        Ok(Proposal { changed, copied_bytes, before, after })
+        Ok(Proposal { changed, cost, before, after })
     }
 
     /// The load of a broker before and after the moves.

@@ -2,7 +2,7 @@
 //!
 //! Commands decide whether a partition is at risk or a broker has recovered with pure functions of this snapshot.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -310,29 +310,6 @@ async fn min_isrs(client: &Client, topics: Vec<Str>) -> Result<BTreeMap<Str, usi
     Ok(found)
 }
 
-/// Replica sizes by broker and partition. Omits replicas that do not exist yet or whose broker is down.
-pub async fn replica_sizes(
-    client: &Client,
-    wanted: &BTreeSet<(i32, NamedPartition)>,
-) -> BTreeMap<(i32, NamedPartition), u64> {
-    let mut by_broker: BTreeMap<i32, Vec<&NamedPartition>> = BTreeMap::new();
-    for (broker, key) in wanted {
-        by_broker.entry(*broker).or_default().push(key);
-    }
-    let mut sizes = BTreeMap::new();
-    for (broker, keys) in by_broker {
-        // A broker that is down has copied nothing.
-        let Ok(answer) = log_dirs_with(client, broker, keys).await else { continue };
-        for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
-            for p in topic.partitions.iter().filter(|p| !p.is_future_key) {
-                let key = (broker, (topic.name.clone(), p.partition_index));
-                sizes.insert(key, u64::try_from(p.partition_size).unwrap_or(0));
-            }
-        }
-    }
-    sizes
-}
-
 /// Describes the log directories of a broker for the given partitions.
 pub async fn log_dirs_with(
     client: &Client,
@@ -346,25 +323,6 @@ pub async fn log_dirs_with(
     let topic = |(topic, partitions)| DescribableLogDirTopic { topic, partitions, ..Default::default() };
     let topics = Some(topics.into_iter().map(topic).collect());
     client.call_broker(broker, &DescribeLogDirsRequest { topics, ..Default::default() }).await
-}
-
-/// Returns the bytes that the followers have copied and the total to copy, based on the sizes of their leaders.
-pub async fn copied_bytes(
-    client: &Client,
-    followers: &BTreeSet<(i32, NamedPartition)>,
-    leaders: &BTreeMap<NamedPartition, i32>,
-) -> (u64, u64) {
-    let led = followers.iter().filter_map(|(_, key)| Some((*leaders.get(key)?, key.clone())));
-    let wanted = led.chain(followers.iter().cloned()).collect();
-    let sizes = replica_sizes(client, &wanted).await;
-    let mut sum = (0, 0);
-    for follower in followers {
-        let leader = leaders.get(&follower.1).map(|leader| (*leader, follower.1.clone()));
-        let whole = leader.and_then(|leader| sizes.get(&leader)).copied().unwrap_or(0);
-        let own = sizes.get(follower).copied().unwrap_or(0);
-        sum = (sum.0 + own.min(whole), sum.1 + whole);
-    }
-    sum
 }
 
 #[cfg(test)]

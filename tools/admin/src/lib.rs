@@ -22,6 +22,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
 mod remarks;
+pub mod replica_sizes;
 pub mod topics;
 pub mod transactions;
 pub mod users;

@@ -9,9 +9,10 @@ use wire::client::{ClusterError, NamedPartition};
 
 use super::plan::{Broker, Part, Partition};
 use crate::client::Client;
-use crate::cluster_state::{ClusterState, PartitionState};
+use crate::cluster_state::ClusterState;
 use crate::log_dirs::log_dirs_of;
 use crate::offsets::{EARLIEST, LATEST};
+use crate::replica_sizes::ReplicaSize;
 
 type Offsets = BTreeMap<NamedPartition, Result<i64, ClusterError>>;
 
@@ -22,10 +23,13 @@ pub struct Loads {
     pub brokers: Vec<Broker>,
     /// In the order of `ClusterState::partitions`.
     pub partitions: Vec<Partition>,
+    /// The size that the copy for a new replica is based on, in the same order.
+    pub sources: Vec<ReplicaSize>,
 }
 
 pub(super) async fn read(client: &Client, state: &ClusterState, leaving: &[i32]) -> Result<Loads, String> {
     let mut sizes: BTreeMap<NamedPartition, u64> = BTreeMap::new();
+    let mut tiered: BTreeMap<NamedPartition, ReplicaSize> = BTreeMap::new();
     let mut brokers = Vec::new();
     for (id, registered) in &state.brokers {
         let mut broker = Broker { id: *id, rack: registered.rack.clone(), ..Broker::default() };
@@ -38,20 +42,29 @@ pub(super) async fn read(client: &Client, state: &ClusterState, leaving: &[i32])
         };
         for topic in dirs.iter().flat_map(|dir| &dir.topics) {
             for p in topic.partitions.iter().filter(|p| !p.is_future_key) {
-                let size = sizes.entry((topic.name.clone(), p.partition_index)).or_default();
-                *size = (*size).max(u64::try_from(p.partition_size).unwrap_or(0));
+                let (key, replica) = ((topic.name.clone(), p.partition_index), ReplicaSize::of(p));
+                let size = sizes.entry(key.clone()).or_default();
+                *size = (*size).max(replica.local_bytes);
+                if replica.tier.is_some()
+                    && state.partition(&key.0, key.1).and_then(|p| p.leader) == Some(*id)
+                {
+                    tiered.insert(key, replica);
+                }
             }
         }
         brokers.push(broker);
     }
     let written = written_parts(client, state).await;
-    let load = |p: &PartitionState| {
+    let mut loads = Loads { brokers, ..Loads::default() };
+    for p in &state.partitions {
         let bytes = sizes.get(&p.key()).copied().unwrap_or(0);
+        let source = tiered.remove(&p.key()).unwrap_or(ReplicaSize { local_bytes: bytes, tier: None });
         let part = written.get(&p.key()).copied().unwrap_or(0.0);
-        let written_bytes = (bytes as f64 * part) as u64 / TRAFFIC_SECONDS as u64;
-        Partition { replicas: p.target_replicas(), bytes, written_bytes }
-    };
-    Ok(Loads { brokers, partitions: state.partitions.iter().map(load).collect() })
+        let written_bytes = (source.total_bytes() as f64 * part) as u64 / TRAFFIC_SECONDS as u64;
+        loads.partitions.push(Partition { replicas: p.target_replicas(), bytes, written_bytes });
+        loads.sources.push(source);
+    }
+    Ok(loads)
 }
 
 /// Sums the capacity of online directories. Returns whether any of them accepts new replicas.

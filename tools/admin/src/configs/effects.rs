@@ -9,8 +9,8 @@ use wire::client::NamedPartition;
 
 use super::{APPEND, DELETE, Entity, EntityKind, SUBTRACT, ask};
 use crate::client::Client;
-use crate::cluster_state::replica_sizes;
 use crate::offsets::{EARLIEST, LATEST};
+use crate::replica_sizes::{self, ReplicaSize};
 use crate::words::{bytes_in_words, time_in_words};
 
 const POLICY: &str = "cleanup.policy";
@@ -68,9 +68,17 @@ pub async fn of_change(client: &Client, entity: &Entity, changes: &[AlterableCon
             })
             .collect();
     }
+    if entity.kind != EntityKind::Topic {
+        return Vec::new();
+    }
+    let mut notes = of_rules(client, entity, changes).await;
+    notes.extend(of_disabled_tiering(client, &entity.name, changes).await);
+    notes
+}
+
+async fn of_rules(client: &Client, entity: &Entity, changes: &[AlterableConfig]) -> Vec<String> {
     let names = [POLICY, RETENTION_MS, RETENTION_BYTES, TOMBSTONES_MS];
-    if entity.kind != EntityKind::Topic || !changes.iter().any(|change| names.contains(&change.name.as_str()))
-    {
+    if !changes.iter().any(|change| names.contains(&change.name.as_str())) {
         return Vec::new();
     }
     let keys = Some(names.map(Str::from_static).to_vec());
@@ -186,10 +194,26 @@ async fn older_than(client: &Client, topic: &str, age_ms: i64) -> Option<i64> {
 
 /// The total bytes by which partitions exceed `bytes_max`.
 async fn larger_than(client: &Client, topic: &str, bytes_max: u64) -> Option<u64> {
+    let sizes = leader_sizes(client, topic).await?;
+    Some(sizes.iter().map(|size| size.total_bytes().saturating_sub(bytes_max)).sum())
+}
+
+async fn leader_sizes(client: &Client, topic: &str) -> Option<Vec<ReplicaSize>> {
     let leaders: BTreeSet<(i32, NamedPartition)> =
         partitions(client, topic).await?.into_iter().map(|(key, leader)| (leader, key)).collect();
-    let sizes = replica_sizes(client, &leaders).await;
-    Some(sizes.values().map(|size| size.saturating_sub(bytes_max)).sum())
+    Some(replica_sizes::read(client, &leaders).await.into_values().collect())
+}
+
+/// The note for a change that turns tiered storage off.
+async fn of_disabled_tiering(client: &Client, topic: &str, changes: &[AlterableConfig]) -> Option<String> {
+    let value = changes.iter().find(|change| change.name == *"remote.storage.enable")?.value.as_deref();
+    if value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+        return None;
+    }
+    let sizes = leader_sizes(client, topic).await?;
+    let bytes: u64 = sizes.iter().map(|size| size.total_bytes().saturating_sub(size.local_bytes)).sum();
+    let words = bytes_in_words(bytes);
+    (bytes > 0).then(|| format!("deletes {words} of the oldest records, which are only in the object store"))
 }
 
 #[cfg(test)]

@@ -88,7 +88,7 @@ impl Behind {
             let followers: BTreeSet<(i32, NamedPartition)> = out.iter().map(|p| (id, p.key())).collect();
             let leaders: BTreeMap<NamedPartition, i32> =
                 out.iter().filter_map(|p| Some((p.key(), p.leader?))).collect();
-            let (has, of) = cluster_state::copied_bytes(client, &followers, &leaders).await;
+            let (has, of) = admin::replica_sizes::copied_bytes(client, &followers, &leaders).await;
             self.shown = match of - has {
                 0 => String::new(),
                 behind => format!("{} behind", bytes_in_words(behind)),

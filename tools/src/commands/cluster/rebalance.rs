@@ -58,9 +58,10 @@ pub(crate) fn show(cluster: &Balance, proposal: &Proposal) -> Output {
                 "{} of {} partitions would change and {} would be copied; nothing was changed, add --execute to apply the plan",
                 proposal.changed.len(),
                 cluster.state.partitions.len(),
-                bytes_in_words(proposal.copied_bytes)
+                bytes_in_words(proposal.cost.copied_bytes)
             ),
         });
+    output.remarks.notes.extend(proposal.cost.savings());
     output
 }
 

@@ -143,7 +143,7 @@ async fn sizes(
             for p in topic.partitions.iter().filter(|p| !p.is_future_key) {
                 let key = (topic.name.detached(), p.partition_index);
                 if led.contains(&key) {
-                    sizes.insert(key, p.partition_size);
+                    sizes.insert(key, admin::replica_sizes::ReplicaSize::of(p).total_bytes() as i64);
                 }
             }
         }
@@ -176,7 +176,7 @@ async fn bytes_per_second(
     let clock = source.host.clock();
     let begun = clock.now();
     let options = FetchOptions { max_bytes: SAMPLE_BYTES, ..Default::default() };
-    let read = source.cluster.fetch(topic, *partition, start, options).await.map_err(in_words)?;
+    let read = source.cluster.fetch_existing(topic, *partition, start, options).await.map_err(in_words)?;
     let seconds = (clock.now() - begun).as_secs_f64().max(0.001);
     Ok(Some((read.records.len() as f64 / seconds) as i64))
 }

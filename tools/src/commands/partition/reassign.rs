@@ -10,10 +10,11 @@
 use std::collections::BTreeSet;
 
 use admin::client::Client;
-use admin::cluster_state::{self, ClusterState, PartitionState};
+use admin::cluster_state::{ClusterState, PartitionState};
 use admin::patience::Patience;
 use admin::reassignments::throttle::{self, Throttle};
 use admin::reassignments::{self, Assignment, alter, refuse_down};
+use admin::replica_sizes::{self, MoveCost};
 use admin::words::bytes_in_words;
 use protocol::Str;
 use serde_json::Value;
@@ -209,21 +210,26 @@ async fn show(
         .iter()
         .filter_map(|(key, _)| Some((state.partition(&key.0, key.1)?.leader?, key.clone())))
         .collect();
-    let sizes = cluster_state::replica_sizes(client, &leaders).await;
-    let mut output = Output::new(&["topic", "partition", "replicas", "new_replicas", "copied_bytes"]);
-    let mut total = 0;
+    let sizes = replica_sizes::read(client, &leaders).await;
+    let mut output = Output::new(&["topic", "partition", "replicas", "new_replicas", "copied_bytes"])
+        .with_optional(&["saved_bytes"]);
+    let mut total = MoveCost::default();
     for (key, new) in changed {
         let Some(p) = state.partition(&key.0, key.1) else { continue };
-        let size = p.leader.and_then(|leader| sizes.get(&(leader, key.clone()))).copied();
-        let bytes = size.map(|size| size * added(p, new).len() as u64);
-        total += bytes.unwrap_or(0);
-        output.row(vec![
+        let size = p.leader.and_then(|leader| sizes.get(&(leader, key.clone())));
+        let cost = size.map(|size| size.cost_of(added(p, new).len()));
+        total += cost.unwrap_or_default();
+        let mut row = vec![
             key.0.as_str().into(),
             key.1.into(),
             p.replicas.clone().into(),
             new.clone().into(),
-            bytes.into(),
-        ]);
+            cost.map(|cost| cost.copied_bytes).into(),
+        ];
+        if size.is_some_and(|size| size.tier.is_some()) {
+            row.push(cost.map(|cost| cost.saved_bytes).into());
+        }
+        output.row(row);
     }
     if relocated > 0 {
         output.note(format!("{relocated} replica(s) would move to another log directory of their broker"));
@@ -234,9 +240,10 @@ async fn show(
         false => format!(
             "{} of {partitions} partitions would change and {} would be copied; nothing was changed, add --execute to apply the plan",
             changed.len(),
-            bytes_in_words(total)
+            bytes_in_words(total.copied_bytes)
         ),
     });
+    output.remarks.notes.extend(total.savings());
     Ok(output)
 }
 

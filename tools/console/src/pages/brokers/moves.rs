@@ -23,7 +23,7 @@ pub(super) async fn progress(
         followers.extend(moving.adding_replicas.iter().map(|id| (*id, key.clone())));
         leaders.extend(state.partition(&key.0, key.1).and_then(|p| Some((key.clone(), p.leader?))));
     }
-    let bytes = async { Ok(cluster_state::copied_bytes(visit.client(), &followers, &leaders).await) };
+    let bytes = async { Ok(admin::replica_sizes::copied_bytes(visit.client(), &followers, &leaders).await) };
     let bytes = visit.part("Copied bytes", bytes).await;
     let table = partition_table(visit, "Moves", running.into_iter().collect())
         .prefix("moves-")

@@ -58,7 +58,10 @@ fn content(visit: &Visit, cluster: &Balance, proposal: &Proposal, is_drain: bool
         .empty("This broker has no replicas.");
     html! {
         div.stats {
-            (widgets::stat("Data to copy", format::bytes(proposal.copied_bytes), "between brokers"))
+            (widgets::stat("Data to copy", format::bytes(proposal.cost.copied_bytes), "between brokers"))
+            @if proposal.cost.saved_bytes > 0 {
+                (widgets::stat("Data not copied", format::bytes(proposal.cost.saved_bytes), "is in the object store"))
+            }
             (widgets::stat("Partitions", format::count(proposal.changed.len()), of_all))
             (widgets::stat("Leaders", format::count(leaders), "move to another broker"))
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use admin::cluster_state::log_dirs_with;
 use admin::offsets::{EARLIEST, LATEST};
+use admin::replica_sizes::{ReplicaSize, Tier, replicas_in};
 use futures_util::future::{join_all, join4};
 use protocol::history::Measure;
 use protocol::messages::metadata_response::MetadataResponsePartition;
@@ -23,7 +24,13 @@ struct Row<'a> {
     partition: &'a MetadataResponsePartition,
     start: Option<i64>,
     end: Option<i64>,
-    size_bytes: Option<i64>,
+    size: Option<&'a ReplicaSize>,
+}
+
+impl Row<'_> {
+    fn tier(&self) -> Option<&Tier> {
+        self.size?.tier.as_ref()
+    }
 }
 
 pub(super) async fn show(visit: Visit) -> Outcome {
@@ -48,11 +55,12 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         partition,
         start: starts[index].clone().ok(),
         end: ends[index].clone().ok(),
-        size_bytes: sizes.get(index).copied(),
+        size: sizes.get(index),
     });
     let line = |label, measure| history.line(label, measure, &topic.name);
     let traffic = [line("In", Measure::TopicBytesIn), line("Out", Measure::TopicBytesOut)];
     tabbed_page(&visit, &topic).refreshing().body(html! {
+        (tiers(&sizes))
         div.charts {
             (chart::render("Traffic", Unit::BytesPerSecond, &traffic))
             (chart::render("Messages", Unit::RecordsPerSecond, &[line("In", Measure::TopicRecordsIn)]))
@@ -63,7 +71,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
 }
 
 /// The sizes on the leaders. They are unknown without the permission DESCRIBE on the cluster.
-async fn sizes(visit: &Visit, topic: &Topic) -> BTreeMap<i32, i64> {
+async fn sizes(visit: &Visit, topic: &Topic) -> BTreeMap<i32, ReplicaSize> {
     let mut by_leader: BTreeMap<i32, Vec<NamedPartition>> = BTreeMap::new();
     for partition in topic.partitions.iter().filter(|partition| partition.leader_id >= 0) {
         by_leader
@@ -75,12 +83,31 @@ async fn sizes(visit: &Visit, topic: &Topic) -> BTreeMap<i32, i64> {
         visit.part("Partition sizes", log_dirs_with(visit.client(), leader, &keys)).await
     };
     let responses = join_all(by_leader.into_iter().map(ask)).await;
-    let dirs = responses.into_iter().flatten().flat_map(|response| response.results);
-    let replicas = dirs.flat_map(|dir| dir.topics).flat_map(|topic| topic.partitions);
-    replicas
-        .filter(|replica| !replica.is_future_key)
-        .map(|replica| (replica.partition_index, replica.partition_size))
-        .collect()
+    let replicas = responses.iter().flatten().flat_map(replicas_in);
+    replicas.map(|((_, index), replica)| (index, ReplicaSize::of(replica))).collect()
+}
+
+/// Where a tiered topic is stored, and its first error. Empty for other topics.
+fn tiers(sizes: &BTreeMap<i32, ReplicaSize>) -> Markup {
+    let tiers = || sizes.iter().filter_map(|(index, size)| Some((index, size.tier.as_ref()?)));
+    let sum = |bytes: fn(&Tier) -> u64| format::bytes(tiers().map(|(_, tier)| bytes(tier)).sum::<u64>());
+    let local_bytes: u64 = sizes.values().map(|size| size.local_bytes).sum();
+    let errors: Vec<_> = tiers().filter_map(|(index, tier)| Some((index, tier.error.as_ref()?))).collect();
+    html! {
+        @if let Some((index, error)) = errors.first() {
+            (widgets::alert(&format!(
+                "Tiered storage fails for {}. Partition {index}: {error}",
+                format::counted(errors.len(), "partition")
+            )))
+        }
+        @if tiers().next().is_some() {
+            div.stats {
+                (widgets::stat("In the object store", sum(|tier| tier.remote_bytes), "shared by all replicas"))
+                (widgets::stat("On disk", format::bytes(local_bytes), "of the leaders"))
+                (widgets::stat("Not copied yet", sum(|tier| tier.uncopied_bytes), "including active segments"))
+            }
+        }
+    }
 }
 
 fn table<'a>(visit: &'a Visit, topic: &'a Topic, rows: Vec<Row<'a>>) -> Markup {
@@ -89,7 +116,8 @@ fn table<'a>(visit: &'a Visit, topic: &'a Topic, rows: Vec<Row<'a>>) -> Markup {
         widgets::link(topic.url(visit).with("partition", index), &index.to_string())
     };
     let health = |row: &Row<'a>| Health::of(row.partition);
-    Table::new(visit, "Partitions", rows)
+    let is_tiered = rows.iter().any(|row| row.tier().is_some());
+    let table = Table::new(visit, "Partitions", rows)
         .column(Column::new("Partition", link))
         .column(
             Column::new("State", move |row: &Row<'a>| health(row).badge())
@@ -103,7 +131,15 @@ fn table<'a>(visit: &'a Visit, topic: &'a Topic, rows: Vec<Row<'a>>) -> Markup {
         .column(Column::new("Replicas", |row: &Row<'a>| replicas(row.partition)))
         .column(numbers("Start offset", format::count, |row: &Row<'a>| row.start))
         .column(numbers("End offset", format::count, |row: &Row<'a>| row.end))
-        .column(numbers("Size", format::bytes, |row: &Row<'a>| row.size_bytes))
+        .column(numbers("Size", format::bytes, |row: &Row<'a>| Some(row.size?.total_bytes() as i64)));
+    if !is_tiered {
+        return table.render();
+    }
+    table
+        .column(numbers("On disk", format::bytes, |row: &Row<'a>| Some(row.size?.local_bytes as i64)))
+        .column(numbers("In store", format::bytes, |row: &Row<'a>| Some(row.tier()?.remote_bytes as i64)))
+        .column(numbers("Not copied", format::bytes, |row: &Row<'a>| Some(row.tier()?.uncopied_bytes as i64)))
+        .column(numbers("Local start", format::count, |row: &Row<'a>| Some(row.tier()?.local_start)))
         .render()
 }
 

@@ -1,7 +1,7 @@
 //! Shows the progress of reassignments and waits for them to complete.
 //!
-//! The controller reports which partitions are still moving. Progress in bytes compares the size of each new replica
-//! with that of its leader.
+//! The controller reports which partitions are still moving. Progress in bytes compares each new replica with its
+//! leader: by size, or by offset if the topic is tiered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -105,7 +105,7 @@ async fn look(
         return Ok((still, (0, 0)));
     }
     let leaders = leaders(client, targets).await?;
-    Ok((still, cluster_state::copied_bytes(client, followers, &leaders).await))
+    Ok((still, admin::replica_sizes::copied_bytes(client, followers, &leaders).await))
 }
 
 /// The replicas before the reassignment.

@@ -1,0 +1,81 @@
+//! The columns of `weir topic describe` that the replicas report: uncleaned bytes, and the state of tiered storage.
+
+use std::collections::BTreeMap;
+
+use admin::client::Client;
+use admin::cluster_state::log_dirs_with;
+use admin::replica_sizes::{ReplicaSize, replicas_in};
+use protocol::messages::describe_log_dirs_response::DescribeLogDirsPartition;
+use protocol::messages::metadata_response::MetadataResponseTopic;
+use serde_json::Value;
+use wire::client::NamedPartition;
+
+/// Only the rows of tiered topics have these columns.
+pub(super) const TIER_COLUMNS: &[&str] = &[
+    "local_bytes",
+    "remote_bytes",
+    "uncopied_bytes",
+    "local_start_offset",
+    "copied_end_offset",
+    "tiering_error",
+];
+
+/// What the leaders report. Kafka brokers report none of these values.
+pub(super) struct Storage(BTreeMap<NamedPartition, DescribeLogDirsPartition>);
+
+impl Storage {
+    pub(super) async fn read(client: &Client, topics: &[MetadataResponseTopic]) -> Storage {
+        let partitions = || {
+            topics.iter().flat_map(|topic| {
+                let name = topic.name.clone().unwrap_or_default();
+                topic.partitions.iter().map(move |p| ((name.clone(), p.partition_index), p))
+            })
+        };
+        let leaders = partitions().filter(|(_, p)| p.leader_id >= 0).map(|(key, p)| (p.leader_id, key));
+        let reports = ask(client, leaders.collect()).await;
+        let mut led: BTreeMap<_, _> = reports.into_iter().map(|(_, key, report)| (key, report)).collect();
+        // A follower that cannot reach the store keeps all its segments, so its error matters too.
+        let mut followers = Vec::new();
+        for (key, p) in partitions().filter(|(key, _)| led.get(key).is_some_and(|led| led.remote_bytes >= 0))
+        {
+            let is_asked = |id: &&i32| **id != p.leader_id && !p.offline_replicas.contains(id);
+            followers.extend(p.replica_nodes.iter().filter(is_asked).map(|id| (*id, key.clone())));
+        }
+        for (broker, key, report) in ask(client, followers).await {
+            if let Some(leader) = led.get_mut(&key).filter(|leader| leader.tiering_error.is_empty())
+                && !report.tiering_error.is_empty()
+            {
+                leader.tiering_error = format!("broker {broker}: {}", report.tiering_error).into();
+            }
+        }
+        Storage(led)
+    }
+
+    /// The value of `dirty_bytes`, followed by those of `TIER_COLUMNS` if the topic is tiered.
+    pub(super) fn cells(&self, key: &NamedPartition) -> Vec<Value> {
+        let report = self.0.get(key);
+        let mut cells = vec![report.map(|report| report.dirty_bytes).filter(|bytes| *bytes >= 0).into()];
+        if let Some(ReplicaSize { local_bytes, tier: Some(tier) }) = report.map(ReplicaSize::of) {
+            cells.extend([local_bytes, tier.remote_bytes, tier.uncopied_bytes].map(Value::from));
+            cells.extend([tier.local_start.into(), tier.copied_end.into(), tier.error.into()]);
+        }
+        cells
+    }
+}
+
+async fn ask(
+    client: &Client,
+    replicas: Vec<(i32, NamedPartition)>,
+) -> Vec<(i32, NamedPartition, DescribeLogDirsPartition)> {
+    let mut by_broker: BTreeMap<i32, Vec<NamedPartition>> = BTreeMap::new();
+    for (broker, key) in replicas {
+        by_broker.entry(broker).or_default().push(key);
+    }
+    let mut reports = Vec::new();
+    for (broker, keys) in by_broker {
+        // A broker that hangs or has just failed must not block the command.
+        let Ok(response) = client.aside(log_dirs_with(client, broker, &keys)).await else { continue };
+        reports.extend(replicas_in(&response).map(|(key, report)| (broker, key, report.clone())));
+    }
+    reports
+}
