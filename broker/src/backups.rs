@@ -1,0 +1,167 @@
+//! Keeps the bucket sufficient to restore a topic or the cluster, and deletes the objects of deleted topics.
+//!
+//! ```text
+//!   leader of partition 0 of __consumer_offsets    topics and settings, topic entries, deleted topics
+//!   leader of any of its partitions                the committed offsets of that shard
+//! ```
+//!
+//! The topic id of `__consumer_offsets` is the cluster's *lineage*. It distinguishes the cluster from an earlier or
+//! later one with the same cluster id.
+//!
+//! **Invariant:** a broker never changes or deletes an object of another lineage.
+
+mod cluster_state;
+mod group_offsets;
+mod topic_dirs;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bucket::Bucket;
+use metadata::{ConfigResource, Image, Topic};
+use protocol::{InternalTopic, Str, Uuid};
+use tiered::backup::{Backup, BackupKeys, BackupWriter, ClusterState};
+use tiered::{Layout, RemoteError};
+
+use crate::cluster::auto_creation::{AutoCreation, Requester};
+use crate::group_coordinator::GroupCoordinator;
+use crate::replication::local_logs::LocalLogs;
+use topic_dirs::TopicDirs;
+
+const OFFSETS_TOPIC: &str = InternalTopic::ConsumerOffsets.name();
+/// The minimum pause between two rounds, so that many changes of topics share one.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// A leader reads its documents again after this time, and repairs those that were changed by hand.
+const MEMORY_MAX: Duration = Duration::from_secs(6 * 3600);
+
+/// The parts of the broker that backups use.
+pub(crate) struct BackupContext<'a> {
+    pub(crate) logs: &'a LocalLogs,
+    pub(crate) groups: &'a GroupCoordinator,
+    pub(crate) auto_creation: &'a Arc<AutoCreation>,
+    pub(crate) bucket: &'a Bucket,
+    pub(crate) layout: &'a Layout,
+}
+
+/// This broker's leadership of one partition of `__consumer_offsets`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Term {
+    lineage: Uuid,
+    partition: i32,
+    leader_epoch: i32,
+    /// Changes after `MEMORY_MAX`.
+    period: u64,
+}
+
+/// Runs until shutdown. Deleting many objects must not delay the backup of offsets, so the loops are independent.
+pub(crate) async fn run(context: &BackupContext<'_>) {
+    tokio::join!(keep_cluster(context), keep_offsets(context));
+}
+
+async fn keep_cluster(context: &BackupContext<'_>) {
+    let (clock, metadata) = (context.logs.host.clock(), &context.logs.metadata);
+    let mut memory: Option<(Term, BackupWriter<ClusterState>, TopicDirs)> = None;
+    let mut saving = Warning::new("cannot back up topics and settings");
+    let mut purging = Warning::new("cannot update or delete topics in the bucket");
+    let mut needs_lineage = false;
+    loop {
+        let image = metadata.applied();
+        // The need remains if the only tiered topic is deleted: its objects must be deleted too.
+        needs_lineage = lineage(&image).is_none()
+            && (needs_lineage || image.topics.iter().any(|topic| is_tiered(&image, topic)));
+        if needs_lineage {
+            context.auto_creation.start(&Requester::Broker, vec![Str::from_static(OFFSETS_TOPIC)]);
+        }
+        let term = context.term(&image, 0);
+        memory = memory.filter(|(earlier, ..)| Some(*earlier) == term);
+        if let Some(term) = term {
+            let new = || (term, BackupWriter::new(context.keys(term).cluster()), TopicDirs::default());
+            let (_, writer, dirs) = memory.get_or_insert_with(new);
+            let state = cluster_state::of(&image, context.logs.log_dirs.cluster_id.as_str());
+            saving.report(writer.save(context.bucket, context.backup(term, state)).await);
+            purging.report(dirs.update(context, &image, term).await);
+        }
+        let next = clock.now() + context.interval();
+        clock.sleep(PAUSE_MIN.min(context.interval())).await;
+        let leader_epoch = |image: &Image| context.term(image, 0).map(|term| term.leader_epoch);
+        let has_changed = |newer: &Arc<Image>| {
+            newer.topics.names() != image.topics.names()
+                || newer.topics.partition_count() != image.topics.partition_count()
+                || !Arc::ptr_eq(&newer.configs, &image.configs)
+                || leader_epoch(newer) != leader_epoch(&image)
+        };
+        metadata.wait_for(clock, next, has_changed).await;
+    }
+}
+
+async fn keep_offsets(context: &BackupContext<'_>) {
+    let mut writers = BTreeMap::new();
+    let mut saving = Warning::new("cannot back up the offsets of groups");
+    loop {
+        context.logs.host.clock().sleep(context.interval()).await;
+        let image = context.logs.metadata.applied();
+        let shards = context.groups.partitions().into_iter();
+        let terms: Vec<Term> = shards.filter_map(|shard| context.term(&image, shard)).collect();
+        writers.retain(|term, _| terms.contains(term));
+        let mut result = Ok(());
+        for term in terms {
+            let new = || BackupWriter::new(context.keys(term).offsets(term.partition));
+            result =
+                result.and(group_offsets::save(context, term, writers.entry(term).or_insert_with(new)).await);
+        }
+        saving.report(result);
+    }
+}
+
+fn lineage(image: &Image) -> Option<Uuid> {
+    image.topics.id(OFFSETS_TOPIC)
+}
+
+fn is_tiered(image: &Image, topic: &Topic) -> bool {
+    let value = image.configs.value(&ConfigResource::topic(&topic.name), "remote.storage.enable");
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+impl BackupContext<'_> {
+    fn interval(&self) -> Duration {
+        Duration::from_millis(self.logs.config.server.long("weir.remote.backup.interval.ms").unsigned_abs())
+    }
+
+    /// None unless this broker leads the partition.
+    fn term(&self, image: &Image, partition: i32) -> Option<Term> {
+        let lineage = lineage(image)?;
+        let led =
+            image.topics.partition(lineage, partition).filter(|p| p.leader == self.logs.config.node_id)?;
+        let period = self.logs.host.clock().now().since_start().as_secs() / MEMORY_MAX.as_secs();
+        Some(Term { lineage, partition, leader_epoch: led.leader_epoch, period })
+    }
+
+    fn keys(&self, term: Term) -> BackupKeys {
+        BackupKeys::new(self.layout, &term.lineage.to_string())
+    }
+
+    fn backup<S>(&self, term: Term, state: S) -> Backup<S> {
+        Backup { leader_epoch: term.leader_epoch, written_ms: self.logs.host.clock().wall_ms(), state }
+    }
+}
+
+/// Logs the failure of a repeated task once, until the task succeeds or fails for another reason.
+struct Warning {
+    what: &'static str,
+    last: Option<RemoteError>,
+}
+
+impl Warning {
+    fn new(what: &'static str) -> Warning {
+        Warning { what, last: None }
+    }
+
+    fn report(&mut self, result: Result<(), RemoteError>) {
+        let error = result.err();
+        if let Some(error) = error.as_ref().filter(|error| self.last.as_ref() != Some(error)) {
+            tracing::warn!("{}: {error}", self.what);
+        }
+        self.last = error;
+    }
+}

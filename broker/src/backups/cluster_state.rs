@@ -1,0 +1,68 @@
+//! Selects the metadata that the backup of a cluster contains.
+
+use metadata::config_layers::definition_of;
+use metadata::configs::Values;
+use metadata::{ConfigResource, Image, ResourceType, Topic};
+use protocol::InternalTopic;
+use tiered::TopicEntry;
+use tiered::backup::{ClusterState, SavedTopic, Settings};
+
+use crate::tiering::topic_entry;
+
+pub(super) fn of(image: &Image, cluster_id: &str) -> ClusterState {
+    let topics = image.topics.iter().filter(|topic| InternalTopic::of(&topic.name).is_none());
+    let groups = image.configs.iter().filter(|(resource, _)| resource.kind == ResourceType::GROUP);
+    let defaults = image.configs.values(&ConfigResource::cluster_default());
+    let mut configs = defaults.map(|values| settings(values)).unwrap_or_default();
+    // A setting without a definition may be a secret, such as the parameter of a config provider.
+    configs.retain(|name, _| definition_of(name).is_some_and(|definition| !definition.is_sensitive()));
+    ClusterState {
+        cluster_id: cluster_id.to_owned(),
+        topics: topics.map(|topic| saved(image, topic)).collect(),
+        configs,
+        group_configs: groups.map(|(group, values)| (group.name.to_string(), settings(values))).collect(),
+    }
+}
+
+fn saved(image: &Image, topic: &Topic) -> SavedTopic {
+    let TopicEntry { name, partitions, replication_factor, configs, .. } = topic_entry(image, topic);
+    SavedTopic { name, id: topic.id.to_string(), partitions, replication_factor, configs }
+}
+
+fn settings(values: &Values) -> Settings {
+    values.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::Record;
+    use protocol::messages::ConfigRecord;
+
+    use super::*;
+
+    #[test]
+    fn a_backup_has_no_secrets_and_no_settings_of_single_brokers() {
+        let set = |kind: ResourceType, resource: &str, name: &str| {
+            Record::from(ConfigRecord {
+                resource_type: kind.0,
+                resource_name: resource.into(),
+                name: name.into(),
+                value: Some("1".into()),
+                ..Default::default()
+            })
+        };
+        let image = Image::default().with(&[
+            set(ResourceType::BROKER, "", "log.retention.ms"),
+            set(ResourceType::BROKER, "", "listener.name.a.ssl.key.password"),
+            set(ResourceType::BROKER, "", "listener.name.a.plain.sasl.jaas.config"),
+            set(ResourceType::BROKER, "", "config.providers.vault.param.token"),
+            set(ResourceType::BROKER, "1", "log.retention.bytes"),
+            set(ResourceType::MIRROR, "m", "sasl.jaas.config"),
+            set(ResourceType::GROUP, "g", "consumer.session.timeout.ms"),
+        ]);
+        let one = |name: &str| Settings::from([(name.to_owned(), "1".to_owned())]);
+        let state = of(&image, "c");
+        assert_eq!(state.configs, one("log.retention.ms"));
+        assert_eq!(state.group_configs, [("g".to_owned(), one("consumer.session.timeout.ms"))].into());
+    }
+}
