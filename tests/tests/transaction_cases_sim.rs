@@ -141,6 +141,33 @@ fn sim_leader_aborts_a_hanging_transaction_when_it_is_late() {
 }
 
 #[test]
+fn sim_leader_ends_all_hanging_transactions_although_other_partitions_cannot_commit() {
+    let settings = &[UNVERIFIED, ("replica.lag.time.max.ms", "600000")];
+    simulate(Layout { settings, ..Layout::default() }, |case| async move {
+        let stuck: [&str; 12] = std::array::from_fn(|number| &*format!("stuck-{number}").leak());
+        case.place("b", &[12]).await;
+        for topic in stuck {
+            case.create(topic, 12).await;
+            case.place(topic, &[12, 13]).await;
+        }
+        for id in ["first", "second", "third"] {
+            let mut producer = case.producer(id, Library::Librdkafka).await;
+            for topic in stuck.into_iter().chain(["a", "b"]) {
+                producer.produce(topic, &record(id)).await.unwrap();
+            }
+        }
+        case.open("behind", Library::Java).await.end(true).await.unwrap();
+        case.sleep(LATE_S - 10).await;
+        case.cluster.world.partition(case.cluster.machine(12), case.cluster.machine(13));
+        // The next check starts within 40 s, and waits 10 s for the markers that cannot be committed.
+        case.sleep(55).await;
+        for topic in ["a", "b"] {
+            assert_eq!(case.read(topic).await, ["behind"]);
+        }
+    });
+}
+
+#[test]
 fn sim_leader_keeps_a_hanging_transaction_if_aborts_are_disabled() {
     let settings = &[UNVERIFIED, ("weir.transaction.abort.hanging.enable", "false")];
     simulate(Layout { settings, ..Layout::default() }, |case| async move {

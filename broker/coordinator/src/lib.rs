@@ -40,6 +40,7 @@ pub use groups::turn::Deadline;
 pub use machine::{Effects, Entry, Machine, Moment, Producer, Response, Ticket};
 pub use timers::Timers;
 pub use transactions::config::TransactionConfig;
+pub use transactions::ending::Ending;
 pub use transactions::operation::{Markers, TransactionOperation, TransactionRefusal};
 pub use transactions::shard::TransactionShard;
 pub use transactions::transaction::is_transaction_state;

@@ -8,16 +8,16 @@
 
 use std::collections::BTreeSet;
 
+use coordinator::Ending;
 use metadata::mirrors::TOPIC_MIRROR;
 use protocol::Str;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_producers_response::ProducerState;
-use protocol::messages::describe_transactions_response::TransactionState;
 use wire::client::NamedPartition;
 
+use super::coordinators;
 use super::open::{self, OpenTransactions};
-use super::{OPEN_STATES, coordinators};
 use crate::client::{Client, in_words, told, topic_and_partitions};
 use crate::configs::{EntityKind, type_of};
 
@@ -113,19 +113,13 @@ async fn examine(
         let (partition, _) = key;
         let (status, state) = match states.get(&producer.producer_id) {
             _ if copies.contains(&partition.0) => (Status::Mirrored, None),
-            Some(state) if will_end(state, &partition) => (Status::Active, Some(state)),
+            Some(state) if Ending::of(state, &partition).is_some() => (Status::Active, Some(state)),
             state => (Status::Hanging, state),
         };
         let owner = state.map(|state| (state.transactional_id.clone(), state.producer_epoch));
         findings.push(Finding { partition, producer, status, owner });
     }
     Ok(findings)
-}
-
-/// Whether the coordinator has yet to write a marker to the partition.
-fn will_end(state: &TransactionState, (topic, index): &NamedPartition) -> bool {
-    OPEN_STATES.contains(&state.transaction_state.as_str())
-        && state.topics.iter().any(|t| t.topic == *topic && t.partitions.contains(index))
 }
 
 /// Those of the topics that a mirror writes.
