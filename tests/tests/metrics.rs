@@ -105,6 +105,36 @@ const ASKED_FOR: &[&str] = &[
     "process_start_time_seconds",
 ];
 
+/// Series of transactions, share groups and streams groups that the JMX exporter shows for Kafka 4.4.0.
+const EXPORTED_BY_KAFKA: &[&str] = &[
+    "kafka_coordinator_transaction_transactionmarkerchannelmanager_unknowndestinationqueuesize",
+    "kafka_server_addpartitionstotxnmanager_verificationtimems{quantile=\"0.99\"}",
+    "kafka_server_replicamanager_partitionswithlatetransactionscount",
+    "kafka_server_replicamanager_produceridcount",
+    "kafka_server_transaction_coordinator_metrics_partition_load_time_avg",
+    "kafka_server_transaction_coordinator_metrics_partition_load_time_max",
+    "kafka_server_brokertopicmetrics_totalsharefetchrequests_total",
+    "kafka_server_brokertopicmetrics_failedsharefetchrequests_total",
+    "kafka_server_brokertopicmetrics_totalshareacknowledgementrequests_total",
+    "kafka_server_brokertopicmetrics_failedshareacknowledgementrequests_total",
+    "kafka_server_sharegroupmetrics_partitionloadtimems{quantile=\"0.99\"}",
+    "kafka_server_sharegroupmetrics_recordacknowledgements_total{ackType=\"Accept\"}",
+    "kafka_server_sharesessioncache_sharepartitionscount",
+    "kafka_server_sharesessioncache_sharesessionevictions_total",
+    "kafka_server_sharesessioncache_sharesessionscount",
+    "kafka_server_share_coordinator_metrics_partition_load_time_avg",
+    "kafka_server_share_coordinator_metrics_partition_load_time_max",
+    "kafka_server_share_coordinator_metrics_write_latency_avg",
+    "kafka_server_share_coordinator_metrics_write_latency_max",
+    "kafka_server_share_coordinator_metrics_write_total",
+    "kafka_server_group_coordinator_metrics_protocol_share_group_count",
+    "kafka_server_group_coordinator_metrics_state_stable_share_group_count",
+    "kafka_server_group_coordinator_metrics_share_group_rebalance_count",
+    "kafka_server_group_coordinator_metrics_protocol_streams_group_count",
+    "kafka_server_group_coordinator_metrics_state_notready_streams_group_count",
+    "kafka_server_group_coordinator_metrics_streams_group_rebalance_count",
+];
+
 #[test]
 fn dashboards_find_every_name_that_they_ask_for() {
     let node = Node::start(&[]);
@@ -115,7 +145,7 @@ fn dashboards_find_every_name_that_they_ask_for() {
     produce.env("WEIR_BOOTSTRAP", node.bootstrap()).args(["produce", "t"]);
     runtimes::run(produce, b"a\nb\n");
     let text = scrape(&node);
-    for series in ASKED_FOR {
+    for series in ASKED_FOR.iter().chain(EXPORTED_BY_KAFKA) {
         assert!(value(&text, series).is_some(), "{series} is missing in\n{text}");
     }
     assert_eq!(value(&text, "kafka_server_brokertopicmetrics_messagesin_total{topic=\"t\"}"), Some(2.0));

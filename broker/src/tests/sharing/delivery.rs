@@ -26,6 +26,11 @@ fn a_waiting_fetch_ends_on_an_append_a_release_or_a_lock_time_out() {
         assert_eq!(value(&share.rig.broker, timed_out).await, Some(1.0));
         let renewed = r#"kafka_server_sharegroupmetrics_recordacknowledgements_total{ackType="Renew"}"#;
         assert_eq!(value(&share.rig.broker, renewed).await, Some(1.0));
+        let in_flight =
+            r#"kafka_server_sharepartitionmetrics_inflightmessagecount{group="g",partition="0",topic="t"}"#;
+        assert_eq!(value(&share.rig.broker, in_flight).await, Some(3.0));
+        let sessions = "kafka_server_sharesessioncache_sharesessionscount";
+        assert_eq!(value(&share.rig.broker, sessions).await, Some(2.0));
     });
 }
 
