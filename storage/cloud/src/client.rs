@@ -1,0 +1,259 @@
+//! Builds the client for S3, Google Cloud Storage or Azure, and selects its credentials.
+//!
+//! **Invariant:** the library asks the instance metadata service whenever it gets no credentials. Each builder here
+//! therefore passes credentials or calls `Inputs::instance_metadata`, which fails unless the setting allows it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
+
+use crate::StoreSettings;
+use crate::failure::Explainer;
+use crate::location::{BucketLocation, Endpoint, Service, is_name};
+use crate::transport::Transport;
+use crate::variables::Variables;
+
+const FILE: &str = "weir.remote.storage.credentials.file";
+const ENDPOINT: &str = "weir.remote.storage.endpoint";
+
+/// Callers repeat failed operations, so the library only bridges a closed connection or a short overload.
+const RETRY: RetryConfig = RetryConfig {
+    backoff: BackoffConfig {
+        init_backoff: Duration::from_millis(100),
+        max_backoff: Duration::from_secs(1),
+        base: 3.0,
+    },
+    max_retries: 3,
+    retry_timeout: Duration::from_secs(10),
+};
+
+const AWS_KEYS: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
+
+/// The kinds of credentials for S3, in order of precedence: required variables, optional ones, and a name for messages.
+const AWS_CREDENTIALS: [(&[&str], &[&str], &str); 4] = [
+    (&AWS_KEYS, &["AWS_SESSION_TOKEN"], "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
+    (
+        &["AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE"],
+        &["AWS_ROLE_SESSION_NAME", "AWS_ENDPOINT_URL_STS"],
+        "AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE",
+    ),
+    (
+        &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+        &[],
+        "the pod identity of the service account",
+    ),
+    (&["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"], &[], "the role of the ECS task"),
+];
+
+/// The same for Azure, with the library's name for each kind.
+const AZURE_CREDENTIALS: [(&[&str], &str, &str); 6] = [
+    (&["AZURE_STORAGE_ACCOUNT_KEY"], "access_key", "AZURE_STORAGE_ACCOUNT_KEY"),
+    (&["AZURE_STORAGE_ACCESS_KEY"], "access_key", "AZURE_STORAGE_ACCESS_KEY"),
+    (&["AZURE_STORAGE_SAS_TOKEN"], "sas_token", "AZURE_STORAGE_SAS_TOKEN"),
+    (&["AZURE_STORAGE_SAS_KEY"], "sas_token", "AZURE_STORAGE_SAS_KEY"),
+    (&["AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_CLIENT_SECRET"], "client_secret", "AZURE_CLIENT_SECRET"),
+    (
+        &["AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_FEDERATED_TOKEN_FILE"],
+        "workload_identity",
+        "AZURE_CLIENT_ID and AZURE_FEDERATED_TOKEN_FILE",
+    ),
+];
+
+pub(crate) struct Client {
+    pub(crate) store: Arc<dyn ObjectStore>,
+    pub(crate) explainer: Explainer,
+}
+
+/// Everything that a client is built from, except for the content of the credentials file.
+pub(crate) struct Inputs {
+    pub(crate) settings: StoreSettings,
+    pub(crate) location: BucketLocation,
+    pub(crate) environment: Variables,
+}
+
+/// A client, its endpoint, and the name of its credentials.
+type Built = (Arc<dyn ObjectStore>, Endpoint, &'static str);
+
+impl Inputs {
+    /// None if the setting is not set.
+    pub(crate) fn read_file(&self) -> Result<Option<String>, String> {
+        let path = &self.settings.credentials_file;
+        let text = (!path.is_empty()).then(|| std::fs::read_to_string(path)).transpose();
+        // The value is not repeated: an operator may have set it to the key itself.
+        text.map_err(|e| format!("cannot read the file in {FILE} ({e}): correct its path or its permissions"))
+    }
+
+    /// If there is a credentials file, credentials in the environment are ignored.
+    pub(crate) fn build(&self, file: Option<&str>) -> Result<Client, String> {
+        let profile = self.environment.get("AWS_PROFILE").unwrap_or("default");
+        let variables = file.map_or_else(|| self.environment.clone(), |text| Variables::parse(text, profile));
+        let (store, endpoint, credentials) = match self.location.service {
+            Service::S3 => self.s3(&variables)?,
+            Service::Google => self.google(file)?,
+            Service::Azure => self.azure(&variables)?,
+        };
+        let explainer = Explainer {
+            location: self.location.to_string(),
+            endpoint: endpoint.to_string(),
+            credentials: if file.is_some() { FILE } else { credentials },
+            secrets: variables.secrets(),
+        };
+        Ok(Client { store, explainer })
+    }
+
+    /// The last resort. `remedy` names the usual credentials of the service.
+    fn instance_metadata(&self, remedy: &str) -> Result<&'static str, String> {
+        let location = &self.location;
+        if !self.settings.credentials_file.is_empty() {
+            Err(format!("the file in {FILE} has no credentials for {location}: it must set {remedy}"))
+        } else if self.settings.uses_instance_metadata {
+            Ok("the role of this machine (weir.remote.storage.instance.metadata.enable)")
+        } else {
+            Err(format!(
+                "there are no credentials for {location}: set {remedy} in the environment, or set {FILE}, or set \
+                 weir.remote.storage.instance.metadata.enable=true to use the role of this machine"
+            ))
+        }
+    }
+
+    /// The endpoint of the setting, or else of the first of these variables.
+    fn endpoint(&self, variables: &[&str]) -> Result<Option<Endpoint>, String> {
+        let setting = Some((self.settings.endpoint.as_str(), ENDPOINT)).filter(|(text, _)| !text.is_empty());
+        let found =
+            setting.or_else(|| variables.iter().find_map(|name| Some((self.environment.get(name)?, *name))));
+        found.map(|(text, source)| Endpoint::parse(text, source)).transpose()
+    }
+
+    fn s3(&self, variables: &Variables) -> Result<Built, String> {
+        let (bucket, environment) = (&self.location.bucket, &self.environment);
+        let region = Some(self.settings.region.as_str()).filter(|it| !it.is_empty());
+        let region =
+            region.or(environment.first(&["AWS_REGION", "AWS_DEFAULT_REGION"])).unwrap_or("us-east-1");
+        if !is_name(region) {
+            return Err(
+                "weir.remote.storage.region or AWS_REGION is not valid: use a name like eu-west-1".to_owned()
+            );
+        }
+        let (server, has_bucket_in_host) = match self
+            .endpoint(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])?
+        {
+            Some(it) => (it.to_string(), environment.get("AWS_VIRTUAL_HOSTED_STYLE_REQUEST") == Some("true")),
+            // Amazon's certificates do not match a bucket name with dots.
+            None => (format!("https://s3.{region}.amazonaws.com"), !bucket.contains(['.', '_'])),
+        };
+        let server =
+            if has_bucket_in_host { server.replacen("://", &format!("://{bucket}."), 1) } else { server };
+        let endpoint = Endpoint::parse(&server, ENDPOINT)?;
+        let mut builder = AmazonS3Builder::new()
+            .with_bucket_name(bucket)
+            .with_region(region)
+            .with_endpoint(server)
+            .with_virtual_hosted_style_request(has_bucket_in_host)
+            .with_client_options(options())
+            .with_retry(RETRY)
+            .with_http_connector(Transport::new(endpoint.clone(), environment.get("AWS_CA_BUNDLE"))?);
+        if variables.first(&AWS_KEYS).is_some() && !variables.has_all(&AWS_KEYS) {
+            return Err(format!(
+                "the credentials for {} are incomplete: set {}",
+                self.location, AWS_CREDENTIALS[0].2
+            ));
+        }
+        let (required, optional, name) = match AWS_CREDENTIALS.iter().find(|kind| variables.has_all(kind.0)) {
+            Some(kind) => *kind,
+            None => (&[][..], &[][..], self.instance_metadata(AWS_CREDENTIALS[0].2)?),
+        };
+        let encryption = configured(environment, &["AWS_SERVER_SIDE_ENCRYPTION", "AWS_SSE_KMS_KEY_ID"])?;
+        for (key, value) in [configured(variables, &[required, optional].concat())?, encryption].concat() {
+            builder = builder.with_config(key, value);
+        }
+        let invalid =
+            |_| "AWS_SERVER_SIDE_ENCRYPTION is not valid: use AES256, aws:kms or aws:kms:dsse".to_owned();
+        Ok((Arc::new(builder.build().map_err(invalid)?), endpoint, name))
+    }
+
+    fn google(&self, file: Option<&str>) -> Result<Built, String> {
+        const VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
+        let default = || Endpoint::parse("https://storage.googleapis.com", ENDPOINT);
+        let endpoint = self.endpoint(&[])?.map_or_else(default, Ok)?;
+        let builder = GoogleCloudStorageBuilder::new()
+            .with_bucket_name(&self.location.bucket)
+            .with_base_url(&endpoint.to_string())
+            .with_client_options(options())
+            .with_retry(RETRY)
+            .with_http_connector(Transport::new(endpoint.clone(), None)?);
+        let key = self.environment.get("GOOGLE_SERVICE_ACCOUNT_KEY");
+        let (builder, name) = match (file, key, self.environment.get(VARIABLE)) {
+            (Some(key), ..) => (builder.with_service_account_key(key), FILE),
+            (None, Some(key), _) => (builder.with_service_account_key(key), "GOOGLE_SERVICE_ACCOUNT_KEY"),
+            (None, None, Some(path)) => (builder.with_application_credentials(path), VARIABLE),
+            (None, None, None) => (builder, self.instance_metadata(VARIABLE)?),
+        };
+        // The library's error can quote the key.
+        let invalid =
+            |_| format!("cannot read a key from {name}: provide the JSON key of a Google service account");
+        Ok((Arc::new(builder.build().map_err(invalid)?), endpoint, name))
+    }
+
+    fn azure(&self, variables: &Variables) -> Result<Built, String> {
+        const ACCOUNT: [&str; 2] = ["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT"];
+        let endpoint = self.endpoint(&[])?;
+        // An emulator has the account in the path.
+        let of_endpoint =
+            endpoint.as_ref().map(|it| it.host().split_once(".blob.").map_or(it.path(), |it| it.0));
+        let account = variables.first(&ACCOUNT).or(self.environment.first(&ACCOUNT)).or(of_endpoint);
+        let account = account.filter(|name| is_name(name)).map(str::to_owned).ok_or_else(|| {
+            format!(
+                "the storage account of {} is unknown: set {ENDPOINT} to https://ACCOUNT.blob.core.windows.net, or set \
+                 AZURE_STORAGE_ACCOUNT_NAME",
+                self.location
+            )
+        })?;
+        let default = || Endpoint::parse(&format!("https://{account}.blob.core.windows.net"), ENDPOINT);
+        let endpoint = endpoint.map_or_else(default, Ok)?;
+        let (required, kind, name) = match AZURE_CREDENTIALS.iter().find(|kind| variables.has_all(kind.0)) {
+            Some(kind) => *kind,
+            None => (
+                &["AZURE_CLIENT_ID"][..],
+                "managed_identity",
+                self.instance_metadata(AZURE_CREDENTIALS[0].2)?,
+            ),
+        };
+        let mut builder = MicrosoftAzureBuilder::new()
+            .with_account(account)
+            .with_container_name(&self.location.bucket)
+            .with_endpoint(endpoint.to_string())
+            .with_config(AzureConfigKey::CredentialType, kind)
+            .with_client_options(options())
+            .with_retry(RETRY)
+            .with_http_connector(Transport::new(endpoint.clone(), None)?);
+        for (key, value) in configured(variables, &[required, &["AZURE_AUTHORITY_HOST"]].concat())? {
+            builder = builder.with_config(key, value);
+        }
+        let invalid = |_| format!("{name} is malformed: copy it again from the storage account");
+        Ok((Arc::new(builder.build().map_err(invalid)?), endpoint, name))
+    }
+}
+
+fn options() -> ClientOptions {
+    ClientOptions::new().with_allow_http(true).with_default_content_type("application/octet-stream")
+}
+
+/// The library's keys and the values of those variables that are set. The library panics if a value cannot be a header.
+fn configured<K: std::str::FromStr>(
+    variables: &Variables,
+    names: &[&str],
+) -> Result<Vec<(K, String)>, String> {
+    let set = names.iter().filter_map(|name| Some((name, variables.get(name)?)));
+    set.map(|(name, value)| {
+        let key = name.to_lowercase().parse().ok().expect("the library knows the variables in this file");
+        match name.ends_with("_FILE") || value.chars().all(|c| c.is_ascii_graphic()) {
+            true => Ok((key, value.to_owned())),
+            false => Err(format!("{name} contains a space or another invalid character: correct it")),
+        }
+    })
+    .collect()
+}

@@ -1,0 +1,82 @@
+//! The real object stores: S3 and compatible stores, Google Cloud Storage, Azure Blob Storage, and a directory.
+//!
+//! **Invariant:** no error, log line or `Debug` output contains credentials. A store that cannot be found never looks
+//! like an empty store.
+// Simulations use another store, so this crate uses the machine directly.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+
+mod client;
+mod directory;
+mod failure;
+mod location;
+mod multipart;
+mod probe;
+mod remote;
+mod threads;
+mod transport;
+mod variables;
+
+use std::sync::Arc;
+
+use bucket::{Bucket, ObjectStore, StoreError};
+use host::Host;
+
+use crate::client::Inputs;
+use crate::directory::Directory;
+use crate::location::Location;
+use crate::remote::Remote;
+use crate::variables::Variables;
+
+/// The stores' own objects in the root begin with this. Listings leave them out.
+const OWN_PREFIX: &str = ".weir-";
+/// An object that was replaced by hand must not exhaust the memory.
+const WHOLE_OBJECT_BYTES_MAX: u64 = 1 << 30;
+
+/// The settings `weir.remote.storage.*`. An empty text means that the setting is not set.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct StoreSettings {
+    pub url: String,
+    pub endpoint: String,
+    pub region: String,
+    pub credentials_file: String,
+    pub uses_instance_metadata: bool,
+}
+
+impl std::fmt::Debug for StoreSettings {
+    /// Until `open` has checked them, the values may contain credentials.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StoreSettings").finish_non_exhaustive()
+    }
+}
+
+/// Checks the settings and reads the credentials. It sends no request and does not access a `file://` directory.
+pub fn open(settings: &StoreSettings, host: &Host) -> Result<Bucket, String> {
+    open_with(settings, Variables::of_process(), host)
+}
+
+/// Checks what it can without credentials, for a machine that does not have them yet.
+pub fn check_without_credentials(settings: &StoreSettings) -> Result<(), String> {
+    Location::parse(&settings.url)?;
+    if !settings.endpoint.is_empty() {
+        location::Endpoint::parse(&settings.endpoint, "weir.remote.storage.endpoint")?;
+    }
+    Ok(())
+}
+
+fn open_with(settings: &StoreSettings, environment: Variables, host: &Host) -> Result<Bucket, String> {
+    let entropy = host.entropy().clone();
+    let store: Arc<dyn ObjectStore> = match Location::parse(&settings.url)? {
+        Location::Directory(root) => Arc::new(Directory::new(root, entropy)?),
+        Location::Bucket(location) => {
+            Arc::new(Remote::new(Inputs { settings: settings.clone(), location, environment }, entropy)?)
+        }
+    };
+    Ok(Bucket::new(store, host.clock().clone()))
+}
+
+fn incomplete(key: &str) -> StoreError {
+    StoreError::Failed(format!("the upload of {key} cannot continue, because an earlier write failed"))
+}
+
+#[cfg(test)]
+mod tests;
