@@ -138,11 +138,15 @@ impl Manifest {
     /// If records are in neither tier. The bucket may be the wrong one, so only an operator may give them up.
     pub fn reconcile(&mut self, log: &LocalView, now_ms: i64) -> Result<(), RemoteError> {
         let common_end = self.common_end(&log.epochs, log.end);
-        if common_end < self.end() {
+        let diverges = common_end < self.end();
+        if diverges {
             self.abandon_from(common_end, now_ms);
         }
-        if self.segments.is_empty() {
-            // No epoch shows that the local records below this log start are those that were deleted.
+        let last_deleted = epoch_before(&log.epochs, self.log_start);
+        let is_rewritten = last_deleted.is_some_and(|(epoch, _)| epoch > self.leader_epoch);
+        if self.segments.is_empty() && (diverges || is_rewritten) {
+            // The local records below this log start are not those that were deleted. In all other cases the log start
+            // must stay, because followers may have deleted their segments below it.
             self.log_start = self.log_start.min(log.local_start);
         }
         self.advance_start(log.log_start);

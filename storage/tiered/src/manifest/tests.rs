@@ -61,6 +61,12 @@ fn the_log_start_of_an_abandoned_history_deletes_no_new_records() {
 }
 
 #[test]
+fn a_new_leader_adopts_the_log_start_of_a_manifest_without_segments() {
+    let emptied = Manifest { leader_epoch: 2, log_start: 330, ..Manifest::default() };
+    assert_eq!(reconciled(emptied.clone(), [0, 310, 400], &[(0, 0), (2, 150), (3, 380)]), Ok(emptied));
+}
+
+#[test]
 fn records_in_neither_tier_are_an_error_until_an_operator_deletes_them() {
     let epochs = [(0, 0), (2, 150)];
     assert_eq!(
