@@ -45,7 +45,7 @@ pub(crate) async fn run(logs: &LocalLogs, link: &ControllerLink) {
     loop {
         let image = logs.metadata.applied();
         let is_short = logs.log_dirs.all().any(|dir| dir.is_usable() && dir.room.is_short());
-        store.maintain(limits(logs, &image, is_short));
+        store.maintain(limits(logs, &image, is_short, store.cached_bytes()));
         let became_short = !std::mem::replace(&mut was_short, is_short) && is_short;
         if searched.replace(image.end_offset) != Some(image.end_offset) || became_short {
             for partition in logs.replicas.all().into_iter().filter(|p| needs_rounds(logs, p, &image)) {
@@ -85,9 +85,11 @@ fn needs_rounds(logs: &LocalLogs, partition: &Partition, image: &Image) -> bool 
     (is_tiered || partition.awaits_manifest()) && !partition.is_retired()
 }
 
-fn limits(logs: &LocalLogs, image: &Image, is_short: bool) -> TransferLimits {
+fn limits(logs: &LocalLogs, image: &Image, is_short: bool, cached_bytes: u64) -> TransferLimits {
     let limit = |name| unsigned(logs, image, name);
-    let cache_bytes = limit("weir.remote.cache.bytes");
+    let usable = logs.log_dirs.all().filter(|dir| dir.is_usable());
+    let affordable = usable.filter_map(|dir| dir.room.cache_bytes_max(cached_bytes));
+    let cache_bytes = affordable.fold(limit("weir.remote.cache.bytes"), u64::min);
     TransferLimits {
         cache_bytes: if is_short { cache_bytes.min(SMALL_CACHE_BYTES) } else { cache_bytes },
         copy_bytes_per_second: limit("remote.log.manager.copy.max.bytes.per.second"),

@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 pub struct FreeSpace {
     is_short: AtomicBool,
     free_bytes: AtomicU64,
+    reserve_bytes: AtomicU64,
     became_short: Notify,
 }
 
@@ -28,6 +29,14 @@ impl FreeSpace {
     /// The value of the last measurement.
     pub fn free_bytes(&self) -> u64 {
         self.free_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The size up to which a cache of `cached_bytes` may grow without making space low: half of what it could use,
+    /// or a small part of the reserve. None before the first measurement.
+    pub fn cache_bytes_max(&self, cached_bytes: u64) -> Option<u64> {
+        let (free, reserve) = (self.free_bytes(), self.reserve_bytes.load(Ordering::Relaxed));
+        let usable = free.saturating_add(cached_bytes).saturating_sub(reserve);
+        (free > 0).then_some((usable / 2).max(reserve / 8))
     }
 
     /// Waits until space is low.
@@ -42,6 +51,7 @@ impl FreeSpace {
         let was_short = self.is_short();
         let is_short = free_bytes < if was_short { reserve.saturating_add(reserve / 4) } else { reserve };
         self.free_bytes.store(free_bytes, Ordering::Relaxed);
+        self.reserve_bytes.store(reserve, Ordering::Relaxed);
         self.is_short.store(is_short, Ordering::Release);
         if is_short && !was_short {
             self.became_short.notify_waiters();
