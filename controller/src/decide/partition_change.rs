@@ -197,7 +197,9 @@ impl<'a> Change<'a> {
 
     /// Whether the broker is live and the replica's directory is online.
     fn is_acceptable(&self, id: i32) -> bool {
-        let directory = self.partition.directory(id);
+        // A sole replica that was recreated on a new disk may lead as soon as it reports its directory.
+        let reported = self.directories.iter().find(|(of, _)| *of == id && self.replicas == [id]);
+        let directory = reported.map(|(_, directory)| *directory).or(self.partition.directory(id));
         let broker = self.context.image.cluster.broker(id);
         (self.is_live)(id)
             && broker.zip(directory).is_some_and(|(b, directory)| b.has_online_directory(directory))
