@@ -2,6 +2,7 @@
 //!
 //!     c1 c2 c3      controllers, each a simulated machine with its own disk
 //!     b11 b12 b13   brokers
+//!     store         the object store, if `Layout::settings` enables tiered storage
 //!     driver        the clients, which have no faults
 //!
 //! The clients record acknowledgements in `Promises`. The invariants compare them with the cluster state during the run
@@ -19,6 +20,7 @@ pub mod security;
 pub mod seeds;
 pub mod shares;
 pub mod streams;
+pub mod tiered;
 pub mod topics;
 pub mod transactions;
 pub mod voters;
@@ -29,6 +31,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use broker::{Broker, BrokerConfig, ControllerEndpoints};
+use bucket::sim::SimStore;
 use controller::raft::types::{RaftId, Voter};
 use controller::{Active, Committed, Controller, ControllerConfig, Joining, KvKind, Listen, format};
 use host::sim::{CrashKind, Node, World};
@@ -119,6 +122,8 @@ struct Running {
     newest: Option<Committed>,
     /// The newest (term, node) that a controller claimed.
     active: Option<(i32, i32)>,
+    /// Brokers that are configured with another store than the cluster's.
+    stores: BTreeMap<i32, SimStore>,
 }
 
 /// Lets clients look up leader epochs that responses do not contain.
@@ -142,6 +147,7 @@ pub struct Cluster {
     pub brokers: Vec<(i32, Node)>,
     pub active_log: ActiveLog,
     pub layout: Layout,
+    pub store: SimStore,
     running: Arc<Mutex<Running>>,
     broken: Broken,
 }
@@ -158,7 +164,8 @@ impl Cluster {
             brokers.iter().for_each(|(_, machine)| machine.keep_cache());
         }
         let (active_log, running) = Default::default();
-        let cluster = Cluster { world, controllers, brokers, active_log, layout, running, broken };
+        let store = SimStore::new(seed);
+        let cluster = Cluster { world, controllers, brokers, active_log, layout, store, running, broken };
         if layout.changes_voters {
             cluster.format_first_voters();
         }
@@ -269,6 +276,7 @@ impl Cluster {
         };
         let min_isr = (Str::from("min.insync.replicas"), Str::from("2"));
         let secured = self.layout.is_secured.then(security::properties).into_iter().flatten();
+        let tiered = self.is_tiered().then(|| (Str::from(tiered::ENABLED.0), Str::from(tiered::ENABLED.1)));
         let config = ControllerConfig {
             node_id: id,
             voters: if self.layout.changes_voters { Vec::new() } else { self.voters() },
@@ -277,7 +285,7 @@ impl Cluster {
             metadata_dir: PathBuf::from(METADATA_DIR),
             cluster_id: Some(CLUSTER_ID.into()),
             session_timeout: SESSION_TIMEOUT,
-            properties: std::iter::once(min_isr).chain(secured).collect(),
+            properties: std::iter::once(min_isr).chain(secured).chain(tiered).collect(),
             text_fetcher: None,
             auditor: None,
             kv: KvKind::Journal,
@@ -344,6 +352,8 @@ impl Cluster {
         };
         let endpoints = self.voters().iter().fold(ControllerEndpoints::default(), endpoint);
         let host = self.machine(id).host();
+        let store = self.running().stores.get(&id).unwrap_or(&self.store).clone();
+        config.bucket = self.is_tiered().then(|| store.bucket_of(id, &host));
         let (inner, running) = (host.clone(), Arc::clone(&self.running));
         drop(host.spawn("broker", async move {
             let lock = || running.lock().unwrap_or_else(PoisonError::into_inner);
@@ -355,6 +365,27 @@ impl Cluster {
             let why = broker.failed().await;
             lock().failed.push((id, why));
         }));
+    }
+
+    fn is_tiered(&self) -> bool {
+        self.layout.settings.contains(&tiered::ENABLED)
+    }
+
+    /// Selects the store that a broker uses from its next start on.
+    pub fn use_store(&self, broker: i32, store: SimStore) {
+        self.running().stores.insert(broker, store);
+    }
+
+    /// Pauses all machines for a while. Hours then pass without the cost of their heartbeats.
+    pub fn suspend(&self, duration: Duration) -> impl Future<Output = ()> + Send + use<> {
+        let machines: Vec<Node> =
+            self.controllers.iter().chain(&self.brokers).map(|(_, one)| one.clone()).collect();
+        let clock = self.world.host().clock().clone();
+        async move {
+            machines.iter().for_each(Node::pause);
+            clock.sleep(duration).await;
+            machines.iter().for_each(Node::resume);
+        }
     }
 
     /// Starts the program of a machine that is up.

@@ -21,6 +21,7 @@ mod clocks;
 mod faults;
 pub mod shares;
 pub mod streams;
+pub mod tiered;
 pub mod transactions;
 
 use std::collections::BTreeMap;

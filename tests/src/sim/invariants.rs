@@ -9,6 +9,7 @@
 //! | `in_sync` | continuously |
 //! | `committed_metadata` | continuously, and against responses to clients |
 //! | `one_controller_per_term` | continuously |
+//! | `tiered_logs` | continuously, and a day after the last fault |
 
 pub mod committed_metadata;
 pub mod equal_logs;
@@ -16,6 +17,7 @@ pub mod high_watermark;
 pub mod in_sync;
 pub mod one_controller_per_term;
 pub mod one_leader_per_epoch;
+pub mod tiered_logs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,6 +42,8 @@ pub struct Witness {
     leaders: one_leader_per_epoch::Leaders,
     high_watermarks: high_watermark::HighWatermarks,
     pub images: committed_metadata::Images,
+    /// None without tiered topics.
+    pub tiers: Option<tiered_logs::Tiers>,
     /// A sentence for each promise that was seen broken.
     pub broken: Vec<String>,
 }
@@ -52,6 +56,9 @@ impl Witness {
         found.extend(self.high_watermarks.look(&brokers));
         if let Some(committed) = cluster.committed() {
             found.extend(in_sync::look(&brokers, &committed.image));
+        }
+        if let Some(tiers) = &mut self.tiers {
+            tiers.look(cluster);
         }
         // The first ones tell the story.
         self.broken.extend(found.into_iter().take(10usize.saturating_sub(self.broken.len())));

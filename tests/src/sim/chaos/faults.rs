@@ -343,7 +343,7 @@ impl Chaos {
         may
     }
 
-    fn resume(&mut self, id: i32) {
+    pub(super) fn resume(&mut self, id: i32) {
         if self.stopped.paused.contains(&id) {
             self.cluster.machine(id).resume();
             self.stopped.paused.retain(|paused| *paused != id);

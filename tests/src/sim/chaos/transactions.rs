@@ -148,7 +148,7 @@ impl Chaos {
         workload.restart(&step.transactional_id);
     }
 
-    fn open_transactions(&self) -> Vec<String> {
+    pub(super) fn open_transactions(&self) -> Vec<String> {
         let mut open = Vec::new();
         for (id, broker) in self.cluster.live_brokers() {
             for replica in broker.replicas.all() {

@@ -1,6 +1,7 @@
 //! After the cluster has settled, the logs of all replicas are byte-identical and fully committed.
 //!
 //! Brokers compact independently, so in compacted topics only the latest record of each key and its offset must match.
+//! In tiered topics, the replicas are compared from the offset on that all of them have locally.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,6 +68,14 @@ async fn differences(of_one: &Replicas, compacts: bool) -> Vec<String> {
     for (id, partition) in of_one {
         logs.push((*id, read(partition, end).await));
     }
+    if let Some(start) = of_one.iter().filter_map(|(_, partition)| local_start(partition)).max() {
+        for (_, log) in &mut logs {
+            let earlier = batches(log.clone())
+                .map_while(Result::ok)
+                .take_while(|batch| batch.header.base_offset < start);
+            *log = log.slice(earlier.map(|batch| batch.size_bytes()).sum::<usize>()..);
+        }
+    }
     let Some(((first, one), others)) = logs.split_first() else { return Vec::new() };
     if compacts || InternalTopic::of(&of_one[0].1.topic).is_some() {
         let one = newest(one);
@@ -126,12 +135,21 @@ pub fn compacted(cluster: &Cluster) -> usize {
     all.filter(|(_, partition)| partition.checkpoint().cleaned_to > 0).count()
 }
 
+/// The first readable offset on disk. None unless the topic is tiered.
+fn local_start(partition: &Partition) -> Option<Offset> {
+    Some(partition.remote_status()?.local_start.max(partition.offsets().log_start))
+}
+
 /// The batches below an offset, as they lie there.
 async fn read(partition: &Arc<Partition>, end: Offset) -> Bytes {
     let mut all = BytesMut::new();
     let mut position = partition.offsets().log_start;
     while position < end {
-        let Ok(bytes) = partition.replay_from(position, 1 << 20).await else { break };
+        let Ok(bytes) = partition.replay_from(position, 1 << 20).await else {
+            let Some(start) = local_start(partition).filter(|start| *start > position) else { break };
+            position = start;
+            continue;
+        };
         let before = position;
         for batch in batches(bytes).map_while(Result::ok) {
             if batch.header.next_offset() <= end {

@@ -45,7 +45,7 @@ pub async fn fetch(
 }
 
 /// Like real consumers, drops a producer's batches from the first offset of an aborted transaction to its marker.
-fn without_aborted(data: PartitionData, from: i64) -> Fetched {
+pub(crate) fn without_aborted(data: PartitionData, from: i64) -> Fetched {
     let mut upcoming = data.aborted_transactions.unwrap_or_default();
     upcoming.sort_by_key(|aborted| -aborted.first_offset);
     let (mut aborting, mut records, mut next) = (BTreeSet::new(), Vec::new(), from);

@@ -1,0 +1,15 @@
+//! Simulates single scenarios of tiered storage, without random faults.
+//!
+//! | file | scenarios |
+//! |---|---|
+//! | `reads` | copying segments and reading them back: transactions, ListOffsets, share groups, a slow store |
+//! | `retention` | what is copied and deleted, and when; turning tiering on and off |
+//! | `replicas` | reassignments, log directories, new partitions, elections, lost disks |
+//! | `damage` | objects and checkpoints that were changed by hand, a wrong bucket, a full disk |
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
+
+mod case;
+mod damage;
+mod reads;
+mod replicas;
+mod retention;
