@@ -215,6 +215,14 @@ impl ReadHalf {
         }
     }
 
+    /// The bytes that have arrived and wait for a read, or 0 if that is not known. It costs a system call.
+    pub fn queued_bytes(&self) -> usize {
+        match &self.0 {
+            ReadKind::Real(read) => read.queued_bytes(),
+            ReadKind::Pipe(_) => 0,
+        }
+    }
+
     /// Appends available data to `buffer`, up to its spare capacity, which must not be zero. Returns the number of
     /// bytes, or 0 at the end of the stream. Cancellation loses no data.
     pub async fn read_into(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {

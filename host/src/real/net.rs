@@ -202,7 +202,7 @@ impl RealRead {
     pub(crate) async fn read_into(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match self {
             RealRead::Plain(tcp) => loop {
-                match tcp.try_read_buf(buffer) {
+                match try_read(tcp, buffer) {
                     Err(e) if e.kind() == io::ErrorKind::WouldBlock => tcp.readable().await?,
                     result => return result,
                 }
@@ -211,6 +211,25 @@ impl RealRead {
             RealRead::Tls(tls) => tls.read_into(buffer).await,
         }
     }
+
+    pub(crate) fn queued_bytes(&self) -> usize {
+        match self {
+            RealRead::Plain(tcp) => rustix::io::ioctl_fionread(&**tcp).map_or(0, |bytes| bytes as usize),
+            RealRead::KernelTls(_) | RealRead::Tls(_) => 0,
+        }
+    }
+}
+
+/// A read that does not fill the buffer has emptied the socket. Clearing the readiness then saves a system call that
+/// would find nothing. Data that arrives meanwhile raises a new event.
+fn try_read(tcp: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
+    let (room, mut short) = (buffer.capacity() - buffer.len(), None);
+    let result = tcp.try_io(Interest::READABLE, || {
+        let count = tcp.try_read_buf(buffer)?;
+        short = Some(count).filter(|count| (1..room).contains(count));
+        if short.is_some() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(count) }
+    });
+    short.map_or(result, Ok)
 }
 
 #[derive(Debug)]
