@@ -1,12 +1,12 @@
 //! Reads frames (`[length i32][payload]`) from a stream without trusting the length.
 //!
 //!     socket --> read buffer (64 KiB, borrowed for one read) --copy--> own buffer --> payload
-//!     socket --------------- after the first 64 KiB of a frame ------> own buffer, which doubles as data arrives
+//!     socket --------------- after the first 64 KiB of a frame ------> own buffer, which grows as data arrives
 //!
 //! The copy costs less than the system calls and reallocations that it saves. It also ensures that small, long-lived
 //! requests, such as a waiting fetch, hold only the memory they need.
 //!
-//! **Invariant:** a frame reader holds at most twice the bytes that it has received of the current frame, and no memory
+//! **Invariant:** a frame reader holds at most twice the bytes that have arrived of the current frame, and no memory
 //! between frames. Memory above 4 KiB counts against the budget.
 
 use std::io;
@@ -94,8 +94,9 @@ impl FrameReader {
                 self.read_through(budget).await
             } else {
                 if self.is_shared || self.buffer.len() == self.buffer.capacity() {
-                    self.cover(budget, progress, 2 * self.buffer.len()).await;
-                    self.make_room();
+                    let capacity = self.next_capacity();
+                    self.cover(budget, progress, capacity).await;
+                    self.move_to(capacity);
                 }
                 self.read.read_into(&mut self.buffer).await
             };
@@ -113,7 +114,7 @@ impl FrameReader {
     }
 
     /// Reads the available bytes through a pooled buffer, which is never held while waiting. A read may block even
-    /// after `readable`, because tokio clears readiness only when a read finds no data.
+    /// after `readable`, because the last one may have filled its buffer exactly.
     async fn read_through(&mut self, budget: &FrameBudget) -> io::Result<usize> {
         loop {
             self.read.readable().await?;
@@ -134,24 +135,24 @@ impl FrameReader {
     fn append(&mut self, bytes: &[u8]) {
         if self.is_shared || self.buffer.is_empty() {
             // Allocates the exact size. `extend` would allocate the capacity of the previous frame again.
-            let mut own = BytesMut::with_capacity(self.buffer.len() + bytes.len());
-            own.extend_from_slice(&self.buffer);
-            self.buffer = own;
-            self.is_shared = false;
+            self.move_to(self.buffer.len() + bytes.len());
         }
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Grows the buffer to twice the received bytes, as the allocator would do anyway.
-    fn make_room(&mut self) {
-        if self.is_shared {
-            let mut own = BytesMut::with_capacity(2 * self.buffer.len());
-            own.extend_from_slice(&self.buffer);
-            self.buffer = own;
-            self.is_shared = false;
-        } else {
-            self.buffer.reserve(self.buffer.len());
-        }
+    /// Twice the bytes that have arrived, but no more than the frame. The socket often has the whole frame, which then
+    /// needs one allocation, and the next frame does not end up in the same buffer.
+    fn next_capacity(&self) -> usize {
+        let frame_bytes = 4 + self.announced().map_or(0, |length| length.max(0) as usize);
+        let received = self.buffer.len();
+        let queued = if 2 * received < frame_bytes { self.read.queued_bytes() } else { 0 };
+        frame_bytes.min(2 * (received + queued))
+    }
+
+    fn move_to(&mut self, capacity: usize) {
+        let mut own = BytesMut::with_capacity(capacity);
+        own.extend_from_slice(&self.buffer);
+        (self.buffer, self.is_shared) = (own, false);
     }
 
     async fn cover(&mut self, budget: &FrameBudget, progress: &impl Progress, capacity: usize) {
