@@ -30,6 +30,7 @@ use audit::AuditSettings;
 mod audit;
 mod former_dirs;
 mod kubernetes;
+mod remote_storage;
 pub(crate) mod state_topics;
 mod volume_claim;
 mod volume_command;
@@ -59,6 +60,10 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
             let overridden = runtime
                 .block_on(async { broker::check_overridden_settings(&host::real::host(), config).await });
             overridden.iter().for_each(|sentence| write_note(sentence));
+            let of_store = runtime.block_on(async {
+                remote_storage::check(&host::real::host(), &config.server, args.files_may_be_missing)
+            });
+            of_store?.iter().for_each(|note| write_note(note));
         }
         write_note("a node can start with these settings");
         return Ok(());
@@ -78,7 +83,7 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
 /// `WEIR_LOG` filters as `RUST_LOG` does elsewhere; the default is info.
 pub(crate) fn log_to_stderr() {
     let filter = tracing_subscriber::EnvFilter::try_from_env("WEIR_LOG");
-    let filter = filter.unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=error"));
+    let filter = filter.unwrap_or_else(|_| "info,openraft=error,object_store=error".into());
     let colours = std::io::IsTerminal::is_terminal(&std::io::stderr());
     let started = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -151,6 +156,10 @@ impl Plan {
         if let Some(why) = wire::unsupported_setting(&values) {
             return Err(why);
         }
+        if configs.bool("remote.log.storage.system.enable") {
+            let properties = values.iter().map(|(name, value)| (name.as_str().into(), value.as_str().into()));
+            controller::decide::check_local_retention(&properties.collect())?;
+        }
         name_ignored(settings, &configs);
         let roles = items(&configs, "process.roles");
         if let Some(role) = roles.iter().find(|r| !["broker", "controller"].contains(&r.as_str())) {
@@ -191,7 +200,8 @@ impl Plan {
         let console = ConsoleConfig::of(&configs, &values)?;
         let is_broker = roles.iter().any(|r| r == "broker");
         if is_broker {
-            state_topics::advice(&configs).for_each(|advice| write_note(&advice));
+            let advice = state_topics::advice(&configs).chain(remote_storage::advice(&configs));
+            advice.for_each(|advice| write_note(&advice));
         }
         let broker = match is_broker {
             true => Some(BrokerConfig::from_server(configs).map_err(|e| e.to_string())?),
@@ -441,6 +451,9 @@ fn write_note(text: &str) {
 /// Starts the node's roles, waits for a signal or a failure, and shuts down. The broker stops first, while the
 /// controller can still move its leaders.
 async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
+    if let Some(config) = &mut plan.broker {
+        config.bucket = remote_storage::open(&host, &config.server)?;
+    }
     let audit = match plan.audit.take() {
         Some(settings) => Some(settings.open(&host).await?),
         None => None,

@@ -1,0 +1,80 @@
+//! Opens the object store for tiered storage. Wrong settings stop the start; a store that is unavailable does not.
+
+use bucket::Bucket;
+use cloud::StoreSettings;
+use host::Host;
+use protocol::config::Configs;
+
+use super::Failure;
+
+const SWITCH: &str = "remote.log.storage.system.enable";
+const URL: &str = "weir.remote.storage.url";
+/// The beginnings of the settings with which Kafka loads its plugins.
+const PLUGINS: [&str; 2] = ["remote.log.storage.manager.", "remote.log.metadata.manager."];
+
+/// Not an error, because earlier releases started with the switch alone.
+const NO_URL: &str = "remote.log.storage.system.enable is true, but weir.remote.storage.url is not set: this broker \
+                      keeps all records on its disks until you set it";
+
+/// None if tiered storage is disabled or has no URL.
+fn settings(configs: &Configs) -> Option<StoreSettings> {
+    let settings = StoreSettings {
+        url: configs.string(URL),
+        endpoint: configs.string("weir.remote.storage.endpoint"),
+        region: configs.string("weir.remote.storage.region"),
+        credentials_file: configs.string("weir.remote.storage.credentials.file"),
+        uses_instance_metadata: configs.bool("weir.remote.storage.instance.metadata.enable"),
+    };
+    (configs.bool(SWITCH) && !settings.url.is_empty()).then_some(settings)
+}
+
+/// Notes about a broker's settings that are ignored.
+pub(super) fn advice(configs: &Configs) -> Vec<String> {
+    let mut notes = Vec::new();
+    if !configs.bool(SWITCH) && !configs.string(URL).is_empty() {
+        notes.push(format!("{URL} is ignored, because {SWITCH} is false"));
+    }
+    if configs.set_values().any(|(name, _)| PLUGINS.iter().any(|start| name.starts_with(start))) {
+        notes.push(format!(
+            "Kafka's plugins for tiered storage are not used: Weir writes to the store in {URL} itself, and does not \
+             read the objects of a plugin"
+        ));
+    }
+    notes
+}
+
+/// For `weir server --check`. It sends no request. Returns a note for the operator.
+pub(super) fn check(
+    host: &Host,
+    configs: &Configs,
+    may_lack_credentials: bool,
+) -> Result<Option<String>, Failure> {
+    let Some(settings) = settings(configs) else {
+        return Ok(configs.bool(SWITCH).then(|| NO_URL.to_owned()));
+    };
+    cloud::check_without_credentials(&settings)?;
+    match cloud::open(&settings, host) {
+        Ok(_) => Ok(None),
+        Err(why) if may_lack_credentials => Ok(Some(format!("the object store was not checked: {why}"))),
+        Err(why) => Err(why),
+    }
+}
+
+/// Also sends one request in the background, so that the log shows a mistake before a topic needs the store.
+pub(super) fn open(host: &Host, configs: &Configs) -> Result<Option<Bucket>, Failure> {
+    let Some(settings) = settings(configs) else {
+        if configs.bool(SWITCH) {
+            tracing::warn!("{NO_URL}");
+        }
+        return Ok(None);
+    };
+    let bucket = cloud::open(&settings, host)?;
+    let tried = bucket.clone();
+    host.spawn_isolated("object store check", async move {
+        match tried.list_dirs("").await {
+            Ok(_) => tracing::info!(location = tried.location(), "the object store is reachable"),
+            Err(why) => tracing::warn!("the object store is not usable: {why}"),
+        }
+    });
+    Ok(Some(bucket))
+}
