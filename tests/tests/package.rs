@@ -148,6 +148,9 @@ fn image_serves(packages: &Packages) {
         return println!("the image is not run: only root changes the root directory");
     }
     run(Command::new("tar").args(["-xzpf"]).arg(blob(&manifest["layers"][0])).arg("-C").arg(&files));
+    assert!(
+        std::fs::read_to_string(files.join("etc/ssl/certs/ca-certificates.crt")).unwrap().len() > 100_000
+    );
     let inside = || {
         let mut command = Command::new("chroot");
         command.args(["--userspec=65532:65532"]).arg(&files).arg("/usr/bin/weir");

@@ -91,6 +91,10 @@ image() {
   echo 'weir:x:65532:65532::/var/lib/weir:/usr/sbin/nologin' > "$layer/etc/passwd"
   echo 'weir:x:65532:' > "$layer/etc/group"
   echo 'hosts: files dns' > "$layer/etc/nsswitch.conf"
+  # Object stores use TLS. Only Mozilla's authorities are included, without any that this machine has added.
+  mkdir -p "$layer/etc/ssl/certs"
+  cat /usr/share/ca-certificates/mozilla/*.crt > "$layer/etc/ssl/certs/ca-certificates.crt" ||
+    { echo "the image needs root certificates: install the package ca-certificates" >&2; exit 1; }
   pack "$layer" > "$work/layer.tar"
   # A volume that is mounted here gets its owner.
   mkdir -p "$work/data/var/lib/weir"
