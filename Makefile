@@ -9,7 +9,7 @@ SECONDS_PER_TARGET ?= 60
 ROUNDS ?= 2
 PREFIX ?= /usr/local
 
-.PHONY: help run build deps test-deps test verify chart k8s fix settings sim transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-groups bench-streams bench-console clean-data
+.PHONY: help run build deps test-deps test verify chart k8s fix settings sim transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-groups bench-streams bench-tiered bench-console clean-data
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 21
@@ -120,6 +120,9 @@ bench-groups: build test-deps ## measure a share group and a streams group of 10
 
 bench-streams: build test-deps ## measure how long stateful tasks of Kafka Streams pause when they move, beside Kafka
 	tests/bench_streams.sh
+
+bench-tiered: build test-deps ## measure tiered storage with MinIO: recent records, old records, a new replica of 10 GB
+	tests/bench_tiered.sh
 
 bench-console: build test-deps ## measure the console's page times on a large cluster, and the cost of an open console
 	tests/console/run.sh node tests/console/bench.js pages

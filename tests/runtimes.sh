@@ -13,6 +13,9 @@
 #   tests/runtimes.sh old-kafka ZOOKEEPER-FILE FILE   becomes a Kafka 2.1 with its ZooKeeper
 #   tests/runtimes.sh java ARG...        java with Kafka's jars on its class path
 #   tests/runtimes.sh python ARG...      python with the clients of Python
+#   tests/runtimes.sh promtool ARG...    the rule tester of Prometheus
+#   tests/runtimes.sh s3 DIR PORT        becomes an S3 server (MinIO) for AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+#   tests/runtimes.sh s3-curl ARG...     curl that signs its requests with these variables
 #
 # Kafka's jars and the clients' packages come once per machine, into the cache.
 set -euo pipefail
@@ -28,6 +31,7 @@ old_jars=$cache/kafka-$OLD_KAFKA_VERSION
 clients=$cache/clients
 # Earlier Java clients: one from 2021, and those with share consumers.
 JAVA_CLIENT_VERSIONS=(2.8.1 4.2.0 4.3.1)
+MINIO_VERSION=2025.01.20.14.49.07
 
 say() { echo "runtimes: $*" >&2; }
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
@@ -126,6 +130,41 @@ END
   touch "$old_jars/.done"
 }
 
+# Unpacked instead of installed, because older Debian releases ship it in a package that starts a Prometheus server.
+fetch_promtool() (
+  if [ -n "$(promtool_path)" ] || ! command -v apt-get >/dev/null; then return; fi
+  say "fetching promtool, which tests the alert rules"
+  mkdir -p "$cache/promtool"
+  cd "$cache/promtool"
+  download() { apt-get download -qq promtool 2>/dev/null || apt-get download -qq prometheus; }
+  download || { as_root apt-get update -qq && download; }
+  dpkg-deb --fsys-tarfile ./*.deb | tar -x --strip-components=3 ./usr/bin/promtool
+  rm ./*.deb
+)
+
+promtool_path() { PATH=$PATH:$cache/promtool type -P promtool; }
+
+# Debian has no S3 server.
+fetch_minio() {
+  [ -z "$(minio_path)" ] || return 0
+  command -v micromamba >/dev/null || { say "for the tests with S3, install micromamba or minio"; return; }
+  say "fetching MinIO from conda-forge"
+  micromamba create --quiet --yes --prefix "$cache/minio" --channel conda-forge "minio-server=$MINIO_VERSION" >&2
+}
+
+minio_path() { PATH=$cache/minio/bin:$PATH type -P minio; }
+
+# MINIO_CI_CD lets it use the root file system and less memory.
+s3_server() {
+  MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY MINIO_CI_CD=on MINIO_UPDATE=off \
+    MINIO_BROWSER=off exec "$(minio_path)" server --quiet --address "127.0.0.1:$2" --certs-dir "$1/certs" "$1/objects"
+}
+
+s3_curl() {
+  exec curl --no-progress-meter --fail --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 \
+    --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" --header 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$@"
+}
+
 # Each is made anew when its list of packages changes.
 fetch_clients() {
   local list version
@@ -185,6 +224,7 @@ run_client() {
     java-4.2-share) class_path="$(java_client 4.2.0):$jars/libs/*" jvm "$here/clients/java/Share.java" "$@" ;;
     librdkafka-share) exec "$clients/python/bin/python" "$here/clients/python/librdkafka_share.py" "$@" ;;
     franz-go-share) exec "$clients/go/share" "$@" ;;
+    franz-go-throughput) exec "$clients/go/throughput" "$@" ;;
     *) say "no such client: $name"; exit 2 ;;
   esac
 }
@@ -217,10 +257,14 @@ case ${1:-} in
     fetch_kafka
     fetch_old_kafka
     fetch_clients
+    fetch_minio
+    fetch_promtool
     ;;
   have)
     case ${2:-} in
       kcat) command -v kcat >/dev/null ;;
+      promtool) promtool_path >/dev/null ;;
+      s3) minio_path >/dev/null ;;
       kafka | java | java-rolling) command -v javac >/dev/null && has_kafka ;;
       java-2.8 | java-4.2 | java-4.3) command -v javac >/dev/null && has_java_clients ;;
       old-kafka | java-2.1) command -v javac >/dev/null && [ -e "$old_jars/.done" ] ;;
@@ -238,7 +282,10 @@ case ${1:-} in
     exec java -Xms64m -Xmx384m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dzookeeper.jmx.log4j.disable=true -Dzookeeper.admin.enableServer=false \
       -Dorg.slf4j.simpleLogger.defaultLogLevel=warn -cp "$old_jars/libs/*" "$here/tests/mirror/OldKafka.java" "$2" "$3"
     ;;
+  promtool) shift; exec "$(promtool_path)" "$@" ;;
+  s3) s3_server "$2" "$3" ;;
+  s3-curl) shift; s3_curl "$@" ;;
   java) shift; jvm "$@" ;;
   python) shift; exec "$clients/python/bin/python" "$@" ;;
-  *) sed -n '2,16p' "$0" >&2; exit 2 ;;
+  *) sed -n '2,19p' "$0" >&2; exit 2 ;;
 esac
