@@ -157,13 +157,7 @@ impl Claim {
             }
             // After a power failure this log must not end below the records in the bucket.
             partition.flush_to(segment.offsets.end, true).await?;
-            let upload = round.remote.upload(&segment, round.role.1, partition.disk());
-            // Cancellation is safe: the next leader sweeps the objects.
-            let uploaded = tokio::select! {
-                biased;
-                () = partition.leaves(round.role) => return Ok(Next::Now),
-                uploaded = upload => uploaded?,
-            };
+            let uploaded = round.remote.upload(&segment, round.role.1, partition.disk()).await?;
             (count, bytes) = (count + 1, bytes + uploaded.size_bytes);
             next.append(uploaded, &segment.leader_epochs);
         }

@@ -75,8 +75,14 @@ pub(super) async fn repeat(
         let now_ms = if logs.config.broken.believes_clock { clock.wall_ms() } else { clock.earliest_ms() };
         let role = partition.role_and_epoch();
         let round = Round { logs, link, store, partition, remote, image, settings, role, now_ms };
-        // Boxed, because thousands of replicas wait for their next round.
-        let result = Box::pin(round.run(&mut leadership)).await;
+        // Cancellation is safe: the claim is dropped, and the next leader sweeps the objects.
+        let result = tokio::select! {
+            biased;
+            // A request without a response must not delay the first round in a new role.
+            () = partition.leaves(role) => Ok(Next::Now),
+            // Boxed, because thousands of replicas wait for their next round.
+            result = Box::pin(round.run(&mut leadership)) => result,
+        };
         round.report(&result);
         failures = if result.is_err() { failures + 1 } else { 0 };
         let wait = match result {

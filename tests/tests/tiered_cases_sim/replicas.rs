@@ -91,6 +91,19 @@ fn a_follower_that_fell_behind_the_local_log_waits_for_the_store_and_rejoins() {
 }
 
 #[test]
+fn a_new_leader_does_not_wait_for_the_response_to_a_request_that_it_sent_as_a_follower() {
+    simulate(TWO_REPLICAS, async |case: Case| {
+        case.cluster.store.cut_off(12, Outage::Silent);
+        case.write(15).await;
+        assert_eq!(case.local_start(12), 0);
+        case.cluster.store.end_outages();
+        case.kill(11).await;
+        case.write(10).await;
+        case.assert_tiers(0..20, 20).await;
+    });
+}
+
+#[test]
 fn a_new_leader_with_other_segment_boundaries_continues_at_the_end_of_the_tier() {
     let configs = &[("local.retention.bytes", "-2")];
     simulate(Setup { configs, ..TWO_REPLICAS }, async |case: Case| {
