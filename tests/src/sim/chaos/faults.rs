@@ -179,7 +179,7 @@ impl Chaos {
     }
 
     /// The broker's machine goes, and comes back with an empty disk.
-    fn take_disk_of_broker(&mut self) -> bool {
+    pub(super) fn take_disk_of_broker(&mut self) -> bool {
         let id = self.a_broker();
         if !self.stopped.may_forget(id) {
             return false;

@@ -24,7 +24,6 @@ use bucket::sim::{Faults, Outage, Step};
 
 use super::{Chaos, LIMIT, Outcome, RECOVERY_MAX, SECOND, aimed};
 use crate::sim::connections::Endpoints;
-use crate::sim::invariants::in_sync;
 use crate::sim::invariants::tiered_logs::{self, Tiers};
 use crate::sim::tiered::ENABLED;
 use crate::sim::tiered::ledger::STALLED;
@@ -57,6 +56,7 @@ const STEPS: [(Operation, &str); 8] = [
 ];
 
 const SUPERSEDED: &str = "a leader was replaced during a request to the store, and continued";
+const DISK_REPLACED: &str = "a broker restarted with an empty disk";
 const REBUILT: &str = "a follower restarted its log from the store";
 const EXPIRED: &str = "retention raised the log start of a manifest";
 
@@ -85,17 +85,14 @@ pub fn run(seed: u64, broken: Broken) -> Outcome {
         chaos.disturb_store(&healthy);
         chaos.strike_during_request(round % 3 == 1);
         chaos.finish_round();
+        if round % 3 == 2 && chaos.below(2) == 0 && chaos.take_disk_of_broker() {
+            *chaos.struck.entry(DISK_REPLACED).or_default() += 1;
+            chaos.bring_back();
+        }
     }
-    chaos.cluster.store.set_faults(healthy);
-    chaos.cluster.store.end_outages();
-    chaos.set_clocks_right();
     workload.stop();
-    chaos.recover();
-    // A follower may have to wait for the time-out of a request to the store.
-    let mut broken = chaos.wait(RECOVERY_MAX, |chaos| in_sync::lacking(&chaos.cluster));
-    let ended = chaos.with_whole_disks(|chaos| chaos.wait(RECOVERY_MAX, Chaos::open_transactions));
+    let mut broken = chaos.recover_with_store(healthy);
     drop(producers);
-    broken.extend(ended);
     chaos.count_tier_events();
     if broken.is_empty() && workload.ledger().findings.broken.is_empty() {
         broken = chaos.check_tiers(&workload);
@@ -194,6 +191,29 @@ impl Chaos {
         }
     }
 
+    /// Ends all faults. Returns the replicas that do not catch up, and the transactions that do not end.
+    fn recover_with_store(&mut self, healthy: Faults) -> Vec<String> {
+        let needs_timeouts = healthy.reset_after.is_none();
+        self.cluster.store.set_faults(healthy);
+        self.cluster.store.end_outages();
+        self.set_clocks_right();
+        self.heal();
+        self.client.stop();
+        // The last reassignments begin within this time.
+        self.let_pass(4 * SECOND);
+        if needs_timeouts {
+            self.skip(HOUR / 6);
+        }
+        let lacking = self.recover();
+        [lacking, self.with_whole_disks(|chaos| chaos.wait(RECOVERY_MAX, Chaos::open_transactions))].concat()
+    }
+
+    /// Lets a long time pass, and then a few seconds in which the brokers run.
+    fn skip(&mut self, duration: Duration) {
+        self.cluster.world.block_on(2 * duration, self.cluster.suspend(duration)).expect("a sleep ends");
+        self.let_pass(7 * SECOND);
+    }
+
     fn count_tier_events(&mut self) {
         let replicas: Vec<_> =
             self.cluster.live_brokers().values().flat_map(|broker| broker.replicas.all()).collect();
@@ -212,9 +232,7 @@ impl Chaos {
         self.cluster.store.apply_pending_writes();
         let faults_ended_ms = self.cluster.world.host().clock().wall_ms() + HOUR.as_millis() as i64;
         for _ in 0..3 {
-            let suspended = self.cluster.suspend(8 * HOUR - 10 * SECOND);
-            self.cluster.world.block_on(9 * HOUR, suspended).expect("a sleep ends");
-            self.let_pass(7 * SECOND);
+            self.skip(8 * HOUR - 300 * SECOND);
         }
         broken.extend(self.wait(5 * SECOND, |chaos| {
             [tiered_logs::leaks(&chaos.cluster, faults_ended_ms), chaos.uncopied()].concat()
