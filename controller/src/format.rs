@@ -33,6 +33,8 @@ use crate::raft::types::{Membership, RaftId, Voter};
 
 /// The format version of meta.properties.
 const VERSION: &str = "1";
+/// The version that a broker sets in a directory with tiered partitions. The content is the same.
+const TIERED_VERSION: &str = "2";
 const STARTED: &str = "controller.started";
 /// The same file name as in Kafka.
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
@@ -54,8 +56,8 @@ pub enum Error {
     )]
     Property { path: PathBuf, name: &'static str },
     #[error(
-        "{path} has version {found}, but this release supports only version {VERSION}; start this node with the \
-         newer release that wrote it"
+        "{path} has version {found}, but this release supports only versions {VERSION} and {TIERED_VERSION}; start \
+         this node with the newer release that wrote it"
     )]
     Version { path: PathBuf, found: String },
     #[error(
@@ -265,7 +267,7 @@ fn identity(fs: &Fs, wanted: &Wanted, has_store: bool) -> Result<(ClusterId, Uui
     };
     let foreign =
         |name, found: String, expected: String| Error::Foreign { path: path.clone(), name, found, expected };
-    if get("version")? != VERSION {
+    if ![VERSION, TIERED_VERSION].contains(&get("version")?) {
         return Err(Error::Version { path: path.clone(), found: get("version")?.to_owned() });
     }
     let cluster_id = ClusterId::from(get("cluster.id")?);
