@@ -16,6 +16,7 @@ mod group;
 mod mirror;
 mod partition;
 mod quota;
+mod restore;
 pub mod security;
 mod storage;
 mod token;
@@ -38,6 +39,7 @@ pub use partition::{
     ElectArgs, ElectionType, MovePace, PartitionArgs, PartitionCommand, PartitionListArgs, ReassignArgs,
 };
 pub use quota::{QuotaArgs, QuotaCommand, QuotaEntity};
+pub use restore::{BucketArgs, ClusterRestoreArgs, TopicRestoreArgs};
 pub use security::{SecurityArgs, SecurityCommand};
 pub use storage::{FirstControllers, StorageArgs, StorageCommand};
 pub use token::{TokenArgs, TokenCommand};
@@ -114,7 +116,7 @@ pub struct ServerArgs {
     /// Validate the configuration, including certificates and keys, and exit
     #[arg(long)]
     pub check: bool,
-    /// With --check: accept certificate files that do not exist yet
+    /// With --check: accept certificate files and credentials for the object store that do not exist yet
     #[arg(long, requires = "check")]
     pub files_may_be_missing: bool,
 }

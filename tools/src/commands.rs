@@ -13,6 +13,7 @@ pub mod mirror;
 pub mod partition;
 pub mod produce;
 pub mod quota;
+mod restore;
 pub mod security;
 pub mod storage;
 pub mod token;

@@ -33,7 +33,9 @@ pub fn run(cli: cli::Cli) -> Result<(), String> {
         }
         Command::Consume(args) => write_records(args),
         Command::Topic(args) => {
-            show(&args.target, false, |client| Box::new(topic::run(client, args.command)))
+            // Only a restore waits. The other commands use all of `--timeout` for their request.
+            let (_, patience) = args.target.for_waiting();
+            show(&args.target, false, move |client| Box::new(topic::run(client, patience, args.command)))
         }
         Command::Partition(args) => {
             let (target, patience) = args.target.for_waiting();

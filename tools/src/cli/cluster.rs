@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{MovePace, Target};
+use super::{ClusterRestoreArgs, MovePace, Target};
 
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
@@ -41,6 +41,8 @@ pub enum ClusterCommand {
     Rebalance(RebalanceArgs),
     /// Restart nodes one at a time, waiting until each is safe to stop and then until it is back in sync
     RollingRestart(RollingRestartArgs),
+    /// Restore the topics, settings and group offsets of another cluster from tiered storage
+    Restore(ClusterRestoreArgs),
     /// Export the metadata log in Kafka's file format, for `kafka-dump-log --cluster-metadata-decoder`
     DumpMetadata {
         /// Output directory; created if it does not exist

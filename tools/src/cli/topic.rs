@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::Target;
+use super::{Target, TopicRestoreArgs};
 
 #[derive(Debug, Args)]
 pub struct TopicArgs {
@@ -68,6 +68,8 @@ pub enum TopicCommand {
         #[arg(required = true)]
         names: Vec<String>,
     },
+    /// Restore a deleted topic from tiered storage
+    Restore(TopicRestoreArgs),
     /// Delete the records of a topic before an offset
     DeleteRecords {
         /// Topic name

@@ -16,6 +16,7 @@ use protocol::messages::{ApiVersionsResponse, DescribeClusterRequest};
 use serde_json::Value;
 
 use crate::cli::{ClusterArgs, ClusterCommand};
+use crate::commands::restore;
 use crate::commands::topic::repair;
 use crate::output::Output;
 
@@ -37,6 +38,7 @@ pub async fn run(client: Client, patience: Patience, args: ClusterArgs) -> Resul
         ClusterCommand::RollingRestart(restart) => {
             rolling_restart::run(&client, patience, &args.target, &restart).await
         }
+        ClusterCommand::Restore(args) => restore::cluster::run(&client, patience, args).await,
         ClusterCommand::DumpMetadata { directory, controller } => {
             dump_metadata::run(&client, directory, controller).await
         }

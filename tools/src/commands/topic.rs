@@ -1,27 +1,28 @@
-//! `weir topic`: create, list, describe, alter, repair, delete, delete-records, offsets.
+//! `weir topic`: create, list, describe, alter, repair, delete, restore, delete-records, offsets.
 
 use std::collections::BTreeMap;
 
 use admin::client::{Client, in_words, told};
-use admin::cluster_state::log_dirs_with;
+use admin::patience::Patience;
 use admin::topics;
 use protocol::messages::DescribeTopicPartitionsRequest;
 use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
-use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::{ErrorCode, Str};
 use serde_json::Value;
-use wire::client::{CallError, ClusterError, NamedPartition};
+use wire::client::{CallError, ClusterError};
 
 use crate::cli::TopicCommand;
+use crate::commands::restore;
 use crate::output::Output;
 
 pub(crate) mod records;
 pub(crate) mod repair;
+mod storage;
 
 pub use records::timestamp;
 
 /// Runs the command and returns its output.
-pub async fn run(client: Client, command: TopicCommand) -> Result<Output, String> {
+pub async fn run(client: Client, patience: Patience, command: TopicCommand) -> Result<Output, String> {
     match command {
         TopicCommand::Create { name, partitions, replication_factor, configs, if_not_exists } => {
             if if_not_exists && exists(&client, &name).await? {
@@ -38,6 +39,7 @@ pub async fn run(client: Client, command: TopicCommand) -> Result<Output, String
         TopicCommand::Alter { name, partitions } => alter(&client, &name, partitions).await,
         TopicCommand::Repair { dry_run } => repair::run(&client, dry_run).await,
         TopicCommand::Delete { names } => delete(&client, &names).await,
+        TopicCommand::Restore(args) => restore::deleted_topic::run(&client, patience, args).await,
         TopicCommand::DeleteRecords { name, before, partitions } => {
             records::delete(&client, &name, &before, &partitions).await
         }
@@ -110,7 +112,7 @@ async fn describe(client: &Client, names: &[String], filter: Filter) -> Result<O
         told(&format!("topic {name}"), t.error_code, None)?;
     }
     let elrs = eligible_leaders(client, topics.iter().filter_map(|t| t.name.clone()).collect()).await?;
-    let dirty = dirty_bytes(client, &topics).await;
+    let storage = storage::Storage::read(client, &topics).await;
     let columns = [
         "topic",
         "partition",
@@ -123,7 +125,7 @@ async fn describe(client: &Client, names: &[String], filter: Filter) -> Result<O
         "offline",
         "dirty_bytes",
     ];
-    let mut output = Output::new(&columns);
+    let mut output = Output::new(&columns).with_optional(storage::TIER_COLUMNS);
     for t in &topics {
         let name = t.name.clone().unwrap_or_default();
         let mut partitions: Vec<_> = t.partitions.iter().collect();
@@ -134,7 +136,7 @@ async fn describe(client: &Client, names: &[String], filter: Filter) -> Result<O
                 continue;
             }
             let (elr, last_known) = elrs.get(&(name.clone(), p.partition_index)).cloned().unwrap_or_default();
-            output.row(vec![
+            let mut row = vec![
                 name.as_str().into(),
                 p.partition_index.into(),
                 if p.leader_id < 0 { Value::Null } else { p.leader_id.into() },
@@ -144,35 +146,15 @@ async fn describe(client: &Client, names: &[String], filter: Filter) -> Result<O
                 elr.into(),
                 last_known.into(),
                 p.offline_replicas.clone().into(),
-                dirty.get(&(name.clone(), p.partition_index)).copied().into(),
-            ]);
+            ];
+            row.extend(storage.cells(&(name.clone(), p.partition_index)));
+            output.row(row);
         }
     }
     if topics.iter().any(|t| t.is_internal) {
         repair::advise(client, &mut output).await;
     }
     Ok(output)
-}
-
-/// The uncleaned bytes of compacted partitions, as reported by their leaders. Kafka brokers do not report them.
-async fn dirty_bytes(client: &Client, topics: &[MetadataResponseTopic]) -> BTreeMap<NamedPartition, i64> {
-    let mut by_leader: BTreeMap<i32, Vec<NamedPartition>> = BTreeMap::new();
-    for topic in topics {
-        let name = topic.name.clone().unwrap_or_default();
-        for p in topic.partitions.iter().filter(|p| p.leader_id >= 0) {
-            by_leader.entry(p.leader_id).or_default().push((name.clone(), p.partition_index));
-        }
-    }
-    let mut dirty = BTreeMap::new();
-    for (leader, keys) in by_leader {
-        // A broker that hangs or has just failed must not block the command.
-        let Ok(answer) = client.aside(log_dirs_with(client, leader, &keys)).await else { continue };
-        for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
-            let told = topic.partitions.iter().filter(|p| p.dirty_bytes >= 0 && !p.is_future_key);
-            dirty.extend(told.map(|p| ((topic.name.clone(), p.partition_index), p.dirty_bytes)));
-        }
-    }
-    dirty
 }
 
 type EligibleLeaders = BTreeMap<(Str, i32), (Vec<i32>, Vec<i32>)>;

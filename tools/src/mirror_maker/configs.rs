@@ -36,6 +36,8 @@ const DELETE: i8 = 1;
 const AT_ONCE: usize = 200;
 /// These configs would make a Weir topic a read-only mirror.
 const OF_MIRRORS: &str = "weir.mirror";
+/// This config would make a Weir topic wait for a restore.
+const RESTORED_FROM: &str = "weir.remote.restored.from";
 /// Never skipped: without it, retention would delete the data of a compacted topic.
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
@@ -57,7 +59,8 @@ impl Wanted {
             let is_left = config.read_only
                 || config.is_sensitive
                 || config.config_source == SET_IN_FILE
-                || config.name.starts_with(OF_MIRRORS);
+                || config.name.starts_with(OF_MIRRORS)
+                || config.name == *RESTORED_FROM;
             if is_left || !flow.configs.has(&config.name) {
                 continue;
             }
@@ -245,6 +248,7 @@ mod tests {
             ("min.insync.replicas", "2", SET_BY_TOPIC),
             ("weir.own", "1", SET_BY_TOPIC),
             ("weir.mirror", "m", SET_BY_TOPIC),
+            (RESTORED_FROM, "cluster/topic", SET_BY_TOPIC),
         ];
         DescribeConfigsResult { configs: configs.map(config).into(), ..Default::default() }
     }

@@ -1,0 +1,53 @@
+//! Options of `weir topic restore` and `weir cluster restore`.
+
+use clap::Args;
+
+/// How the command reaches the bucket.
+#[derive(Debug, Args)]
+pub struct BucketArgs {
+    /// Location of the bucket, such as s3://bucket/prefix. Default: the brokers' weir.remote.storage.url
+    #[arg(long, value_name = "URL")]
+    pub from: Option<String>,
+    /// Address of the object store. Default: the brokers' weir.remote.storage.endpoint
+    #[arg(long, value_name = "URL")]
+    pub endpoint: Option<String>,
+    /// File with credentials, as for weir.remote.storage.credentials.file. Default: the environment of this command
+    #[arg(long, value_name = "FILE")]
+    pub credentials_file: Option<String>,
+    /// Allow credentials from the instance metadata service of this machine
+    #[arg(long)]
+    pub instance_metadata: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct TopicRestoreArgs {
+    /// Name of the deleted topic
+    #[arg(required_unless_present = "list")]
+    pub name: Option<String>,
+    /// List the deleted topics that can be restored
+    #[arg(long, conflicts_with_all = ["new_name", "id", "configs"])]
+    pub list: bool,
+    /// Name of the restored topic. Default: its former name
+    #[arg(long = "as", value_name = "NAME")]
+    pub new_name: Option<String>,
+    /// Topic id of the deleted topic, if several had this name
+    #[arg(long)]
+    pub id: Option<String>,
+    /// A topic config that replaces the former one; may be repeated
+    #[arg(short, long = "config", value_name = "NAME=VALUE")]
+    pub configs: Vec<String>,
+    #[command(flatten)]
+    pub bucket: BucketArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ClusterRestoreArgs {
+    /// The cluster to restore, if the bucket has several: its id, or ID/LINEAGE if several had this id
+    #[arg(long, value_name = "CLUSTER_ID", allow_hyphen_values = true)]
+    pub source: Option<String>,
+    /// Only show what the bucket would restore
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub bucket: BucketArgs,
+}

@@ -1,0 +1,108 @@
+//! `weir topic restore` and `weir cluster restore`. They change the cluster through the Kafka protocol, and copy
+//! objects within its bucket.
+//!
+//! **Invariant:** a restore only adds. It never replaces a topic, a setting or a committed offset.
+
+pub(crate) mod cluster;
+pub(crate) mod deleted_topic;
+mod groups;
+mod report;
+mod topics;
+
+use std::collections::BTreeMap;
+
+use admin::client::{Client, told};
+use admin::configs::{self, Entity, EntityKind};
+use admin::patience::Patience;
+use bucket::Bucket;
+use cloud::StoreSettings;
+use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use protocol::{InternalTopic, Str, Uuid};
+use tiered::Layout;
+
+use crate::cli::BucketArgs;
+
+const ENABLE: &str = "remote.log.storage.system.enable";
+const URL: &str = "weir.remote.storage.url";
+const ENDPOINT: &str = "weir.remote.storage.endpoint";
+const REGION: &str = "weir.remote.storage.region";
+const RETENTION: &str = "weir.remote.deleted.retention.ms";
+
+/// The cluster that receives the topics, and its bucket.
+struct Destination {
+    client: Client,
+    patience: Patience,
+    bucket: Bucket,
+    layout: Layout,
+    brokers: usize,
+    /// The topics at the start of the command: the id and the number of partitions, by name.
+    topics: BTreeMap<String, (Uuid, i32)>,
+    /// A broker's settings for tiered storage. Empty if the user may not read them.
+    settings: BTreeMap<String, String>,
+}
+
+impl Destination {
+    async fn open(client: &Client, patience: Patience, args: &BucketArgs) -> Result<Destination, String> {
+        let metadata = client.metadata(None).await?;
+        let broker = metadata.brokers.first().ok_or("the cluster has no live broker")?;
+        let entity = Entity { kind: EntityKind::Broker, name: broker.node_id.to_string() };
+        let keys = [ENABLE, URL, ENDPOINT, REGION, RETENTION].map(Str::from_static).to_vec();
+        let settings: BTreeMap<String, String> = match described(client, &entity, Some(keys)).await {
+            Ok(configs) => {
+                configs.into_iter().filter_map(|c| Some((c.name.to_string(), c.value?.to_string()))).collect()
+            }
+            // A user may have rights on topics only.
+            Err(_) if args.from.is_some() => BTreeMap::new(),
+            Err(why) => return Err(why),
+        };
+        let setting = |name| settings.get(name).cloned().unwrap_or_default();
+        if !settings.is_empty() && (setting(ENABLE) != "true" || setting(URL).is_empty()) {
+            return Err(format!("this cluster has no tiered storage: set {ENABLE} and {URL} on its nodes"));
+        }
+        let store = StoreSettings {
+            url: args.from.clone().unwrap_or_else(|| setting(URL)),
+            endpoint: args.endpoint.clone().unwrap_or_else(|| setting(ENDPOINT)),
+            region: setting(REGION),
+            credentials_file: args.credentials_file.clone().unwrap_or_default(),
+            uses_instance_metadata: args.instance_metadata,
+        };
+        let topics = metadata.topics.iter().filter_map(|topic| {
+            Some((topic.name.as_ref()?.to_string(), (topic.topic_id, topic.partitions.len() as i32)))
+        });
+        Ok(Destination {
+            client: client.clone(),
+            patience,
+            bucket: cloud::open(&store, &client.host)?,
+            layout: Layout::new(metadata.cluster_id.as_deref().ok_or("the broker reports no cluster id")?),
+            brokers: metadata.brokers.len(),
+            topics: topics.collect(),
+            settings,
+        })
+    }
+
+    /// None until the cluster has `__consumer_offsets`.
+    fn lineage(&self) -> Option<String> {
+        self.topics.get(InternalTopic::ConsumerOffsets.name()).map(|(id, _)| id.to_string())
+    }
+}
+
+async fn described(
+    client: &Client,
+    entity: &Entity,
+    keys: Option<Vec<Str>>,
+) -> Result<Vec<DescribeConfigsResourceResult>, String> {
+    let result = configs::ask(client, entity, keys).await?.pop().unwrap_or_default();
+    told(&format!("cannot read the settings of {entity}"), result.error_code, result.error_message.as_ref())?;
+    Ok(result.configs)
+}
+
+/// Mirrors and replication throttles refer to the former cluster.
+fn is_restored(setting: &str) -> bool {
+    !setting.starts_with("weir.mirror")
+        && !setting.contains(".replication.throttled.")
+        && setting != topics::RESTORED_FROM
+}
+
+fn in_words(error: tiered::RemoteError) -> String {
+    error.to_string()
+}

@@ -1,0 +1,88 @@
+//! The output of a restore: one row for each topic, and notes on what did not come back.
+
+use protocol::calendar::in_utc;
+use serde_json::Value;
+use tiered::restore::Receipt;
+
+use super::Destination;
+use super::topics::{Restored, Wanted};
+use crate::output::Output;
+
+pub(super) const COLUMNS: &[&str] = &[
+    "topic",
+    "id",
+    "partitions",
+    "replication_factor",
+    "tiered",
+    "bytes",
+    "restored_until",
+    "start_offsets",
+    "end_offsets",
+];
+/// A note names at most this number of topics.
+const NAMES_MAX: usize = 10;
+
+/// The time up to which every partition with records is complete.
+pub(super) fn until<'a>(receipts: impl IntoIterator<Item = &'a Receipt>) -> Value {
+    receipts.into_iter().filter_map(|receipt| receipt.until_ms).min().map(in_utc).into()
+}
+
+pub(super) fn add(
+    output: &mut Output,
+    destination: &Destination,
+    wanted: &[Wanted],
+    results: &[Result<Restored, String>],
+) {
+    let mut restored = Vec::new();
+    for (topic, result) in wanted.iter().zip(results) {
+        match result {
+            Ok(result) => {
+                output.row(row(destination, topic, result));
+                restored.push((topic, &result.receipts[..]));
+            }
+            Err(why) => output.failure(why),
+        }
+    }
+    if restored.iter().any(|(topic, _)| topic.is_tiered()) {
+        output.note(
+            "a restore has only the segments that were copied to the bucket; later records are missing, and the \
+             topic's retention applies again",
+        );
+    }
+    let mut note = |text: &str, applies: &dyn Fn(&Wanted, &[Receipt]) -> bool| {
+        let topics = restored.iter().filter(|(topic, receipts)| applies(topic, receipts));
+        let names: Vec<&str> = topics.map(|(topic, _)| topic.name.as_str()).collect();
+        match names.len() {
+            0 => {}
+            1..=NAMES_MAX => output.note(format!("{text}: {}", names.join(", "))),
+            all => {
+                output.note(format!("{text}: {} and {} more", names[..NAMES_MAX].join(", "), all - NAMES_MAX))
+            }
+        }
+    };
+    note("topics without tiered storage come back empty", &|topic, _| !topic.is_tiered());
+    note("some partitions have no records in the bucket and come back empty", &|topic, receipts| {
+        topic.is_tiered() && receipts.iter().any(|receipt| receipt.until_ms.is_none())
+    });
+    note("committed transactions were open at the restored end and may lack records", &|_, receipts| {
+        receipts.iter().any(|receipt| receipt.cut_transactions > 0)
+    });
+    note("the replication factor is limited to the number of brokers", &|topic, _| {
+        topic.replicas_in(destination) < topic.replication_factor
+    });
+}
+
+fn row(destination: &Destination, topic: &Wanted, restored: &Restored) -> Vec<Value> {
+    let receipts = &restored.receipts;
+    vec![
+        topic.name.as_str().into(),
+        restored.id.map(|id| id.to_string()).into(),
+        receipts.len().into(),
+        topic.replicas_in(destination).into(),
+        topic.is_tiered().into(),
+        receipts.iter().map(|receipt| receipt.size_bytes).sum::<u64>().into(),
+        until(receipts),
+        receipts.iter().map(|receipt| receipt.start_offset).collect(),
+        receipts.iter().map(|receipt| receipt.end_offset).collect(),
+    ]
+}
