@@ -147,8 +147,8 @@ impl Explainer {
             format!("{location} rejected the credentials ({rejection}): correct {credentials}")
         } else if status == 403 {
             format!(
-                "{location} denied access ({rejection}): allow reading, writing, listing and deleting objects in \
-                 weir.remote.storage.url for the identity in {credentials}"
+                "{location} denied access ({rejection}): check {credentials}, and allow reading, writing, listing and \
+                 deleting objects in weir.remote.storage.url"
             )
         } else if rejection.is_conditional && (status == 501 || UNSUPPORTED.contains(&code)) {
             self.without_conditions(&rejection.to_string())
