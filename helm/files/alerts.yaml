@@ -151,6 +151,43 @@ groups:
             The source does not have the next records to copy. `weir mirror describe {{ $labels.mirror }}` shows the
             offsets and the possible actions.
 
+      - alert: TieredStorageFails
+        expr: sum by (namespace, job, instance) (weir_remote_failing_partitions{job="weir",topic=""}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Partitions on {{ $labels.instance }} cannot use the object store: {{ $value }}.'
+          description: >-
+            Their segments stay on disk, and their old records may be unreadable. `weir topic describe` shows the error
+            and the setting to check.
+
+      - alert: ObjectStoreRequestsFail # also covers reads and backups
+        expr: >-
+          sum by (namespace, job, instance) (rate(weir_remote_request_failures_total{job="weir"}[10m]))
+          / sum by (namespace, job, instance) (rate(weir_remote_requests_total{job="weir"}[10m])) > 0.1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the requests from {{ $labels.instance }} to the object store fail.'
+          description: >-
+            The node logs the errors. Check the credentials, the network, and the rate limits of the store.
+
+      - alert: TieredCopyFallsBehind # exclude topics that set remote.copy.lag.* or remote.log.copy.disable
+        expr: >-
+          sum by (namespace, job, topic) (kafka_server_brokertopicmetrics_remotecopylagbytes{job="weir",topic!=""})
+          > sum by (namespace, job, topic) (kafka_server_brokertopicmetrics_remotecopylagbytes{job="weir",topic!=""} offset 1h)
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Segments of {{ $labels.topic }} are written faster than they are copied. Backlog: {{ $value | humanize1024 }}B.'
+          description: >-
+            Segments stay on disk until they are in the object store. `weir topic describe {{ $labels.topic }}` shows the
+            backlog of each partition and any error. An open transaction also stops the copy: see `weir transaction
+            find-hanging --all --topic {{ $labels.topic }}`.
+
       - alert: CompactionStuck
         expr: sum by (namespace, job, instance) (kafka_log_logcleanermanager_uncleanable_partitions_count{job="weir"}) > 0
         for: 30m

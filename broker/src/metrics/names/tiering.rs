@@ -53,7 +53,7 @@ pub(crate) const REMOTE_SIZE: Name =
 pub(crate) const REMOTE_SEGMENTS: Name =
     gauge("kafka_server_brokertopicmetrics_remotelogmetadatacount", "Segments in the object store.");
 pub(crate) const REMOTE_FAILING: Name =
-    gauge("weir_remote_failing_partitions", "Replicas whose last attempt to use the object store failed.");
+    gauge("weir_remote_failing_partitions", "Replicas that fail to copy or delete segments.");
 
 // --- the store
 
