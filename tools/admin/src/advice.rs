@@ -49,6 +49,9 @@ pub fn next_step(code: ErrorCode) -> Option<&'static str> {
         }
         ErrorCode::MessageTooLarge => "`weir config set topic NAME max.message.bytes=N` raises the limit",
         ErrorCode::LogDirNotFound => "`weir cluster log-dirs` shows the log directories",
+        ErrorCode::UnknownServerError => {
+            "the broker's log shows the cause, such as a failed read from tiered storage"
+        }
         ErrorCode::KafkaStorageError => "`weir cluster log-dirs` shows the directories that failed",
         _ => return None,
     })
