@@ -23,6 +23,7 @@ mod restarting;
 mod share_state;
 mod sharing;
 mod telemetry;
+mod tiered_reports;
 mod transactions;
 
 use std::sync::Arc;

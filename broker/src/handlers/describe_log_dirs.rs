@@ -106,8 +106,7 @@ async fn describe(broker: &Broker, request: &DescribeLogDirsRequest, dir: &Dir) 
         partitions.sort_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name, partitions }
     };
-    result.topics = topics.into_iter().map(topic).collect();
-    result
+    DescribeLogDirsResult { topics: topics.into_iter().map(topic).collect(), ..result }
 }
 
 /// The fields of tiered storage. Those of other topics keep their defaults, which are not sent.
