@@ -2,17 +2,17 @@
 //!
 //! If the queue is idle, the caller runs a short job itself: a write to the page cache takes microseconds, less than a
 //! hand-over to another thread. If a job is already running, new jobs are queued, and the directory's thread runs them
-//! in order until the queue is empty. After a slow job, no jobs run inline for a while, because they would stall the
-//! caller's reactor.
+//! in order until the queue is empty. After a job that blocked, no jobs run inline for a while (`inline_policy`).
 //!
 //!     idle --run--> caller runs it --no new jobs--> idle
 //!                                  --jobs queued--> thread drains --empty--> idle
 //!
 //! **Invariant:** jobs run one at a time, in call order. A sync starts at its position in that order, but runs
 //! concurrently with later jobs (see `flush`).
-#![allow(clippy::disallowed_methods)] // This is where the seam is: threads for each directory, and how slow they are.
+#![allow(clippy::disallowed_methods)] // This is where the seam is: threads for each directory.
 
 mod flush;
+mod inline_policy;
 mod low_priority;
 mod side_by_side;
 #[cfg(test)]
@@ -23,11 +23,11 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
 use self::flush::Flushes;
+use self::inline_policy::{InlineJob, InlinePolicy};
 use self::low_priority::Background;
 use crate::disk::{DiskKind, Disks};
 use crate::fs::FsKind;
@@ -36,11 +36,6 @@ use crate::spawn::Ends;
 use crate::{Disk, DiskGone, File, Fs};
 
 const FS: Fs = Fs(FsKind::Real);
-
-/// An inline job that takes longer indicates a slow disk, or a job that is not short.
-const INLINE_TIME_MAX: Duration = Duration::from_millis(5);
-/// How long jobs run on threads after a slow inline job.
-const INLINE_PAUSE: Duration = Duration::from_secs(1);
 
 type Job = Box<dyn FnOnce(&Fs) + Send>;
 
@@ -58,8 +53,6 @@ struct State {
     thread_owns: bool,
     thread_started: bool,
     closed: bool,
-    /// Jobs do not run inline before this time.
-    inline_again: Option<Instant>,
 }
 
 struct Shared {
@@ -67,8 +60,9 @@ struct Shared {
     wake: Condvar,
     flushes: Arc<Flushes>,
     background: Background,
-    /// Reads do not run inline before this time.
-    reads_inline_again: Mutex<Option<Instant>>,
+    /// Writes go to the page cache, so they may be fast while reads are slow.
+    inline_writes: InlinePolicy,
+    inline_reads: InlinePolicy,
     on_panic: OnPanic,
 }
 
@@ -113,17 +107,6 @@ impl std::fmt::Debug for RealDisk {
     }
 }
 
-fn may_run_inline(again: &mut Option<Instant>) -> bool {
-    match again {
-        None => true,
-        Some(at) if Instant::now() < *at => false,
-        Some(_) => {
-            *again = None;
-            true
-        }
-    }
-}
-
 impl RealDisk {
     pub(crate) fn new(on_panic: OnPanic) -> RealDisk {
         RealDisk::syncing_with(Flushes::new(File::sync), on_panic)
@@ -135,7 +118,8 @@ impl RealDisk {
             wake: Condvar::new(),
             flushes,
             background: Background::default(),
-            reads_inline_again: Mutex::default(),
+            inline_writes: InlinePolicy::new(),
+            inline_reads: InlinePolicy::new(),
             on_panic,
         };
         RealDisk { handle: Arc::new(Handle { shared: Arc::new(shared) }) }
@@ -148,20 +132,22 @@ impl RealDisk {
         let shared = &*self.handle.shared;
         // This block releases the lock. Holding it across an await would make the future not `Send`.
         let turn = {
+            let inline = shared.inline_writes.begin();
             let mut state = shared.lock();
-            if state.busy || !may_run_inline(&mut state.inline_again) {
-                Err(self.queue(state, job))
-            } else {
-                state.busy = true;
-                Ok(job)
+            match inline.filter(|_| !state.busy) {
+                Some(inline) => {
+                    state.busy = true;
+                    Ok((job, inline))
+                }
+                None => Err(self.queue(state, job)),
             }
         };
-        let job = match turn {
-            Ok(job) => job,
+        let (job, inline) = match turn {
+            Ok(turn) => turn,
             Err(result) => return result.await.map_err(|_| DiskGone),
         };
         // No await follows, so the job runs to completion. The queue is released even if it panics.
-        let _turn = Turn { shared, began: Instant::now() };
+        let _turn = Turn { shared, inline };
         Ok(guarded(shared.on_panic, || job(&FS)))
     }
 
@@ -200,15 +186,10 @@ impl RealDisk {
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
-        let again = &self.handle.shared.reads_inline_again;
-        if !may_run_inline(&mut again.lock().expect("the lock is never poisoned")) {
-            return self.read_slow(job).await;
-        }
-        let began = Instant::now();
-        let result = guarded(self.handle.shared.on_panic, || job(&FS));
-        if began.elapsed() > INLINE_TIME_MAX {
-            *again.lock().expect("the lock is never poisoned") = Some(Instant::now() + INLINE_PAUSE);
-        }
+        let shared = &self.handle.shared;
+        let Some(inline) = shared.inline_reads.begin() else { return self.read_slow(job).await };
+        let result = guarded(shared.on_panic, || job(&FS));
+        shared.inline_reads.end(&inline);
         Ok(result)
     }
 
@@ -269,16 +250,13 @@ fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) {
 /// Held while a caller runs a job inline. On drop, passes any newly queued jobs to the thread.
 struct Turn<'a> {
     shared: &'a Shared,
-    began: Instant,
+    inline: InlineJob,
 }
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let slow = self.began.elapsed() > INLINE_TIME_MAX;
+        self.shared.inline_writes.end(&self.inline);
         let mut state = self.shared.lock();
-        if slow {
-            state.inline_again = Some(Instant::now() + INLINE_PAUSE);
-        }
         self.shared.release_syncs(&mut state);
         if state.queue.is_empty() {
             state.busy = false;

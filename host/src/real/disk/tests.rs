@@ -4,8 +4,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread::{self, ThreadId};
+use std::time::{Duration, Instant};
 
 use super::flush::FLUSH_THREADS_MAX;
+use super::inline_policy::VERY_LONG_JOB;
 use super::*;
 use crate::OpenMode;
 
@@ -37,7 +39,7 @@ fn thread_of(_: &Fs) -> ThreadId {
 /// A job that is slow for the policy, whatever the machine: it looks at the clock until the limit is over.
 fn slow(_: &Fs) {
     let began = Instant::now();
-    while began.elapsed() <= INLINE_TIME_MAX {
+    while began.elapsed() <= VERY_LONG_JOB {
         thread::yield_now();
     }
 }
@@ -118,19 +120,13 @@ fn jobs_that_find_the_queue_busy_go_to_the_thread_in_their_order() {
     assert!(ran[1..].iter().all(|(_, by)| *by == ran[1].1 && *by != inline_thread), "{ran:?}");
 }
 
-/// Makes the pause of a slow disk be over, without waiting for it.
-fn let_the_pause_end(again: &mut Option<Instant>) {
-    assert!(again.is_some_and(|at| at > Instant::now()), "the disk is taken for slow");
-    *again = Some(Instant::now());
-}
-
 #[test]
 fn a_disk_that_was_slow_gets_no_job_inline_for_a_while() {
     let (disk, here) = (RealDisk::new(OnPanic::GoesOn), thread::current().id());
     now(disk.run(slow)).unwrap();
     assert_ne!(wait(disk.run(thread_of)).unwrap(), here, "the caller is not stalled a second time");
     assert_ne!(wait(disk.run(thread_of)).unwrap(), here);
-    let_the_pause_end(&mut disk.handle.shared.lock().inline_again);
+    assert!(disk.handle.shared.inline_writes.end_pause());
     // The thread gives the queue back a moment after it has answered.
     while disk.handle.shared.lock().busy {
         thread::yield_now();
@@ -149,7 +145,7 @@ fn a_disk_that_was_slow_to_read_gets_no_read_inline_for_a_while() {
         Ok(here),
         "writes go to the page cache and are judged by themselves"
     );
-    let_the_pause_end(&mut disk.handle.shared.reads_inline_again.lock().unwrap());
+    assert!(disk.handle.shared.inline_reads.end_pause());
     assert_eq!(now(disk.read(thread_of)), Ok(here));
 }
 

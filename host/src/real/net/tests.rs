@@ -1,4 +1,4 @@
-//! Tests host names that resolve to several addresses, using loopback addresses.
+//! Tests reads from sockets, and host names that resolve to several addresses, using loopback addresses.
 #![allow(clippy::unwrap_used)]
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -43,4 +43,22 @@ async fn when_no_address_can_be_reached_the_reason_is_told() {
     let failure = connect_to_any(vec![free, free]).await.unwrap_err();
     assert_eq!(failure.kind(), io::ErrorKind::ConnectionRefused);
     assert_eq!(connect_to_any(Vec::new()).await.unwrap_err().kind(), io::ErrorKind::InvalidInput);
+}
+
+#[tokio::test]
+async fn a_short_read_leaves_nothing_to_try_and_misses_neither_data_nor_the_end() {
+    use tokio::io::AsyncWriteExt;
+    let listener = TcpListener::bind(loopback(1, 0)).await.unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let tcp = Arc::new(listener.accept().await.unwrap().0);
+    let (mut read, mut buffer) = (RealRead::Plain(Arc::clone(&tcp)), BytesMut::with_capacity(100));
+    client.write_all(b"one").await.unwrap();
+    read.readable().await.unwrap();
+    assert_eq!((read.queued_bytes(), read.read_into(&mut buffer).await.unwrap()), (3, 3));
+    assert!(tcp.try_io(Interest::READABLE, || Ok(())).is_err(), "no system call follows");
+    client.write_all(b"two").await.unwrap();
+    drop(client);
+    let to_the_end = async { while read.read_into(&mut buffer).await.unwrap() > 0 {} };
+    tokio::time::timeout(Duration::from_secs(30), to_the_end).await.expect("in time");
+    assert_eq!(&buffer[..], b"onetwo");
 }
