@@ -190,7 +190,7 @@ impl Partition {
     /// Records that the leader no longer has the next records of this follower, or does not want to send them.
     pub fn redirect_to_bucket(&self, leader_epoch: i32, leader_local_start: Offset) {
         let redirect = Some((leader_epoch, leader_local_start));
-        if std::mem::replace(&mut self.state().tiers.redirect, redirect).is_none() {
+        if std::mem::replace(&mut self.state().tiers.redirect, redirect) != redirect {
             self.request_tiering();
         }
     }

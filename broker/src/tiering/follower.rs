@@ -31,7 +31,12 @@ async fn start_from_bucket(round: &Round<'_>, leader_local_start: Offset) -> Res
     }
     let usable = manifest.segments_from(leader_local_start.0 - 1);
     let last = if round.replicas_skip_copied_records() { usable.last() } else { usable.first() };
-    let part = round.remote.part_until(&manifest, Some(last.ok_or_else(missing)?)).await?;
+    let last = last.ok_or_else(missing)?;
+    if last.end_offset <= partition.offsets().log_end.0 {
+        // The redirection is the response to a fetch from before the last restart of the log.
+        return Ok(Next::Regular);
+    }
+    let part = round.remote.part_until(&manifest, Some(last)).await?;
     let start = part.offsets.end;
     if partition.resume_as_follower(leader_epoch, part).await? {
         let (topic, partition) = (&partition.topic, partition.id.partition);
