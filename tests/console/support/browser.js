@@ -78,6 +78,8 @@ function shows(page, path, pattern) {
 async function assertAccessible(page, name) {
   const directory = process.env.SCREENSHOTS;
   const looks = [...(directory ? [['light', 320], ['dark', 1400]] : []), ['dark', 320], ['light', 1400]];
+  // Chromium may not paint a tab in the background, and a screenshot would wait for ever.
+  if (directory) await page.bringToFront();
   // Input stops the periodic updates, which would replace elements while axe checks them.
   await page.locator('main').dispatchEvent('input');
   await page.evaluate(axe.source);
