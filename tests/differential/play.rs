@@ -147,8 +147,14 @@ impl Player<'_> {
             Action::Files { partition } => {
                 let partition = resolve(&Json::from(partition.as_str()), &self.names);
                 let partition = partition.expect("a name of this scenario");
-                let seen =
-                    files::partition(&self.side.data, partition.as_str().expect("text"), &mut self.ids);
+                let partition = partition.as_str().expect("text");
+                // Weir removes this directory shortly after it has begun to serve the compacted segments.
+                let cleaning = self.side.data.join(partition).join("cleaning");
+                let deadline = Instant::now() + UNTIL_WITHIN;
+                while cleaning.exists() && Instant::now() < deadline {
+                    std::thread::sleep(UNTIL_EVERY);
+                }
+                let seen = files::partition(&self.side.data, partition, &mut self.ids);
                 self.note(step.line, "files".to_owned(), seen);
             }
         }
