@@ -55,6 +55,7 @@ pub fn delete_topics(
             continue;
         }
         let (name, id) = match (&named, topic.filter(|_| times == 1)) {
+            (Named::Name(name), _) if !(access.may_delete)(name) => (Some(name.clone()), Uuid::ZERO),
             (_, Some(topic)) if (access.may_describe)(&topic.name) => (Some(topic.name.clone()), topic.id),
             (Named::Name(name), _) => (Some(name.clone()), Uuid::ZERO),
             (Named::Id(id), _) => (None, *id),

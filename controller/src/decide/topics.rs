@@ -127,7 +127,7 @@ impl NewTopic {
         let result = CreatableTopicResult { name, topic_id, error_message: None, ..Default::default() };
         if !with_configs {
             let topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
-            return CreatableTopicResult { topic_config_error_code, configs: None, ..result };
+            return CreatableTopicResult { topic_config_error_code, ..result };
         }
         CreatableTopicResult {
             num_partitions: i32::try_from(self.partitions).expect("bounded by PARTITIONS_PER_REQUEST_MAX"),
