@@ -46,7 +46,7 @@ impl ShareMetrics {
     }
 
     pub fn acknowledged(&self, acknowledgements: &[Acknowledgement]) {
-        for Acknowledgement { offsets, kind } in acknowledgements {
+        for Acknowledgement { offsets, kind, .. } in acknowledgements {
             self.acknowledged[*kind as usize].inc_by(offsets.end.abs_diff(offsets.start));
         }
     }

@@ -26,6 +26,8 @@ impl AcknowledgeType {
 pub struct Acknowledgement {
     pub offsets: Range<i64>,
     pub kind: AcknowledgeType,
+    /// The end of the request's batch. A batch with several types becomes several acknowledgements.
+    pub batch_end: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,7 +49,7 @@ impl Acknowledgement {
     ) -> Option<Vec<Acknowledgement>> {
         let (mut parsed, mut previous_last) = (Vec::new(), -1);
         for (first, last, types) in batches {
-            let end = last.saturating_add(1);
+            let batch_end = last.saturating_add(1);
             let has_all_types = types.len() == 1 || last.saturating_sub(first) == types.len() as i64 - 1;
             if first > last || first < previous_last || !has_all_types {
                 return None;
@@ -60,8 +62,8 @@ impl Acknowledgement {
                 {
                     return None;
                 }
-                let end = if types.len() == 1 { end } else { start.saturating_add(run.len() as i64) };
-                parsed.push(Acknowledgement { offsets: start..end, kind });
+                let end = if types.len() == 1 { batch_end } else { start.saturating_add(run.len() as i64) };
+                parsed.push(Acknowledgement { offsets: start..end, kind, batch_end });
                 start = end;
             }
             previous_last = last;
@@ -80,7 +82,7 @@ impl SharePartition {
         now_ms: i64,
     ) -> Result<(), AcknowledgeError> {
         self.check(member, acknowledgements, settings)?;
-        for Acknowledgement { offsets, kind } in acknowledgements.iter().cloned() {
+        for Acknowledgement { offsets, kind, .. } in acknowledgements.iter().cloned() {
             match kind {
                 AcknowledgeType::Gap => self.transition(offsets, |_| RecordState::Archived),
                 AcknowledgeType::Accept => self.transition(offsets, |_| RecordState::Acknowledged),
@@ -104,14 +106,14 @@ impl SharePartition {
     ) -> Result<(), AcknowledgeError> {
         let (start, end) = (self.start_offset(), self.end_offset());
         let mut previous_end = i64::MIN;
-        for Acknowledgement { offsets, kind } in
+        for Acknowledgement { offsets, kind, batch_end } in
             acknowledgements.iter().filter(|each| each.offsets.end > start)
         {
             if start == end || offsets.start < previous_end {
                 return Err(AcknowledgeError::NotHeld(offsets.start));
             }
-            if offsets.end > end {
-                return Err(AcknowledgeError::NotDelivered(offsets.end - 1));
+            if *batch_end > end {
+                return Err(AcknowledgeError::NotDelivered(batch_end - 1));
             }
             let mut parts = self.ranges.within(offsets.clone());
             if let Some((part, _)) = parts.find(|(_, delivery)| !delivery.state.is_held_by(member)) {

@@ -19,7 +19,8 @@ pub(super) const OFFSETS_IN_FLIGHT_MAX: i64 = 20_000;
 #[derive(Clone, Copy, Debug)]
 pub struct Demand {
     pub records_max: i64,
-    /// Never exceed `records_max` (KIP-1206). Otherwise the member also gets the rest of the last batch.
+    /// Never exceed `records_max` (KIP-1206). Otherwise the member also gets the rest of the last batch, and the
+    /// available records that were first delivered together with the last one.
     pub is_strict: bool,
     /// The preferred size of an acquired range.
     pub range_records: i64,
@@ -70,13 +71,19 @@ impl SharePartition {
         settings: &DeliverySettings,
     ) -> Vec<Acquired> {
         let (mut chosen, mut missing) = (Vec::new(), demand.records_max);
+        // When the demand is met, the available records below this offset are still added.
+        let mut rest_end = i64::MIN;
         let available = self.ranges.within(within).filter(|(_, delivery)| is_available(delivery, settings));
         for (Range { start, mut end }, delivery) in available {
             let isolated = isolated_records_max(delivery, settings);
-            if missing <= 0 || (isolated.is_some() && !chosen.is_empty()) {
+            if missing <= 0 {
+                end = end.min(rest_end);
+            }
+            if start >= end || (isolated.is_some() && !chosen.is_empty()) {
                 break;
             }
-            let (enough, delivery_count) = (start.saturating_add(missing), delivery.count.saturating_add(1));
+            let enough = if missing > 0 { start.saturating_add(missing) } else { end };
+            let delivery_count = delivery.count.saturating_add(1);
             if demand.is_strict {
                 end = end.min(enough);
             }
@@ -97,6 +104,9 @@ impl SharePartition {
                 end = end.min(end_of_batch(batches, limit));
                 end = end.min(self.start_offset().saturating_add(OFFSETS_IN_FLIGHT_MAX));
                 push_first_deliveries(&mut chosen, start..end, batches, demand.range_records);
+            }
+            if missing > 0 && !demand.is_strict {
+                rest_end = end_of_batch(batches, end).max(delivery.first_delivery.end);
             }
             missing -= end - start;
         }

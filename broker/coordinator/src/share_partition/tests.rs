@@ -47,8 +47,11 @@ impl Rig {
         member: &str,
         all: &[(Range<i64>, AcknowledgeType)],
     ) -> Result<(), AcknowledgeError> {
-        let all: Vec<_> =
-            all.iter().cloned().map(|(offsets, kind)| Acknowledgement { offsets, kind }).collect();
+        let all: Vec<_> = all
+            .iter()
+            .cloned()
+            .map(|(offsets, kind)| Acknowledgement { batch_end: offsets.end, offsets, kind })
+            .collect();
         self.machine.acknowledge(&member.into(), &all, &self.settings, self.now_ms)
     }
 
@@ -106,8 +109,11 @@ fn an_invalid_acknowledgement_changes_nothing() {
 #[test]
 fn malformed_acknowledgement_batches_are_rejected() {
     let parse = |batches: &[(i64, i64, &[i8])]| Acknowledgement::parse(batches.iter().copied(), false);
-    let runs =
-        [Acknowledgement { offsets: 3..5, kind: Accept }, Acknowledgement { offsets: 5..6, kind: Reject }];
+    let runs = [(3..5, Accept), (5..6, Reject)].map(|(offsets, kind)| Acknowledgement {
+        offsets,
+        kind,
+        batch_end: 6,
+    });
     assert_eq!(parse(&[(3, 5, &[1, 1, 3])]).unwrap(), runs);
     assert!(parse(&[(-1, i64::MAX, &[1])]).is_some());
     assert_eq!(parse(&[(3, 5, &[1]), (4, 6, &[1])]), None);

@@ -15,7 +15,7 @@ fn concurrent_acknowledgements_share_one_write() {
             (shares.all().remove(0), shares.settings(&"g".into()), state_log.offsets().log_end);
         let mut writes = Vec::new();
         for offset in 0..100 {
-            let accept = Acknowledgement { offsets: offset..offset + 1, kind: Accept };
+            let accept = Acknowledgement { offsets: offset..offset + 1, kind: Accept, batch_end: offset + 1 };
             writes.push(queue.acknowledge(&"a".into(), &[accept], &settings).unwrap().wait());
         }
         assert_eq!(futures_util::future::join_all(writes).await, [Ok(()); 100]);
