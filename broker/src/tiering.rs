@@ -11,6 +11,7 @@ mod leader;
 mod round;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -33,7 +34,7 @@ const SEARCH_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const SMALL_CACHE_BYTES: u64 = 32 << 20;
 
 /// Runs until the broker stops.
-pub(crate) async fn run(logs: &LocalLogs, link: &ControllerLink) {
+pub(crate) async fn run(logs: &LocalLogs, link: &Arc<ControllerLink>) {
     let Some(store) = &logs.replicas.remote else { return warn_without_store(logs) };
     for dir in logs.log_dirs.all().filter(|dir| dir.is_usable()) {
         let path = dir.files.path().to_owned();

@@ -72,7 +72,7 @@ async fn resume(round: &Round<'_>, writer: &ManifestWriter) -> Result<Next, Roun
         return Ok(Next::Soon);
     }
     if let Some((newest, _)) = manifest.epochs.last().filter(|(newest, _)| *newest >= leader_epoch) {
-        raise_leader_epoch(round.link, partition, newest.saturating_add(1)).await;
+        raise_above(round, *newest).await;
         return Ok(Next::Soon);
     }
     let mut part = None;
@@ -85,13 +85,23 @@ async fn resume(round: &Round<'_>, writer: &ManifestWriter) -> Result<Next, Roun
     Ok(Next::Now)
 }
 
+/// Asks the controller for a leader epoch above `epoch`.
+///
+/// The request has its own task. If rounds waited for one connection together, tokio would choose the order in which
+/// they continue, and simulations could not be replayed.
+async fn raise_above(round: &Round<'_>, epoch: i32) {
+    let (link, partition) = (Arc::clone(round.link), Arc::clone(round.partition));
+    let request = async move { raise_leader_epoch(&link, &partition, epoch.saturating_add(1)).await };
+    let _ = round.logs.host.spawn("raise leader epoch", request).await;
+}
+
 impl Claim {
     async fn load(round: &Round<'_>) -> Result<Claim, RoundError> {
         let is_unconditional = round.logs.config.broken.overwrites_manifests;
         let loaded = ManifestWriter::load(round.remote, round.role.1, is_unconditional).await;
         if let Err(RemoteError::Fenced(newer)) = &loaded {
             // The controller refuses this for a former leader. A true leader is behind if the controllers were restored.
-            raise_leader_epoch(round.link, round.partition, newer.saturating_add(1)).await;
+            raise_above(round, *newer).await;
         }
         Ok(Claim { writer: loaded?, is_written: false, sweep_at: round.logs.host.clock().now() })
     }

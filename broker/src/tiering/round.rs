@@ -42,7 +42,7 @@ const SOON: Duration = Duration::from_secs(1);
 /// One round of one replica.
 pub(super) struct Round<'a> {
     pub(super) logs: &'a LocalLogs,
-    pub(super) link: &'a ControllerLink,
+    pub(super) link: &'a Arc<ControllerLink>,
     pub(super) store: &'a RemoteStore,
     pub(super) partition: &'a Arc<Partition>,
     pub(super) remote: &'a Arc<RemoteLog>,
@@ -57,7 +57,7 @@ pub(super) struct Round<'a> {
 /// Runs rounds until the replica needs none.
 pub(super) async fn repeat(
     logs: &LocalLogs,
-    link: &ControllerLink,
+    link: &Arc<ControllerLink>,
     store: &RemoteStore,
     partition: Arc<Partition>,
 ) -> PartitionId {
