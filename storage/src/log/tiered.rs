@@ -18,10 +18,10 @@ use protocol::batch::NO_TIMESTAMP;
 use protocol::ids::Offset;
 
 use super::{Log, Retention};
-use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
 use crate::segment::Segment;
 use crate::txn_index::AbortedTransaction;
+use crate::{partition_metadata, producer_snapshot};
 
 pub(super) const MARK: &str = "tiered";
 
@@ -188,6 +188,8 @@ impl Log {
     /// Durably creates or removes the file `tiered`.
     pub(super) fn set_tiered(&mut self, fs: &Fs, is_tiered: bool) -> io::Result<()> {
         if is_tiered != self.is_tiered {
+            // Without its topic id, a later topic of the same name would take the remote records for its own.
+            partition_metadata::sync(fs, &self.dir).map_err(lasting)?;
             match is_tiered {
                 true => drop(fs.open(&mark(&self.dir), OpenMode::Create)?),
                 false => fs.remove_file(&mark(&self.dir))?,

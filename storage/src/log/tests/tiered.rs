@@ -128,6 +128,30 @@ fn lost_epochs_of_remote_records_come_back_from_the_manifest() {
 }
 
 #[test]
+fn a_log_with_remote_records_keeps_its_topic_id_across_a_power_failure() {
+    for seed in 0..10 {
+        let world = World::new(seed);
+        let node = world.node("a");
+        let run = |body: fn(&Fs)| {
+            let disk = node.host().disk(Path::new("/d"));
+            let job = async move { disk.run(body).await };
+            world.block_on(Duration::from_secs(3600), job).expect("it ends").expect("it runs");
+        };
+        run(|fs| {
+            filled(fs).delete_copied_segments(fs, Offset(90)).expect("deleted");
+            ["/d", "/"].into_iter().for_each(|dir| fs.sync_dir(Path::new(dir)).expect("synced"));
+        });
+        node.crash(CrashKind::Power);
+        node.restart();
+        run(|fs| {
+            let recreated = LogFiles { topic_id: Some(Uuid(78)), ..files(false) };
+            let opened = Log::open(fs, &recreated, &small_segments(), 0);
+            assert!(matches!(opened, Err(crate::OpenError::OtherTopic { .. })));
+        });
+    }
+}
+
+#[test]
 fn a_crash_while_a_log_continues_after_the_bucket_leaves_an_old_an_empty_or_the_new_log() {
     let mut ends = [0; 3];
     for (operations, kind) in (1..90).flat_map(|n| [(n, CrashKind::Process), (n, CrashKind::Power)]) {
