@@ -77,7 +77,10 @@ pub fn run(seed: u64, broken: Broken) -> Outcome {
     let healthy = Faults { reset_after: (seed % 4 != 3).then_some(2 * SECOND), ..Faults::default() };
     chaos.cluster.store.set_faults(healthy.clone());
     chaos.let_pass(2 * SECOND);
-    chaos.work_during_outage(&workload, if seed % 4 == 0 { Outage::Silent } else { Outage::Rejecting });
+    chaos.work_during_outage(
+        &workload,
+        if seed.is_multiple_of(4) { Outage::Silent } else { Outage::Rejecting },
+    );
     chaos.move_replicas(&TOPICS);
     let relocate = chaos.client.clone().relocate_for_ever(KEPT, 2);
     drop(chaos.cluster.world.host().spawn("mover between log dirs", relocate));
@@ -233,6 +236,10 @@ impl Chaos {
         let faults_ended_ms = self.cluster.world.host().clock().wall_ms() + HOUR.as_millis() as i64;
         for _ in 0..3 {
             self.skip(8 * HOUR - 300 * SECOND);
+        }
+        // A broker whose time the others cannot confirm deletes nothing until it has run for a day.
+        if self.cluster.live_brokers().values().any(|broker| !broker.host.clock().bounds().is_known()) {
+            self.skip(HOUR);
         }
         broken.extend(self.wait(5 * SECOND, |chaos| {
             [tiered_logs::leaks(&chaos.cluster, faults_ended_ms), chaos.uncopied()].concat()

@@ -16,6 +16,7 @@ use wire::client::Node;
 use super::ledger::{Ledger, Place, TO_ABORT, UNREADABLE, WRONG_OFFSET};
 use super::requests::{self, EARLIEST, EARLIEST_LOCAL, MAX_TIMESTAMP, Read};
 use crate::history::Event;
+use crate::sim::chaos::GROUP_TOPIC;
 use crate::sim::client::Client;
 use crate::sim::connections::{Connections, Endpoints, PATIENCE, Route};
 use crate::sim::producer;
@@ -283,6 +284,10 @@ impl Workload {
     async fn create_and_delete_topics(self: Arc<Self>) {
         let client = self.endpoints.connect().client;
         let configs = [&self.configs[..], &[("internal.segment.bytes", "200")]].concat();
+        // Brokers cannot prove that a deleted topic was theirs if it is older than `__consumer_offsets`.
+        while client.leader(GROUP_TOPIC, 0).await.is_none() {
+            client.pause_up_to(500).await;
+        }
         while !self.is_stopped() {
             let name = format!("brief-{}", client.below(2));
             let _ = requests::create_topic(&client.any(), &name, &REPLICAS[..1], &configs).await;
