@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
 # Measures tiered storage with MinIO on loopback: recent records, old records, and the time until a new replica is in sync.
 #
-#   [LARGE_MB=10000] [OLD_MB=1000] [RECENT_MB=2000] [SEGMENT_MB=128] [DOWNLOADS=8] tests/bench_tiered.sh
+#   [LARGE_MB=10000] [OLD_MB=1350] [RECENT_MB=2000] [SEGMENT_MB=128] [DELAY_MS=30] [STREAM_MB=25] tests/bench_tiered.sh
 #
 # LARGE_MB is the size of the topic that gets a new replica, and OLD_MB is read from each of its four partitions. It needs
-# twice LARGE_MB of disk space. The broker, the store and the client share the cores of this machine.
+# twice LARGE_MB of disk space. The broker, the store and the client share the cores of this machine. Old records are
+# also read through a proxy that delays each response by DELAY_MS and limits it to STREAM_MB per second.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
-large_mb=${LARGE_MB:-10000} old_mb=${OLD_MB:-1000} recent_mb=${RECENT_MB:-2000} segment_mb=${SEGMENT_MB:-128}
-downloads=${DOWNLOADS:-8}
+large_mb=${LARGE_MB:-10000} old_mb=${OLD_MB:-1350} recent_mb=${RECENT_MB:-2000} segment_mb=${SEGMENT_MB:-128}
+delay_ms=${DELAY_MS:-30} stream_mb=${STREAM_MB:-25}
+# The default of remote.log.reader.threads.
+downloads=10
 binary=${WEIR_BINARY:-target/release/weir}
 segment_bytes=$((segment_mb << 20))
 fail() { echo "bench_tiered: $*" >&2; exit 1; }
@@ -17,7 +20,8 @@ fail() { echo "bench_tiered: $*" >&2; exit 1; }
   fail "OLD_MB must be at least SEGMENT_MB, and four segments less than a quarter of LARGE_MB"
 tests/runtimes.sh have s3 || fail "MinIO is not installed; run make test-deps"
 . tests/bench_processes.sh
-endpoint=http://127.0.0.1:$((port + 5))
+direct=http://127.0.0.1:$((port + 5))
+endpoint=$direct
 export AWS_ACCESS_KEY_ID=weir-bench AWS_SECRET_ACCESS_KEY=$SRANDOM$SRANDOM$SRANDOM AWS_SESSION_TOKEN=''
 
 weir() { "$binary" "$@" -b "127.0.0.1:$port"; }
@@ -58,6 +62,11 @@ start_node() { # ID ROLES LISTENERS
     --set "weir.remote.storage.endpoint=$endpoint" --set weir.remote.storage.region=us-east-1 2> "$dir/node-$1.log" &
   pids+=("$!")
 }
+start_first_node() {
+  start_node 1 broker,controller "PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$((port + 1))"
+  broker=${pids[-1]}
+  await weir topic list
+}
 
 recent() { # NAME TOPIC SETTING...
   local name=$1 topic=$2 before produce produce_cpu consume
@@ -89,15 +98,17 @@ download() { # FIRST-PARTITION LAST-PARTITION
 }
 
 # The first download fills the page cache of the store for both readers. The broker's cache does not have the records.
-old() { # FIRST-PARTITION LAST-PARTITION
+old() { # STORE FIRST-PARTITION LAST-PARTITION
+  local store=$1
+  shift
   local count=$(($2 - $1 + 1)) bytes plain seconds before through
-  bytes=$(download "$@")
+  bytes=$(endpoint=$direct download "$@")
   seconds=$(seconds_of download "$@")
   plain=$(calculate "$bytes / 1e6 / $seconds")
   before=$(cpu)
   seconds=$(seconds_of client consume large "$@" "$old_mb")
   through=$(calculate "$count * $old_mb / $seconds")
-  echo "| $count | $plain | $through | $(calculate "100 * $through / $plain") % |" \
+  echo "| $store | $count | $plain | $through | $(calculate "100 * $through / $plain") % |" \
     "$(calculate "($(cpu) - $before) * 1000 / ($count * $old_mb)" 2) |"
 }
 
@@ -120,9 +131,7 @@ replica() { # NAME TOPIC
 tests/runtimes.sh s3 "$dir/s3" $((port + 5)) > "$dir/s3.log" 2>&1 &
 pids+=("$!")
 await tests/runtimes.sh s3-curl --request PUT "$endpoint/bench"
-start_node 1 broker,controller "PLAINTEXT://127.0.0.1:$port,CONTROLLER://127.0.0.1:$((port + 1))"
-broker=${pids[-1]}
-await weir topic list
+start_first_node
 
 echo "| $recent_mb MB of recent records | produce MB/s | broker CPU s/GB | consume MB/s | broker CPU s/GB |"
 echo '|---|---|---|---|---|'
@@ -141,10 +150,19 @@ await has_at_most large local_bytes 3
 local_mb=$(($(total large local_bytes) / 1000000))
 
 echo
-echo "| partitions with old records | $downloads parallel downloads MB/s | through Weir MB/s | ratio | broker CPU s/GB |"
-echo '|---|---|---|---|---|'
-old 0 0
-old 1 3
+echo "| store | partitions with old records | $downloads parallel downloads MB/s | through Weir MB/s | ratio | broker CPU s/GB |"
+echo '|---|---|---|---|---|---|'
+old loopback 0 0
+old loopback 1 3
+kill "$broker"
+wait "$broker"
+unset 'pids[-1]'
+endpoint=http://127.0.0.1:$((port + 6))
+tests/runtimes.sh client slow-store -listen "127.0.0.1:$((port + 6))" -store "127.0.0.1:$((port + 5))" \
+  -delay "${delay_ms}ms" -mb "$stream_mb" &
+pids+=("$!")
+start_first_node
+old "$delay_ms ms, $stream_mb MB/s per request" 0 0
 
 create small
 client produce small 0 3 $((local_mb / 4))

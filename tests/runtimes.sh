@@ -225,6 +225,7 @@ run_client() {
     librdkafka-share) exec "$clients/python/bin/python" "$here/clients/python/librdkafka_share.py" "$@" ;;
     franz-go-share) exec "$clients/go/share" "$@" ;;
     franz-go-throughput) exec "$clients/go/throughput" "$@" ;;
+    slow-store) exec "$clients/go/slowstore" "$@" ;;
     *) say "no such client: $name"; exit 2 ;;
   esac
 }

@@ -83,6 +83,7 @@ struct State<V> {
     entries: BTreeMap<Key, Entry<V>>,
     bytes: u64,
     bytes_max: u64,
+    used_up_bytes_max: u64,
     downloads: usize,
     warned_at: Option<Instant>,
 }
@@ -93,8 +94,16 @@ pub(crate) struct Cache<V> {
 }
 
 impl<V: Send + Sync + 'static> Cache<V> {
-    pub(crate) fn new(host: &Host, bytes_max: u64) -> Arc<Cache<V>> {
-        let state = State { entries: BTreeMap::new(), bytes: 0, bytes_max, downloads: 0, warned_at: None };
+    /// Values that are used up take at most `used_up_bytes_max`, even if there is room.
+    pub(crate) fn new(host: &Host, bytes_max: u64, used_up_bytes_max: u64) -> Arc<Cache<V>> {
+        let state = State {
+            entries: BTreeMap::new(),
+            bytes: 0,
+            bytes_max,
+            used_up_bytes_max,
+            downloads: 0,
+            warned_at: None,
+        };
         Arc::new(Cache { host: host.clone(), state: Mutex::new(state) })
     }
 
@@ -114,7 +123,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
         if let Some(entry) = state.entries.get_mut(&key) {
             match &mut entry.slot {
                 Slot::Ready(value) => {
-                    entry.used_at = now;
+                    (entry.used_at, entry.is_used_up) = (now, false);
                     return Ok(Lookup::Ready(Arc::clone(value)));
                 }
                 Slot::Loading(download) => return Ok(Lookup::Pending(download.clone())),
@@ -216,8 +225,16 @@ impl<V: Send + Sync + 'static> Cache<V> {
 
     /// Lets other values replace this one.
     pub(crate) fn use_up(&self, key: &Key) {
-        if let Some(entry) = self.state().entries.get_mut(key) {
-            entry.is_used_up = true;
+        let mut state = self.state();
+        let ready = state.entries.get_mut(key).filter(|entry| matches!(entry.slot, Slot::Ready(_)));
+        let Some(entry) = ready else { return };
+        entry.is_used_up = true;
+        while state.bytes > state.used_up_bytes_max {
+            let used_up = || state.entries.iter().filter(|(_, entry)| entry.is_used_up);
+            let is_excess = used_up().map(|(_, entry)| entry.bytes).sum::<u64>() > state.used_up_bytes_max;
+            let oldest = used_up().min_by_key(|(_, entry)| entry.used_at).filter(|_| is_excess);
+            let Some(key) = oldest.map(|(key, _)| key.clone()) else { return };
+            state.remove(&key);
         }
     }
 

@@ -6,7 +6,9 @@ use bucket::StoreError;
 pub enum RemoteError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("the object {key} is damaged ({why}): restore it from a backup or an earlier object version")]
+    #[error(
+        "the object {key} is damaged or was received incompletely ({why}): if this repeats, restore it from a backup"
+    )]
     Damaged { key: String, why: String },
     #[error("the object {key} has format version {found}, which is newer than this release: upgrade Weir")]
     NewerFormat { key: String, found: u32 },

@@ -16,7 +16,7 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Host) -> 
 #[test]
 fn a_hundred_readers_share_room_for_ten_and_each_value_is_loaded_once() {
     simulate(async |host| {
-        let (cache, loads) = (Cache::<usize>::new(&host, 1000), Arc::new(AtomicUsize::new(0)));
+        let (cache, loads) = (Cache::<usize>::new(&host, 1000, 1000), Arc::new(AtomicUsize::new(0)));
         let read = async |number: usize| {
             let key = (String::new(), number);
             let load = || {
@@ -49,7 +49,7 @@ fn a_hundred_readers_share_room_for_ten_and_each_value_is_loaded_once() {
 #[test]
 fn a_failure_is_reported_once_and_the_retry_waits() {
     simulate(async |host| {
-        let (cache, began) = (Cache::<()>::new(&host, 1000), host.clock().now());
+        let (cache, began) = (Cache::<()>::new(&host, 1000, 1000), host.clock().now());
         let get = || cache.get((String::new(), 0), 1, || async { Err(RemoteError::NoStore) });
         for _ in 0..3 {
             assert_eq!(wait_for(|| async { get() }).await, Err(RemoteError::NoStore));
@@ -62,9 +62,23 @@ fn a_failure_is_reported_once_and_the_retry_waits() {
 #[test]
 fn reading_ahead_leaves_half_of_the_room_to_waiting_readers() {
     simulate(async |host| {
-        let cache = Cache::<()>::new(&host, 1000);
+        let cache = Cache::<()>::new(&host, 1000, 1000);
         (0..20).for_each(|number| cache.read_ahead((String::new(), number), 100, || async { Ok(((), 100)) }));
         host.clock().sleep(Duration::from_secs(1)).await;
         assert_eq!(cache.bytes(), 500);
+    });
+}
+
+#[test]
+fn a_sequential_reader_leaves_only_its_last_values_behind() {
+    simulate(async |host| {
+        let cache = Cache::<()>::new(&host, 1000, 200);
+        for key in (0..8).map(|number| (String::new(), number)) {
+            let loaded = wait_for(|| async { cache.get(key.clone(), 100, || async { Ok(((), 100)) }) }).await;
+            assert!(loaded.is_ok());
+            cache.use_up(&key);
+            host.clock().sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!((cache.bytes(), cache.contains(&(String::new(), 6))), (200, true));
     });
 }

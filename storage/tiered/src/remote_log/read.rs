@@ -20,7 +20,7 @@ use crate::manifest::{Manifest, RemoteSegment};
 use crate::segment_index::{Block, SegmentIndex};
 
 /// The number of blocks that are downloaded ahead of a sequential reader.
-const AHEAD_BLOCKS_MAX: usize = 8;
+const AHEAD_BLOCKS_MAX: usize = 16;
 const FILE_PREFIX: &str = "remote-block-";
 
 macro_rules! ready {
