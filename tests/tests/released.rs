@@ -22,12 +22,30 @@ struct Kind {
     name: &'static str,
     nodes: u32,
     end: fn(&mut Node),
+    /// The archive also has a bucket with remote records.
+    is_tiered: bool,
+}
+
+impl Kind {
+    /// `bucket` is the directory of the object store.
+    fn unstarted(&self, bucket: &Path) -> Vec<Node> {
+        let url = format!("weir.remote.storage.url=file://{}", bucket.display());
+        let tiering = [
+            &url,
+            "remote.log.storage.system.enable=true",
+            "remote.log.manager.task.interval.ms=200",
+            "weir.remote.backup.interval.ms=200",
+            "weir.remote.deleted.retention.ms=9000000000000",
+        ];
+        Node::unstarted(self.nodes, &[SETTINGS, if self.is_tiered { &tiering } else { &[] }].concat())
+    }
 }
 
 const KINDS: &[Kind] = &[
-    Kind { name: "one", nodes: 1, end: |node| assert_eq!(node.stop(), Some(0)) },
-    Kind { name: "killed", nodes: 1, end: Node::kill },
-    Kind { name: "three", nodes: 3, end: |node| assert_eq!(node.stop(), Some(0)) },
+    Kind { name: "one", nodes: 1, end: |node| assert_eq!(node.stop(), Some(0)), is_tiered: false },
+    Kind { name: "killed", nodes: 1, end: Node::kill, is_tiered: false },
+    Kind { name: "three", nodes: 3, end: |node| assert_eq!(node.stop(), Some(0)), is_tiered: false },
+    Kind { name: "tiered", nodes: 1, end: Node::kill, is_tiered: true },
 ];
 
 #[test]
@@ -56,7 +74,11 @@ fn open(release: &Path, kind: &Kind) {
     let expected =
         std::fs::read_to_string(release.join(format!("{}.json", kind.name))).expect("what was in it");
     let expected: Value = serde_json::from_str(&expected).expect("JSON");
-    let mut nodes = Node::unstarted(kind.nodes, SETTINGS);
+    let bucket = tempfile::tempdir().expect("a temporary directory");
+    if kind.is_tiered {
+        unpack(&archive(release, kind), Some("bucket"), bucket.path());
+    }
+    let mut nodes = kind.unstarted(bucket.path());
     for node in &nodes {
         let folder = format!("node-{}", node.id());
         unpack(&archive(release, kind), Some(&folder), node.dir.path());
@@ -66,6 +88,11 @@ fn open(release: &Path, kind: &Kind) {
         assert_eq!(contents(&nodes[0]), expected, "{what}, after its {start} start");
         if start == "first" {
             finalize(&nodes[0]);
+        } else if kind.is_tiered {
+            let restored = nodes[0].weir(&["topic", "restore", "tiered-gone"]);
+            assert!(restored.status.success(), "{what}: {restored:?}");
+            let records = &contents(&nodes[0])["records"]["tiered-gone"];
+            assert!(records.as_array().is_some_and(|records| records.len() >= 4), "{what}: {records}");
         }
         for node in &mut nodes {
             assert_eq!(node.stop(), Some(0), "{what}: {}", node.log());
@@ -91,12 +118,18 @@ fn finalize(node: &Node) {
 
 fn write(release: &Path, kind: &Kind) {
     std::fs::create_dir_all(release).expect("it can be made");
-    let mut nodes = Node::cluster(kind.nodes, SETTINGS);
+    let all = tempfile::tempdir().expect("a temporary directory");
+    let bucket = all.path().join("bucket");
+    std::fs::create_dir(&bucket).expect("it is new");
+    let mut nodes = kind.unstarted(&bucket);
+    Node::launch_all(&mut nodes);
     fill(&nodes[0], kind.nodes);
+    if kind.is_tiered {
+        fill_bucket(&nodes[0]);
+    }
     let contents = serde_json::to_string_pretty(&contents(&nodes[0])).expect("it is JSON");
     std::fs::write(release.join(format!("{}.json", kind.name)), contents + "\n").expect("it can be written");
     nodes.iter_mut().for_each(kind.end);
-    let all = tempfile::tempdir().expect("a temporary directory");
     for node in &nodes {
         let to = all.path().join(format!("node-{}", node.id()));
         std::fs::create_dir(&to).expect("it is new");
@@ -145,6 +178,31 @@ fn fill(node: &Node, replicas: u32) {
     {
         do_it(&["group", "reset-offsets", group, "-t", topic, "--to-offset", offset, "--execute"], "");
     }
+}
+
+/// Creates two topics whose first records are only in the bucket, and deletes one of them.
+fn fill_bucket(node: &Node) {
+    let weir = |args: &[&str], input: &str| {
+        let mut command = Command::new(weir_binary());
+        command.env("WEIR_BOOTSTRAP", node.bootstrap()).args(args);
+        runtimes::run(command, input.as_bytes())
+    };
+    let deadline = Instant::now() + Duration::from_secs(60);
+    for topic in ["tiered", "tiered-gone"] {
+        let configs = ["remote.storage.enable=true", "local.retention.bytes=1", "segment.bytes=1048576"];
+        weir(
+            &[&["topic", "create", topic][..], &configs.map(|config| ["--config", config]).concat()].concat(),
+            "",
+        );
+        for part in 0..3 {
+            let lines: String = (0..4).map(|n| format!("{part}.{n} {}\n", "-".repeat(200_000))).collect();
+            weir(&["produce", topic, "-z", "none"], &lines);
+        }
+        while weir(&["topic", "describe", topic, "-o", "json"], "").contains("\"local_start_offset\": 0") {
+            assert!(Instant::now() < deadline, "{topic} stays on the disk");
+        }
+    }
+    weir(&["topic", "delete", "tiered-gone"], "");
 }
 
 /// What clients find, in the fields that every release tells.
