@@ -10,6 +10,7 @@ use object_store::aws::AmazonS3Builder;
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
+use protocol::text_file;
 
 use crate::StoreSettings;
 use crate::failure::Explainer;
@@ -82,9 +83,15 @@ impl Inputs {
     /// None if the setting is not set.
     pub(crate) fn read_file(&self) -> Result<Option<String>, String> {
         let path = &self.settings.credentials_file;
-        let text = (!path.is_empty()).then(|| std::fs::read_to_string(path)).transpose();
+        if path.is_empty() {
+            return Ok(None);
+        }
         // The value is not repeated: an operator may have set it to the key itself.
-        text.map_err(|e| format!("cannot read the file in {FILE} ({e}): correct its path or its permissions"))
+        let bytes = std::fs::read(path).map_err(|e| {
+            format!("cannot read the file in {FILE} ({e}): correct its path or its permissions")
+        })?;
+        let text = text_file::decode(&bytes).map_err(|e| format!("cannot read the file in {FILE}: {e}"))?;
+        Ok(Some(text.into_owned()))
     }
 
     /// If there is a credentials file, credentials in the environment are ignored.

@@ -18,7 +18,9 @@ impl Variables {
     pub(crate) fn parse(text: &str, profile: &str) -> Variables {
         let mut is_selected = true;
         let mut pairs = Vec::new();
-        for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
+        for line in
+            protocol::text_file::lines(text).map(str::trim).filter(|line| !line.starts_with(['#', ';']))
+        {
             if let Some(section) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
                 is_selected = section.trim().trim_start_matches("profile ") == profile;
             } else if let Some((name, value)) = line.split_once('=').filter(|_| is_selected) {

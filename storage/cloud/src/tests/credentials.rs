@@ -173,3 +173,16 @@ async fn an_azure_workload_identity_becomes_a_bearer_token() {
     let bucket = open_in(&settings("az://logs", mock.port), &environment).unwrap();
     assert_eq!(sent(&bucket, &mock, "authorization").await, "Bearer issued");
 }
+
+#[tokio::test]
+async fn a_credentials_file_may_be_saved_in_any_common_way() {
+    let dir = tempfile::tempdir().unwrap();
+    let text = |end: &str| format!("\u{feff}AWS_ACCESS_KEY_ID=id{end}AWS_SECRET_ACCESS_KEY=key{end}");
+    let utf_16: Vec<u8> = text("\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [text("\n").into_bytes(), text("\r\n").into_bytes(), text("\r").into_bytes(), utf_16] {
+        let path = dir.path().join("credentials");
+        std::fs::write(&path, bytes).unwrap();
+        let credentials_file = path.display().to_string();
+        open_in(&StoreSettings { credentials_file, ..settings("s3://logs", 1) }, &[]).unwrap();
+    }
+}
