@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use crate::error::RemoteError;
 
 const UNUSED_TIME_MAX: Duration = Duration::from_secs(10);
-/// A value that nobody reads is dropped after this time, even if there is room.
+/// An unused value is dropped after this time, even if there is room.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(300);
 const RETRY_WAIT: Duration = Duration::from_millis(500);
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(50);
