@@ -161,7 +161,7 @@ impl RemoteLog {
             self.store.blocks.use_up(&self.key(index, *number));
         }
         let mut segments = manifest.segments_from(block.end.0 - 1).iter().skip(1);
-        let count = (4 * run + 2 * usize::from(is_used_up)).min(AHEAD_BLOCKS_MAX);
+        let count = (8 * run + 4 * usize::from(is_used_up)).min(AHEAD_BLOCKS_MAX);
         let (mut index, mut number, mut start) = (Arc::clone(index), *number + 1, block.end.0);
         for _ in 0..count {
             if number >= index.blocks.len() {
@@ -200,11 +200,12 @@ impl RemoteLog {
         job: impl FnOnce(&Fs, Bytes) -> T + Send + 'static,
     ) -> Result<T, RemoteError> {
         let (store, key) = (&self.store, self.keys.records(segment_name));
-        let _slot = store.downloads.slots.acquire().await.expect("the semaphore is never closed");
+        let slot = store.downloads.slots.acquire().await.expect("the semaphore is never closed");
         store.downloads.pace(&store.host, block.size_bytes).await;
         let attempt = async {
             let range = block.position..block.position + block.size_bytes;
             let bytes = store.bucket.get_range(&key, range).await.map_err(|error| lost(&key, error))?;
+            drop(slot);
             add(&self.counters.fetch_bytes, bytes.len() as u64);
             let verified = move |fs: &Fs| {
                 let is_sound = bytes.len() as u64 == block.size_bytes && crc32c::crc32c(&bytes) == block.crc;
