@@ -147,14 +147,15 @@ impl<V: Send + Sync + 'static> Cache<V> {
         load: impl FnOnce() -> F,
     ) {
         let (mut state, now) = (self.state(), self.host.clock().now());
-        if state.entries.contains_key(&key) {
-            return;
-        }
-        let needed = state.entries.values().filter(|entry| !entry.may_be_evicted(now));
-        let needed_bytes: u64 = needed.map(|entry| entry.bytes.max(expected_bytes)).sum();
-        if needed_bytes + expected_bytes <= state.bytes_max / 2 && state.make_room(expected_bytes, now) {
+        let is_wanted = !state.entries.contains_key(&key) && state.room_ahead(expected_bytes, now) > 0;
+        if is_wanted && state.make_room(expected_bytes, now) {
             self.start(state, key, (expected_bytes, now), load());
         }
+    }
+
+    /// How many more values of this size `read_ahead` accepts.
+    pub(crate) fn room_ahead(&self, bytes: u64) -> usize {
+        self.state().room_ahead(bytes, self.host.clock().now())
     }
 
     fn start(
@@ -280,6 +281,12 @@ impl<V> Entry<V> {
 impl<V> State<V> {
     fn charged(&self, bytes: u64) -> u64 {
         bytes.max(self.bytes_max / VALUES_MAX)
+    }
+
+    fn room_ahead(&self, bytes: u64, now: Instant) -> usize {
+        let needed = self.entries.values().filter(|entry| !entry.may_be_evicted(now));
+        let needed_bytes: u64 = needed.map(|entry| entry.bytes.max(bytes)).sum();
+        ((self.bytes_max / 2).saturating_sub(needed_bytes) / bytes.max(1)) as usize
     }
 
     /// Evicts the least recently used values until `bytes` fit. An empty cache accepts any value.

@@ -5,7 +5,7 @@
 //!
 //! Operators can read a document. The checksum detects a partial response or a change by hand.
 
-use bucket::{Bucket, Condition, Version};
+use bucket::{Bucket, Condition, StoreError, Version};
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -70,5 +70,15 @@ pub trait Document: Serialize + DeserializeOwned + Send + Sync {
         condition: Condition,
     ) -> impl Future<Output = Result<Version, RemoteError>> + Send {
         async move { Ok(bucket.put(key, self.encode(), condition).await?) }
+    }
+
+    /// Writes the document unless the object exists.
+    fn create(&self, bucket: &Bucket, key: &str) -> impl Future<Output = Result<(), RemoteError>> + Send {
+        async move {
+            match self.write(bucket, key, Condition::Absent).await {
+                Ok(_) | Err(RemoteError::Store(StoreError::Changed(_))) => Ok(()),
+                Err(error) => Err(error),
+            }
+        }
     }
 }

@@ -34,6 +34,14 @@ impl RemoteError {
     pub fn damaged(key: &str, why: impl ToString) -> RemoteError {
         RemoteError::Damaged { key: key.to_owned(), why: why.to_string() }
     }
+
+    /// The error for an object that a manifest lists.
+    pub(crate) fn lost(key: &str, error: StoreError) -> RemoteError {
+        match error {
+            StoreError::NotFound(_) => RemoteError::damaged(key, "it was deleted"),
+            error => error.into(),
+        }
+    }
 }
 
 impl From<std::io::Error> for RemoteError {

@@ -1,12 +1,13 @@
 //! One partition in the bucket, as one broker sees it.
 
+mod download;
 mod find;
 mod read;
 mod upload;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use bucket::{StoreError, Version};
+use bucket::Version;
 use protocol::ids::{Offset, PartitionId};
 use storage::{ProducerState, RemotePart};
 
@@ -18,8 +19,9 @@ use crate::manifest::{Manifest, RemoteSegment};
 use crate::remote_store::RemoteStore;
 use crate::segment_index::SegmentIndex;
 
+pub use download::CacheDir;
 pub use find::{FindError, TimeQuery};
-pub use read::{CacheDir, CachedBlock};
+pub use read::CachedBlock;
 
 #[derive(Debug)]
 pub struct RemoteLog {
@@ -65,12 +67,7 @@ impl RemoteLog {
     }
 
     pub(crate) async fn load_index(&self, segment_name: &str) -> Result<SegmentIndex, RemoteError> {
-        let key = self.keys.index(segment_name);
-        match SegmentIndex::read(&self.store.bucket, &key).await? {
-            Some((index, _)) if index.name == segment_name => Ok(index),
-            Some(_) => Err(RemoteError::damaged(&key, "it belongs to another segment")),
-            None => Err(lost(&key, StoreError::NotFound(key.clone()))),
-        }
+        SegmentIndex::load(&self.store.bucket, &self.keys, segment_name).await
     }
 
     /// What a replica needs to continue its log after `last`, or after an empty manifest.
@@ -101,13 +98,5 @@ impl RemoteLog {
         let damaged =
             || RemoteError::damaged(&self.keys.index(&segment.name), "its producers are unreadable");
         index.producer_state().ok_or_else(damaged)
-    }
-}
-
-/// An object that the manifest lists must exist.
-fn lost(key: &str, error: StoreError) -> RemoteError {
-    match error {
-        StoreError::NotFound(_) => RemoteError::damaged(key, "it was deleted"),
-        error => error.into(),
     }
 }

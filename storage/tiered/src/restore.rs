@@ -109,7 +109,7 @@ pub async fn receipt(
 
 /// Writes the entry of the new topic, unless a broker has done so. It must precede the topic's other objects.
 pub async fn begin(bucket: &Bucket, target: &TopicDir, entry: &TopicEntry) -> Result<(), RemoteError> {
-    create(bucket, &target.layout.topic_entry(target.id), entry).await
+    entry.create(bucket, &target.layout.topic_entry(target.id)).await
 }
 
 /// Restores one partition. `copied` receives the size of each segment that is complete.
@@ -142,30 +142,13 @@ pub async fn partition(
     };
     let receipt = Receipt { cut_transactions, ..Receipt::of(source, &manifest) };
     receipt.write(bucket, &target.receipt(partition), Condition::Always).await?;
-    create(bucket, &copy.to.manifest(), &manifest).await?;
+    manifest.create(bucket, &copy.to.manifest()).await?;
     Ok(receipt)
 }
 
 /// A partition whose leader has copied nothing may have no manifest.
 async fn manifest_of(bucket: &Bucket, keys: &PartitionKeys) -> Result<Manifest, RemoteError> {
     Ok(Manifest::read(bucket, &keys.manifest()).await?.unwrap_or_default().0)
-}
-
-/// Writes a document unless it exists.
-async fn create(bucket: &Bucket, key: &str, document: &impl Document) -> Result<(), RemoteError> {
-    match document.write(bucket, key, Condition::Absent).await {
-        Ok(_) | Err(RemoteError::Store(StoreError::Changed(_))) => Ok(()),
-        Err(error) => Err(error),
-    }
-}
-
-async fn index_of(bucket: &Bucket, keys: &PartitionKeys, name: &str) -> Result<SegmentIndex, RemoteError> {
-    let key = keys.index(name);
-    match SegmentIndex::read(bucket, &key).await? {
-        Some((index, _)) if index.name == name => Ok(index),
-        Some(_) => Err(RemoteError::damaged(&key, "it belongs to another segment")),
-        None => Err(StoreError::NotFound(key).into()),
-    }
 }
 
 /// The copy of one partition.
@@ -189,7 +172,7 @@ impl PartitionCopy<'_> {
         stream::iter(copies).buffer_unordered(COPIES_MAX).try_collect::<()>().await?;
 
         // The new cluster gives the same producer ids to other producers, so none may have state at the end.
-        let mut index = index_of(self.bucket, &self.from, &last.name).await?;
+        let mut index = SegmentIndex::load(self.bucket, &self.from, &last.name).await?;
         let producers = markers::producers_at_end(self.bucket, &self.from, &source.segments).await?;
         index.producers.clear();
         index.write(self.bucket, &self.to.index(&last.name), Condition::Always).await?;

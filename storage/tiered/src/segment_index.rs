@@ -2,16 +2,19 @@
 //!
 //!     records object   [ block 0: whole batches, about 4 MiB ][ block 1 ][ block 2 ]
 //!
-//! A block is the unit of downloads, of the cache and of checksums.
+//! A block is the smallest download, and the unit of the cache and of checksums.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use bucket::{Bucket, StoreError};
 use bytes::Bytes;
 use protocol::batch::{BatchError, NO_TIMESTAMP, batches};
 use serde::{Deserialize, Serialize};
 use storage::AbortedTransaction;
 
 use crate::document::Document;
+use crate::error::RemoteError;
+use crate::layout::PartitionKeys;
 
 /// A block has at most this size, unless it is a single batch.
 pub const BLOCK_BYTES: u64 = 4 << 20;
@@ -66,6 +69,16 @@ impl Block {
 }
 
 impl SegmentIndex {
+    /// Downloads the index of a segment that a manifest lists.
+    pub(crate) async fn load(bucket: &Bucket, keys: &PartitionKeys, name: &str) -> Result<Self, RemoteError> {
+        let key = keys.index(name);
+        match SegmentIndex::read(bucket, &key).await? {
+            Some((index, _)) if index.name == name => Ok(index),
+            Some(_) => Err(RemoteError::damaged(&key, "it belongs to another segment")),
+            None => Err(RemoteError::lost(&key, StoreError::NotFound(key.clone()))),
+        }
+    }
+
     /// The number of the first block that ends after `offset`. It may be the number of blocks.
     pub fn block_of(&self, offset: i64) -> usize {
         self.blocks.partition_point(|block| block.end_offset <= offset)

@@ -47,6 +47,33 @@ fn a_remote_fetch_respects_its_byte_limit_and_returns_at_least_one_batch() {
 }
 
 #[test]
+fn a_sequential_reader_causes_fewer_requests_than_blocks_and_downloads_each_block_once() {
+    const BLOCKS: u64 = 15;
+    let configs = &[("internal.segment.bytes", "33000000"), ("max.message.bytes", "3000000")];
+    simulate(with_configs(configs), async |case: Case| {
+        // Two such records do not fit into one block.
+        let (case, value) = (&case, &"v".repeat(2_100_000));
+        for _ in 0..=BLOCKS {
+            case.at_leader(|node| case.send(node, Default::default(), case.now_ms(), value)).await.unwrap();
+        }
+        case.sleep(10).await;
+        assert_eq!(case.local_start(11), BLOCKS as i64);
+        let bucket = case.cluster.live_brokers()[&11].config.bucket.clone().unwrap();
+        let before = bucket.requests(bucket::Operation::Get).sent;
+        assert!(case.read(0, false).await == Ok(case.written(0..BLOCKS as i64 + 1)));
+        let index_and_blocks = bucket.requests(bucket::Operation::Get).sent - before;
+        assert_eq!(
+            index_and_blocks,
+            1 + 11 + 2,
+            "the first block and the ten after it have their own requests"
+        );
+        let downloaded =
+            case.replica(11).metrics.remote.fetch_bytes.load(std::sync::atomic::Ordering::Relaxed);
+        assert_eq!(downloaded, case.manifest().size_bytes());
+    });
+}
+
+#[test]
 fn a_follower_serves_remote_records_to_consumers() {
     simulate(TWO_REPLICAS, async |case: Case| {
         case.write(35).await;

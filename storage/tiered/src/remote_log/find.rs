@@ -81,7 +81,7 @@ impl RemoteLog {
                 }
                 let valid = valid.clone();
                 let job = move |_: &host::Fs, bytes| search(bytes, query, best, &valid, record_bytes_max);
-                best = self.download(disk, &segment.name, block, job).await??;
+                best = self.request(&segment.name, &[block]).verify(disk, block, job).await??;
             }
         }
         Ok(best)

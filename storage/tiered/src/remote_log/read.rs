@@ -1,27 +1,22 @@
 //! Finds the block that holds an offset: manifest, then segment index, then block. No step waits for the store.
-//!
-//! A downloaded block is written to a file without a name, so a response can send it like a local segment, and neither
-//! an eviction nor a crash leaves anything to clean up.
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use host::{Disk, Fs, OpenMode};
 use protocol::ids::Offset;
 use storage::{AbortedTransaction, BatchFile};
 
-use super::{RemoteLog, lost};
+use super::{CacheDir, RemoteLog};
 use crate::cache::{Key, Lookup};
-use crate::counters::{add, counted};
 use crate::error::RemoteError;
 use crate::manifest::{Manifest, RemoteSegment};
-use crate::segment_index::{Block, SegmentIndex};
+use crate::segment_index::SegmentIndex;
 
-/// The number of blocks that are downloaded ahead of a sequential reader.
-const AHEAD_BLOCKS_MAX: usize = 16;
-const FILE_PREFIX: &str = "remote-block-";
+/// The number of blocks that are downloaded ahead of a reader, for each block that it has read in sequence.
+const AHEAD_BLOCKS_STEP: usize = 10;
+const AHEAD_BLOCKS_MAX: usize = 30;
+/// After a reader's first step, a request covers this many blocks. They share its delay and its price.
+const BLOCKS_PER_REQUEST: usize = 2;
 
 macro_rules! ready {
     ($lookup:expr) => {
@@ -30,23 +25,6 @@ macro_rules! ready {
             Lookup::Pending(download) => return Ok(Lookup::Pending(download)),
         }
     };
-}
-
-/// Where downloaded blocks are stored.
-#[derive(Clone, Debug)]
-pub struct CacheDir {
-    pub path: PathBuf,
-    pub disk: Disk,
-}
-
-impl CacheDir {
-    /// Removes the empty files of a process that crashed between creating one and removing its name.
-    pub fn clean(fs: &Fs, path: &Path) -> io::Result<()> {
-        let names = fs.list(path)?.into_iter();
-        names
-            .filter(|name| name.starts_with(FILE_PREFIX))
-            .try_for_each(|name| fs.remove_file(&path.join(name)))
-    }
 }
 
 /// A downloaded block.
@@ -82,7 +60,7 @@ impl RemoteLog {
             let index = ready!(self.index(segment)?);
             let number = index.block_of(offset.0);
             let Some(block) = index.blocks.get(number) else { continue };
-            let load = || Arc::clone(self).download_to(dir.clone(), segment.name.clone(), *block);
+            let load = || self.request(&segment.name, &[*block]).save(dir.clone(), *block);
             let batches = ready!(self.store.blocks.get(self.key(&index, number), block.size_bytes, load)?);
             return Ok(Lookup::Ready(Some(CachedBlock {
                 batches,
@@ -153,7 +131,7 @@ impl RemoteLog {
     /// A reader that has used neither this block to its end nor the one before it causes no further request.
     pub fn advance(self: &Arc<Self>, block: &CachedBlock, end: Offset, local_start: Offset, dir: &CacheDir) {
         let CachedBlock { manifest, index, number, .. } = block;
-        let earlier = (0..*number).rev().take(AHEAD_BLOCKS_MAX);
+        let earlier = (0..*number).rev().take(AHEAD_BLOCKS_MAX / AHEAD_BLOCKS_STEP);
         let run =
             earlier.take_while(|earlier| self.store.blocks.contains(&self.key(index, *earlier))).count();
         let is_used_up = end >= block.end;
@@ -161,59 +139,47 @@ impl RemoteLog {
             self.store.blocks.use_up(&self.key(index, *number));
         }
         let mut segments = manifest.segments_from(block.end.0 - 1).iter().skip(1);
-        let count = (8 * run + 4 * usize::from(is_used_up)).min(AHEAD_BLOCKS_MAX);
-        let (mut index, mut number, mut start) = (Arc::clone(index), *number + 1, block.end.0);
-        for _ in 0..count {
-            if number >= index.blocks.len() {
-                let Some(segment) = segments.next().filter(|_| start < local_start.0) else { return };
-                let Ok(Lookup::Ready(next)) = self.index(segment) else { return };
-                (index, number) = (next, 0);
+        let mut count = (AHEAD_BLOCKS_STEP * (run + usize::from(is_used_up))).min(AHEAD_BLOCKS_MAX);
+        let per_request = if count > AHEAD_BLOCKS_STEP { BLOCKS_PER_REQUEST } else { 1 };
+        let (mut index, mut first, mut start) = (Arc::clone(index), *number + 1, block.end.0);
+        loop {
+            let remote = index.blocks[first..].iter().take(count);
+            let wanted =
+                remote.take_while(|next| std::mem::replace(&mut start, next.end_offset) < local_start.0);
+            let numbers = first..first + wanted.count();
+            count -= numbers.len();
+            if !self.download_ahead(&index, numbers, per_request, dir) || count == 0 || start >= local_start.0
+            {
+                return;
             }
-            let Some(block) = index.blocks.get(number).filter(|_| start < local_start.0) else { return };
-            let load = || Arc::clone(self).download_to(dir.clone(), index.name.clone(), *block);
-            self.store.blocks.read_ahead(self.key(&index, number), block.size_bytes, load);
-            (number, start) = (number + 1, block.end_offset);
+            let Some(Ok(Lookup::Ready(next))) = segments.next().map(|next| self.index(next)) else { return };
+            (index, first) = (next, 0);
         }
     }
 
-    async fn download_to(
-        self: Arc<Self>,
-        dir: CacheDir,
-        segment_name: String,
-        block: Block,
-    ) -> Result<(BatchFile, u64), RemoteError> {
-        let path = dir.path.join(format!("{FILE_PREFIX}{:016x}", self.store.host.entropy().u64()));
-        let write = move |fs: &Fs, bytes: Bytes| {
-            let file = fs.open(&path, OpenMode::CreateNew)?;
-            fs.remove_file(&path)?;
-            BatchFile::write(file, &bytes)
-        };
-        Ok((self.download(&dir.disk, &segment_name, block, write).await??, block.size_bytes))
-    }
-
-    /// Downloads and verifies a block, and passes it to `job` on a disk thread.
-    pub(super) async fn download<T: Send + 'static>(
-        &self,
-        disk: &Disk,
-        segment_name: &str,
-        block: Block,
-        job: impl FnOnce(&Fs, Bytes) -> T + Send + 'static,
-    ) -> Result<T, RemoteError> {
-        let (store, key) = (&self.store, self.keys.records(segment_name));
-        let slot = store.downloads.slots.acquire().await.expect("the semaphore is never closed");
-        store.downloads.pace(&store.host, block.size_bytes).await;
-        let attempt = async {
-            let range = block.position..block.position + block.size_bytes;
-            let bytes = store.bucket.get_range(&key, range).await.map_err(|error| lost(&key, error))?;
-            drop(slot);
-            add(&self.counters.fetch_bytes, bytes.len() as u64);
-            let verified = move |fs: &Fs| {
-                let is_sound = bytes.len() as u64 == block.size_bytes && crc32c::crc32c(&bytes) == block.crc;
-                is_sound.then(|| job(fs, bytes))
-            };
-            let damaged = || RemoteError::damaged(&key, format!("wrong checksum at byte {}", block.position));
-            disk.run_beside(verified).await?.ok_or_else(damaged)
-        };
-        counted((&self.counters.fetch_requests, &self.counters.fetch_errors), attempt).await
+    /// Starts to download the blocks that the cache lacks. Returns false if it has no room for them.
+    fn download_ahead(
+        self: &Arc<Self>,
+        index: &SegmentIndex,
+        numbers: Range<usize>,
+        per_request: usize,
+        dir: &CacheDir,
+    ) -> bool {
+        let cache = &self.store.blocks;
+        let is_missing = |number: &usize| !cache.contains(&self.key(index, *number));
+        for first in numbers.filter(is_missing) {
+            let most = per_request.min(cache.room_ahead(index.blocks[first].size_bytes));
+            let count = (first..index.blocks.len()).take(most).take_while(is_missing).count();
+            if count == 0 {
+                return false;
+            }
+            let blocks = &index.blocks[first..first + count];
+            let request = self.request(&index.name, blocks);
+            for (number, block) in (first..).zip(blocks) {
+                let load = || request.clone().save(dir.clone(), *block);
+                cache.read_ahead(self.key(index, number), block.size_bytes, load);
+            }
+        }
+        true
     }
 }

@@ -9,7 +9,6 @@ use protocol::batch::{Batch, batches, end_transaction_batch};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use storage::{Marker, ProducerState};
 
-use super::index_of;
 use crate::error::RemoteError;
 use crate::layout::{PartitionKeys, segment_name};
 use crate::manifest::{Manifest, RemoteSegment};
@@ -37,7 +36,7 @@ pub(super) async fn producers_at_end(
 ) -> Result<ProducerState, RemoteError> {
     let (mut producers, mut shortened) = (ProducerState::default(), Vec::new());
     for segment in segments.iter().rev() {
-        let index = index_of(bucket, keys, &segment.name).await?;
+        let index = SegmentIndex::load(bucket, keys, &segment.name).await?;
         if index.blocks.last().is_none_or(|block| block.end_offset <= segment.end_offset) {
             let damaged = || RemoteError::damaged(&keys.index(&segment.name), "its producers are unreadable");
             producers = index.producer_state().ok_or_else(damaged)?;
