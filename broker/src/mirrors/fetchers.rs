@@ -205,7 +205,7 @@ fn ready(copying: &Copying, fetcher: &Fetcher, skips: &BTreeMap<PartitionId, Off
             fetcher.waits(&followed, now + bounds::MIRROR_RETRY_WAIT_MAX);
             continue;
         }
-        if partition.awaits_followers() {
+        if partition.awaits_followers() || partition.awaits_manifest() {
             fetcher.waits(&followed, now + bounds::MIRROR_RETRY_WAIT_MIN);
             continue;
         }

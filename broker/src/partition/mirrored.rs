@@ -151,7 +151,7 @@ impl State {
     }
 
     fn leads_copy(&self, leader_epoch: i32) -> bool {
-        self.membership.leads_in(leader_epoch) && self.mirror().is_some()
+        self.membership.leads_in(leader_epoch) && self.mirror().is_some() && !self.tiers.awaits_manifest
     }
 
     fn check_mirrored(&self, leader_epoch: i32) -> Result<(), MirrorError> {

@@ -97,7 +97,7 @@ impl State {
     pub(super) fn needs_manifest(&self, log: &Log) -> bool {
         let may_have_records =
             self.tiering().is_some_and(|tiering| tiering.is_restored || self.membership.leader_epoch > 0);
-        let is_known = !self.tiers.is_unverified || !is_empty(log) || self.mirror().is_some();
+        let is_known = !self.tiers.is_unverified || !is_empty(log);
         may_have_records && !is_known && self.context.remote.is_some()
     }
 
@@ -337,8 +337,11 @@ impl Partition {
             if let Some(part) = part.filter(|part| part.offsets.end > log.log_end_offset()) {
                 log.continue_after(fs, part)?;
             }
-            log.begin_leader_epoch(fs, leader_epoch)?;
             let mut state = partition.state();
+            // A copy uses the epochs of its source.
+            if state.mirror().is_none() {
+                log.begin_leader_epoch(fs, leader_epoch)?;
+            }
             state.replication.epoch_start = log.log_end_offset();
             (state.tiers.awaits_manifest, state.tiers.is_unverified) = (false, false);
             Ok(())

@@ -190,6 +190,26 @@ fn after_an_unclean_election_all_replicas_serve_the_history_of_the_new_leader() 
 }
 
 #[test]
+fn a_mirrors_copy_that_lost_its_disk_continues_at_the_end_of_the_tier() {
+    simulate(ONE_BROKER, async |case: Case| {
+        case.write(35).await;
+        case.configure(&[("weir.mirror", "source")]).await.unwrap();
+        case.kill(11).await;
+        case.cluster.machine(11).replace_disk();
+        case.cluster.store.set_outage(Some(Outage::Rejecting));
+        case.start(11).await;
+        let copy = case.replica(11);
+        let position =
+            || copy.mirror_position(copy.leader_epoch()).map(|next| (next.offset.0, next.last_epoch));
+        assert_eq!(position(), None);
+        case.cluster.store.end_outages();
+        case.assert_log(0..30).await;
+        assert_eq!(position(), Some((30, 0)));
+        case.assert_tiers(0..30, 30).await;
+    });
+}
+
+#[test]
 fn a_single_replica_that_lost_its_disk_continues_at_the_end_of_the_tier() {
     simulate(ONE_BROKER, async |case: Case| {
         case.write(35).await;
