@@ -465,6 +465,10 @@ fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) 
         clean: dir.files.was_clean(),
     };
     let io = |source| OpenError::Io { dir: dir.files.path().to_owned(), source };
+    if files.have_lost_topic_id(fs).map_err(io)? {
+        let path = dir.files.mark_stray(fs, topic, index, unique).map_err(io)?;
+        tracing::warn!(path = %path.display(), "renamed a log that lost its topic id before its first flush");
+    }
     if !fs.exists(&files.dir) {
         // The checkpoints of an earlier log with this name do not apply to this one.
         (files.recovery_point, files.log_start_offset, files.cleaned_to) = (0, 0, 0);

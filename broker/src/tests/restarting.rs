@@ -174,6 +174,31 @@ fn a_log_whose_replica_left_while_the_broker_was_down_is_set_aside() {
         .unwrap();
 }
 
+#[test]
+fn unflushed_records_without_a_topic_id_are_set_aside_after_a_crash() {
+    // A power failure can leave the file missing or empty.
+    for is_missing in [true, false] {
+        let first = async move |rig: Rig| {
+            rig.topic("t", &[1], &[]).await;
+            assert_eq!(rig.produce("t", -1, batch(&["of any topic t"]).to_bytes()).await.error_code, 0);
+            let dir = rig.broker.config.log_dirs[0].clone();
+            let path = dir.join("t-0/partition.metadata");
+            let lose = move |fs: &host::Fs| match is_missing {
+                true => fs.remove_file(&path),
+                false => fs.atomic_write(&path, b""),
+            };
+            rig.broker.host.disk(&dir).run(lose).await.unwrap().unwrap();
+            rig
+        };
+        two_lives(first, async |rig: Rig| {
+            assert_eq!(records(&rig.fetch(&fetch_request("t", 0)).await), []);
+            let dir = rig.broker.config.log_dirs[0].clone();
+            let names = rig.broker.host.disk(&dir).run(move |fs| fs.list(&dir).unwrap()).await.unwrap();
+            assert_eq!(names.iter().filter(|name| name.ends_with("-stray")).count(), 1, "{names:?}");
+        });
+    }
+}
+
 /// Checkpoints identify logs by name and are written periodically.
 #[test]
 fn a_topic_made_anew_does_not_begin_where_the_former_one_of_its_name_did() {

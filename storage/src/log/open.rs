@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use host::Fs;
+use host::{Fs, OpenMode};
 use protocol::Uuid;
 use protocol::batch::{Batch, BatchHeader};
 use protocol::ids::Offset;
@@ -48,6 +48,26 @@ pub enum OpenError {
     OtherTopic { dir: PathBuf, found: Uuid, expected: Uuid },
     #[error("{}: {source}", dir.display())]
     Io { dir: PathBuf, source: io::Error },
+}
+
+impl LogFiles {
+    /// Whether a power failure kept records but not their topic id, so that they may belong to a deleted topic of the
+    /// same name. None of them was durable, because the first flush syncs the id.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn have_lost_topic_id(&self, fs: &Fs) -> io::Result<bool> {
+        let may_have = !self.clean && self.recovery_point == 0 && fs.is_dir(&self.dir);
+        if !may_have || partition_metadata::read(fs, &self.dir)?.is_some() {
+            return Ok(false);
+        }
+        for name in fs.list(&self.dir)?.iter().filter(|name| name.ends_with(".log")) {
+            if fs.open(&self.dir.join(name), OpenMode::Read)?.len()? > 0 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
 }
 
 impl Log {
