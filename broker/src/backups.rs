@@ -27,6 +27,7 @@ use tiered::{Layout, RemoteError};
 use crate::cluster::auto_creation::{AutoCreation, Requester};
 use crate::group_coordinator::GroupCoordinator;
 use crate::replication::local_logs::LocalLogs;
+use crate::tiering::lineage;
 use topic_dirs::TopicDirs;
 
 const OFFSETS_TOPIC: &str = InternalTopic::ConsumerOffsets.name();
@@ -112,10 +113,6 @@ async fn keep_offsets(context: &BackupContext<'_>) {
         }
         saving.report(result);
     }
-}
-
-fn lineage(image: &Image) -> Option<Uuid> {
-    image.topics.id(OFFSETS_TOPIC)
 }
 
 fn is_tiered(image: &Image, topic: &Topic) -> bool {

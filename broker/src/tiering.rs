@@ -18,8 +18,8 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use metadata::configs::ConfigResource;
 use metadata::{Image, Topic};
-use protocol::InternalTopic;
 use protocol::config::Value;
+use protocol::{InternalTopic, Uuid};
 use tiered::{CacheDir, TopicEntry, TransferLimits};
 
 use crate::cluster::controller_link::ControllerLink;
@@ -113,10 +113,14 @@ fn warn_without_store(logs: &LocalLogs) {
     }
 }
 
+/// The topic id of `__consumer_offsets`; see `backups`.
+pub(crate) fn lineage(image: &Image) -> Option<Uuid> {
+    image.topics.id(InternalTopic::ConsumerOffsets.name())
+}
+
 /// The description of a live topic for the bucket.
 pub(crate) fn topic_entry(image: &Image, topic: &Topic) -> TopicEntry {
     let own = image.configs.values(&ConfigResource::topic(&topic.name)).map(|values| values.iter());
-    let offsets_topic = image.topics.by_name(InternalTopic::ConsumerOffsets.name());
     TopicEntry {
         name: topic.name.to_string(),
         partitions: topic.partitions.len() as i32,
@@ -126,7 +130,7 @@ pub(crate) fn topic_entry(image: &Image, topic: &Topic) -> TopicEntry {
             .flatten()
             .map(|(name, value)| (name.to_string(), value.to_string()))
             .collect(),
-        lineage: offsets_topic.map(|offsets| offsets.id.to_string()),
+        lineage: lineage(image).map(|id| id.to_string()),
         metadata_offset: image.end_offset,
         deleted_ms: None,
     }

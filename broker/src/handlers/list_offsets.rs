@@ -120,7 +120,7 @@ async fn find_all(
                 _ => Err(ErrorCode::InvalidRequest),
             };
             let result = match lookup {
-                Ok(lookup) if lookup.query.is_by_time() && lookup.partition.remote_status().is_some() => {
+                Ok(lookup) if lookup.query.is_by_time() && lookup.partition.is_tiered() => {
                     remote.push(((place, response.topics[place].partitions.len()), lookup));
                     refused(asked, ErrorCode::RequestTimedOut)
                 }

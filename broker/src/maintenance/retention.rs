@@ -24,8 +24,7 @@ async fn clean_up(logs: &LocalLogs) {
     for partition in logs.replicas.all() {
         let settings = logs.settings(&partition, &image);
         let delay = settings.file_delete_delay;
-        let clock = logs.host.clock();
-        let now_ms = if logs.config.broken.believes_clock { clock.wall_ms() } else { clock.earliest_ms() };
+        let now_ms = logs.expiry_time_ms();
         let cleaned = partition.clean_up(settings, now_ms).await;
         deleted_files::remove_later(&logs.host, &logs.log_dirs, &partition, delay);
         match cleaned {

@@ -136,10 +136,15 @@ impl Partition {
         self.tiering_due.notify_one();
     }
 
+    /// Whether the topic is tiered, or still has records in the bucket.
+    pub fn is_tiered(&self) -> bool {
+        let is_enabled = self.state().tiering().is_some();
+        is_enabled || self.has_remote_records()
+    }
+
     /// None unless the topic is tiered. Never waits.
     pub fn remote_status(&self) -> Option<RemoteStatus> {
-        let is_tiered = self.state().tiering().is_some();
-        if !is_tiered && !self.has_remote_records() {
+        if !self.is_tiered() {
             return None;
         }
         let local_bytes = self.measure().log.size_bytes;

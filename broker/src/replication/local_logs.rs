@@ -29,6 +29,12 @@ impl LocalLogs {
         partition.settings(image, &self.config.server, self.config.node_id)
     }
 
+    /// The time against which the age of records is checked.
+    pub(crate) fn expiry_time_ms(&self) -> i64 {
+        let clock = self.host.clock();
+        if self.config.broken.believes_clock { clock.wall_ms() } else { clock.earliest_ms() }
+    }
+
     /// The settings of this broker in `image`, including the dynamic ones.
     pub(crate) fn configs<'a>(&'a self, image: &'a Image) -> ConfigLayers<'a> {
         ConfigLayers::new(image, &self.config.server, self.config.node_id)

@@ -13,7 +13,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bucket::{Condition, StoreError};
 use host::Instant;
 use protocol::ids::Offset;
 use tiered::{Document, Manifest, ManifestWriter, RemoteError};
@@ -186,9 +185,7 @@ impl Claim {
 async fn describe_topic(round: &Round<'_>) -> Result<(), RemoteError> {
     let topic_id = round.partition.id.topic_id;
     let Some(topic) = round.image.topics.by_id(topic_id) else { return Ok(()) };
-    let (entry, key) = (topic_entry(&round.image, topic), round.store.layout.topic_entry(topic_id));
-    match entry.write(&round.store.bucket, &key, Condition::Absent).await {
-        Ok(_) | Err(RemoteError::Store(StoreError::Changed(_))) => Ok(()),
-        Err(error) => Err(error),
-    }
+    topic_entry(&round.image, topic)
+        .create(&round.store.bucket, &round.store.layout.topic_entry(topic_id))
+        .await
 }

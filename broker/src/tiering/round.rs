@@ -72,7 +72,7 @@ pub(super) async fn repeat(
             return partition.id;
         };
         let settings = logs.settings(partition, &image);
-        let now_ms = if logs.config.broken.believes_clock { clock.wall_ms() } else { clock.earliest_ms() };
+        let now_ms = logs.expiry_time_ms();
         let role = partition.role_and_epoch();
         let round = Round { logs, link, store, partition, remote, image, settings, role, now_ms };
         // Cancellation is safe: the claim is dropped, and the next leader sweeps the objects.

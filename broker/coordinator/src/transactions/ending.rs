@@ -21,7 +21,7 @@ impl Ending {
             "Empty" | "CompleteCommit" | "CompleteAbort" => None,
             "PrepareCommit" => Some(Ending::Commit),
             "PrepareAbort" => Some(Ending::Abort),
-            // An unknown state must not let anybody abort the transaction.
+            // An unknown state must not allow an abort.
             _ => Some(Ending::Undecided),
         }
     }
