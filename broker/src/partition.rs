@@ -7,8 +7,8 @@
 //!      read_uncommitted ------------------->                  followers read up to here
 //! ```
 //! One mutex protects the log and is locked only inside disk jobs. A second mutex protects the state and is held
-//! briefly. Code that needs both locks the log first. Role changes run in the same queue as appends, so no record is
-//! written in an epoch that has ended.
+//! briefly. Code that needs both locks the log first. Role changes and appends both hold the lock of the log, so no
+//! record is written in an epoch that has ended.
 //!
 //! **Invariant:** log start <= last stable offset <= high watermark <= log end. The high watermark of a leader is the
 //! smallest log end offset of its ISR, and never decreases while the replica leads.
@@ -39,7 +39,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::Duration;
 
-use host::{Clock, Disk, Fs};
+use host::{Clock, Disk, DiskGone, Fs, Lane};
 use metadata::Image;
 use protocol::config::Configs;
 use protocol::ids::{Offset, PartitionId};
@@ -106,6 +106,7 @@ pub struct Partition {
     pub metrics: Arc<TopicMetrics>,
     place: RwLock<Arc<Place>>,
     log: Mutex<Log>,
+    lane: Lane,
     state: Mutex<State>,
     /// Notified when a follower reports a new log start offset, or this replica checkpoints its own.
     log_start_moved: Notify,
@@ -203,6 +204,7 @@ impl Partition {
             metrics,
             place,
             log,
+            lane: Lane::default(),
             state,
             log_start_moved,
             remote,
@@ -217,6 +219,22 @@ impl Partition {
 
     pub(crate) fn disk(&self) -> Disk {
         self.place().disk.clone()
+    }
+
+    /// Runs a short disk job that may write. It must hold the lock of the log while it uses files.
+    async fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&Fs) -> T + Send + 'static,
+    ) -> Result<T, DiskGone> {
+        self.place().disk.run_in(&self.lane, job).await
+    }
+
+    /// Like `run`, for a job that may take long or sync.
+    async fn run_slow<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&Fs) -> T + Send + 'static,
+    ) -> Result<T, DiskGone> {
+        self.place().disk.run_slow_in(&self.lane, job).await
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -5,8 +5,9 @@
 //!
 //! | method | behaviour |
 //! |---|---|
-//! | `run` | In call order; may write. For short jobs (page cache): the caller runs it if the queue is idle. |
+//! | `run` | Alone and in call order; may write. For short jobs (page cache): the caller runs it if the queue is idle. |
 //! | `run_slow` | In the same order, always on the directory's thread. For jobs that sync or scan much data. |
+//! | `run_in`, `run_slow_in` | The same for one log. They do not delay short jobs for other logs. |
 //! | `run_each` | Like `run_slow`, with one job per item. The jobs of one call may run in parallel. |
 //! | `sync` | Makes earlier writes to a file durable, concurrently with later jobs. |
 //! | `read` | Concurrent; must not write. For short jobs (page cache): the caller runs it while the disk is fast. |
@@ -23,7 +24,7 @@ use std::path::Path;
 
 use crate::real::disk::RealDisk;
 use crate::sim::SimDisk;
-use crate::{File, Fs};
+use crate::{File, Fs, Lane};
 
 /// The node is gone or stopping: the job was not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -74,6 +75,30 @@ impl Disk {
     ) -> Result<T, DiskGone> {
         match &self.0 {
             DiskKind::Real(disk) => disk.run_slow(job).await,
+            DiskKind::Sim(disk) => disk.run(job).await,
+        }
+    }
+
+    /// Like `run`, but the job may run at the same time as jobs in other lanes, and may overtake a short one in its own.
+    pub async fn run_in<T: Send + 'static>(
+        &self,
+        lane: &Lane,
+        job: impl FnOnce(&Fs) -> T + Send + 'static,
+    ) -> Result<T, DiskGone> {
+        match &self.0 {
+            DiskKind::Real(disk) => disk.run_in(lane, job).await,
+            DiskKind::Sim(disk) => disk.run(job).await,
+        }
+    }
+
+    /// Like `run_slow`, but short jobs in other lanes continue meanwhile.
+    pub async fn run_slow_in<T: Send + 'static>(
+        &self,
+        lane: &Lane,
+        job: impl FnOnce(&Fs) -> T + Send + 'static,
+    ) -> Result<T, DiskGone> {
+        match &self.0 {
+            DiskKind::Real(disk) => disk.run_slow_in(lane, job).await,
             DiskKind::Sim(disk) => disk.run(job).await,
         }
     }

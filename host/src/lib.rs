@@ -28,6 +28,7 @@ pub use disk::{Disk, DiskGone, is_passing, lasting};
 pub use entropy::Entropy;
 pub use fs::{File, Fs, LockGuard, OpenMode};
 pub use net::{Abort, Chunk, FileRegion, Listener, Net, ReadHalf, SocketOptions, Stream, WriteHalf};
+pub use real::disk::Lane;
 use spawn::Ends;
 pub use spawn::{Task, TaskEnded, current};
 pub use time_bounds::{TimeBounds, TimeReport};

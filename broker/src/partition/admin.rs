@@ -109,14 +109,14 @@ impl Partition {
     /// Cancellation is safe: the disk job runs completely or not at all.
     pub async fn delete_records(self: &Arc<Self>, before: i64) -> Result<Offset, DeleteRecordsError> {
         let partition = Arc::clone(self);
-        self.disk().run_slow(move |fs| partition.advance_log_start(fs, before)).await?
+        self.run_slow(move |fs| partition.advance_log_start(fs, before)).await?
     }
 
     /// Removes producers that have written nothing for `producer.id.expiration.ms`.
     pub async fn expire_producers(self: &Arc<Self>, settings: Arc<TopicSettings>) -> Result<(), DiskGone> {
         let partition = Arc::clone(self);
         let now = self.state().context.clock.now().since_start();
-        self.disk().run(move |_| partition.log().expire_producers(now, &settings.log)).await
+        self.run(move |_| partition.log().expire_producers(now, &settings.log)).await
     }
 
     /// Applies retention, and closes the files of a log that was not written since the last call. Returns the number of
@@ -129,8 +129,7 @@ impl Partition {
         now_ms: i64,
     ) -> std::io::Result<usize> {
         let partition = Arc::clone(self);
-        let disk = self.disk();
-        let cleaned = disk.run_slow(move |fs| {
+        let cleaned = self.run_slow(move |fs| {
             let mut log = partition.log();
             let is_idle = partition.is_idle(&log);
             let deleted = match settings.retention {

@@ -91,7 +91,7 @@ impl Partition {
             state.observe(&mut log);
             Ok::<_, AppendError>((appended, epoch))
         };
-        let (appended, epoch) = self.disk().run(job).await??;
+        let (appended, epoch) = self.run(job).await??;
         if appended.flush_due || always_flushes {
             self.flush_to(appended.last_offset.next(), appended.rolled).await.map_err(AppendError::Flush)?;
         }

@@ -60,8 +60,7 @@ impl Partition {
         now_ms: i64,
     ) -> io::Result<Cleanable> {
         let partition = Arc::clone(self);
-        let disk = self.disk();
-        let found = disk.run(move |fs| partition.log().cleanable(fs, settings.cleaning_lags, now_ms));
+        let found = self.run(move |fs| partition.log().cleanable(fs, settings.cleaning_lags, now_ms));
         found.await.map_err(io::Error::other)?
     }
 
@@ -89,9 +88,7 @@ impl Partition {
         // Only durable segments are compacted.
         self.flush_to(self.offsets().log_end, true).await?;
         let partition = Arc::clone(self);
-        // The log does not move to another directory during a compaction.
-        let disk = self.disk();
-        let begun = disk.run(move |fs| partition.log().begin_cleaning(fs, &found, rules, now_ms));
+        let begun = self.run(move |fs| partition.log().begin_cleaning(fs, &found, rules, now_ms));
         let mut cleaning = Some(begun.await.map_err(io::Error::other)??);
         let clock = self.state().context.clock.clone();
         let began = clock.now();
@@ -104,7 +101,7 @@ impl Partition {
                 Ok(CleaningStep::Again) => {}
                 Ok(CleaningStep::Cleaned(segment)) => {
                     let partition = Arc::clone(self);
-                    let taken = disk.run_slow(move |fs| {
+                    let taken = self.run_slow(move |fs| {
                         let mut log = partition.log();
                         let is_taken = log.take_cleaned(fs, &segment)?;
                         partition.state().cleanup.deleted.extend(log.take_deleted());
@@ -116,7 +113,7 @@ impl Partition {
                 }
                 Ok(CleaningStep::Done(to)) => {
                     let partition = Arc::clone(self);
-                    let noted = disk.run(move |_| {
+                    let noted = self.run(move |_| {
                         let mut log = partition.log();
                         log.finish_cleaning(to);
                         partition.state().observe(&mut log);

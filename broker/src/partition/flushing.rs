@@ -71,7 +71,7 @@ impl Partition {
                 Ok(None)
             }
         };
-        let prepared = if has_finished { disk.run_slow(prepare).await } else { disk.run(prepare).await };
+        let prepared = if has_finished { self.run_slow(prepare).await } else { self.run(prepare).await };
         let Some(flush) = prepared.map_err(gone)?? else { return Ok(()) };
         let syncs = join_all(flush.files().map(|file| disk.sync(file.clone()))).await;
         let mut result = Ok(());
@@ -85,7 +85,7 @@ impl Partition {
             result = disk.read_slow(move |fs| names.sync_names(fs)).await.map_err(gone)?;
         }
         let partition = Arc::clone(self);
-        let finished = disk.run(move |_| {
+        let finished = self.run(move |_| {
             let mut log = partition.log();
             log.finish_flush(&flush, result)?;
             partition.state().observe(&mut log);

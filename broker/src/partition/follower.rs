@@ -5,7 +5,7 @@
 //!   here     e1 [0 ..... 100] e2 [100 .. 120]         fetches at 120, last epoch 2
 //!            response: diverging, e1 ends at 100      truncate to 100, fetch at 100, last epoch 1
 //! ```
-//! **Invariant:** every disk job checks the leader epoch of its fetch, in the same queue as role changes. So a response
+//! **Invariant:** every disk job checks the leader epoch of its fetch, under the same lock as role changes. So a response
 //! of an old leader changes nothing once the new leader is known. The high watermark is the leader's, limited to this
 //! log.
 
@@ -122,7 +122,7 @@ impl Partition {
             return Ok(());
         }
         let (partition, settings) = (Arc::clone(self), Arc::clone(&replicated.settings));
-        let end = self.disk().run(move |fs| partition.take_over(fs, replicated)).await??;
+        let end = self.run(move |fs| partition.take_over(fs, replicated)).await??;
         if let Some((end, flush_due)) = end
             && (flush_due || settings.flush_on_acknowledge)
         {
@@ -204,8 +204,7 @@ impl Partition {
         target: impl FnOnce(&Log) -> Option<Offset> + Send + 'static,
     ) -> Result<(), FollowError> {
         let partition = Arc::clone(self);
-        let disk = self.disk();
-        let cut = disk.run_slow(move |fs| {
+        let cut = self.run_slow(move |fs| {
             let mut log = partition.log();
             partition.state().check_follower(leader_epoch)?;
             if let Some(target) = target(&log) {
@@ -224,8 +223,7 @@ impl Partition {
 
     async fn restart_at(self: &Arc<Self>, leader_epoch: i32, start: Offset) -> Result<(), FollowError> {
         let partition = Arc::clone(self);
-        let disk = self.disk();
-        let restarted = disk.run_slow(move |fs| {
+        let restarted = self.run_slow(move |fs| {
             let mut log = partition.log();
             partition.state().check_follower(leader_epoch)?;
             log.truncate_fully_and_start_at(fs, start)?;

@@ -217,7 +217,7 @@ impl Partition {
             let mut log = partition.log();
             partition.state().observe(&mut log);
         };
-        self.disk().run(commit).await
+        self.run(commit).await
     }
 
     /// The change that removes the followers that have not been caught up for `replica.lag.time.max.ms`.

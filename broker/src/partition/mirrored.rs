@@ -7,7 +7,7 @@
 //! The copy continues at its log end offset. No other position is stored, so a crash cannot leave two that disagree.
 //!
 //! **Invariant:** the leader epoch is never below the epoch of a record, because clients and followers would consider
-//! the leader stale. Every disk job checks, in the same queue as role changes, that this replica still leads a copy.
+//! the leader stale. Every disk job checks, under the same lock as role changes, that this replica still leads a copy.
 
 use std::sync::Arc;
 
@@ -180,7 +180,7 @@ impl Partition {
     /// Cancellation is safe: the disk job runs completely or not at all.
     pub async fn append_as_mirror(self: &Arc<Self>, mirrored: MirroredRecords) -> Result<(), MirrorError> {
         let (partition, settings) = (Arc::clone(self), Arc::clone(&mirrored.settings));
-        let end = self.disk().run(move |fs| partition.take_copy(fs, mirrored)).await??;
+        let end = self.run(move |fs| partition.take_copy(fs, mirrored)).await??;
         if let Some((end, flush_due)) = end
             && (flush_due || settings.flush_on_acknowledge)
         {
@@ -312,8 +312,7 @@ impl Partition {
         change: impl FnOnce(&Fs, &mut Log) -> std::io::Result<()> + Send + 'static,
     ) -> Result<(), MirrorError> {
         let partition = Arc::clone(self);
-        let disk = self.disk();
-        let changed = disk.run_slow(move |fs| {
+        let changed = self.run_slow(move |fs| {
             let mut log = partition.log();
             partition.state().check_mirrored(leader_epoch)?;
             let end_before = log.log_end_offset();

@@ -225,8 +225,8 @@ impl Partition {
         (role, leader_epoch): (Role, i32),
         job: impl FnOnce(&Partition, &Fs, &mut Log) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let (partition, disk) = (Arc::clone(self), self.disk());
-        let changed = disk.run_slow(move |fs| {
+        let partition = Arc::clone(self);
+        let changed = self.run_slow(move |fs| {
             let mut log = partition.log();
             if (partition.role(), partition.leader_epoch()) != (role, leader_epoch) {
                 return Ok(T::default());

@@ -7,12 +7,15 @@
 //!     idle --run--> caller runs it --no new jobs--> idle
 //!                                  --jobs queued--> thread drains --empty--> idle
 //!
-//! **Invariant:** jobs run one at a time, in call order. A sync starts at its position in that order, but runs
-//! concurrently with later jobs (see `flush`).
+//! A short job in a `Lane` bypasses the queue, unless an exclusive job or a slow job of its lane is pending.
+//!
+//! **Invariant:** an exclusive job runs alone, after all jobs that were called before it. A sync starts at its position
+//! in the queue, but runs concurrently with later jobs (see `flush`).
 #![allow(clippy::disallowed_methods)] // This is where the seam is: threads for each directory.
 
 mod flush;
 mod inline_policy;
+mod lane;
 mod low_priority;
 mod side_by_side;
 #[cfg(test)]
@@ -28,6 +31,8 @@ use tokio::sync::oneshot;
 
 use self::flush::Flushes;
 use self::inline_policy::{InlineJob, InlinePolicy};
+use self::lane::Gate;
+pub use self::lane::Lane;
 use self::low_priority::Background;
 use crate::disk::{DiskKind, Disks};
 use crate::fs::FsKind;
@@ -58,6 +63,7 @@ struct State {
 struct Shared {
     state: Mutex<State>,
     wake: Condvar,
+    gate: Gate,
     flushes: Arc<Flushes>,
     background: Background,
     /// Writes go to the page cache, so they may be fast while reads are slow.
@@ -116,6 +122,7 @@ impl RealDisk {
         let shared = Shared {
             state: Mutex::default(),
             wake: Condvar::new(),
+            gate: Gate::default(),
             flushes,
             background: Background::default(),
             inline_writes: InlinePolicy::new(),
@@ -130,6 +137,7 @@ impl RealDisk {
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
         let shared = &*self.handle.shared;
+        let job = shared.gate.exclusive(job);
         // This block releases the lock. Holding it across an await would make the future not `Send`.
         let turn = {
             let inline = shared.inline_writes.begin();
@@ -152,6 +160,37 @@ impl RealDisk {
     }
 
     pub(crate) async fn run_slow<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&Fs) -> T + Send + 'static,
+    ) -> Result<T, DiskGone> {
+        self.run_queued(self.handle.shared.gate.exclusive(job)).await
+    }
+
+    pub(crate) async fn run_in<T: Send + 'static>(
+        &self,
+        lane: &Lane,
+        job: impl FnOnce(&Fs) -> T + Send + 'static,
+    ) -> Result<T, DiskGone> {
+        let shared = &*self.handle.shared;
+        if let Some(_entered) = shared.gate.enter(lane)
+            && let Some(inline) = shared.inline_writes.begin()
+        {
+            let result = guarded(shared.on_panic, || job(&FS));
+            shared.inline_writes.end(&inline);
+            return Ok(result);
+        }
+        self.run_queued(job).await
+    }
+
+    pub(crate) async fn run_slow_in<T: Send + 'static>(
+        &self,
+        lane: &Lane,
+        job: impl FnOnce(&Fs) -> T + Send + 'static,
+    ) -> Result<T, DiskGone> {
+        self.run_queued(lane.slow(job)).await
+    }
+
+    async fn run_queued<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {

@@ -60,6 +60,61 @@ fn a_slow_job_is_run_by_the_thread_of_its_directory() {
     assert_eq!(wait(disk.run_slow(thread_of)).unwrap(), first, "one directory, one thread");
 }
 
+fn is_queued(job: &mut (impl Future + Unpin)) -> bool {
+    std::pin::Pin::new(job).poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_pending()
+}
+
+/// A job that reports its start, and ends when the returned sender is dropped.
+fn held() -> (impl FnOnce(&Fs) + Send, mpsc::Receiver<()>, mpsc::Sender<()>) {
+    let ((start, started), (release, released)) = (mpsc::channel(), mpsc::channel());
+    let job = move |_: &Fs| {
+        start.send(()).unwrap();
+        let _ = released.recv_timeout(LIMIT);
+    };
+    (job, started, release)
+}
+
+#[test]
+fn a_slow_job_delays_only_its_own_lane() {
+    let (disk, own, other) = (RealDisk::new(OnPanic::GoesOn), Lane::default(), Lane::default());
+    let (job, started, release) = held();
+    let mut slow = Box::pin(disk.run_slow_in(&own, job));
+    assert!(is_queued(&mut slow));
+    started.recv_timeout(LIMIT).unwrap();
+    assert_eq!(now(disk.run_in(&other, thread_of)), Ok(thread::current().id()));
+    let mut behind = Box::pin(disk.run_in(&own, thread_of));
+    assert!(is_queued(&mut behind));
+    drop(release);
+    assert_ne!(wait(behind), Ok(thread::current().id()));
+    disk.handle.shared.inline_writes.end_pause();
+    assert_eq!(now(disk.run_in(&own, thread_of)), Ok(thread::current().id()));
+}
+
+#[test]
+fn lanes_run_at_the_same_time_and_an_exclusive_job_separates_them() {
+    let (disk, lanes) = (RealDisk::new(OnPanic::GoesOn), [Lane::default(), Lane::default()]);
+    let (job, started, release) = held();
+    let (done, order) = mpsc::channel();
+    let note = |name: &'static str| {
+        let done = done.clone();
+        move |_: &Fs| done.send(name).unwrap()
+    };
+    let earlier = note("earlier");
+    thread::scope(|scope| {
+        scope.spawn(|| now(disk.run_in(&lanes[0], move |fs| (job(fs), earlier(fs)))));
+        started.recv_timeout(LIMIT).unwrap();
+        now(disk.run_in(&lanes[1], note("beside"))).unwrap();
+        let mut exclusive = Box::pin(disk.run_slow(note("exclusive")));
+        let mut later = Box::pin(disk.run_in(&lanes[1], note("later")));
+        assert!(is_queued(&mut exclusive) && is_queued(&mut later));
+        assert_eq!(order.recv_timeout(LIMIT), Ok("beside"));
+        assert!(order.recv_timeout(VERY_LONG_JOB).is_err(), "both wait for the running job");
+        drop(release);
+        wait(later).unwrap();
+    });
+    assert_eq!(order.try_iter().collect::<Vec<_>>(), ["earlier", "exclusive", "later"]);
+}
+
 #[test]
 fn jobs_of_many_items_run_side_by_side() {
     let disk = RealDisk::new(OnPanic::GoesOn);
