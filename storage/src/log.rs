@@ -118,8 +118,8 @@ pub struct Log {
     verifications: Verifications,
     /// The monotonic time of the last check for expired producers.
     producers_checked: Option<Duration>,
-    /// The last offset and position of the newest batches in the active segment, so reads at the end need no index.
-    tail: VecDeque<(i64, u64)>,
+    /// The newest batches in the active segment, so reads at the end need neither the index nor the file.
+    tail: VecDeque<read::BatchPlace>,
     failed: Option<String>,
     last_flush_ms: i64,
     /// Counts file creations, renames and removals. `names_synced` counts the durable ones.

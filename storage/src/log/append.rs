@@ -16,6 +16,7 @@ use protocol::batch::{
 };
 use protocol::ids::{LeaderEpoch, Offset};
 
+use super::read::BatchPlace;
 use super::{Log, LogConfig, TAIL_BATCHES};
 use crate::producer_state::{Marker, OpenTransaction, ProducerError, Verdict};
 use crate::segment::SEGMENT_BYTES_MAX;
@@ -329,7 +330,7 @@ impl Log {
         if self.tail.len() == TAIL_BATCHES {
             self.tail.pop_front();
         }
-        self.tail.push_back((header.last_offset().0, position));
+        self.tail.push_back(BatchPlace::of(header, position));
         self.log_end_offset = header.next_offset().0;
         self.bytes_since_snapshot += header.size_bytes() as u64;
         self.apply_to_producers(fs, header, marker)

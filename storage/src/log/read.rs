@@ -9,6 +9,7 @@
 use std::io;
 
 use host::{FileRegion, Fs};
+use protocol::batch::BatchHeader;
 use protocol::ids::Offset;
 
 use super::Log;
@@ -51,6 +52,22 @@ pub struct Slice {
     pub base_offset: Offset,
 }
 
+/// Where a batch is. The log remembers this for its newest batches, so that readers at its end need no look-up.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BatchPlace {
+    base_offset: i64,
+    last_offset: i64,
+    position: u64,
+    size_bytes: u64,
+}
+
+impl BatchPlace {
+    pub(super) fn of(header: &BatchHeader, position: u64) -> BatchPlace {
+        let (base_offset, last_offset) = (header.base_offset.0, header.last_offset().0);
+        BatchPlace { base_offset, last_offset, position, size_bytes: header.size_bytes() as u64 }
+    }
+}
+
 impl Log {
     /// The batches from `from` on, as a region of a file.
     ///
@@ -68,8 +85,14 @@ impl Log {
         if from >= limits.upper {
             return Ok(nothing);
         }
-        let Some((at, first)) = self.first_batch_from(fs, from)? else { return Ok(nothing) };
-        Ok(self.slice(fs, at, &first, limits)?.map_or(nothing, Read::Local))
+        let first = match self.recent_batch(from.0) {
+            Some(first) => Some((self.segments.len() - 1, first)),
+            None => self
+                .first_batch_from(fs, from)?
+                .map(|(at, first)| (at, BatchPlace::of(&first.header, first.position))),
+        };
+        let Some((at, first)) = first else { return Ok(nothing) };
+        Ok(self.slice(fs, at, first, limits)?.map_or(nothing, Read::Local))
     }
 
     /// The batch that holds `from`, or the next one, and the index of its segment.
@@ -103,18 +126,19 @@ impl Log {
 
     /// The batch that holds `offset`, or the next one, in a segment.
     fn locate(&mut self, fs: &Fs, at: usize, offset: i64) -> io::Result<Option<Located>> {
-        match self.tail_position(at, offset) {
-            Some(position) => self.segments[at].batch_at(fs, position),
+        match self.recent_batch(offset).filter(|_| at + 1 == self.segments.len()) {
+            Some(batch) => self.segments[at].batch_at(fs, batch.position),
             None => self.segments[at].locate(fs, offset),
         }
     }
 
-    /// The position of the batch that contains `offset`, if it is among the newest.
-    fn tail_position(&self, at: usize, offset: i64) -> Option<u64> {
-        // If the first cached batch matches, an earlier batch may contain the offset.
-        let is_active = at + 1 == self.segments.len();
-        let found = if is_active { self.tail.iter().position(|(last, _)| *last >= offset)? } else { 0 };
-        (found > 0).then(|| self.tail[found].1)
+    /// The batch that contains `offset`, if it is among the newest of the active segment.
+    fn recent_batch(&self, offset: i64) -> Option<BatchPlace> {
+        self.tail
+            .iter()
+            .rev()
+            .find(|batch| (batch.base_offset..=batch.last_offset).contains(&offset))
+            .copied()
     }
 
     /// The region of a segment that starts at `first` and is within the limits.
@@ -122,7 +146,7 @@ impl Log {
         &mut self,
         fs: &Fs,
         at: usize,
-        first: &Located,
+        first: BatchPlace,
         limits: ReadLimits,
     ) -> io::Result<Option<Slice>> {
         let size = self.segments[at].size_bytes;
@@ -131,10 +155,13 @@ impl Log {
             size
         } else {
             // Exclude the batch that contains the upper bound, and all later ones.
-            self.locate(fs, at, limits.upper.0)?.map_or(size, |l| l.position)
+            match self.recent_batch(limits.upper.0) {
+                Some(batch) => batch.position,
+                None => self.segments[at].locate(fs, limits.upper.0)?.map_or(size, |l| l.position),
+            }
         };
         let available = end.saturating_sub(first.position);
-        let whole_first = first.header.size_bytes() as u64;
+        let whole_first = first.size_bytes;
         let most = if limits.at_least_one { limits.bytes_max.max(whole_first) } else { limits.bytes_max };
         let length = available.min(most);
         // The first batch must be complete. Otherwise a client would conclude that it is too large to fetch.
@@ -143,6 +170,6 @@ impl Log {
         }
         let file = self.segments[at].log_file(fs)?.clone();
         let region = FileRegion { file, position: first.position, length };
-        Ok(Some(Slice { region: Some(region), base_offset: first.header.base_offset }))
+        Ok(Some(Slice { region: Some(region), base_offset: Offset(first.base_offset) }))
     }
 }
