@@ -2,11 +2,12 @@
 
 use std::ops::{Add, Sub};
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::time_bounds::{ExpectedTime, Reading, TimeBounds, TimeReport};
+use crate::time_bounds::{ExpectedTime, Reading, TimeBounds, TimeReport, is_near};
 
 /// A point on the host's monotonic clock, measured from the host's start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,8 +59,16 @@ pub(crate) trait ClockSource: Send + Sync {
 #[derive(Clone)]
 pub struct Clock {
     source: Arc<dyn ClockSource>,
-    expected: Arc<Mutex<ExpectedTime>>,
+    shared: Arc<Shared>,
 }
+
+struct Shared {
+    expected: Mutex<ExpectedTime>,
+    /// `ExpectedTime::steady_start_ms`, or `NOT_STEADY`. With it, requests read the time without the lock.
+    steady_start_ms: AtomicI64,
+}
+
+const NOT_STEADY: i64 = i64::MIN;
 
 /// A time-out expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,7 +77,8 @@ pub struct Elapsed;
 
 impl Clock {
     pub(crate) fn new(source: Arc<dyn ClockSource>) -> Clock {
-        let clock = Clock { source, expected: Arc::default() };
+        let shared = Shared { expected: Mutex::default(), steady_start_ms: AtomicI64::new(NOT_STEADY) };
+        let clock = Clock { source, shared: Arc::new(shared) };
         // Initialize the expected time from the current reading.
         clock.bounds();
         clock
@@ -92,48 +102,57 @@ impl Clock {
     }
 
     pub fn bounds(&self) -> TimeBounds {
-        self.expected().bounds(self.reading())
+        let now = self.reading();
+        if is_near(self.shared.steady_start_ms.load(Ordering::Relaxed), now.start_ms()) {
+            return TimeBounds { earliest_ms: now.wall_ms, latest_ms: now.wall_ms };
+        }
+        self.update(|expected| expected.bounds(self.reading()))
     }
 
     /// How far the wall clock is ahead of the expected time, or 0 if they agree.
     pub fn jumped_ms(&self) -> i64 {
-        self.expected().jumped_ms(self.reading())
+        self.update(|expected| expected.jumped_ms(self.reading()))
     }
 
     /// The time to report to other nodes.
     pub fn report(&self) -> TimeReport {
-        self.expected().report(self.reading())
+        self.update(|expected| expected.report(self.reading()))
     }
 
     /// Adopts another node's upper time bound if this node's time is not confirmed.
     pub fn assume(&self, latest_ms: i64) {
-        self.expected().assume(latest_ms, self.reading());
+        self.update(|expected| expected.assume(latest_ms, self.reading()));
     }
 
     /// Trusts the current wall-clock time. For use when no other node can confirm it.
     pub fn believe(&self) {
-        self.expected().believe();
+        self.update(|expected| expected.believe());
     }
 
     /// Adopts the time that most nodes agree on.
     pub fn hear(&self, time_ms: i64) {
-        self.expected().hear(time_ms, self.reading());
+        self.update(|expected| expected.hear(time_ms, self.reading()));
     }
 
     /// Serializes the time state, so that the next process can restore it with `recall`. None if the time is not
     /// confirmed.
     pub fn remember(&self) -> Option<String> {
-        self.expected().remember(self.reading(), &self.source.boot())
+        self.update(|expected| expected.remember(self.reading(), &self.source.boot()))
     }
 
     /// Restores the state from `remember`. Returns false and changes nothing if the text is corrupt or from a later
     /// release.
     pub fn recall(&self, text: &str) -> bool {
-        self.expected().recall(text, self.reading(), &self.source.boot())
+        self.update(|expected| expected.recall(text, self.reading(), &self.source.boot()))
     }
 
-    fn expected(&self) -> std::sync::MutexGuard<'_, ExpectedTime> {
-        self.expected.lock().expect("no code that holds this lock panics")
+    fn update<T>(&self, change: impl FnOnce(&mut ExpectedTime) -> T) -> T {
+        let mut expected = self.shared.expected.lock().expect("no code that holds this lock panics");
+        let result = change(&mut expected);
+        self.shared
+            .steady_start_ms
+            .store(expected.steady_start_ms().unwrap_or(NOT_STEADY), Ordering::Relaxed);
+        result
     }
 
     fn reading(&self) -> Reading {

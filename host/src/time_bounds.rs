@@ -34,7 +34,7 @@ pub(crate) struct Reading {
 
 impl Reading {
     /// The boot time according to the wall clock. It changes only when that clock is set.
-    fn start_ms(self) -> i64 {
+    pub(crate) fn start_ms(self) -> i64 {
         self.wall_ms.saturating_sub(self.uptime_ms)
     }
 }
@@ -84,7 +84,7 @@ pub struct TimeReport {
     pub is_known: bool,
 }
 
-fn is_near(a: i64, b: i64) -> bool {
+pub(crate) fn is_near(a: i64, b: i64) -> bool {
     a.saturating_sub(b).saturating_abs() <= SLACK_MS
 }
 
@@ -99,6 +99,13 @@ impl ExpectedTime {
             () => (expected_ms.min(now.wall_ms), expected_ms.max(now.wall_ms)),
         };
         TimeBounds { earliest_ms, latest_ms }
+    }
+
+    /// The expected boot time, if it is confirmed and no jump is being tracked. A reading near it changes nothing, and
+    /// both its bounds are the wall-clock time.
+    pub(crate) fn steady_start_ms(&self) -> Option<i64> {
+        self.start_ms
+            .filter(|_| self.is_known && self.later.is_empty() && self.earlier_since_uptime_ms.is_none())
     }
 
     /// How far the wall clock is ahead of the expected time, or 0 if they agree.

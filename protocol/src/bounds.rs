@@ -21,8 +21,6 @@ pub const PENDING_ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const FRAME_BUFFER_BYTES_FIRST: usize = 4 * 1024;
 /// The size limit of a read until a frame has exceeded it. Frame buffers grow with the bytes received.
 pub const READ_BUFFER_BYTES: usize = 64 * 1024;
-/// The number of pooled read buffers. Each thread uses one while it reads.
-pub const READ_BUFFERS_POOLED_MAX: usize = 16;
 /// The connection is closed if a frame is not complete this long after its first byte.
 pub const FRAME_RECEIVE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time-out grows by one second for each such amount received, so that slow links can carry large frames.

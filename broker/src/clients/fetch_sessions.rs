@@ -17,6 +17,7 @@ mod session;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use host::{Entropy, Host, Instant, Map};
 use protocol::messages::fetch_response::PartitionData;
@@ -28,6 +29,8 @@ pub use session::{PartitionRequest, TopicRef};
 /// `INITIAL_EPOCH` requests a new session. `FINAL_EPOCH` requests a fetch without a session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
+/// A session's last use is updated at most this often, because all fetches share the lock of the cache.
+const USE_PRECISION: Duration = Duration::from_secs(1);
 
 /// The parts of a Fetch request that sessions use.
 #[derive(Debug)]
@@ -168,8 +171,9 @@ impl FetchSessions {
             };
             return Ok((FetchContext(kind), last_of_each(asked)));
         }
-        let slot = self.cache().sessions.get(&session_id).map(|slot| Arc::clone(&slot.session));
-        let shared = slot.ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let listed = |slot: &Slot| (Arc::clone(&slot.session), slot.used, (slot.partitions, slot.bytes));
+        let slot = self.cache().sessions.get(&session_id).map(listed);
+        let (shared, used, listed_size) = slot.ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let mut session = lock(&shared);
         if session.epoch != epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -193,7 +197,8 @@ impl FetchSessions {
             (session.asked(name_of), (session.len(), session.size_bytes()), session.epoch);
         drop(session);
         let now = self.host.clock().now();
-        if !self.cache().touch(session_id, now, size, self.bytes_max) {
+        let is_outdated = size != listed_size || now - used >= USE_PRECISION;
+        if is_outdated && !self.cache().touch(session_id, now, size, self.bytes_max) {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
         Ok((FetchContext(Kind::Incremental { session_id, session: shared, epoch }), all))

@@ -1,7 +1,7 @@
 //! Produce (key 0): appends record batches to the partitions that this broker leads.
 //!
 //! The ordered part of the request ends with the last append. The wait for commits (acks=all) follows it. A batch is
-//! validated outside the disk queue. It is not copied: the log writes a slice of the frame.
+//! validated outside the disk job. It is not copied: the log writes a slice of the frame.
 
 mod verification;
 
@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use host::TimeBounds;
 use metadata::Image;
 use protocol::batch::{self, BatchHeader};
 use protocol::ids::PartitionId;
@@ -62,7 +63,8 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     let acks = request.acks;
     merge_duplicates(&mut request);
     let image = broker.metadata.current();
-    let produce = Produce { broker: &broker, cx: &cx, image: &image, acks, timeout_ms: request.timeout_ms };
+    let (timeout_ms, time) = (request.timeout_ms, broker.host.clock().bounds());
+    let mut produce = Produce { broker: &broker, cx: &cx, image: &image, acks, timeout_ms, time };
     let refusal = refuse_all(&cx, &request);
     if refusal.is_none() && produce.has_null_records(&request) {
         // Kafka never responds to such a request, so the client would wait for its time-out.
@@ -70,7 +72,11 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     }
     let mut verified = match &request.transactional_id {
         // The box keeps the future of other requests small.
-        Some(id) if refusal.is_none() => Box::pin(produce.verify(id, &request)).await.into_iter(),
+        Some(id) if refusal.is_none() => {
+            let verified = Box::pin(produce.verify(id, &request)).await;
+            produce.time = broker.host.clock().bounds();
+            verified.into_iter()
+        }
         _ => Vec::new().into_iter(),
     };
     let mut response = ProduceResponse::default();
@@ -121,6 +127,9 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
 
 /// Charges the request to the quotas. Returns the throttle time.
 fn charge(broker: &Broker, cx: &Context, image: &Image, request: &ProduceRequest) -> Duration {
+    if image.client_quotas.is_empty() {
+        return Duration::ZERO;
+    }
     let bytes = |topic: &TopicProduceData| {
         let records = topic.partition_data.iter().filter_map(|data| data.records.as_ref());
         records.map(protocol::Records::len).sum::<u64>()
@@ -132,7 +141,7 @@ fn charge(broker: &Broker, cx: &Context, image: &Image, request: &ProduceRequest
         let found = broker.resolve(image, cx.version >= NAMES_TOPICS_BY_ID_FROM, &topic.name, topic.topic_id);
         Some((found.ok()?, bytes(topic)))
     });
-    let topics: Vec<_> = if limits.is_empty() { Vec::new() } else { topics.collect() };
+    let topics: Vec<_> = topics.collect();
     let topics = topics.iter().map(|(topic, bytes)| (&topic.name, *bytes));
     of_client.max(quotas.charge_topics(limits, cx, now, Rate::ProducerBytes, topics))
 }
@@ -149,6 +158,11 @@ fn reply_to_acks_0(response: &ProduceResponse) -> Reply<ProduceResponse> {
 /// Merges repeated topics and partitions at the position of their first occurrence. As in Kafka, only the last records
 /// of a repeated partition are written.
 fn merge_duplicates(request: &mut ProduceRequest) {
+    if let [topic] = &request.topic_data[..]
+        && topic.partition_data.is_sorted_by(|a, b| a.index < b.index)
+    {
+        return;
+    }
     let mut all = Vec::new();
     for topic in &request.topic_data {
         all.extend(topic.partition_data.iter().map(|data| (topic.topic_id, &topic.name, data.index)));
@@ -224,6 +238,7 @@ struct Produce<'a> {
     image: &'a Image,
     acks: i16,
     timeout_ms: i32,
+    time: TimeBounds,
 }
 
 impl Produce<'_> {
@@ -274,7 +289,7 @@ impl Produce<'_> {
             return explained(index, (ErrorCode::KafkaStorageError, Some(Str::from(why))));
         }
         let settings = partition.settings(self.image, &self.broker.config.server, self.broker.config.node_id);
-        let rules = settings.rules(self.cx.version, self.broker.host.clock().bounds());
+        let rules = settings.rules(self.cx.version, self.time);
         let checked = batch::validate_for_append(&records, &rules);
         let (batch, origin) = match (checked, origin) {
             (Err(error), _) if is_reported_first(&error) => return invalid(index, partition, &error),

@@ -41,12 +41,20 @@ impl Quota {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClientQuotas {
     entities: BTreeMap<Entity, Limits>,
-    /// The number of entities that set each key. Most requests look up keys that no entity sets.
-    keys: BTreeMap<Str, usize>,
+    /// For each key, the number of entities of each `form` that set it. Look-ups skip the forms that none has.
+    keys: BTreeMap<Str, [usize; FORMS]>,
 }
 
 /// How a quota matches one entity type: by name, as the default, or without that type.
 type Match<'a> = Option<Option<&'a str>>;
+
+const FORMS: usize = 9;
+
+/// A number below `FORMS` for the ways in which an entity matches users and client ids.
+fn form(user: Match<'_>, client: Match<'_>) -> usize {
+    let way = |name: Match<'_>| name.map_or(0, |name| 1 + usize::from(name.is_some()));
+    3 * way(user) + way(client)
+}
 
 impl ClientQuotas {
     pub fn is_empty(&self) -> bool {
@@ -65,9 +73,7 @@ impl ClientQuotas {
     /// The quota `key` that applies to a client, if any. Kafka's precedence is: (user, client), (user, default client),
     /// (user); (default user, client), (default user, default client), (default user); (client), (default client).
     pub fn find(&self, user: &str, client_id: &str, key: &str) -> Option<Quota> {
-        if !self.keys.contains_key(key) {
-            return None;
-        }
+        let forms = self.keys.get(key)?;
         let (user, client): (Match<'_>, Match<'_>) = (Some(Some(user)), Some(Some(client_id)));
         let any = Some(None);
         let order = [
@@ -80,10 +86,12 @@ impl ClientQuotas {
             (None, client),
             (None, any),
         ];
-        order.into_iter().find_map(|(user, client)| {
-            let limit = self.exact(&[(USER, user), (CLIENT_ID, client)], key)?;
-            Some(Quota { limit, is_of_user: user.is_some(), is_of_client: client.is_some() })
-        })
+        order.into_iter().filter(|(user, client)| forms[form(*user, *client)] > 0).find_map(
+            |(user, client)| {
+                let limit = self.exact(&[(USER, user), (CLIENT_ID, client)], key)?;
+                Some(Quota { limit, is_of_user: user.is_some(), is_of_client: client.is_some() })
+            },
+        )
     }
 
     /// The limit `key` of a client.
@@ -121,9 +129,11 @@ impl ClientQuotas {
             false => limits.insert(record.key.detached(), record.value),
         };
         let is_empty = limits.is_empty();
+        let name = |kind: &str| entity.get(kind).map(Option::as_deref);
+        let form = form(name(USER), name(CLIENT_ID));
         match (former.is_some(), record.remove) {
-            (false, false) => *self.keys.entry(record.key.detached()).or_default() += 1,
-            (true, true) => self.forget_key(&record.key),
+            (false, false) => self.keys.entry(record.key.detached()).or_default()[form] += 1,
+            (true, true) => self.forget_key(&record.key, form),
             _ => {}
         }
         if is_empty {
@@ -131,10 +141,10 @@ impl ClientQuotas {
         }
     }
 
-    fn forget_key(&mut self, key: &str) {
-        let count = self.keys.get_mut(key).expect("every key that is set is counted");
-        *count -= 1;
-        if *count == 0 {
+    fn forget_key(&mut self, key: &str, form: usize) {
+        let counts = self.keys.get_mut(key).expect("every key that is set is counted");
+        counts[form] -= 1;
+        if *counts == [0; FORMS] {
             self.keys.remove(key);
         }
     }

@@ -6,6 +6,7 @@ use crate::{Chunk, Records, Str, Uuid};
 
 /// A payload of at least this size is passed on as a chunk of its own; a smaller one is cheaper to copy.
 const SHARED_BYTES_MIN: usize = 1 << 10;
+const TAGGED_BYTES_USUAL: usize = 64;
 
 /// The reason why a message cannot be encoded in a version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -71,7 +72,10 @@ impl Encoder {
     }
 
     pub fn into_chunks(mut self) -> Vec<Chunk> {
-        self.seal();
+        if !self.tail.is_empty() {
+            // Unlike `seal`, this does not split the buffer, which would allocate a reference count.
+            self.chunks.push(Chunk::Bytes(self.tail.freeze()));
+        }
         self.chunks
     }
 
@@ -292,7 +296,7 @@ impl Encoder {
         tag: u32,
         write: impl FnOnce(&mut Encoder) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
-        let mut inner = Encoder::new();
+        let mut inner = Encoder::with_capacity(TAGGED_BYTES_USUAL);
         write(&mut inner)?;
         self.sized(tag, inner)
     }
@@ -300,6 +304,10 @@ impl Encoder {
     fn sized(&mut self, tag: u32, inner: Encoder) -> Result<(), EncodeError> {
         self.uvarint(tag);
         self.uvarint(u32::try_from(inner.len()).map_err(|_| EncodeError::TooLong(usize::MAX))?);
+        if inner.chunks.is_empty() && inner.tail.len() < SHARED_BYTES_MIN {
+            self.raw(&inner.tail);
+            return Ok(());
+        }
         for chunk in inner.into_chunks() {
             match chunk {
                 Chunk::Bytes(bytes) => self.shared(&bytes),

@@ -6,10 +6,11 @@
 //! Without the overdraft, half-received frames could hold the whole budget and wait for each other for ever.
 //! **Invariant:** held bytes <= the bound + one frame of the largest size.
 
-use std::sync::{Arc, Mutex};
+use std::cell::Cell;
+use std::sync::Arc;
 
 use bytes::BytesMut;
-use protocol::bounds::{FRAME_BUFFER_BYTES_FIRST, READ_BUFFER_BYTES, READ_BUFFERS_POOLED_MAX};
+use protocol::bounds::{FRAME_BUFFER_BYTES_FIRST, READ_BUFFER_BYTES};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The memory budget for in-flight frames. All servers of a node share one.
@@ -18,20 +19,18 @@ pub struct FrameBudget {
     bytes: Arc<Semaphore>,
     overdraft: Arc<Semaphore>,
     bytes_max: usize,
-    /// A pool of read buffers. Each thread borrows one for a single read.
-    read_buffers: Mutex<Vec<BytesMut>>,
+}
+
+thread_local! {
+    /// Borrowed for a single read, and empty otherwise.
+    static READ_BUFFER: Cell<Option<BytesMut>> = const { Cell::new(None) };
 }
 
 impl FrameBudget {
     pub fn new(bytes_max: usize) -> Arc<FrameBudget> {
         let bytes_max = bytes_max.min(Semaphore::MAX_PERMITS);
         let bytes = Arc::new(Semaphore::new(bytes_max));
-        Arc::new(FrameBudget {
-            bytes,
-            overdraft: Arc::new(Semaphore::new(1)),
-            bytes_max,
-            read_buffers: Mutex::default(),
-        })
+        Arc::new(FrameBudget { bytes, overdraft: Arc::new(Semaphore::new(1)), bytes_max })
     }
 
     /// An empty buffer for one read; a small one when memory is short.
@@ -39,15 +38,13 @@ impl FrameBudget {
         if self.bytes.available_permits() < READ_BUFFER_BYTES {
             return BytesMut::with_capacity(FRAME_BUFFER_BYTES_FIRST);
         }
-        let pooled = self.read_buffers.lock().expect("the lock is not poisoned").pop();
-        pooled.unwrap_or_else(|| BytesMut::with_capacity(READ_BUFFER_BYTES))
+        READ_BUFFER.take().unwrap_or_else(|| BytesMut::with_capacity(READ_BUFFER_BYTES))
     }
 
     pub(crate) fn give_read_buffer(&self, mut buffer: BytesMut) {
         buffer.clear();
-        let mut pooled = self.read_buffers.lock().expect("the lock is not poisoned");
-        if buffer.capacity() >= READ_BUFFER_BYTES && pooled.len() < READ_BUFFERS_POOLED_MAX {
-            pooled.push(buffer);
+        if buffer.capacity() >= READ_BUFFER_BYTES {
+            READ_BUFFER.set(Some(buffer));
         }
     }
 

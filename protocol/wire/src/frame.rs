@@ -113,7 +113,7 @@ impl FrameReader {
         }
     }
 
-    /// Reads the available bytes through a pooled buffer, which is never held while waiting. A read may block even
+    /// Reads the available bytes through the buffer of the thread, which is never held while waiting. A read may block even
     /// after `readable`, because the last one may have filled its buffer exactly.
     async fn read_through(&mut self, budget: &FrameBudget) -> io::Result<usize> {
         loop {
@@ -124,8 +124,13 @@ impl FrameReader {
                 // Cancellation is safe, because a pending read has consumed no data.
                 std::future::poll_fn(|cx| Poll::Ready(reading.as_mut().poll(cx))).await
             };
-            self.append(&borrowed);
-            budget.give_read_buffer(borrowed);
+            if self.buffer.is_empty() && borrowed.len() == borrowed.capacity() {
+                // A full buffer wastes no memory, so it need not be copied.
+                (self.buffer, self.is_shared) = (borrowed, false);
+            } else {
+                self.append(&borrowed);
+                budget.give_read_buffer(borrowed);
+            }
             if let Poll::Ready(read) = read {
                 return read;
             }

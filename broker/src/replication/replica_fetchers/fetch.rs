@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use protocol::ErrorCode;
+use protocol::config::Configs;
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use protocol::messages::fetch_response::PartitionData;
@@ -58,17 +59,35 @@ pub(super) enum NoAnswer {
     SessionLost(ErrorCode),
 }
 
-fn millis(context: &FetcherContext, name: &str) -> Duration {
-    Duration::from_millis(u64::from(context.server.int(name).unsigned_abs()))
+/// The settings of a fetch.
+#[derive(Clone, Copy)]
+pub(super) struct FetchLimits {
+    wait: Duration,
+    /// The time allowed for a response, in addition to `wait`.
+    pub(super) call_timeout: Duration,
+    min_bytes: i32,
+    max_bytes: i32,
+    partition_max_bytes: i32,
 }
 
-/// The time allowed for a response, in addition to the requested wait.
-pub(super) fn call_timeout(context: &FetcherContext) -> Duration {
-    millis(context, "replica.socket.timeout.ms")
+impl FetchLimits {
+    pub(super) fn new(server: &Configs) -> FetchLimits {
+        let millis = |name| Duration::from_millis(u64::from(server.int(name).unsigned_abs()));
+        FetchLimits {
+            wait: millis("replica.fetch.wait.max.ms"),
+            call_timeout: millis("replica.socket.timeout.ms"),
+            min_bytes: server.int("replica.fetch.min.bytes"),
+            max_bytes: server.int("replica.fetch.response.max.bytes"),
+            partition_max_bytes: server.int("replica.fetch.max.bytes"),
+        }
+    }
+
+    pub(super) fn waiting_at_most(self, limit: Duration) -> FetchLimits {
+        FetchLimits { wait: self.wait.min(limit), ..self }
+    }
 }
 
-/// Fetches the given partitions, which are sorted by id. The leader waits at most `replica.fetch.wait.max.ms` or
-/// `limit`, whichever is shorter.
+/// Fetches the given partitions, which are sorted by id.
 ///
 /// Cancellation is safe: the next request starts a new session.
 pub(super) async fn fetch(
@@ -76,15 +95,14 @@ pub(super) async fn fetch(
     node: &Node,
     session: &mut FetchSession,
     asked: &[FetchItem],
-    limit: Duration,
+    limits: FetchLimits,
 ) -> Result<Vec<(FetchItem, PartitionData)>, NoAnswer> {
-    let wait = millis(context, "replica.fetch.wait.max.ms").min(limit);
     let wanted: Vec<_> = asked.iter().map(FetchItem::wanted).collect();
     let saying = session.next(&wanted);
     let epoch = saying.session_epoch;
-    let request = request(context, &wanted, saying, wait);
+    let request = request(context, &wanted, saying, limits);
     let line = node.session().await?;
-    let answer = line.call_within(wait + call_timeout(context), &request).await?;
+    let answer = line.call_within(limits.wait + limits.call_timeout, &request).await?;
     let all = answer.responses.iter().flat_map(|topic| &topic.partitions);
     let bytes: u64 = all.filter_map(|data| data.records.as_ref()).map(|records| records.len()).sum();
     session.answered(epoch, &answer, bytes >= u64::from(request.max_bytes.unsigned_abs()) / 2);
@@ -105,10 +123,9 @@ fn request(
     context: &FetcherContext,
     wanted: &[(PartitionId, FetchState)],
     saying: SessionUpdate,
-    wait: Duration,
+    limits: FetchLimits,
 ) -> FetchRequest {
-    let server = &context.server;
-    let partition_max_bytes = server.int("replica.fetch.max.bytes");
+    let FetchLimits { wait, min_bytes, max_bytes, partition_max_bytes, .. } = limits;
     let mut topics: Vec<FetchTopic> = Vec::new();
     for place in saying.named {
         let (id, wanted) = wanted[place];
@@ -138,8 +155,8 @@ fn request(
     let (replica_id, replica_epoch) = context.link.registration();
     FetchRequest {
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
-        min_bytes: server.int("replica.fetch.min.bytes"),
-        max_bytes: server.int("replica.fetch.response.max.bytes"),
+        min_bytes,
+        max_bytes,
         session_id: saying.session_id,
         session_epoch: saying.session_epoch,
         topics,

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use protocol::messages::fetch_response::PartitionData;
-use protocol::{ErrorCode, bounds};
+use protocol::{ErrorCode, Str, bounds};
 use wire::client::{Node, NodeOptions, Target};
 
-use super::fetch::{self, FetchItem, NoAnswer};
+use super::fetch::{self, FetchItem, FetchLimits, NoAnswer};
 use super::session::FetchSession;
 use super::{Fetcher, FetcherContext, FollowedPartition};
 use crate::partition::{FollowError, Partition, Replicated};
@@ -23,7 +23,8 @@ use crate::replication::append_marks;
 
 /// The connection to a leader, with its address and fetch session.
 struct LeaderLink {
-    address: String,
+    host: Str,
+    port: u16,
     node: Node,
     session: FetchSession,
 }
@@ -31,6 +32,7 @@ struct LeaderLink {
 /// Runs until it is aborted. Cancellation is safe: each append or truncation is one indivisible disk job.
 pub(super) async fn run(context: Arc<FetcherContext>, fetcher: Arc<Fetcher>, leader: i32) {
     let clock = context.host.clock();
+    let limits = FetchLimits::new(&context.server);
     let mut line: Option<LeaderLink> = None;
     loop {
         let now = clock.now();
@@ -45,7 +47,7 @@ pub(super) async fn run(context: Arc<FetcherContext>, fetcher: Arc<Fetcher>, lea
             }
             continue;
         }
-        let Some(LeaderLink { node, session, .. }) = connect(&context, leader, &mut line) else {
+        let Some(LeaderLink { node, session, .. }) = connect(&context, &limits, leader, &mut line) else {
             // The current metadata has no address for the leader.
             clock.sleep(bounds::REPLICA_RETRY_WAIT_MIN).await;
             continue;
@@ -54,7 +56,7 @@ pub(super) async fn run(context: Arc<FetcherContext>, fetcher: Arc<Fetcher>, lea
         // Cancellation is safe: the next fetch starts from the same offset.
         let answer = tokio::select! {
             biased;
-            answer = fetch::fetch(&context, node, session, &due, limit) => Some(answer),
+            answer = fetch::fetch(&context, node, session, &due, limits.waiting_at_most(limit)) => Some(answer),
             () = fetcher.changed.notified() => None,
         };
         match answer {
@@ -130,22 +132,23 @@ fn is_throttled(context: &FetcherContext, partition: &Partition) -> bool {
 /// The connection to the leader, replaced if its address changed.
 fn connect<'a>(
     context: &FetcherContext,
+    limits: &FetchLimits,
     leader: i32,
     line: &'a mut Option<LeaderLink>,
 ) -> Option<&'a mut LeaderLink> {
     let image = context.metadata.current();
     let broker = image.cluster.broker(leader)?;
     let endpoint = broker.listener(&context.listener)?;
-    let address = format!("{}:{}", endpoint.host, endpoint.port);
-    if line.as_ref().is_none_or(|line| line.address != address) {
+    if line.as_ref().is_none_or(|line| line.host != endpoint.host || line.port != endpoint.port) {
+        let (host, port) = (endpoint.host.clone(), endpoint.port);
         let options = NodeOptions {
-            request_timeout: fetch::call_timeout(context),
+            request_timeout: limits.call_timeout,
             reconnect_wait_min: bounds::REPLICA_RETRY_WAIT_MIN,
             security: context.security.clone(),
             ..NodeOptions::default()
         };
-        let node = Node::new(&context.host, Target::address(&address), options);
-        *line = Some(LeaderLink { address, node, session: FetchSession::default() });
+        let node = Node::new(&context.host, Target::address(&format!("{host}:{port}")), options);
+        *line = Some(LeaderLink { host, port, node, session: FetchSession::default() });
     }
     line.as_mut()
 }
@@ -161,8 +164,9 @@ async fn take_over(
     let (followed, partition) = (&asked.followed, &asked.followed.partition);
     let done = match ErrorCode::from_code(data.error_code) {
         ErrorCode::None => follow(context, &asked, data).await,
-        ErrorCode::OffsetOutOfRange => out_of_range(context, node, &asked).await,
-        ErrorCode::OffsetMovedToTieredStorage => moved_to_bucket(context, node, followed).await,
+        // Boxed, because these rare futures would enlarge that of every partition.
+        ErrorCode::OffsetOutOfRange => Box::pin(out_of_range(context, node, &asked)).await,
+        ErrorCode::OffsetMovedToTieredStorage => Box::pin(moved_to_bucket(context, node, followed)).await,
         error => Err(NotFollowed::Refused(error)),
     };
     let (now, is_done) = (context.host.clock().now(), done.is_ok());

@@ -205,7 +205,7 @@ impl Connection {
 
     /// Queues a request. Requests are sent in the order in which these calls return. Waits only at the in-flight limit.
     pub async fn submit<R: Request>(&self, version: i16, request: &R) -> Result<Pending, CallError> {
-        let mut out = Encoder::new();
+        let mut out = Encoder::with_capacity(256);
         request.encode(&mut out, version)?;
         self.submit_raw(R::KEY, version, Body::from(out)).await
     }

@@ -238,8 +238,9 @@ struct ResponseStats {
 fn gather(shared: &Shared, queue: &AnswerQueue, cx: &mut Context<'_>) -> Poll<Batch> {
     let clock = shared.server.host.clock();
     let mut batch = Batch::new();
+    queue.poll_pending(cx, clock);
     while batch.bytes < WRITE_BYTES_MAX as u64 && batch.end.is_none() {
-        match queue.poll_next(cx, clock) {
+        match queue.next() {
             Some(Next::Write(asked, ready_at, mut encoded)) => {
                 let bytes: u64 = encoded.chunks.iter().map(Chunk::len).sum();
                 let errors = std::mem::take(&mut encoded.errors);

@@ -20,6 +20,9 @@ use protocol::ApiKey;
 use crate::BoxFuture;
 use crate::answer::{Answer, Encoded};
 
+/// Clients usually have at most five requests in flight.
+const POLLED_MAX: usize = 8;
+
 /// The data about a request that is kept until its response is sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestInfo {
@@ -49,7 +52,11 @@ struct State {
     slots: VecDeque<Slot>,
     /// The number of the slot at the front.
     first: u64,
-    later: FuturesUnordered<BoxFuture<'static, (u64, RequestInfo, Answer)>>,
+    /// Pending responses that are polled on every turn.
+    few: Vec<(u64, RequestInfo, BoxFuture<'static, Answer>)>,
+    /// Those beyond `POLLED_MAX`. This set polls only what was woken, but it wakes its own task after each insertion.
+    /// That costs another turn and wakes an idle thread.
+    many: FuturesUnordered<BoxFuture<'static, (u64, RequestInfo, Answer)>>,
     /// The memory of ready responses that are not written yet.
     memory_bytes: usize,
     reader_waits: bool,
@@ -77,7 +84,8 @@ impl AnswerQueue {
         let state = State {
             slots: VecDeque::new(),
             first: 0,
-            later: FuturesUnordered::new(),
+            few: Vec::new(),
+            many: FuturesUnordered::new(),
             memory_bytes: 0,
             reader_waits: false,
             is_handling: false,
@@ -150,12 +158,18 @@ impl AnswerQueue {
         state.is_writing || (!state.is_handling && state.slots.is_empty())
     }
 
-    /// Polls the pending responses. Returns the writer's next action, or None if it must wait.
-    pub(super) fn poll_next(&self, cx: &mut Context<'_>, clock: &Clock) -> Option<Next> {
+    /// Polls the pending responses.
+    pub(super) fn poll_pending(&self, cx: &mut Context<'_>, clock: &Clock) {
         let mut state = self.lock();
-        while let Poll::Ready(Some((number, asked, answer))) = state.later.poll_next_unpin(cx) {
+        // A completed future may add another one, so the search starts again.
+        while let Some((number, asked, answer)) = state.next_completed(cx) {
             state.settle(number, asked, clock.now(), answer);
         }
+    }
+
+    /// The writer's next action, or None if it must wait.
+    pub(super) fn next(&self) -> Option<Next> {
+        let mut state = self.lock();
         if matches!(state.slots.front(), None | Some(Slot::Waiting)) {
             let is_done = state.is_half_closed || (state.is_closed && state.slots.is_empty());
             return is_done.then_some(Next::Drained);
@@ -164,7 +178,7 @@ impl AnswerQueue {
         state.first += 1;
         if state.slots.is_empty() {
             // Frees the queue's memory while the connection is idle.
-            state.slots = VecDeque::new();
+            (state.slots, state.few) = (VecDeque::new(), Vec::new());
         }
         match slot {
             Slot::Ready(asked, ready_at, encoded) => Some(Next::Write(asked, ready_at, encoded)),
@@ -180,6 +194,20 @@ impl AnswerQueue {
 }
 
 impl State {
+    fn next_completed(&mut self, cx: &mut Context<'_>) -> Option<(u64, RequestInfo, Answer)> {
+        for at in 0..self.few.len() {
+            if let Poll::Ready(answer) = self.few[at].2.as_mut().poll(cx) {
+                let (number, asked, _) = self.few.remove(at);
+                return Some((number, asked, answer));
+            }
+        }
+        if self.many.is_empty() {
+            return None;
+        }
+        let Poll::Ready(completed) = self.many.poll_next_unpin(cx) else { return None };
+        completed
+    }
+
     fn settle(&mut self, number: u64, asked: RequestInfo, now: Instant, answer: Answer) {
         let at = (number - self.first) as usize;
         self.slots[at] = match answer {
@@ -189,9 +217,11 @@ impl State {
             }
             Answer::Nothing => Slot::Ready(asked, now, Encoded::default()),
             Answer::Close(reason) => Slot::Close(format!("{}: {reason}", asked.key)),
+            Answer::Later(later) if self.few.len() < POLLED_MAX => {
+                return self.few.push((number, asked, later));
+            }
             Answer::Later(later) => {
-                self.later.push(Box::pin(async move { (number, asked, later.await) }));
-                return;
+                return self.many.push(Box::pin(async move { (number, asked, later.await) }));
             }
         };
     }
