@@ -147,7 +147,17 @@ pub fn check_security(host: &Host, config: &ControllerConfig) -> Result<NodeCert
 
 impl Controller {
     /// Starts a controller. Its quorum may not exist yet when this returns.
-    pub async fn start(host: &Host, config: ControllerConfig) -> Result<Controller, StartError> {
+    ///
+    /// The future is boxed, so that openraft is compiled here and not again in each crate that calls this.
+    #[inline(never)]
+    pub fn start(
+        host: &Host,
+        config: ControllerConfig,
+    ) -> wire::BoxFuture<'_, Result<Controller, StartError>> {
+        Box::pin(Controller::open(host, config))
+    }
+
+    async fn open(host: &Host, config: ControllerConfig) -> Result<Controller, StartError> {
         let voters = checked_voters(&config)?;
         let opened = open_directory(host, &config, &voters).await?;
         let Opened { cluster_id, directory_id, first_voters, first_records, kv, locks } = opened;
