@@ -1,8 +1,5 @@
 # Weir. `make help` lists the targets. CI runs only targets of this file.
 
-export ROCKSDB_LIB_DIR := $(shell tools/deps.sh --print)
-export ROCKSDB_STATIC := 1
-
 SEED ?=
 SEEDS ?= 5000
 SECONDS_PER_TARGET ?= 60
@@ -20,7 +17,7 @@ run: build ## build, then start a node on 127.0.0.1:9092 with its data in ./weir
 build: deps ## build target/release/weir
 	cargo build --release --locked -p tools
 
-deps: ## install missing system packages, and compile RocksDB once per machine
+deps: ## install missing system packages
 	@tools/deps.sh
 
 test-deps: deps ## install kcat, Kafka's tools, clients in five languages and a browser for the tests

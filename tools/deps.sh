@@ -1,20 +1,6 @@
 #!/usr/bin/env bash
-# What the build needs beyond cargo, installed once per machine; says what it does and why.
-#
-#   tools/deps.sh            installs what is missing, compiles the RocksDB library into the cache
-#   tools/deps.sh --print    prints the directory of the RocksDB library (the Makefile asks)
-#
-# RocksDB takes longer to compile than all the rest. It is therefore compiled once, outside the tree (rocksdb.sh), and
-# found by ROCKSDB_LIB_DIR from then on: profiles, flags and clean clones do not pay again.
+# Installs the system packages that the build needs, if they are missing.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-
-cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}
-# Another version of the crate, or another way to compile it, is another library.
-version=$(grep -A 1 '^name = "librocksdb-sys"' Cargo.lock | grep -o '[0-9.]*' | head -n 1)
-lib=$cache/rocksdb-$version-$(cksum < tools/rocksdb.sh | cut -d' ' -f1)
-
-if [ "${1:-}" = --print ]; then echo "$lib"; exit; fi
 
 say() { echo "deps: $*" >&2; }
 
@@ -38,14 +24,4 @@ system_packages() {
   as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${want[@]}" >&2
 }
 
-rocksdb_library() {
-  [ -e "$lib/librocksdb.a" ] && return
-  say "compiling RocksDB once into $lib (3 minutes on 2 cores)"
-  tools/rocksdb.sh "$lib" >&2
-}
-
 system_packages
-mkdir -p "$cache"
-exec 9> "$cache/lock"
-flock 9                                            # two builds at once would compile it twice
-rocksdb_library

@@ -61,7 +61,8 @@ fn crates_depend_downwards_only() {
     let level: BTreeMap<&str, u8> = crates.iter().map(|one| (one.name.as_str(), one.level)).collect();
     let manifests: Vec<String> = files()
         .into_iter()
-        .filter(|f| f.ends_with("Cargo.toml") && f != "Cargo.toml" && !f.contains("/fuzz/"))
+        .filter(|f| f.ends_with("Cargo.toml") && f != "Cargo.toml")
+        .filter(|f| !f.contains("/fuzz/") && !f.contains("/sources/"))
         .collect();
     assert_eq!(manifests.len(), crates.len(), "a crate is missing from the table of levels: {manifests:?}");
     for Crate { name, dir, level: own } in &crates {
