@@ -3,7 +3,6 @@
 SEED ?=
 SEEDS ?= 5000
 SECONDS_PER_TARGET ?= 60
-ROUNDS ?= 2
 PREFIX ?= /usr/local
 
 .PHONY: help run build deps test-deps test verify chart k8s fix settings sim transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-groups bench-streams bench-tiered bench-console clean-data
@@ -90,8 +89,8 @@ install: build ## install the stripped binary under PREFIX=/usr/local
 package: build ## build a tarball, a Debian package and a container image in target/package
 	tools/package/package.sh
 
-bench: build ## measure the CPU seconds per GB of one node
-	tests/bench.sh $(ROUNDS)
+bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
+	OPTIMIZE_TESTS=true COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC cargo test --release --locked --workspace --test costs -- --test-threads 1
 
 bench-mirror: build ## measure the cost of mirroring a topic, beside MirrorMaker 2
 	tests/bench_mirror.sh 1000000

@@ -57,6 +57,9 @@ install_packages() {
   type -P kill >/dev/null || want+=(procps)
   command -v mkfs.ext4 >/dev/null || want+=(e2fsprogs)
   command -v openssl >/dev/null || want+=(openssl)
+  # tests/costs counts system calls and instructions.
+  command -v strace >/dev/null || want+=(strace)
+  command -v valgrind >/dev/null || want+=(valgrind)
   compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || want+=(libfaketime)
   [ "${#want[@]}" = 0 ] && return
   command -v apt-get >/dev/null || { say "please install: ${want[*]}"; exit 1; }
@@ -263,7 +266,7 @@ case ${1:-} in
     ;;
   have)
     case ${2:-} in
-      kcat) command -v kcat >/dev/null ;;
+      kcat | strace | valgrind) command -v "$2" >/dev/null ;;
       promtool) promtool_path >/dev/null ;;
       s3) minio_path >/dev/null ;;
       kafka | java | java-rolling) command -v javac >/dev/null && has_kafka ;;

@@ -1,0 +1,47 @@
+//! Many threads and connections. A thread that finds a lock taken, or hands a job over, goes to sleep.
+
+use std::time::Instant;
+
+use crate::connection::Address;
+use crate::usage::{cpu_us, sleeps};
+use crate::work::{Producer, SMALL, create_topic};
+use crate::{print_table, scaled, start_with};
+
+const CLIENT_THREADS: usize = 4;
+const PARTITIONS: i32 = 200;
+
+#[test]
+fn many_threads_and_connections() {
+    host::real::raise_open_files();
+    let (connections, rounds) = (scaled(5000), scaled(100));
+    let rows = [2, 64].map(|threads| {
+        let node =
+            start_with(|node| format!("env TOKIO_WORKER_THREADS={threads} '{}'", node.binary.display()));
+        let (address, pids) = (Address(node.port, None), [node.pid()]);
+        create_topic(address, "many", (PARTITIONS, 1), &[]);
+        let connect = |number| Producer::new(address, "many", number as i32 % PARTITIONS, SMALL);
+        let mut producers: Vec<Producer> = (0..connections).map(connect).collect();
+        producers.iter_mut().for_each(|producer| _ = producer.await_leader());
+        let (began, before) = (Instant::now(), (cpu_us(&pids), sleeps(&pids)));
+        std::thread::scope(|scope| {
+            for some in producers.chunks_mut(connections.div_ceil(CLIENT_THREADS)) {
+                scope.spawn(move || {
+                    for _ in 0..rounds {
+                        some.iter_mut().for_each(Producer::send);
+                        some.iter_mut().for_each(Producer::receive);
+                    }
+                });
+            }
+        });
+        let requests = (connections * rounds) as f64;
+        let (us, slept) = ((cpu_us(&pids) - before.0) / requests, (sleeps(&pids) - before.1) / requests);
+        format!(
+            "{threads} | {connections} | {:.0} | {us:.1} | {slept:.3}",
+            requests / began.elapsed().as_secs_f64()
+        )
+    });
+    print_table(
+        "threads | connections | requests/s | CPU us per request | context switches per request",
+        &rows,
+    );
+}

@@ -1,0 +1,196 @@
+//! The kinds of work that are measured. A client performs one step at a time, and checks each response.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use protocol::batch::{BatchBuilder, BatchOptions, batches};
+use protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
+use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
+use protocol::{ErrorCode, Records, Str, Uuid};
+use tests::process::{CLUSTER_ID, Node};
+use tests::sim::client::{produce_request, produced};
+
+use crate::connection::{Address, Connection, encode};
+
+/// The number of records in a batch, and their size.
+pub const SMALL: (usize, usize) = (1, 100);
+pub const LARGE: (usize, usize) = (128, 1000);
+pub const FETCH_BYTES: i32 = 1 << 20;
+/// `Work::Consume` reads this many large batches again and again.
+pub const BACKLOG_BATCHES: usize = 800;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    ProduceSmall,
+    ProduceLarge,
+    Consume,
+    Deliver,
+    ReplicateSmall,
+    ReplicateLarge,
+}
+
+impl Work {
+    pub fn name(self) -> &'static str {
+        match self {
+            Work::ProduceSmall => "produce 100 bytes",
+            Work::ProduceLarge => "produce 128 KB",
+            Work::Consume => "fetch 1 MiB",
+            Work::Deliver => "produce 100 bytes to a waiting consumer",
+            Work::ReplicateSmall => "produce 100 bytes to three replicas",
+            Work::ReplicateLarge => "produce 128 KB to three replicas",
+        }
+    }
+
+    pub fn replicas(self) -> i32 {
+        if matches!(self, Work::ReplicateSmall | Work::ReplicateLarge) { 3 } else { 1 }
+    }
+
+    pub fn batch(self) -> (usize, usize) {
+        if matches!(self, Work::ProduceSmall | Work::Deliver | Work::ReplicateSmall) { SMALL } else { LARGE }
+    }
+
+    pub fn start_nodes(self) -> Vec<Node> {
+        Node::cluster(self.replicas().cast_unsigned(), &[CLUSTER_ID])
+    }
+
+    /// Creates a topic that node 1 leads, and returns the function that performs one step.
+    pub fn prepare(self, leader: Address<'_>, configs: &[(&str, &str)]) -> Box<dyn FnMut()> {
+        let topic = format!("{self:?}");
+        create_topic(leader, &topic, (1, self.replicas()), configs);
+        let mut producer = Producer::new(leader, &topic, 0, self.batch());
+        let mut consumer = Consumer::new(leader, &topic, producer.await_leader());
+        match self {
+            Work::Consume => {
+                (0..BACKLOG_BATCHES).for_each(|_| producer.produce());
+                Box::new(move || {
+                    consumer.offset %= (BACKLOG_BATCHES * LARGE.0 * 9 / 10) as i64;
+                    consumer.send();
+                    consumer.receive();
+                })
+            }
+            Work::Deliver => Box::new(move || {
+                consumer.send();
+                producer.produce();
+                consumer.receive();
+            }),
+            _ => Box::new(move || producer.produce()),
+        }
+    }
+}
+
+/// All partitions have their replicas on the first nodes.
+pub fn create_topic(
+    address: Address<'_>,
+    name: &str,
+    (partitions, replicas): (i32, i32),
+    configs: &[(&str, &str)],
+) {
+    let assignment = |partition_index| CreatableReplicaAssignment {
+        partition_index,
+        broker_ids: (1..=replicas).collect(),
+        ..Default::default()
+    };
+    let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
+        name: Str::from(*name),
+        value: Some(Str::from(*value)),
+        ..Default::default()
+    };
+    let topic = CreatableTopic {
+        name: Str::from(name),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: (0..partitions).map(assignment).collect(),
+        configs: configs.iter().map(config).collect(),
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+    let response = Connection::open(address).call(&request);
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+}
+
+/// Sends the same batch again and again, with acks=all.
+pub struct Producer {
+    pub connection: Connection,
+    pub request: Vec<u8>,
+    records: usize,
+}
+
+impl Producer {
+    pub fn new(
+        address: Address<'_>,
+        topic: &str,
+        partition: i32,
+        (records, bytes): (usize, usize),
+    ) -> Producer {
+        let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        for key in 0..records as u32 {
+            batch.append(now_ms, Some(&key.to_be_bytes()), Some(&vec![7; bytes]), &[]);
+        }
+        let request =
+            produce_request((topic, Uuid::ZERO), partition, Records::from(batch.finish().to_bytes()));
+        let request = encode(&ProduceRequest { timeout_ms: 30_000, ..request });
+        Producer { connection: Connection::open(address), request, records }
+    }
+
+    /// Produces until it succeeds. Returns the end of the log.
+    pub fn await_leader(&mut self) -> i64 {
+        let deadline = Instant::now() + Duration::from_secs(30);
+        loop {
+            self.send();
+            match produced(&self.connection.receive::<ProduceRequest>()).unwrap() {
+                (ErrorCode::None, offset) => return offset + self.records as i64,
+                (error, _) => assert!(Instant::now() < deadline, "{error}"),
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    pub fn send(&mut self) {
+        self.connection.send(&self.request);
+    }
+
+    pub fn receive(&mut self) {
+        assert_eq!(produced(&self.connection.receive::<ProduceRequest>()).unwrap().0, ErrorCode::None);
+    }
+
+    pub fn produce(&mut self) {
+        self.send();
+        self.receive();
+    }
+}
+
+/// Reads partition 0.
+pub struct Consumer {
+    pub connection: Connection,
+    topic: Str,
+    offset: i64,
+}
+
+impl Consumer {
+    pub fn new(address: Address<'_>, topic: &str, offset: i64) -> Consumer {
+        Consumer { connection: Connection::open(address), topic: Str::from(topic), offset }
+    }
+
+    pub fn send(&mut self) {
+        let partition = FetchPartition {
+            fetch_offset: self.offset,
+            partition_max_bytes: FETCH_BYTES,
+            ..Default::default()
+        };
+        let topic =
+            FetchTopic { topic: self.topic.clone(), partitions: vec![partition], ..Default::default() };
+        let request =
+            FetchRequest { max_wait_ms: 30_000, min_bytes: 1, topics: vec![topic], ..Default::default() };
+        self.connection.send(&encode(&request));
+    }
+
+    pub fn receive(&mut self) {
+        let mut response = self.connection.receive::<FetchRequest>();
+        let records = response.responses[0].partitions[0].records.take().unwrap().to_bytes().unwrap();
+        let last = batches(records).last().expect("the response has records").unwrap();
+        self.offset = last.header.next_offset().0;
+    }
+}
