@@ -10,8 +10,8 @@ use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, run};
 use tests::sim::{Broken, seeds};
 
 const SEEDS: u64 = 200;
-/// An injected bug must show within this many seeds.
-const SEEDS_TO_FIND_A_BUG: u64 = 400;
+/// An injected bug must show within this many seeds. The rarest one shows in about one of 500.
+const SEEDS_TO_FIND_A_BUG: u64 = 2000;
 /// So many seeds show each kind of fault, and whatever else must happen.
 const SEEDS_THAT_SHOW_ALL: usize = 100;
 

@@ -66,7 +66,11 @@ async fn differences(of_one: &Replicas, compacts: bool) -> Vec<String> {
     let end = of_one.iter().map(|(_, partition)| partition.offsets().log_end).min().unwrap_or(Offset::ZERO);
     let mut logs = Vec::new();
     for (id, partition) in of_one {
-        logs.push((*id, read(partition, end).await));
+        let log = read(partition, end).await;
+        // A reassignment may complete during the read, and delete the files of this replica.
+        if !partition.is_retired() {
+            logs.push((*id, log));
+        }
     }
     if let Some(start) = of_one.iter().filter_map(|(_, partition)| local_start(partition)).max() {
         for (_, log) in &mut logs {
