@@ -28,7 +28,10 @@ fn instructions_stay_within_their_limits() {
     }
     let (node, mut rows, mut exceeded) = (start(), Vec::new(), Vec::new());
     for (work, limit, parts) in LIMITS {
-        let profile = Profile::of(&node, work.prepare(Address(node.port, None), &[]));
+        let mut step = work.prepare(Address(node.port, None), &[]);
+        // Background tasks and pauses of inline disk jobs only ever add to the total.
+        let profiles = (0..if is_full() { 5 } else { 1 }).map(|_| Profile::of(&node, &mut step));
+        let profile = profiles.min_by(|a, b| a.total().total_cmp(&b.total())).unwrap();
         rows.push(format!("{} | all | {:.0} | {limit}", work.name(), profile.total()));
         exceeded.extend((is_full() && profile.total() > limit).then_some((work, "all")));
         for (function, limit) in parts {
@@ -41,7 +44,7 @@ fn instructions_stay_within_their_limits() {
 }
 
 /// Starts a node under callgrind, without the debug information that would take long to load.
-pub fn start() -> Node {
+fn start() -> Node {
     start_with(|node| {
         let (binary, dir) = (node.dir.path().join("weir"), node.dir.path().display());
         let mut strip = Command::new("strip");
@@ -55,10 +58,10 @@ pub fn start() -> Node {
 }
 
 /// The output of callgrind for `STEPS` steps.
-pub struct Profile(String);
+struct Profile(String);
 
 impl Profile {
-    pub fn of(node: &Node, mut step: impl FnMut()) -> Profile {
+    fn of(node: &Node, mut step: impl FnMut()) -> Profile {
         let control = |words: &[&str]| {
             let mut vgdb = Command::new("vgdb");
             vgdb.arg(format!("--vgdb-prefix={}/vgdb", node.dir.path().display())).args(words);
@@ -79,7 +82,7 @@ impl Profile {
         Profile(text)
     }
 
-    pub fn total(&self) -> f64 {
+    fn total(&self) -> f64 {
         let total = self.0.lines().find_map(|line| line.strip_prefix("totals:")).unwrap();
         total.trim().parse::<f64>().unwrap() / STEPS as f64
     }
