@@ -342,11 +342,11 @@ impl Partition {
             if let Some(part) = part.filter(|part| part.offsets.end > log.log_end_offset()) {
                 log.continue_after(fs, part)?;
             }
-            let mut state = partition.state();
             // A copy uses the epochs of its source.
-            if state.mirror().is_none() {
+            if partition.led_copy().is_none() {
                 log.begin_leader_epoch(fs, leader_epoch)?;
             }
+            let mut state = partition.state();
             state.replication.epoch_start = log.log_end_offset();
             (state.tiers.awaits_manifest, state.tiers.is_unverified) = (false, false);
             Ok(())
