@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::TimeBounds;
 use metadata::Image;
 use protocol::batch::{self, BatchHeader};
 use protocol::ids::PartitionId;
@@ -63,8 +62,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     let acks = request.acks;
     merge_duplicates(&mut request);
     let image = broker.metadata.current();
-    let (timeout_ms, time) = (request.timeout_ms, broker.host.clock().bounds());
-    let mut produce = Produce { broker: &broker, cx: &cx, image: &image, acks, timeout_ms, time };
+    let produce = Produce { broker: &broker, cx: &cx, image: &image, acks, timeout_ms: request.timeout_ms };
     let refusal = refuse_all(&cx, &request);
     if refusal.is_none() && produce.has_null_records(&request) {
         // Kafka never responds to such a request, so the client would wait for its time-out.
@@ -72,11 +70,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     }
     let mut verified = match &request.transactional_id {
         // The box keeps the future of other requests small.
-        Some(id) if refusal.is_none() => {
-            let verified = Box::pin(produce.verify(id, &request)).await;
-            produce.time = broker.host.clock().bounds();
-            verified.into_iter()
-        }
+        Some(id) if refusal.is_none() => Box::pin(produce.verify(id, &request)).await.into_iter(),
         _ => Vec::new().into_iter(),
     };
     let mut response = ProduceResponse::default();
@@ -238,7 +232,6 @@ struct Produce<'a> {
     image: &'a Image,
     acks: i16,
     timeout_ms: i32,
-    time: TimeBounds,
 }
 
 impl Produce<'_> {
@@ -289,7 +282,7 @@ impl Produce<'_> {
             return explained(index, (ErrorCode::KafkaStorageError, Some(Str::from(why))));
         }
         let settings = partition.settings(self.image, &self.broker.config.server, self.broker.config.node_id);
-        let rules = settings.rules(self.cx.version, self.time);
+        let rules = settings.rules(self.cx.version, self.broker.host.clock().bounds());
         let checked = batch::validate_for_append(&records, &rules);
         let (batch, origin) = match (checked, origin) {
             (Err(error), _) if is_reported_first(&error) => return invalid(index, partition, &error),

@@ -113,8 +113,8 @@ impl FrameReader {
         }
     }
 
-    /// Reads the available bytes through the buffer of the thread, which is never held while waiting. A read may block even
-    /// after `readable`, because the last one may have filled its buffer exactly.
+    /// Reads the available bytes through the buffer of the thread, which is never held while waiting. A read may
+    /// block even after `readable`, because the last one may have filled its buffer exactly.
     async fn read_through(&mut self, budget: &FrameBudget) -> io::Result<usize> {
         loop {
             self.read.readable().await?;
