@@ -43,16 +43,13 @@ fn instructions_stay_within_their_limits() {
     assert_eq!(exceeded, []);
 }
 
-/// Starts a node under callgrind, without the debug information that would take long to load.
+/// Starts a node under callgrind.
 fn start() -> Node {
     start_with(|node| {
-        let (binary, dir) = (node.dir.path().join("weir"), node.dir.path().display());
-        let mut strip = Command::new("strip");
-        strip.arg("--strip-debug").arg("-o").args([&binary, &node.binary]);
-        runtimes::run(strip, b"");
+        let (binary, dir) = (node.binary.display(), node.dir.path().display());
         let options = "--tool=callgrind --instr-atstart=no --compress-strings=no --compress-pos=no";
         format!(
-            "valgrind {options} --vgdb-prefix='{dir}/vgdb' --callgrind-out-file='{dir}/profile' '{dir}/weir'"
+            "valgrind {options} --vgdb-prefix='{dir}/vgdb' --callgrind-out-file='{dir}/profile' '{binary}'"
         )
     })
 }

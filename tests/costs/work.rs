@@ -3,14 +3,12 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use protocol::batch::{BatchBuilder, BatchOptions, batches};
-use protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
 use protocol::{ErrorCode, Records, Str, Uuid};
 use tests::process::{CLUSTER_ID, Node};
 use tests::sim::client::{produce_request, produced};
+use tests::sim::tiered::requests::create_request;
 
 use crate::connection::{Address, Connection, encode};
 
@@ -87,25 +85,9 @@ pub fn create_topic(
     (partitions, replicas): (i32, i32),
     configs: &[(&str, &str)],
 ) {
-    let assignment = |partition_index| CreatableReplicaAssignment {
-        partition_index,
-        broker_ids: (1..=replicas).collect(),
-        ..Default::default()
-    };
-    let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
-        name: Str::from(*name),
-        value: Some(Str::from(*value)),
-        ..Default::default()
-    };
-    let topic = CreatableTopic {
-        name: Str::from(name),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: (0..partitions).map(assignment).collect(),
-        configs: configs.iter().map(config).collect(),
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+    let brokers: Vec<i32> = (1..=replicas).collect();
+    let request = create_request(name, &vec![&brokers[..]; partitions as usize], configs);
+    let request = CreateTopicsRequest { timeout_ms: 30_000, ..request };
     let response = Connection::open(address).call(&request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }

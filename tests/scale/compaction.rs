@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use host::Host;
 use protocol::batch::{BatchBuilder, BatchOptions};
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{
     CreateTopicsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest, ProduceRequest,
@@ -12,6 +11,7 @@ use protocol::messages::{
 use protocol::{Records, Str, Uuid};
 use tests::process::rss_kib;
 use tests::sim::client::{produce_request, produced};
+use tests::sim::tiered::requests::create_request;
 use wire::client::{Node, NodeOptions, Target};
 
 use crate::tell;
@@ -112,19 +112,7 @@ fn batch(numbers: std::ops::Range<usize>, keys: usize) -> Records {
 
 impl Rig {
     async fn create(&self, name: &str, configs: &[(&str, &str)]) -> Uuid {
-        let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
-            name: Str::from(*name),
-            value: Some(Str::from(*value)),
-            ..Default::default()
-        };
-        let topic = CreatableTopic {
-            name: Str::from(name),
-            num_partitions: 1,
-            replication_factor: 1,
-            configs: configs.iter().map(config).collect(),
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+        let request = CreateTopicsRequest { timeout_ms: 30_000, ..create_request(name, &[&[1]], configs) };
         let answer = self.node.call(&request).await.expect("a topic is made");
         assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
         answer.topics[0].topic_id

@@ -123,12 +123,7 @@ pub async fn delete_records(
 }
 
 /// `replicas` has one entry for each partition.
-pub async fn create_topic(
-    node: &Node,
-    name: &str,
-    replicas: &[&[i32]],
-    configs: &[(&str, &str)],
-) -> Result<Uuid, ErrorCode> {
+pub fn create_request(name: &str, replicas: &[&[i32]], configs: &[(&str, &str)]) -> CreateTopicsRequest {
     let assignment = |(partition_index, brokers): (i32, &&[i32])| CreatableReplicaAssignment {
         partition_index,
         broker_ids: brokers.to_vec(),
@@ -149,8 +144,16 @@ pub async fn create_topic(
         configs: configs.into_iter().map(config).collect(),
         ..Default::default()
     };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
-    let created = call(node, &request).await?.topics.remove(0);
+    CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() }
+}
+
+pub async fn create_topic(
+    node: &Node,
+    name: &str,
+    replicas: &[&[i32]],
+    configs: &[(&str, &str)],
+) -> Result<Uuid, ErrorCode> {
+    let created = call(node, &create_request(name, replicas, configs)).await?.topics.remove(0);
     tracing::debug!("creating {name}: {:?}", created.error_message);
     checked(created.error_code).map(|()| created.topic_id)
 }
