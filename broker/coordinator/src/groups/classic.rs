@@ -94,7 +94,8 @@ pub struct ClassicGroup {
     pub(crate) initial_wait: Option<InitialWait>,
     /// A member joined during the initial rebalance delay.
     pub(crate) grew: bool,
-    /// The group was a consumer group before this rebalance, so members may have missed its last epoch.
+    /// The group was a consumer group before this rebalance, so members may have missed its last epoch. Its record
+    /// then has no timestamp, so that the next coordinator starts the rebalance again.
     pub(crate) has_laggards: bool,
 }
 
@@ -132,6 +133,7 @@ impl ClassicGroup {
         group.state_since_ms = (value.current_state_timestamp != -1).then_some(value.current_state_timestamp);
         group.state = if value.members.is_empty() { State::Empty } else { State::Stable };
         group.previous = group.state;
+        group.has_laggards = group.state_since_ms.is_none() && !value.members.is_empty();
         let protocol = value.protocol.clone().unwrap_or_default();
         for recorded in &value.members {
             let member = Member::from_record(recorded, &protocol);
@@ -152,7 +154,7 @@ impl ClassicGroup {
             generation: self.generation,
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
-            current_state_timestamp: self.state_since_ms.unwrap_or(-1),
+            current_state_timestamp: self.state_since_ms.filter(|_| !self.has_laggards).unwrap_or(-1),
             members: self.members.values().map(|member| member.to_record(protocol)).collect(),
             ..Default::default()
         }
@@ -313,7 +315,8 @@ impl ClassicGroup {
         for name in &names {
             self.restart_heartbeat(name, turn);
         }
-        if self.members.len() > turn.config.size_max && self.state == State::Stable {
+        let must_rebalance = self.has_laggards || self.members.len() > turn.config.size_max;
+        if must_rebalance && self.state == State::Stable {
             self.prepare_rebalance(turn);
         }
     }

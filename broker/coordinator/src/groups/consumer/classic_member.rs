@@ -21,7 +21,7 @@ use protocol::{ErrorCode, Str};
 use super::heartbeat::check_room;
 use super::member::{MemberState, partitions_of};
 use super::migration::{Downgrade, write_assignment};
-use super::{ConsumerGroup, Member};
+use super::{ConsumerGroup, ConsumerState, Member};
 use crate::groups::classic::{CONSUMER, Protocol, rebalance_timeout_ms};
 use crate::groups::config::MigrationPolicy;
 use crate::groups::operation::Join;
@@ -84,7 +84,7 @@ impl ConsumerGroup {
             protocol_name: Some(first.name.clone()),
             ..Default::default()
         };
-        let is_settled = self.epoch <= self.target_epoch;
+        let is_settled = self.state() == ConsumerState::Stable;
         Ok((answer, downgrade.map(|downgrade| Downgrade { begins_round: !is_settled, ..downgrade })))
     }
 

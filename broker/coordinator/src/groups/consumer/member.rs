@@ -110,6 +110,15 @@ impl Member {
         self.state == MemberState::Stable && self.epoch == epoch
     }
 
+    /// The partitions that are assigned to the member, or that it has not revoked yet.
+    pub(super) fn owned(&self) -> Partitions {
+        let mut owned = partitions_of(&self.assigned);
+        for (topic, partitions) in &self.pending_revocation {
+            owned.entry(*topic).or_default().extend(partitions.keys());
+        }
+        owned
+    }
+
     /// Sets the epoch and keeps the previous one, which the client still uses if it misses the response.
     pub(super) fn go_to(&mut self, epoch: i32) {
         self.previous_epoch = self.epoch;

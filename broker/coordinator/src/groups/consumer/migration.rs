@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  upgrade    a member joins with the consumer protocol   generation ─► epoch, assignment ─► target and current
-//!  downgrade  the last such member leaves                 epoch ─► generation, target ─► assignment
+//!  downgrade  the last such member leaves                 epoch ─► generation, owned partitions ─► assignment
 //! ```
 //!
 //! Both conversions write the tombstones of the old group and the records of the new group in one batch.
@@ -203,10 +203,11 @@ impl ConsumerGroup {
         classic.protocol = Some(classic.select_protocol()?);
         classic.subscribed = Some(classic.read_subscriptions()?);
         let protocol = classic.protocol.clone().unwrap_or_default();
-        let nothing = Partitions::new();
+        // Kafka writes the target. An upgrade before the next rebalance would take that for what the member owns,
+        // although another member may not have revoked it yet.
         for (id, member) in &mut classic.members {
-            let target = self.target.get(id).unwrap_or(&nothing);
-            member.assignment = write_assignment(target, &turn.image.topics, &member.metadata(&protocol));
+            let owned = self.members[id].owned();
+            member.assignment = write_assignment(&owned, &turn.image.topics, &member.metadata(&protocol));
         }
         Some(classic)
     }

@@ -92,6 +92,7 @@ impl GroupShard {
         let (config, image, timers) = (&self.config, &self.image, &mut self.timers);
         let mut turn = Turn { now, config, image, timers, effects: &mut records };
         let Some(mut classic) = group.to_classic(&turn, without, how.generation) else { return false };
+        classic.has_laggards = how.begins_round;
         group.tombstones(&mut turn);
         if classic.write(&mut turn).is_err() || records.size_bytes() > self.config.batch_bytes_max {
             return false;
@@ -105,7 +106,6 @@ impl GroupShard {
             classic.restart_heartbeat(member, &mut turn);
         }
         if how.begins_round {
-            classic.has_laggards = true;
             classic.prepare_rebalance(&mut turn);
         }
         self.groups.insert(id.clone(), Group::Classic(classic));

@@ -536,6 +536,52 @@ fn a_classic_member_that_missed_the_last_epoch_loses_nothing_when_the_group_goes
 }
 
 #[test]
+fn an_upgrade_right_after_a_downgrade_gives_no_partition_to_two_members() {
+    let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
+    let (mut a, mut b) = (Classic::new("a"), Classic::new("b"));
+    let mut c = Client { topics: vec!["other".into()], ..Client::new("c") };
+    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    settle(&mut bench, &world, &mut [&mut a], &mut [&mut c]);
+    // B's target has two of A's partitions, and A does not know it yet.
+    (0..2).for_each(|_| bench.step(&mut b, &world));
+    assert!(bench.beat(leaving(&c), &world).is_ok() && bench.is_classic());
+    c.epoch = 0;
+    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    (0..4).for_each(|_| bench.step(&mut b, &world));
+    assert_eq!((a.owned.len(), b.owned.len()), (4, 0), "A has revoked nothing");
+    settle(&mut bench, &world, &mut [&mut a, &mut b], &mut [&mut c]);
+    assert_eq!((a.owned.len(), b.owned.len()), (2, 2));
+}
+
+#[test]
+fn the_rebalance_after_a_downgrade_continues_on_the_next_coordinator() {
+    let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
+    let (mut a, mut c) = (Classic::new("a"), Client::new("c"));
+    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    settle(&mut bench, &world, &mut [&mut a], &mut [&mut c]);
+    assert!(bench.beat(leaving(&c), &world).is_ok() && bench.is_classic());
+    bench.fail_over();
+    settle(&mut bench, &world, &mut [&mut a], &mut []);
+    assert_eq!((a.lives, a.owned.len()), (0, 4), "A has taken over C's partitions");
+}
+
+#[test]
+fn a_downgrade_by_a_static_member_rebalances_while_another_member_waits_for_partitions() {
+    let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
+    let (mut a, mut c) = (Classic::new("a"), Client { instance: Some("i".into()), ..Client::new("c") });
+    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    bench.pass(2_000);
+    (0..2).for_each(|_| bench.step(&mut a, &world));
+    (0..2).for_each(|_| assert_eq!(bench.say(&mut c, &world), Ok(())));
+    assert_eq!((a.waits, a.owned.len(), c.owned.len(), c.epoch), (Phase::Nothing, 0, 2, a.generation));
+    let mut back = Classic { instance: Some("i".into()), ..Classic::new("c2") };
+    bench.step(&mut back, &world);
+    assert!(bench.is_classic());
+    settle(&mut bench, &world, &mut [&mut a, &mut back], &mut []);
+    assert_eq!((a.owned.len(), back.owned.len()), (2, 2));
+}
+
+#[test]
 fn a_commit_in_an_older_epoch_counts_for_what_was_held_since_then() {
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = (Client::new("a"), Client::new("b"));
