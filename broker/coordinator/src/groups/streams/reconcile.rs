@@ -13,13 +13,13 @@ impl StreamsGroup {
     /// Returns true if the tasks of the member have changed. `owned` are the tasks that it reports.
     pub(super) fn reconcile(&mut self, turn: &mut Turn<'_>, id: &Str, owned: Option<&Tasks>) -> bool {
         let current = &self.members[id].assignment;
-        if current.is_reconciled_to(self.target_epoch) || may_have_any(owned, &current.revoking) {
+        if current.is_reconciled_to(self.target_epoch) || is_revoking(owned, current) {
             return false;
         }
         let nothing = Tasks::new();
         let target = self.target.get(id).unwrap_or(&nothing);
         let mut next = without_surplus(current, target);
-        if may_have_any(owned, &next.revoking) {
+        if is_revoking(owned, &next) {
             next.epoch += i32::from(current.state == MemberState::UnrevokedTasks);
             next.state = MemberState::UnrevokedTasks;
         } else {
@@ -74,8 +74,14 @@ impl StreamsGroup {
     }
 }
 
-fn may_have_any(owned: Option<&Tasks>, tasks: &Tasks) -> bool {
-    tasks.iter().any(|(task, role)| owned.is_none_or(|owned| covers(owned, task, *role)))
+/// Whether the member may still have a task that it must give up. After a lost response it has the task in an earlier
+/// role, so any role counts unless the task stays with the member.
+fn is_revoking(owned: Option<&Tasks>, assignment: &Assignment) -> bool {
+    assignment.revoking.iter().any(|(task, role)| match owned {
+        None => true,
+        Some(owned) if assignment.tasks.contains_key(task) => covers(owned, task, *role),
+        Some(owned) => owned.contains_key(task),
+    })
 }
 
 /// Moves the tasks that the member must give up to `revoking`, and changes roles that need no other member.

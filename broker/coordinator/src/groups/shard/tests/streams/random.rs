@@ -96,6 +96,15 @@ fn check_convergence(app: &mut App, threads: &mut [StreamThread]) {
     assert!(threads.iter().all(|thread| matches!(thread.counts(), [2, _, 0])), "{threads:#?}");
 }
 
+#[test]
+fn a_thread_that_missed_a_change_of_role_keeps_the_task_from_its_process() {
+    use Step::{CatchUp, Heartbeat, Leave, LoseResponse};
+    let start = [(0, CatchUp), (3, Heartbeat), (0, Heartbeat), (3, Heartbeat), (0, Heartbeat), (0, Leave)];
+    let rest = [(3, LoseResponse), (0, Heartbeat), (2, Heartbeat), (3, LoseResponse), (2, Heartbeat)];
+    let (mut app, mut threads) = run(&[&start[..], &rest].concat());
+    check_convergence(&mut app, &mut threads);
+}
+
 proptest! {
     #[test]
     fn no_task_is_active_twice_and_the_group_becomes_balanced(
