@@ -6,6 +6,9 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+# The same commit gives the same result. `make properties` searches with other seeds.
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
+
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
 
