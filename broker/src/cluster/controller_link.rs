@@ -407,6 +407,12 @@ impl ControllerLink {
         }
     }
 
+    /// The wait is shorter just after the start, when the controller in this process is about to become active.
+    fn retry_wait(&self) -> Duration {
+        let wait = self.host.clock().now().since_start() / 16;
+        wait.clamp(Duration::from_millis(1), bounds::CONTROLLER_RETRY_WAIT)
+    }
+
     async fn pause_before(&self, deadline: Instant, wait: Duration) -> Result<(), LinkError> {
         let clock = self.host.clock();
         if clock.now() + wait >= deadline {

@@ -50,6 +50,8 @@ fn options() -> Options {
     options.set_max_background_jobs(1);
     options.set_max_total_wal_size(4 * bounds::CONTROLLER_KV_BUFFER_BYTES as u64);
     options.set_max_open_files(64);
+    // The default starts 16 threads for a few files.
+    options.set_max_file_opening_threads(1);
     options.set_compression_type(DBCompressionType::Lz4);
     // Each of these costs a thread, a file or a write when opening, and is useless for such a small database.
     options.set_stats_dump_period_sec(0);

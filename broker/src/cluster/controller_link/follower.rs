@@ -112,7 +112,7 @@ pub async fn follow<F: Future<Output = ()>>(
                     _ => {}
                 }
                 tracing::debug!(%error, controller = id, "metadata fetch failed");
-                link.host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
+                link.host.clock().sleep(link.retry_wait()).await;
             }
         }
     }
@@ -183,7 +183,11 @@ async fn read(link: &ControllerLink, id: i32, position: &Position) -> Result<Rea
     let (offset, epoch) = (position.image.end_offset, position.epoch);
     // At startup, the registration response may arrive after its record was read, with no other notification.
     let is_known = link.knows_registration(offset);
-    let wait = if is_known { bounds::METADATA_FETCH_WAIT } else { bounds::METADATA_START_WAIT };
+    let wait = if is_known {
+        bounds::METADATA_FETCH_WAIT
+    } else {
+        link.retry_wait().min(bounds::METADATA_START_WAIT)
+    };
     let fetching = async {
         let identity = &link.identity;
         let log = MetadataLog::new(lines.follow.session().await?, Some(identity.cluster_id.clone()));

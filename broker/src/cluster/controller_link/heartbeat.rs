@@ -111,7 +111,7 @@ async fn register(link: &ControllerLink, timeout: Duration) {
         {
             link.refused.send_replace(Some(why));
         }
-        link.host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
+        link.host.clock().sleep(link.retry_wait()).await;
     }
 }
 
