@@ -7,6 +7,7 @@
 //! **Invariant:** this crate contains nothing specific to Kafka and has no global state. Two hosts in one process are
 //! isolated from each other.
 
+mod background;
 mod clock;
 mod disk;
 mod entropy;
@@ -23,6 +24,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+pub use background::Background;
 pub use clock::{Clock, Elapsed, Instant};
 pub use disk::{Disk, DiskGone, is_passing, lasting};
 pub use entropy::Entropy;

@@ -149,4 +149,11 @@ impl Spawner for Tokio {
     fn panicked(&self, name: &'static str, ends: Ends, panic: Panic) {
         self.on_panic.report(name, ends, &panic);
     }
+
+    fn wake_idle_thread(&self) {
+        // Tokio keeps the newest task for this thread, and wakes another thread for the one before it.
+        for _ in 0..2 {
+            self.runtime.spawn(async {});
+        }
+    }
 }

@@ -32,6 +32,9 @@ pub(crate) trait Spawner: Send + Sync {
 
     /// Handles a task's panic. Does not return if the panic ends the process.
     fn panicked(&self, name: &'static str, ends: Ends, panic: Panic);
+
+    /// Makes an idle thread watch the sockets and timers, if no thread does.
+    fn wake_idle_thread(&self) {}
 }
 
 /// A panic payload.

@@ -22,18 +22,25 @@ fn latency_at_the_socket() {
     if is_beside_kafka() {
         rows.extend(measure("Kafka", Kafka::cluster(1, &[])[0].port));
     }
+    rows.extend(measure_weir("Weir", 1));
+    rows.extend(measure_weir("Weir with 5,000 partitions", scaled(5000) as i32));
+    print_table("2,000 records/s of 1 KB, us | p50 | p99 | p99.9 | slowest", &rows);
+}
+
+/// Metrics are scraped every second.
+fn measure_weir(name: &str, idle_partitions: i32) -> [String; 2] {
     let (node, is_done) = (Node::start(&[]), AtomicBool::new(false));
+    create_topic(Address(node.port, None), "idle", (idle_partitions, 1), &[]);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !is_done.load(Ordering::Relaxed) && http(node.http_port, "/metrics").is_some() {
                 std::thread::sleep(Duration::from_secs(1));
             }
         });
-        let measured = std::panic::catch_unwind(|| measure("Weir", node.port));
+        let measured = std::panic::catch_unwind(|| measure(name, node.port));
         is_done.store(true, Ordering::Relaxed);
-        rows.extend(measured.unwrap());
-    });
-    print_table("2,000 records/s of 1 KB, us | p50 | p99 | p99.9 | slowest", &rows);
+        measured.unwrap()
+    })
 }
 
 /// A segment rolls every eight seconds.

@@ -238,7 +238,7 @@ impl Broker {
     }
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        self.abort_at_stop(self.host.spawn(name, task));
+        self.abort_at_stop(self.host.spawn(name, self.host.background(task)));
     }
 
     fn keep_running<F: Future<Output = ()> + Send + 'static>(
@@ -247,7 +247,9 @@ impl Broker {
         run: impl Fn(Arc<Broker>) -> F + Send + 'static,
     ) {
         let broker = Arc::clone(self);
-        self.abort_at_stop(self.host.spawn_restarting(name, move || run(Arc::clone(&broker))));
+        self.abort_at_stop(
+            self.host.spawn_restarting(name, move || broker.host.background(run(Arc::clone(&broker)))),
+        );
     }
 
     fn abort_at_stop(&self, task: Task<()>) {

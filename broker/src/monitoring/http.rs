@@ -257,7 +257,7 @@ where
     let (sender, pages) = mpsc::channel(bounds::METRICS_PAGES_MAX);
     let Site { host, sources, .. } = site;
     let task_host = host.clone();
-    let written = Box::pin(write(host.clone(), sources, Pages::new(sender)));
+    let written = host.background(write(host.clone(), sources, Pages::new(sender)));
     task_host.spawn_isolated("metrics answer", async move {
         let _permit = permit;
         match host.clock().timeout(bounds::METRICS_SCRAPE_TIMEOUT, written).await {
