@@ -2,6 +2,7 @@
 //! partitions.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::ClientQuotas as Quotas;
@@ -31,7 +32,7 @@ impl Node {
     /// Runs a decision within the client's remaining quota. The response contains the throttle time.
     pub(crate) fn within_quota<A: Message>(
         &self,
-        quotas: &Quotas,
+        quotas: &Arc<Quotas>,
         cx: &Context,
         refuses_from: i16,
         decide: impl FnOnce(&mut Allowance) -> Result<Decision<A>, Refusal>,

@@ -21,8 +21,12 @@ impl wire::RequestTimeQuotas for RequestTimeQuotas {
     fn is_limited(&self, context: &Context) -> bool {
         self.metadata.has_client_quotas()
             && !context.peer().is_follower()
-            && ClientQuotas::limit(&self.metadata.current().client_quotas, context, Rate::RequestPercentage)
-                .is_some()
+            && self.quotas.is_limited(
+                &self.metadata.current().client_quotas,
+                context,
+                self.clock.now(),
+                Rate::RequestPercentage,
+            )
     }
 
     fn charge(&self, context: &Context, taken: Duration) -> Duration {

@@ -133,10 +133,8 @@ fn charge(broker: &Broker, cx: &Context, image: &Image, request: &ProduceRequest
     let of_client = quotas.charge(limits, cx, now, Rate::ProducerBytes, all as f64);
     let topics = request.topic_data.iter().filter_map(|topic| {
         let found = broker.resolve(image, cx.version >= NAMES_TOPICS_BY_ID_FROM, &topic.name, topic.topic_id);
-        Some((found.ok()?, bytes(topic)))
+        Some((found.ok()?.name.clone(), bytes(topic)))
     });
-    let topics: Vec<_> = topics.collect();
-    let topics = topics.iter().map(|(topic, bytes)| (&topic.name, *bytes));
     of_client.max(quotas.charge_topics(limits, cx, now, Rate::ProducerBytes, topics))
 }
 

@@ -104,9 +104,14 @@ impl ClientQuotas {
         self.exact(&[(IP, Some(Some(ip)))], key).or_else(|| self.exact(&[(IP, Some(None))], key))
     }
 
+    /// Whether some topic has the limit `key`.
+    pub fn limits_topics(&self, key: &str) -> bool {
+        self.keys.get(key).is_some_and(|forms| forms[form(None, None)] > 0)
+    }
+
     /// A topic's limit `key` for all clients together: its own value, or else the default for topics.
     pub fn topic_limit(&self, topic: &str, key: &str) -> Option<f64> {
-        if !self.keys.contains_key(key) {
+        if !self.limits_topics(key) {
             return None;
         }
         self.exact(&[(TOPIC, Some(Some(topic)))], key).or_else(|| self.exact(&[(TOPIC, Some(None))], key))

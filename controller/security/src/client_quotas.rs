@@ -11,9 +11,12 @@
 //!
 //! An account stores an amount rather than a time, so after a quota is raised, existing debt is paid at the new rate.
 //! For a cluster-wide quota, this broker enforces its share (cluster_shares.rs).
+//!
+//! A connection keeps its client's accounts, so a request neither searches the quotas nor locks the map of accounts.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use host::Instant;
@@ -107,17 +110,41 @@ struct Balance {
     full_at: Duration,
 }
 
+/// None until the first use.
+type SharedBalance = Arc<Mutex<Option<Balance>>>;
+
+/// An account with its limit per second and its balance.
+#[derive(Debug)]
+struct OpenAccount {
+    account: Account,
+    limit: f64,
+    balance: SharedBalance,
+}
+
+/// The accounts of a connection, valid for one client and one version of the quotas.
+#[derive(Debug, Default)]
+struct ClientAccounts {
+    quotas: Option<Arc<Quotas>>,
+    user: String,
+    client_id: String,
+    /// Indexed by `Rate`. None until the first use.
+    by_rate: [Option<Vec<OpenAccount>>; 4],
+}
+
 #[derive(Debug)]
 struct Balances {
-    accounts: BTreeMap<Account, Balance>,
+    accounts: BTreeMap<Account, SharedBalance>,
     clean_from: usize,
 }
 
 impl Balances {
-    /// Removes full accounts above a threshold. The threshold grows with the remaining accounts, so this runs rarely.
+    /// Removes full accounts that no connection has open, above a threshold. The threshold grows with the remaining
+    /// accounts, so this runs rarely.
     fn clean(&mut self, now: Duration) {
         if self.accounts.len() >= self.clean_from {
-            self.accounts.retain(|_, balance| balance.full_at > now);
+            self.accounts.retain(|_, balance| {
+                Arc::strong_count(balance) > 1 || lock(balance).is_some_and(|balance| balance.full_at > now)
+            });
             self.clean_from = (self.accounts.len() * 2).max(ACCOUNTS_CLEANED_FROM);
         }
     }
@@ -161,20 +188,31 @@ impl ClientQuotas {
         rate.keys().filter_map(|key| quotas.topic_limit(topic, key)).reduce(f64::min)
     }
 
+    /// Whether a quota applies to a client.
+    pub fn is_limited(&self, quotas: &Arc<Quotas>, cx: &Context, now: Instant, rate: Rate) -> bool {
+        !self.accounts(&mut of_connection(cx), quotas, client(cx), now, rate).is_empty()
+    }
+
     /// A client's remaining allowance. Negative if it is already throttled; None if it has no quota.
-    pub fn left(&self, quotas: &Quotas, cx: &Context, now: Instant, rate: Rate) -> Option<f64> {
-        let left = |key| {
-            let quota = quotas.find(&cx.principal.name, client_id(cx), key)?;
-            let (user, client_id) = quota.account(&cx.principal.name, client_id(cx));
-            let account = Account { key, payer: Payer::Client(user, client_id) };
-            Some(self.spend(account, countable(quota.limit), now, 0.0))
-        };
-        rate.keys().filter_map(left).reduce(f64::min)
+    pub fn left(&self, quotas: &Arc<Quotas>, cx: &Context, now: Instant, rate: Rate) -> Option<f64> {
+        let left = |open: &OpenAccount| self.spend(open, countable(open.limit), now, 0.0);
+        self.accounts(&mut of_connection(cx), quotas, client(cx), now, rate).iter().map(left).reduce(f64::min)
     }
 
     /// Records a client's usage, throttles the client if necessary, and returns the throttle time.
-    pub fn charge(&self, quotas: &Quotas, cx: &Context, now: Instant, rate: Rate, amount: f64) -> Duration {
-        let mut wait = self.wait(quotas, (&cx.principal.name, client_id(cx)), now, rate, amount);
+    pub fn charge(
+        &self,
+        quotas: &Arc<Quotas>,
+        cx: &Context,
+        now: Instant,
+        rate: Rate,
+        amount: f64,
+    ) -> Duration {
+        if quotas.is_empty() {
+            return Duration::ZERO;
+        }
+        let mut wait =
+            self.pay_all(self.accounts(&mut of_connection(cx), quotas, client(cx), now, rate), now, amount);
         if rate == Rate::RequestPercentage {
             wait = wait.min(REQUEST_TIME_WAIT_MAX);
         }
@@ -182,18 +220,19 @@ impl ClientQuotas {
     }
 
     /// Records a client's usage against topic quotas and returns the resulting throttle time.
-    pub fn charge_topics<'a>(
+    pub fn charge_topics(
         &self,
         quotas: &Quotas,
         cx: &Context,
         now: Instant,
         rate: Rate,
-        topics: impl Iterator<Item = (&'a Str, u64)>,
+        topics: impl Iterator<Item = (impl Borrow<Str>, u64)>,
     ) -> Duration {
-        if quotas.is_empty() {
+        if !rate.keys().any(|key| quotas.limits_topics(key)) {
             return Duration::ZERO;
         }
-        let waits = topics.map(|(topic, bytes)| self.wait_for_topic(quotas, topic, now, rate, bytes as f64));
+        let waits =
+            topics.map(|(topic, bytes)| self.wait_for_topic(quotas, topic.borrow(), now, rate, bytes as f64));
         throttled(cx, waits.max().unwrap_or_default())
     }
 
@@ -207,33 +246,56 @@ impl ClientQuotas {
     ) -> Duration {
         let wait = |key| {
             let limit = quotas.topic_limit(topic, key)?;
-            Some(self.pay(Account { key, payer: Payer::Topic(topic.detached()) }, limit, now, amount))
+            Some(self.pay(
+                &self.open(Account { key, payer: Payer::Topic(topic.detached()) }, limit, now),
+                now,
+                amount,
+            ))
         };
         rate.keys().filter_map(wait).max().unwrap_or_default()
     }
 
-    fn wait(
+    /// A client's accounts for a rate. `known` holds those of earlier calls.
+    fn accounts<'a>(
         &self,
-        quotas: &Quotas,
+        known: &'a mut ClientAccounts,
+        quotas: &Arc<Quotas>,
         (user, client_id): (&str, &str),
         now: Instant,
         rate: Rate,
-        amount: f64,
-    ) -> Duration {
-        let wait = |key| {
+    ) -> &'a [OpenAccount] {
+        let is_same_version = known.quotas.as_ref().is_some_and(|known| Arc::ptr_eq(known, quotas));
+        if !is_same_version || known.user != user || known.client_id != client_id {
+            let (quotas, user, client_id) = (Some(Arc::clone(quotas)), user.to_owned(), client_id.to_owned());
+            *known = ClientAccounts { quotas, user, client_id, by_rate: Default::default() };
+        }
+        let open = |key| {
             let quota = quotas.find(user, client_id, key)?;
             let (user, client_id) = quota.account(user, client_id);
-            Some(self.pay(Account { key, payer: Payer::Client(user, client_id) }, quota.limit, now, amount))
+            Some(self.open(Account { key, payer: Payer::Client(user, client_id) }, quota.limit, now))
         };
-        rate.keys().filter_map(wait).max().unwrap_or_default()
+        known.by_rate[rate as usize].get_or_insert_with(|| rate.keys().filter_map(open).collect())
+    }
+
+    fn open(&self, account: Account, limit: f64, now: Instant) -> OpenAccount {
+        let mut balances = lock(&self.balances);
+        balances.clean(now.since_start());
+        let balance = Arc::clone(balances.accounts.entry(account.clone()).or_default());
+        OpenAccount { account, limit, balance }
+    }
+
+    /// Charges several accounts and returns the longest throttle time.
+    fn pay_all(&self, accounts: &[OpenAccount], now: Instant, amount: f64) -> Duration {
+        accounts.iter().map(|open| self.pay(open, now, amount)).max().unwrap_or_default()
     }
 
     /// Charges an account and returns the throttle time.
-    fn pay(&self, account: Account, limit: f64, now: Instant, amount: f64) -> Duration {
+    fn pay(&self, open: &OpenAccount, now: Instant, amount: f64) -> Duration {
+        let (account, limit) = (&open.account, open.limit);
         let shared = account.key.starts_with("cluster_").then(|| account.name());
         let rate = shared.as_ref().map_or(limit, |name| self.shares.rate(name, limit, amount));
         let rate = countable(rate);
-        let owed = -self.spend(account, rate, now, amount);
+        let owed = -self.spend(open, rate, now, amount);
         let wait = Duration::from_secs_f64((owed / rate).clamp(0.0, WAIT_MAX.as_secs_f64()));
         if let Some(name) = shared.filter(|_| !wait.is_zero()) {
             self.shares.lacks(&name);
@@ -242,14 +304,13 @@ impl ClientQuotas {
     }
 
     /// Charges an account that refills at `rate`. Returns the balance, which may be negative.
-    fn spend(&self, account: Account, rate: f64, now: Instant, amount: f64) -> f64 {
+    fn spend(&self, open: &OpenAccount, rate: f64, now: Instant, amount: f64) -> f64 {
+        let account = &open.account;
         let is_kafkas = matches!(account.payer, Payer::Client(..)) && !account.key.starts_with("cluster_");
         let saved_max = if is_kafkas { self.saved_max } else { SAVED_OF_OWN_QUOTAS_MAX };
         let (now, full) = (now.since_start(), rate * saved_max.as_secs_f64());
-        let mut balances = self.balances.lock().expect("no code that holds this lock panics");
-        balances.clean(now);
-        let balance =
-            balances.accounts.entry(account).or_insert(Balance { amount: full, at: now, full_at: now });
+        let mut balance = lock(&open.balance);
+        let balance = balance.get_or_insert(Balance { amount: full, at: now, full_at: now });
         let earned = rate * now.saturating_sub(balance.at).as_secs_f64();
         balance.amount = (balance.amount + earned).min(full) - amount;
         balance.amount = balance.amount.max(-rate * WAIT_MAX.as_secs_f64());
@@ -271,6 +332,20 @@ fn throttled(cx: &Context, wait: Duration) -> Duration {
     wait
 }
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no code that holds this lock panics")
+}
+
+fn of_connection(cx: &Context) -> MutexGuard<'_, ClientAccounts> {
+    let accounts = cx.peer().quota_accounts.get_or_init(|| Box::<Mutex<ClientAccounts>>::default());
+    lock(accounts.downcast_ref().expect("only this module sets it"))
+}
+
+/// The user and the client id.
+fn client(cx: &Context) -> (&str, &str) {
+    (&cx.principal.name, client_id(cx))
+}
+
 fn client_id(cx: &Context) -> &str {
     cx.client_id.as_deref().unwrap_or_default()
 }
@@ -283,6 +358,23 @@ mod tests {
     use protocol::messages::client_quota_record::EntityData;
 
     use super::*;
+
+    impl ClientQuotas {
+        /// Charges a client. All clients of a test share one connection.
+        fn wait(
+            &self,
+            quotas: &Arc<Quotas>,
+            client: (&str, &str),
+            now: Instant,
+            rate: Rate,
+            amount: f64,
+        ) -> Duration {
+            thread_local!(static KNOWN: std::cell::RefCell<ClientAccounts> = Default::default());
+            KNOWN.with_borrow_mut(|known| {
+                self.pay_all(self.accounts(known, quotas, client, now, rate), now, amount)
+            })
+        }
+    }
 
     fn quota(parts: &[(&'static str, Option<&str>)], value: f64) -> Record {
         let part = |(kind, name): &(&'static str, Option<&str>)| EntityData {
@@ -383,6 +475,19 @@ mod tests {
         }
         assert!(count() <= ACCOUNTS_CLEANED_FROM + 2, "{}", count());
         assert_eq!(wait("debtor", 200, 0.0), 900);
+    }
+
+    #[test]
+    fn a_full_account_that_a_connection_has_open_stays_shared() {
+        let limits = Image::default().with(&[quota(&[(USER, None)], 10.0)]).client_quotas;
+        let (quotas, now) = (ClientQuotas::default(), Instant::from_start(Duration::from_secs(100)));
+        let mut known = ClientAccounts::default();
+        let open = quotas.accounts(&mut known, &limits, ("a", ""), now, Rate::ProducerBytes);
+        for n in 0..=ACCOUNTS_CLEANED_FROM {
+            quotas.wait(&limits, (&format!("user {n}"), ""), now, Rate::ProducerBytes, 0.0);
+        }
+        assert_eq!(quotas.pay_all(open, now, 200.0).as_secs(), 10);
+        assert_eq!(quotas.wait(&limits, ("a", ""), now, Rate::ProducerBytes, 0.0).as_secs(), 10);
     }
 
     #[test]

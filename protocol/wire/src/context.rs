@@ -1,5 +1,6 @@
 //! The context of a request that a handler receives: client, listener and API version.
 
+use std::any::Any;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -57,6 +58,8 @@ pub struct Peer {
     pub(crate) software: OnceLock<ClientSoftware>,
     pub(crate) is_follower: AtomicBool,
     pub(crate) represented: OnceLock<Box<Represented>>,
+    /// The quota accounts that earlier requests used. The crate that implements quotas defines the type.
+    pub quota_accounts: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 /// The user to whom a node has dedicated its connection.

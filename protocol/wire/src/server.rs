@@ -252,6 +252,7 @@ impl Inner {
             software: std::sync::OnceLock::new(),
             is_follower: AtomicBool::new(false),
             represented: std::sync::OnceLock::new(),
+            quota_accounts: std::sync::OnceLock::new(),
         };
         let shared = Arc::new(Shared::new(Arc::clone(self), peer, stream.abort_handle(), admitted));
         self.lock().insert(connection_id, Arc::clone(&shared));
