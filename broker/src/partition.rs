@@ -36,7 +36,7 @@ mod transactions;
 pub mod waiters;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
 use std::time::Duration;
 
 use host::{Clock, Disk, DiskGone, Fs, Lane};
@@ -300,7 +300,7 @@ impl Partition {
             return None;
         }
         let id = state.waiters.park((parked, place), isolation, beyond);
-        Some(ParkGuard { partition: Arc::clone(self), id })
+        Some(ParkGuard { partition: Arc::downgrade(self), id })
     }
 
     /// The files of segments that were deleted since the last call; see `deleted_files`.
@@ -320,13 +320,22 @@ impl Partition {
 /// The entry of a fetch among the waiters. Dropping it removes the entry.
 #[derive(Debug)]
 pub(crate) struct ParkGuard {
-    partition: Arc<Partition>,
+    /// Weak, because an abandoned fetch session must not keep the files of a deleted partition open.
+    partition: Weak<Partition>,
     id: u64,
+}
+
+impl ParkGuard {
+    pub(crate) fn partition(&self) -> Option<Arc<Partition>> {
+        self.partition.upgrade()
+    }
 }
 
 impl Drop for ParkGuard {
     fn drop(&mut self) {
-        self.partition.state().waiters.unpark(self.id);
+        if let Some(partition) = self.partition() {
+            partition.state().waiters.unpark(self.id);
+        }
     }
 }
 

@@ -12,6 +12,7 @@ mod fetch_waiting;
 mod fetching;
 mod fetching_by_session;
 mod growing_volumes;
+mod idle_partitions;
 mod internal_topics;
 mod logs_out_of_reach;
 mod metadata;

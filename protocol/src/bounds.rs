@@ -190,6 +190,8 @@ pub const CLIENT_WAIT_MAX: Duration = Duration::from_secs(600);
 /// The approximate memory for all fetch sessions. A session that would exceed it is not cached. It is enough for 1,000
 /// sessions of 1,000 partitions.
 pub const FETCH_SESSION_BYTES_MAX: usize = 512 * 1024 * 1024;
+/// A fetch session reads its idle partitions at least this often.
+pub const FETCH_SESSION_FULL_READ_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Any session may evict one that was unused for this long (Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
 pub const FETCH_SESSION_EVICTION_AGE_MIN: Duration = Duration::from_secs(120);
 /// The reserve of a log dir is at most this share of its disk: one twentieth.

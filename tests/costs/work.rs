@@ -11,6 +11,7 @@ use tests::sim::client::{produce_request, produced};
 use tests::sim::tiered::requests::create_request;
 
 use crate::connection::{Address, Connection, encode};
+use crate::scaled;
 
 /// The number of records in a batch, and their size.
 pub const SMALL: (usize, usize) = (1, 100);
@@ -26,6 +27,7 @@ pub enum Work {
     Consume,
     Deliver,
     ReplicateSmall,
+    ReplicateAmongIdle,
     ReplicateLarge,
 }
 
@@ -37,16 +39,21 @@ impl Work {
             Work::Consume => "fetch 1 MiB",
             Work::Deliver => "produce 100 bytes to a waiting consumer",
             Work::ReplicateSmall => "produce 100 bytes to three replicas",
+            Work::ReplicateAmongIdle => "the same beside 2,000 idle partitions",
             Work::ReplicateLarge => "produce 128 KB to three replicas",
         }
     }
 
     pub fn replicas(self) -> i32 {
-        if matches!(self, Work::ReplicateSmall | Work::ReplicateLarge) { 3 } else { 1 }
+        if matches!(self, Work::ReplicateSmall | Work::ReplicateAmongIdle | Work::ReplicateLarge) {
+            3
+        } else {
+            1
+        }
     }
 
     pub fn batch(self) -> (usize, usize) {
-        if matches!(self, Work::ProduceSmall | Work::Deliver | Work::ReplicateSmall) { SMALL } else { LARGE }
+        if matches!(self, Work::ProduceLarge | Work::Consume | Work::ReplicateLarge) { LARGE } else { SMALL }
     }
 
     pub fn start_nodes(self) -> Vec<Node> {
@@ -55,6 +62,11 @@ impl Work {
 
     /// Creates a topic that node 1 leads, and returns the function that performs one step.
     pub fn prepare(self, leader: Address<'_>, configs: &[(&str, &str)]) -> Box<dyn FnMut()> {
+        if self == Work::ReplicateAmongIdle {
+            let partitions = scaled(2000) as i32;
+            create_topic(leader, "idle", (partitions, 3), &[]);
+            Producer::new(leader, "idle", partitions - 1, SMALL).await_leader();
+        }
         let topic = format!("{self:?}");
         create_topic(leader, &topic, (1, self.replicas()), configs);
         let mut producer = Producer::new(leader, &topic, 0, self.batch());

@@ -105,7 +105,11 @@ impl Broker {
             log_dirs: Arc::clone(&logs.log_dirs),
             metadata: Arc::clone(&logs.metadata),
             replicas: Arc::clone(&logs.replicas),
-            fetch_sessions: Arc::new(FetchSessions::new(host, session_slots(&logs.config))),
+            fetch_sessions: Arc::new(FetchSessions::new(
+                host,
+                session_slots(&logs.config),
+                logs.replicas.lag_max(),
+            )),
             isr_changes: Arc::new(IsrChanges::new(Arc::clone(&metrics.replication))),
             producer_ids: ProducerIds::new(Arc::clone(&link)),
             share_partitions: SharePartitions::new(&logs, &share_state, &link, to_brokers.clone(), &metrics),

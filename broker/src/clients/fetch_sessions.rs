@@ -10,6 +10,9 @@
 //! Otherwise, a follower's session evicts the smallest consumer session. Otherwise, it evicts one that is no larger and
 //! is more than two minutes old. A client that gets no slot uses full fetches.
 //!
+//! An incremental fetch reads only the partitions that may have changed (`session.rs`). It reads all of them if its
+//! [`ReadTerms`] differ, and once a second, which also tells the leader that a follower is still caught up.
+//!
 //! **Invariant:** the cache lock and a session lock are never held together. Slots and bytes are bounded.
 
 mod session;
@@ -26,6 +29,10 @@ use protocol::{ErrorCode, Str, Uuid, bounds};
 use session::{Key, Session};
 pub use session::{PartitionRequest, TopicRef};
 
+use crate::partition::read_set::Entry;
+use crate::partition::waiters::{Isolation, Parked};
+use crate::partition::{Offsets, Partition};
+
 /// `INITIAL_EPOCH` requests a new session. `FINAL_EPOCH` requests a fetch without a session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
@@ -39,8 +46,22 @@ pub struct SessionRequest {
     pub epoch: i32,
     pub uses_topic_ids: bool,
     pub is_follower: bool,
+    pub terms: ReadTerms,
     pub asked: Vec<PartitionRequest>,
     pub forgotten: Vec<(TopicRef, i32)>,
+}
+
+/// Everything besides its own state and parameters that decides the response for a partition without new records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReadTerms {
+    pub metadata_end_offset: i64,
+    /// Stands for the client's principal and address.
+    pub connection_id: u64,
+    pub version: i16,
+    /// The broker id and epoch of a follower.
+    pub follower: Option<(i32, i64)>,
+    pub isolation_level: i8,
+    pub has_invalid_bytes_max: bool,
 }
 
 /// The request and response of one partition.
@@ -67,7 +88,46 @@ enum Kind {
         session: Arc<Mutex<Session>>,
         /// The epoch that the session has while this fetch is the newest.
         epoch: i32,
+        idle: Option<Arc<Parked>>,
     },
+}
+
+impl FetchContext {
+    /// The waiter of the partitions that this fetch leaves out.
+    pub fn idle(&self) -> Option<Arc<Parked>> {
+        let Kind::Incremental { idle, .. } = &self.0 else { return None };
+        idle.clone()
+    }
+
+    /// The idle partitions that have changed since the fetch began.
+    pub fn take_changed(&self) -> Vec<Entry<PartitionRequest>> {
+        let mut entries = Vec::new();
+        if let Some(mut session) = self.session() {
+            session.activate_changed(|asked, parked| {
+                let partition = parked.partition().ok_or(ErrorCode::NotLeaderOrFollower);
+                entries.push(Entry { request: asked.clone(), partition });
+            });
+        }
+        entries
+    }
+
+    /// Lets later fetches leave out these partitions until their offsets change. Call this just before `finish`.
+    pub fn set_idle<'a>(
+        &self,
+        isolation: Isolation,
+        partitions: impl Iterator<Item = (&'a PartitionRequest, &'a Arc<Partition>, &'a Offsets)>,
+    ) {
+        if let Some(mut session) = self.session() {
+            partitions
+                .for_each(|(asked, partition, seen)| session.set_idle(asked, partition, isolation, seen));
+        }
+    }
+
+    /// The session, if this is its newest fetch.
+    fn session(&self) -> Option<MutexGuard<'_, Session>> {
+        let Kind::Incremental { session, epoch, .. } = &self.0 else { return None };
+        Some(lock(session)).filter(|session| session.epoch == *epoch)
+    }
 }
 
 /// The session's result for a whole fetch.
@@ -84,6 +144,7 @@ pub struct FetchSessions {
     host: Host,
     slots: usize,
     bytes_max: usize,
+    full_read_interval: Duration,
     cache: Mutex<Cache>,
     /// The number of evicted sessions.
     pub evictions: AtomicU64,
@@ -113,8 +174,8 @@ struct Slot {
 }
 
 impl FetchSessions {
-    /// `slots`: `max.incremental.fetch.session.cache.slots`.
-    pub fn new(host: &Host, slots: usize) -> FetchSessions {
+    /// `slots`: `max.incremental.fetch.session.cache.slots`. `lag_max`: `replica.lag.time.max.ms`.
+    pub fn new(host: &Host, slots: usize, lag_max: Duration) -> FetchSessions {
         let cache = Cache {
             sessions: host.map(),
             by_use: BTreeSet::new(),
@@ -127,6 +188,7 @@ impl FetchSessions {
             host: host.clone(),
             slots,
             bytes_max: bounds::FETCH_SESSION_BYTES_MAX,
+            full_read_interval: bounds::FETCH_SESSION_FULL_READ_INTERVAL_MAX.min(lag_max / 10),
             cache: Mutex::new(cache),
             evictions: AtomicU64::new(0),
         }
@@ -160,7 +222,8 @@ impl FetchSessions {
         request: SessionRequest,
         name_of: impl Fn(Uuid) -> Option<Str>,
     ) -> Result<(FetchContext, Vec<PartitionRequest>), ErrorCode> {
-        let SessionRequest { session_id, epoch, uses_topic_ids, is_follower, asked, forgotten } = request;
+        let SessionRequest { session_id, epoch, uses_topic_ids, is_follower, terms, asked, forgotten } =
+            request;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             // A full fetch ends the session that it names.
             self.cache().remove(session_id);
@@ -193,15 +256,22 @@ impl FetchSessions {
             return Ok((FetchContext(Kind::Sessionless), last_of_each(asked)));
         }
         session.epoch = next_epoch(epoch);
-        let (all, size, epoch) =
-            (session.asked(name_of), (session.len(), session.size_bytes()), session.epoch);
-        drop(session);
         let now = self.host.clock().now();
+        if session.full_read.is_some_and(|(before, at)| before == terms && now - at < self.full_read_interval)
+        {
+            session.activate_changed(|_, _| {});
+        } else {
+            session.activate_all();
+            session.full_read = Some((terms, now));
+        }
+        let (active, size) = (session.asked(name_of), (session.len(), session.size_bytes()));
+        let (epoch, idle) = (session.epoch, session.idle());
+        drop(session);
         let is_outdated = size != listed_size || now - used >= USE_PRECISION;
         if is_outdated && !self.cache().touch(session_id, now, size, self.bytes_max) {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
-        Ok((FetchContext(Kind::Incremental { session_id, session: shared, epoch }), all))
+        Ok((FetchContext(Kind::Incremental { session_id, session: shared, epoch, idle }), active))
     }
 
     /// Completes a fetch. May create a session, and omits unchanged partitions from an incremental response.
@@ -212,13 +282,11 @@ impl FetchSessions {
                 let session_id = self.create(*uses_topic_ids, *is_follower, &answers);
                 SessionAnswer { error: ErrorCode::None, session_id, answers }
             }
-            Kind::Incremental { session_id, session, epoch } => {
-                let mut session = lock(session);
-                let session_id = *session_id;
-                if session.epoch != *epoch {
+            &Kind::Incremental { session_id, .. } => {
+                let Some(mut session) = context.session() else {
                     let error = ErrorCode::InvalidFetchSessionEpoch;
                     return SessionAnswer { error, session_id, answers: Vec::new() };
-                }
+                };
                 answers.retain(|answered| session.tell(&answered.asked, &answered.data));
                 SessionAnswer { error: ErrorCode::None, session_id, answers }
             }

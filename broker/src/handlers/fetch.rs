@@ -1,7 +1,7 @@
 //! Fetch (key 1): returns records to consumers and followers.
 //!
 //! ```text
-//!   begin      the fetch session gives the list of partitions
+//!   begin      the fetch session gives the list of partitions, without the idle ones
 //!   read_set   resolves and authorizes them once, against one Image, and sets the byte budget
 //!   ReadSet    reads them through `read_partition`, and waits for min_bytes or max_wait_ms
 //!   response   charges the quotas; the session omits partitions that have not changed
@@ -111,6 +111,10 @@ impl Reader for Fetch {
             },
         }
     }
+
+    fn take_changed(&self) -> Vec<Entry<PartitionRequest>> {
+        self.session.take_changed()
+    }
 }
 
 impl Fetch {
@@ -131,7 +135,7 @@ impl Fetch {
         if is_new && cx.allowed(Operation::ClusterAction, Resource::CLUSTER) {
             cx.tell_follower();
         }
-        let asked = session_request(&image, cx.version, follower.is_some(), request);
+        let asked = session_request(&image, &cx, follower, request);
         let (session, asked) = broker.fetch_sessions.begin(asked, |id| name_of(&image, id))?;
         let uses_rack = follower.is_none() && cx.version >= 11 && broker.config.selects_replicas_by_rack;
         let rack = Some(request.rack_id.detached()).filter(|rack| uses_rack && !rack.is_empty());
@@ -175,7 +179,7 @@ impl Fetch {
         let allowed = self.broker.config.fetch_bytes_max.min(quota.unwrap_or(u64::MAX));
         let bytes_max = u64::try_from(request.max_bytes).unwrap_or(0).min(allowed);
         let bytes_min = u64::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
-        Ok(ReadSet::new(entries, isolation, Budget { bytes_min, bytes_max }))
+        Ok(ReadSet::new(entries, self.session.idle(), isolation, Budget { bytes_min, bytes_max }))
     }
 
     /// `remote.fetch.max.wait.ms`: how long a fetch waits for a download at least.

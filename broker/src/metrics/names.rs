@@ -71,8 +71,10 @@ pub(crate) const TOPIC_FAILED_PRODUCE_REQUESTS: Name = counter(
     "kafka_server_brokertopicmetrics_failedproducerequests_total",
     "Partitions in produce requests that failed.",
 );
-pub(crate) const TOPIC_FETCH_REQUESTS: Name =
-    counter("kafka_server_brokertopicmetrics_totalfetchrequests_total", "Partitions in fetch requests.");
+pub(crate) const TOPIC_FETCH_REQUESTS: Name = counter(
+    "kafka_server_brokertopicmetrics_totalfetchrequests_total",
+    "Reads of partitions by fetch requests. A fetch session reads idle partitions once a second.",
+);
 pub(crate) const TOPIC_FAILED_FETCH_REQUESTS: Name = counter(
     "kafka_server_brokertopicmetrics_failedfetchrequests_total",
     "Partitions in fetch requests that failed.",

@@ -61,7 +61,7 @@ impl Fetchers {
             if wanted.get(id) != Some(former)
                 && let Some((fetcher, _)) = self.running.get(former)
             {
-                fetcher.lock().remove(id);
+                fetcher.remove(*id);
             }
         }
         for (partition, epoch) in led {
@@ -73,7 +73,7 @@ impl Fetchers {
             });
             fetcher.add(Arc::clone(partition), *epoch);
         }
-        self.running.retain(|_, (fetcher, _)| !fetcher.lock().is_empty());
+        self.running.retain(|_, (fetcher, _)| !fetcher.is_empty());
         self.assigned = wanted;
         copying.status.retain(|id| led.iter().any(|(partition, _)| partition.id == id));
     }

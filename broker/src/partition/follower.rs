@@ -52,6 +52,8 @@ pub struct Position {
     /// The epoch of the last record here, or -1.
     pub last_epoch: i32,
     pub log_start: Offset,
+    /// The next checkpoint advances `log_start`.
+    pub awaits_checkpoint: bool,
     /// Records must be flushed before the next fetch reports them. This happens after an epoch change.
     pub must_flush: bool,
 }
@@ -89,7 +91,8 @@ impl Partition {
         let must_flush =
             state.durability.counts_flushed && state.durability.flushed_end < state.offsets.log_end;
         let last_epoch = if state.context.broken.never_truncates { -1 } else { state.last_record_epoch };
-        Some(Position { offset, last_epoch, log_start, must_flush })
+        let awaits_checkpoint = log_start < state.offsets.log_start;
+        Some(Position { offset, last_epoch, log_start, awaits_checkpoint, must_flush })
     }
 
     /// Whether this replica lacks committed records, or does not know the leader's high watermark yet.

@@ -4,13 +4,16 @@
 //!   read_all   reads each partition in order; each gets the budget that the others have left
 //!   wait       parks at all partitions, then reads those that changed, until there is enough data or the time is up
 //! ```
+//! A set may leave out idle partitions. They join it when they change.
+//!
 //! This module knows nothing of requests, sessions, followers or quotas. A [`Reader`] adds those for each partition.
 //!
 //! **Invariant:** a set holds one result for each partition. A new read replaces the old one and releases its bytes.
 
+use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::future::select_all;
+use futures_util::future::{select, select_all};
 use host::{Clock, Instant};
 use protocol::ErrorCode;
 use tiered::Download;
@@ -30,6 +33,9 @@ pub trait Reader {
         entry: &Entry<Self::Request>,
         limits: Limits,
     ) -> impl Future<Output = Outcome<Self::Response>> + Send;
+
+    /// The idle partitions that have changed. They are no longer idle.
+    fn take_changed(&self) -> Vec<Entry<Self::Request>>;
 }
 
 /// One partition of a set.
@@ -78,16 +84,23 @@ pub struct ReadSet<R: Reader> {
     /// In the order of `entries`.
     outcomes: Vec<Outcome<R::Response>>,
     bytes: u64,
+    /// The waiter of the idle partitions, if there are any.
+    idle: Option<Arc<Parked>>,
 }
 
 impl<R: Reader> ReadSet<R> {
-    pub fn new(entries: Vec<Entry<R::Request>>, isolation: Isolation, budget: Budget) -> ReadSet<R> {
-        ReadSet { isolation, budget, outcomes: Vec::with_capacity(entries.len()), entries, bytes: 0 }
+    pub fn new(
+        entries: Vec<Entry<R::Request>>,
+        idle: Option<Arc<Parked>>,
+        isolation: Isolation,
+        budget: Budget,
+    ) -> ReadSet<R> {
+        ReadSet { isolation, budget, outcomes: Vec::with_capacity(entries.len()), entries, bytes: 0, idle }
     }
 
-    /// Reads every partition once.
+    /// Reads every partition that has no result yet.
     pub async fn read_all(&mut self, reader: &R) {
-        for entry in &self.entries {
+        for entry in &self.entries[self.outcomes.len()..] {
             let outcome = reader.read(entry, self.limits()).await;
             self.bytes += outcome.bytes;
             self.outcomes.push(outcome);
@@ -97,7 +110,7 @@ impl<R: Reader> ReadSet<R> {
     /// Whether the response can be sent without waiting for more data.
     pub fn is_enough(&self) -> bool {
         self.bytes >= self.budget.bytes_min
-            || self.outcomes.is_empty()
+            || (self.outcomes.is_empty() && self.idle.is_none())
             || self.outcomes.iter().any(|outcome| outcome.wait_from.is_none())
     }
 
@@ -120,6 +133,10 @@ impl<R: Reader> ReadSet<R> {
                 self.outcomes[index] = reader.read(&self.entries[index], self.limits()).await;
                 self.bytes += self.outcomes[index].bytes;
             }
+            if self.idle.is_some() {
+                self.entries.extend(reader.take_changed());
+                self.read_all(reader).await;
+            }
             if woken.is_err() {
                 return;
             }
@@ -131,15 +148,22 @@ impl<R: Reader> ReadSet<R> {
         let all = self.outcomes.iter().enumerate();
         let mut downloads: Vec<(usize, Download)> =
             all.filter_map(|(index, outcome)| Some((index, outcome.download.clone()?))).collect();
+        let idle = self.idle.clone();
         async move {
+            let woken = async {
+                match &idle {
+                    Some(idle) => select(pin!(parked.woken()), pin!(idle.woken())).await.factor_first().0,
+                    None => parked.woken().await,
+                }
+            };
             if downloads.is_empty() {
-                return parked.woken().await;
+                return woken.await;
             }
             let first = select_all(downloads.iter_mut().map(|(_, download)| Box::pin(download.finished())));
             // Cancellation is safe: neither branch changes state.
             tokio::select! {
                 biased;
-                () = parked.woken() => {}
+                () = woken => {}
                 _ = first => {}
             }
             downloads
@@ -173,6 +197,20 @@ impl<R: Reader> ReadSet<R> {
     pub fn bytes_by_partition(&self) -> impl Iterator<Item = (&Arc<Partition>, u64)> {
         let all = self.entries.iter().zip(&self.outcomes);
         all.filter_map(|(entry, outcome)| Some((entry.partition.as_ref().ok()?, outcome.bytes)))
+    }
+
+    pub fn isolation(&self) -> Isolation {
+        self.isolation
+    }
+
+    /// The partitions that returned no records and could wait, with their offsets at that time.
+    pub fn without_records(&self) -> impl Iterator<Item = (&R::Request, &Arc<Partition>, &Offsets)> {
+        let all = self.entries.iter().zip(&self.outcomes);
+        all.filter(|(_, outcome)| outcome.bytes == 0 && outcome.download.is_none()).filter_map(
+            |(entry, outcome)| {
+                Some((&entry.request, entry.partition.as_ref().ok()?, outcome.wait_from.as_ref()?))
+            },
+        )
     }
 
     /// The request and the response of each partition, in the original order.

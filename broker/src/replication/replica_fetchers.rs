@@ -11,11 +11,13 @@
 //! **Invariant:** a partition belongs to at most one fetcher, under the latest leader epoch of its role. The disk job
 //! that appends a response detects an outdated epoch.
 
+mod due;
 mod fetch;
 mod run;
 pub(crate) mod session;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -77,6 +79,8 @@ pub struct ReplicaFetchers {
 #[derive(Default)]
 pub(crate) struct Fetcher {
     followed: Mutex<BTreeMap<PartitionId, FollowedPartition>>,
+    /// Counts the changes of `followed`.
+    version: AtomicU64,
     /// Notified when a partition is added or its leader epoch changes.
     pub(crate) changed: Notify,
 }
@@ -120,7 +124,7 @@ impl ReplicaFetchers {
             }
         }
         fetchers.running.retain(|_, running| {
-            let is_used = !running.fetcher.lock().is_empty();
+            let is_used = !running.fetcher.is_empty();
             if !is_used {
                 running.task.abort();
             }
@@ -161,18 +165,37 @@ impl Fetchers {
     fn remove(&mut self, id: PartitionId, key: Key) {
         self.assigned.remove(&id);
         if let Some(running) = self.running.get(&key) {
-            running.fetcher.lock().remove(&id);
+            running.fetcher.remove(id);
         }
     }
 }
 
 impl Fetcher {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, FollowedPartition>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, FollowedPartition>> {
         self.followed.lock().expect("no code that holds this lock panics")
     }
 
+    /// Locks the partitions for a change.
+    fn edit(&self) -> MutexGuard<'_, BTreeMap<PartitionId, FollowedPartition>> {
+        let followed = self.lock();
+        self.version.fetch_add(1, Ordering::Relaxed);
+        followed
+    }
+
+    fn version(&self) -> u64 {
+        self.version.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.lock().is_empty()
+    }
+
+    pub(crate) fn remove(&self, id: PartitionId) {
+        self.edit().remove(&id);
+    }
+
     pub(crate) fn add(&self, partition: Arc<Partition>, leader_epoch: i32) {
-        let mut followed = self.lock();
+        let mut followed = self.edit();
         if followed.get(&partition.id).is_some_and(|known| known.leader_epoch == leader_epoch) {
             return;
         }
@@ -193,7 +216,7 @@ impl Fetcher {
 
     /// Updates a partition's state, unless its leader epoch has changed.
     fn update(&self, of: &FollowedPartition, change: impl FnOnce(&mut FollowedPartition)) {
-        if let Some(known) = self.lock().get_mut(&of.partition.id)
+        if let Some(known) = self.edit().get_mut(&of.partition.id)
             && known.leader_epoch == of.leader_epoch
         {
             change(known);
@@ -227,7 +250,7 @@ impl Fetcher {
 
     /// Stops fetching the partition until its leader or epoch changes, for example because its log dir failed.
     pub(crate) fn gives_up(&self, of: &FollowedPartition) {
-        let mut followed = self.lock();
+        let mut followed = self.edit();
         if followed.get(&of.partition.id).is_some_and(|known| known.leader_epoch == of.leader_epoch) {
             followed.remove(&of.partition.id);
         }

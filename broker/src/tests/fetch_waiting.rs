@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn partitions(topic: &str, of: std::ops::Range<i32>) -> FetchTopic {
+pub(super) fn partitions(topic: &str, of: std::ops::Range<i32>) -> FetchTopic {
     let partition =
         |partition| FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() };
     FetchTopic { topic: Str::from(topic), partitions: of.map(partition).collect(), ..Default::default() }
@@ -66,7 +66,7 @@ fn the_broker_bounds_what_one_fetch_answers() {
 }
 
 /// Reads of a topic's partitions so far, first and again.
-fn reads(rig: &Rig, topic: Uuid) -> u64 {
+pub(super) fn reads(rig: &Rig, topic: Uuid) -> u64 {
     let id = protocol::ids::PartitionId { topic_id: topic, partition: 0 };
     rig.broker.replicas.find(id).unwrap().metrics.fetch_requests.get()
 }

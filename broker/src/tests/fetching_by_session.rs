@@ -6,7 +6,7 @@ use protocol::messages::fetch_request::ForgottenTopic;
 use super::*;
 
 /// A topic of a request: its name or its id, and partitions with their offsets.
-fn topic(name: &str, id: Uuid, partitions: &[(i32, i64)]) -> FetchTopic {
+pub(super) fn topic(name: &str, id: Uuid, partitions: &[(i32, i64)]) -> FetchTopic {
     let partition = |(partition, fetch_offset): &(i32, i64)| FetchPartition {
         partition: *partition,
         fetch_offset: *fetch_offset,
@@ -34,7 +34,7 @@ fn request(session_id: i32, session_epoch: i32, topics: Vec<FetchTopic>) -> Fetc
 }
 
 /// Partition, error, high watermark and number of records of each answer, topic by topic.
-fn shown(answer: &FetchResponse) -> Vec<Vec<(i32, i16, i64, usize)>> {
+pub(super) fn shown(answer: &FetchResponse) -> Vec<Vec<(i32, i16, i64, usize)>> {
     let partition = |data: &PartitionData| {
         (data.partition_index, data.error_code, data.high_watermark, records(data).len())
     };
@@ -42,7 +42,7 @@ fn shown(answer: &FetchResponse) -> Vec<Vec<(i32, i16, i64, usize)>> {
 }
 
 impl Rig {
-    async fn topic_of(&self, name: &str, partitions: i32) -> Uuid {
+    pub(super) async fn topic_of(&self, name: &str, partitions: i32) -> Uuid {
         let id = self.controller.create_topic(name, partitions, &[1], &[]);
         self.until(|rig| {
             let last = protocol::ids::PartitionId { topic_id: id, partition: partitions - 1 };

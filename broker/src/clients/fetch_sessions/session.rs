@@ -1,11 +1,22 @@
 //! One fetch session: the request parameters of each partition, and the offsets last sent to the client.
+//!
+//! ```text
+//!   active --- a fetch ends with the client at the end of the log ---> idle: parked at its partition, and not read
+//!   active <-- its offsets change, the client names it, or a full read is due --- idle
+//! ```
+//! A fetch therefore costs nothing for idle partitions.
 
-use std::collections::BTreeMap;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use host::Map;
+use host::{Instant, Map};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Str, Uuid};
+
+use super::ReadTerms;
+use crate::partition::waiters::{Isolation, Parked};
+use crate::partition::{Offsets, ParkGuard, Partition};
 
 /// The fetch parameters of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,10 +96,12 @@ struct CachedPartition {
     /// The value last sent. -1 after an error or a divergence, so that the partition is reported again.
     high_watermark: i64,
     log_start_offset: i64,
+    /// Set while the partition is idle.
+    parked: Option<ParkGuard>,
 }
 
-/// Memory per partition, excluding its name: entry, position and key, plus 50% for unused capacity in the maps.
-const PARTITION_BYTES: usize = (size_of::<CachedPartition>() + size_of::<Key>() + 16) * 3 / 2;
+/// Memory per partition, excluding its name: entry, key, positions and waiter, plus 50% for unused capacity in the maps.
+const PARTITION_BYTES: usize = (size_of::<CachedPartition>() + size_of::<Key>() + 64) * 3 / 2;
 
 /// The partitions of a session in read order. A partition that returns records moves to the end, so none starves.
 #[derive(Debug)]
@@ -97,6 +110,12 @@ pub(super) struct Session {
     pub(super) uses_topic_ids: bool,
     order: BTreeMap<u64, CachedPartition>,
     places: Map<Key, u64>,
+    /// The places of the partitions that are not idle.
+    active: BTreeSet<u64>,
+    /// The waiter of the idle partitions.
+    idle: Arc<Parked>,
+    /// The terms and the time of the last fetch that read all partitions.
+    pub(super) full_read: Option<(ReadTerms, Instant)>,
     next_place: u64,
     bytes: usize,
 }
@@ -104,7 +123,17 @@ pub(super) struct Session {
 impl Session {
     /// Creates a session after its first response. The client's next request has epoch 1.
     pub(super) fn new(places: Map<Key, u64>, uses_topic_ids: bool) -> Session {
-        Session { epoch: 1, uses_topic_ids, order: BTreeMap::new(), places, next_place: 0, bytes: 0 }
+        Session {
+            epoch: 1,
+            uses_topic_ids,
+            order: BTreeMap::new(),
+            places,
+            active: BTreeSet::new(),
+            idle: Parked::new(0),
+            full_read: None,
+            next_place: 0,
+            bytes: 0,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -134,11 +163,15 @@ impl Session {
                 // Keep the topic name that was already resolved.
                 let topic = cached.asked.topic.clone();
                 cached.asked = PartitionRequest { topic, ..asked };
+                cached.parked = None;
+                self.active.insert(*place.get());
             }
             Entry::Vacant(place) => {
                 place.insert(self.next_place);
                 self.bytes += Session::size_bytes_of(&asked);
-                let cached = CachedPartition { asked, high_watermark: -1, log_start_offset: -1 };
+                let cached =
+                    CachedPartition { asked, high_watermark: -1, log_start_offset: -1, parked: None };
+                self.active.insert(self.next_place);
                 self.order.insert(self.next_place, cached);
                 self.next_place += 1;
             }
@@ -148,13 +181,55 @@ impl Session {
     pub(super) fn forget(&mut self, topic: &TopicRef, partition: i32) {
         let Some(place) = self.places.remove(&Key::new(topic, partition)) else { return };
         let cached = self.order.remove(&place).expect("every place is in the order");
+        self.active.remove(&place);
         self.bytes -= Session::size_bytes_of(&cached.asked);
     }
 
-    /// All partitions in order. Unknown topic ids are looked up again.
+    /// Makes all partitions active.
+    pub(super) fn activate_all(&mut self) {
+        self.order.values_mut().for_each(|cached| cached.parked = None);
+        self.active = self.order.keys().copied().collect();
+        self.idle = Parked::new(0);
+    }
+
+    /// Makes the idle partitions active whose offsets have changed, and passes each to `found`.
+    pub(super) fn activate_changed(&mut self, mut found: impl FnMut(&PartitionRequest, ParkGuard)) {
+        for place in self.idle.take_moved() {
+            if let Some(cached) = self.order.get_mut(&(place as u64))
+                && let Some(parked) = cached.parked.take()
+            {
+                self.active.insert(place as u64);
+                found(&cached.asked, parked);
+            }
+        }
+    }
+
+    /// Makes a partition idle until its offsets differ from `seen`.
+    pub(super) fn set_idle(
+        &mut self,
+        asked: &PartitionRequest,
+        partition: &Arc<Partition>,
+        isolation: Isolation,
+        seen: &Offsets,
+    ) {
+        let Some(place) = self.places.get(&Key::new(&asked.topic, asked.partition)) else { return };
+        let cached = self.order.get_mut(place).expect("every place is in the order");
+        cached.parked = partition.park((&self.idle, *place as usize), isolation, seen);
+        if cached.parked.is_some() {
+            self.active.remove(place);
+        }
+    }
+
+    /// The waiter of the idle partitions, if there are any.
+    pub(super) fn idle(&self) -> Option<Arc<Parked>> {
+        (self.active.len() < self.order.len()).then(|| Arc::clone(&self.idle))
+    }
+
+    /// The active partitions in order. Unknown topic ids are looked up again.
     pub(super) fn asked(&mut self, name_of: impl Fn(Uuid) -> Option<Str>) -> Vec<PartitionRequest> {
-        let mut all = Vec::with_capacity(self.order.len());
-        for cached in self.order.values_mut() {
+        let mut all = Vec::with_capacity(self.active.len());
+        for place in &self.active {
+            let cached = self.order.get_mut(place).expect("every place is in the order");
             if let TopicRef::Id(id, name @ None) = &mut cached.asked.topic {
                 *name = name_of(*id);
                 self.bytes += name.as_ref().map_or(0, |name| name.len());
@@ -188,6 +263,8 @@ impl Session {
         cached.log_start_offset = answer.log_start_offset;
         if has_records {
             let cached = self.order.remove(place).expect("it was there");
+            self.active.remove(place);
+            self.active.insert(self.next_place);
             *place = self.next_place;
             self.order.insert(self.next_place, cached);
             self.next_place += 1;

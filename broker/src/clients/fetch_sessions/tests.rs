@@ -33,6 +33,7 @@ fn request(session_id: i32, epoch: i32, asked: Vec<PartitionRequest>) -> Session
         epoch,
         uses_topic_ids: false,
         is_follower: false,
+        terms: ReadTerms::default(),
         asked,
         forgotten: Vec::new(),
     }
@@ -110,7 +111,7 @@ fn with<F: Future<Output = ()> + Send + 'static>(
 ) {
     let world = World::new(5);
     let host = world.host();
-    let test = async move { test(FetchSessions::new(&host, slots), host.clone()).await };
+    let test = async move { test(FetchSessions::new(&host, slots, Duration::MAX), host.clone()).await };
     world.block_on(Duration::from_secs(3600), test).expect("it ends");
 }
 
@@ -371,7 +372,7 @@ fn sessions_are_bounded_in_bytes_and_none_are_kept_without_slots() {
 #[test]
 fn many_threads_leave_the_cache_in_order() {
     let world = World::new(5);
-    let sessions = FetchSessions::new(&world.host(), 6);
+    let sessions = FetchSessions::new(&world.host(), 6, Duration::MAX);
     let shared: Mutex<Vec<(i32, i32)>> = Mutex::default();
     let work = |seed: u64| {
         let mut random = seed;

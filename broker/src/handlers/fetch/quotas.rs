@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use security::{ClientQuotas, Rate};
+
 use super::Fetch;
 use crate::clients::fetch_sessions::PartitionRequest;
 use crate::handlers::consumer_quotas;
@@ -16,6 +18,13 @@ impl Fetch {
         }
         let topics = entries.iter().filter_map(|entry| Some(&entry.partition.as_ref().ok()?.topic));
         consumer_quotas::bytes_max(&self.cx, &self.image, topics)
+    }
+
+    /// Whether `quota_bytes` depends on this partition, so that every fetch must list it.
+    pub(super) fn has_topic_quota(&self, partition: &Partition) -> bool {
+        self.has_quota
+            && ClientQuotas::topic_limit(&self.image.client_quotas, &partition.topic, Rate::ConsumerBytes)
+                .is_some()
     }
 
     /// Whether replication of this partition counts against the leader's throttle.

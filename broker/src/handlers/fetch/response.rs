@@ -13,7 +13,7 @@ use super::Fetch;
 use crate::clients::fetch_sessions::{PartitionRequest, PartitionResponse, TopicRef};
 use crate::partition::read_set::ReadSet;
 use crate::partition::waiters::Isolation;
-use crate::partition::{Fetched, Partition};
+use crate::partition::{Fetched, Offsets, Partition};
 use crate::replication::append_marks;
 
 /// The first version whose responses name the current leader (KIP-951). The field itself is older.
@@ -23,6 +23,10 @@ impl Fetch {
     /// Builds the response. An incremental session omits the partitions that have not changed.
     pub(super) fn response(self, set: ReadSet<Fetch>) -> FetchResponse {
         let wait = self.charge(&set);
+        let is_idle = |(asked, partition, seen): &(&PartitionRequest, &Arc<Partition>, &Offsets)| {
+            asked.fetch_offset >= seen.readable_end(set.isolation()).0 && !self.has_topic_quota(partition)
+        };
+        self.session.set_idle(set.isolation(), set.without_records().filter(is_idle));
         let Fetch { broker, cx, image, session, refused, .. } = self;
         let read = set.into_responses();
         let mut answers = Vec::with_capacity(read.len() + refused.len());

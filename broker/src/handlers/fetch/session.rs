@@ -3,8 +3,9 @@
 use metadata::Image;
 use protocol::messages::FetchRequest;
 use protocol::{Str, Uuid};
+use wire::Context;
 
-use crate::clients::fetch_sessions::{PartitionRequest, SessionRequest, TopicRef};
+use crate::clients::fetch_sessions::{PartitionRequest, ReadTerms, SessionRequest, TopicRef};
 
 pub(super) fn name_of(image: &Image, id: Uuid) -> Option<Str> {
     image.topics.by_id(id).map(|topic| topic.name.clone())
@@ -13,10 +14,11 @@ pub(super) fn name_of(image: &Image, id: Uuid) -> Option<Str> {
 /// Converts a request. The topic names do not refer to its frame, so a session can keep them.
 pub(super) fn session_request(
     image: &Image,
-    version: i16,
-    is_follower: bool,
+    cx: &Context,
+    follower: Option<(i32, i64)>,
     request: &FetchRequest,
 ) -> SessionRequest {
+    let (version, is_follower) = (cx.version, follower.is_some());
     let uses_topic_ids = version >= 13;
     let topic_ref = |name: &Str, id: Uuid| {
         if uses_topic_ids {
@@ -47,5 +49,13 @@ pub(super) fn session_request(
         7.. => (request.session_id, request.session_epoch),
         _ => (0, -1),
     };
-    SessionRequest { session_id, epoch, uses_topic_ids, is_follower, asked, forgotten }
+    let terms = ReadTerms {
+        metadata_end_offset: image.end_offset,
+        connection_id: cx.peer().connection_id,
+        version,
+        follower,
+        isolation_level: request.isolation_level,
+        has_invalid_bytes_max: request.max_bytes < 0,
+    };
+    SessionRequest { session_id, epoch, uses_topic_ids, is_follower, terms, asked, forgotten }
 }

@@ -11,6 +11,7 @@ use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsets
 use protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
 use wire::client::{CallError, Node};
 
+use super::due::DueList;
 use super::session::{FetchSession, FetchState, SessionUpdate};
 use super::{FetcherContext, FollowedPartition};
 use crate::clients::fetch_sessions::INITIAL_EPOCH;
@@ -22,7 +23,6 @@ pub(super) const EARLIEST: i64 = -2;
 pub(super) const EARLIEST_LOCAL: i64 = -4;
 
 /// A partition in a request.
-#[derive(Clone)]
 pub(super) struct FetchItem {
     pub(super) followed: FollowedPartition,
     pub(super) position: Position,
@@ -62,7 +62,7 @@ pub(super) enum NoAnswer {
 /// The settings of a fetch.
 #[derive(Clone, Copy)]
 pub(super) struct FetchLimits {
-    wait: Duration,
+    pub(super) wait: Duration,
     /// The time allowed for a response, in addition to `wait`.
     pub(super) call_timeout: Duration,
     min_bytes: i32,
@@ -87,20 +87,25 @@ impl FetchLimits {
     }
 }
 
-/// Fetches the given partitions, which are sorted by id.
+/// Fetches the partitions of a list. Returns those of the response, each with its index in the list.
 ///
 /// Cancellation is safe: the next request starts a new session.
 pub(super) async fn fetch(
     context: &FetcherContext,
     node: &Node,
     session: &mut FetchSession,
-    asked: &[FetchItem],
+    due: &DueList,
     limits: FetchLimits,
-) -> Result<Vec<(FetchItem, PartitionData)>, NoAnswer> {
-    let wanted: Vec<_> = asked.iter().map(FetchItem::wanted).collect();
-    let saying = session.next(&wanted);
+) -> Result<Vec<(usize, PartitionData)>, NoAnswer> {
+    let asked = &due.items;
+    let saying = match &due.changed {
+        Some(changed) if session.is_open() => {
+            session.next_changed(changed.iter().map(|index| (*index, asked[*index].wanted())))
+        }
+        _ => session.next(&asked.iter().map(FetchItem::wanted).collect::<Vec<_>>()),
+    };
     let epoch = saying.session_epoch;
-    let request = request(context, &wanted, saying, limits);
+    let request = request(context, asked, saying, limits);
     let line = node.session().await?;
     let answer = line.call_within(limits.wait + limits.call_timeout, &request).await?;
     let all = answer.responses.iter().flat_map(|topic| &topic.partitions);
@@ -121,14 +126,14 @@ pub(super) async fn fetch(
 
 fn request(
     context: &FetcherContext,
-    wanted: &[(PartitionId, FetchState)],
+    asked: &[FetchItem],
     saying: SessionUpdate,
     limits: FetchLimits,
 ) -> FetchRequest {
     let FetchLimits { wait, min_bytes, max_bytes, partition_max_bytes, .. } = limits;
     let mut topics: Vec<FetchTopic> = Vec::new();
     for place in saying.named {
-        let (id, wanted) = wanted[place];
+        let (id, wanted) = asked[place].wanted();
         let partition = FetchPartition {
             partition: id.partition,
             current_leader_epoch: wanted.leader_epoch,
@@ -166,14 +171,14 @@ fn request(
     }
 }
 
-fn answers(asked: &[FetchItem], answer: FetchResponse) -> Vec<(FetchItem, PartitionData)> {
+fn answers(asked: &[FetchItem], answer: FetchResponse) -> Vec<(usize, PartitionData)> {
     let mut found = Vec::new();
     for topic in answer.responses {
         for data in topic.partitions {
             let id = PartitionId { topic_id: topic.topic_id, partition: data.partition_index };
             // Ignore partitions that were not requested.
             if let Ok(at) = asked.binary_search_by_key(&id, FetchItem::id) {
-                found.push((asked[at].clone(), data));
+                found.push((at, data));
             }
         }
     }

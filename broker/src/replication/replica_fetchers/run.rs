@@ -15,10 +15,11 @@ use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Str, bounds};
 use wire::client::{Node, NodeOptions, Target};
 
+use super::due::DueList;
 use super::fetch::{self, FetchItem, FetchLimits, NoAnswer};
 use super::session::FetchSession;
 use super::{Fetcher, FetcherContext, FollowedPartition};
-use crate::partition::{FollowError, Partition, Replicated};
+use crate::partition::{FollowError, Replicated};
 use crate::replication::append_marks;
 
 /// The connection to a leader, with its address and fetch session.
@@ -34,12 +35,11 @@ pub(super) async fn run(context: Arc<FetcherContext>, fetcher: Arc<Fetcher>, lea
     let clock = context.host.clock();
     let limits = FetchLimits::new(&context.server);
     let mut line: Option<LeaderLink> = None;
+    let mut due = DueList::default();
     loop {
-        let now = clock.now();
-        let due = ready(&context, &fetcher, fetcher.due(now)).await;
-        // This must follow `ready`, which delays throttled partitions.
-        let next = fetcher.next_due(now);
-        if due.is_empty() {
+        due.update(&context, &fetcher, limits.wait).await;
+        let next = due.next_due;
+        if due.items.is_empty() {
             let changed = fetcher.changed.notified();
             match next {
                 Some(next) => drop(clock.timeout_at(next, changed).await),
@@ -52,17 +52,19 @@ pub(super) async fn run(context: Arc<FetcherContext>, fetcher: Arc<Fetcher>, lea
             clock.sleep(bounds::REPLICA_RETRY_WAIT_MIN).await;
             continue;
         };
-        let limit = next.map_or(Duration::MAX, |next| next - now);
+        let limit = next.map_or(Duration::MAX, |next| next - clock.now());
         // Cancellation is safe: the next fetch starts from the same offset.
         let answer = tokio::select! {
             biased;
             answer = fetch::fetch(&context, node, session, &due, limits.waiting_at_most(limit)) => Some(answer),
             () = fetcher.changed.notified() => None,
         };
+        due.requested(answer.iter().flatten().flatten().map(|(index, _)| *index));
         match answer {
             Some(Ok(answers)) => {
+                let work = answers.into_iter();
                 let work =
-                    answers.into_iter().map(|(asked, data)| take_over(&context, &fetcher, node, asked, data));
+                    work.map(|(index, data)| take_over(&context, &fetcher, node, &due.items[index], data));
                 if join_all(work).await.contains(&false) {
                     session.restart();
                 }
@@ -72,7 +74,7 @@ pub(super) async fn run(context: Arc<FetcherContext>, fetcher: Arc<Fetcher>, lea
                 tracing::debug!(%error, leader, "replica fetch failed");
                 // The leader omits unchanged partitions, so these would stay marked as failing.
                 session.restart();
-                for asked in &due {
+                for asked in &due.items {
                     fetcher.failed(&asked.followed, clock.now(), waits(&context));
                 }
             }
@@ -85,48 +87,6 @@ pub(super) async fn run(context: Arc<FetcherContext>, fetcher: Arc<Fetcher>, lea
 fn waits(context: &FetcherContext) -> (Duration, Duration) {
     let longest = context.server.int("replica.fetch.backoff.ms").unsigned_abs();
     (bounds::REPLICA_RETRY_WAIT_MIN, Duration::from_millis(u64::from(longest)))
-}
-
-/// The fetch position of each partition. A partition with a required flush waits for it first.
-async fn ready(context: &FetcherContext, fetcher: &Fetcher, due: Vec<FollowedPartition>) -> Vec<FetchItem> {
-    let mut ready = Vec::with_capacity(due.len());
-    let throttle = &context.quotas.follower;
-    let is_exceeded = throttle.is_exceeded();
-    for followed in due {
-        let partition = &followed.partition;
-        if context.log_dirs.is_offline(&partition.place().log_dir) {
-            // The log may still work and would rejoin the ISR, although the controller considers it lost.
-            fetcher.gives_up(&followed);
-            continue;
-        }
-        if is_exceeded && partition.lags() && is_throttled(context, partition) {
-            fetcher.waits(&followed, context.host.clock().now() + bounds::REPLICATION_THROTTLE_WAIT);
-            continue;
-        }
-        let Some(position) = followed.partition.position(followed.leader_epoch) else {
-            // The role or the leader epoch changed. The metadata update decides whether fetching resumes.
-            fetcher.gives_up(&followed);
-            continue;
-        };
-        if position.must_flush
-            && let Err(error) = followed.partition.flush_to(position.offset, true).await
-        {
-            followed.partition.log_failed(&context.log_dirs, &error.to_string());
-            fetcher.gives_up(&followed);
-            continue;
-        }
-        ready.push(FetchItem { followed, position });
-    }
-    ready
-}
-
-/// Whether the partition's records count against the follower throttle.
-fn is_throttled(context: &FetcherContext, partition: &Partition) -> bool {
-    let settings = || {
-        let image = context.metadata.current();
-        partition.settings(&image, &context.server, context.node_id)
-    };
-    context.quotas.follower.is_limited() && settings().follower_throttled.contains(partition.id.partition)
 }
 
 /// The connection to the leader, replaced if its address changed.
@@ -158,14 +118,14 @@ async fn take_over(
     context: &FetcherContext,
     fetcher: &Fetcher,
     node: &Node,
-    asked: FetchItem,
+    asked: &FetchItem,
     data: PartitionData,
 ) -> bool {
     let (followed, partition) = (&asked.followed, &asked.followed.partition);
     let done = match ErrorCode::from_code(data.error_code) {
-        ErrorCode::None => follow(context, &asked, data).await,
+        ErrorCode::None => follow(context, asked, data).await,
         // Boxed, because these rare futures would enlarge that of every partition.
-        ErrorCode::OffsetOutOfRange => Box::pin(out_of_range(context, node, &asked)).await,
+        ErrorCode::OffsetOutOfRange => Box::pin(out_of_range(context, node, asked)).await,
         ErrorCode::OffsetMovedToTieredStorage => Box::pin(moved_to_bucket(context, node, followed)).await,
         error => Err(NotFollowed::Refused(error)),
     };

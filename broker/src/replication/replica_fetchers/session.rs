@@ -50,29 +50,40 @@ pub(crate) struct SessionUpdate {
 impl FetchSession {
     /// Computes the update that makes the leader's session match `wanted`, which is sorted by id.
     pub(crate) fn next(&mut self, wanted: &[(PartitionId, FetchState)]) -> SessionUpdate {
-        let session_epoch = std::mem::replace(&mut self.epoch, INITIAL_EPOCH);
-        let (session_id, mut named, mut forgotten) = (self.id, Vec::new(), BTreeMap::new());
-        if session_epoch == INITIAL_EPOCH {
+        if !self.is_open() {
             self.told = wanted.iter().copied().collect();
             let first = self.first % wanted.len().max(1);
-            named.extend((first..wanted.len()).chain(0..first));
-            return SessionUpdate { session_id, session_epoch, named, forgotten };
+            let (named, forgotten) = ((first..wanted.len()).chain(0..first).collect(), BTreeMap::new());
+            return SessionUpdate { session_id: self.id, session_epoch: INITIAL_EPOCH, named, forgotten };
         }
-        for (place, (id, one)) in wanted.iter().enumerate() {
-            if self.told.insert(*id, *one).as_ref() != Some(one) {
-                named.push(place);
-            }
-        }
+        let mut update = self.next_changed(wanted.iter().copied().enumerate());
         if self.told.len() > wanted.len() {
             self.told.retain(|id, _| {
                 let stays = wanted.binary_search_by_key(id, |(id, _)| *id).is_ok();
                 if !stays {
-                    forgotten.entry(id.topic_id).or_insert_with(Vec::new).push(id.partition);
+                    update.forgotten.entry(id.topic_id).or_default().push(id.partition);
                 }
                 stays
             });
         }
-        SessionUpdate { session_id, session_epoch, named, forgotten }
+        update
+    }
+
+    /// Whether the next request is incremental.
+    pub(crate) fn is_open(&self) -> bool {
+        self.epoch != INITIAL_EPOCH
+    }
+
+    /// Computes the update of an open session that keeps all its partitions. `changed` lists those that may have
+    /// changed, with their indexes.
+    pub(crate) fn next_changed(
+        &mut self,
+        changed: impl Iterator<Item = (usize, (PartitionId, FetchState))>,
+    ) -> SessionUpdate {
+        let session_epoch = std::mem::replace(&mut self.epoch, INITIAL_EPOCH);
+        let named = changed.filter(|(_, (id, one))| self.told.insert(*id, *one) != Some(*one));
+        let named = named.map(|(place, _)| place).collect();
+        SessionUpdate { session_id: self.id, session_epoch, named, forgotten: BTreeMap::new() }
     }
 
     /// Applies the response to the request with `session_epoch`. `is_full` means that the leader may have omitted
@@ -97,6 +108,8 @@ impl FetchSession {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::clients::fetch_sessions::{
         FetchSessions, PartitionRequest, PartitionResponse, SessionRequest, TopicRef,
@@ -149,7 +162,7 @@ mod tests {
     fn the_leader_reads_exactly_what_is_wanted_whatever_is_lost() {
         let world = World::new(1);
         let host = world.node("leader").host();
-        let mut leader = FetchSessions::new(&host, 2);
+        let mut leader = FetchSessions::new(&host, 2, Duration::MAX);
         let (mut session, mut seed, mut incremental) = (FetchSession::default(), 1u64, 0);
         let mut dice = |sides: u64| {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -186,6 +199,7 @@ mod tests {
                     epoch: saying.session_epoch,
                     uses_topic_ids: true,
                     is_follower: true,
+                    terms: Default::default(),
                     asked: saying.named.iter().map(asked).collect(),
                     forgotten: forgotten.collect(),
                 },
@@ -219,7 +233,7 @@ mod tests {
                 _ => session.answered(saying.session_epoch, &told, false),
             }
             if dice(50) == 0 {
-                leader = FetchSessions::new(&host, 2); // It lives again, and has lost all sessions.
+                leader = FetchSessions::new(&host, 2, Duration::MAX); // It lives again, and has lost all sessions.
             }
         }
         assert!(incremental > 500, "sessions are used: {incremental}");

@@ -1,0 +1,104 @@
+//! The partitions that a fetcher requests, with their positions.
+//!
+//! The list is kept between fetches, so that a fetch costs nothing for the partitions that its response omits. It is
+//! built again when the fetcher's partitions or the metadata change, and once in each `replica.fetch.wait.max.ms`.
+
+use std::time::Duration;
+
+use host::Instant;
+use protocol::bounds;
+
+use super::fetch::FetchItem;
+use super::{Fetcher, FetcherContext, FollowedPartition};
+use crate::partition::{Partition, Position};
+
+#[derive(Default)]
+pub(super) struct DueList {
+    /// Sorted by id.
+    pub(super) items: Vec<FetchItem>,
+    /// The indexes of the items that may differ from the last request. None if all may.
+    pub(super) changed: Option<Vec<usize>>,
+    /// When the next delayed partition is due.
+    pub(super) next_due: Option<Instant>,
+    /// The version of the fetcher's partitions and the end offset of the metadata when the list was built.
+    basis: (u64, i64),
+    expires: Instant,
+}
+
+impl DueList {
+    /// Prepares the list for the next request.
+    pub(super) async fn update(&mut self, context: &FetcherContext, fetcher: &Fetcher, age_max: Duration) {
+        let now = context.host.clock().now();
+        let basis = (fetcher.version(), context.metadata.current().end_offset);
+        let is_exceeded = context.quotas.follower.is_exceeded();
+        let is_current = basis == self.basis && now < self.expires && !is_exceeded;
+        if is_current && self.update_changed(context, fetcher).await.is_some() {
+            return;
+        }
+        self.items.clear();
+        for followed in fetcher.due(now) {
+            if is_exceeded && followed.partition.lags() && is_throttled(context, &followed.partition) {
+                fetcher.waits(&followed, now + bounds::REPLICATION_THROTTLE_WAIT);
+            } else if let Some(position) = position(context, fetcher, &followed).await {
+                self.items.push(FetchItem { followed, position });
+            }
+        }
+        // This must follow the loop, which delays throttled partitions.
+        self.next_due = fetcher.next_due(now);
+        self.expires = self.next_due.map_or(now + age_max, |next| next.min(now + age_max));
+        (self.basis, self.changed) = (basis, None);
+    }
+
+    /// Reads the positions of the changed items. None if the list must be built again.
+    async fn update_changed(&mut self, context: &FetcherContext, fetcher: &Fetcher) -> Option<()> {
+        for index in self.changed.as_ref()? {
+            let item = &mut self.items[*index];
+            item.position = position(context, fetcher, &item.followed).await?;
+        }
+        Some(())
+    }
+
+    /// Records that the list was requested, and which items are in the response.
+    pub(super) fn requested(&mut self, answered: impl Iterator<Item = usize>) {
+        let mut changed = self.changed.take().unwrap_or_else(|| (0..self.items.len()).collect());
+        // DeleteRecords waits for this report, which follows a checkpoint instead of a response.
+        changed.retain(|index| self.items[*index].position.awaits_checkpoint);
+        changed.extend(answered);
+        changed.sort_unstable();
+        changed.dedup();
+        self.changed = Some(changed);
+    }
+}
+
+/// The fetch position of a partition, after a flush if it requires one. None if the fetcher gives the partition up.
+async fn position(
+    context: &FetcherContext,
+    fetcher: &Fetcher,
+    followed: &FollowedPartition,
+) -> Option<Position> {
+    let partition = &followed.partition;
+    // The log of an offline directory may still work and would rejoin the ISR, although the controller considers it lost.
+    let is_offline = context.log_dirs.is_offline(&partition.place().log_dir);
+    // If the role or the leader epoch changed, the metadata update decides whether fetching resumes.
+    let Some(position) = partition.position(followed.leader_epoch).filter(|_| !is_offline) else {
+        fetcher.gives_up(followed);
+        return None;
+    };
+    if position.must_flush
+        && let Err(error) = partition.flush_to(position.offset, true).await
+    {
+        partition.log_failed(&context.log_dirs, &error.to_string());
+        fetcher.gives_up(followed);
+        return None;
+    }
+    Some(position)
+}
+
+/// Whether the partition's records count against the follower throttle.
+fn is_throttled(context: &FetcherContext, partition: &Partition) -> bool {
+    let settings = || {
+        let image = context.metadata.current();
+        partition.settings(&image, &context.server, context.node_id)
+    };
+    context.quotas.follower.is_limited() && settings().follower_throttled.contains(partition.id.partition)
+}
