@@ -92,6 +92,8 @@ impl S3 {
                 &format!("weir.remote.storage.credentials.file={}", self.credentials_file().display()),
                 "remote.log.manager.task.interval.ms=200",
                 "weir.remote.backup.interval.ms=200",
+                // The transaction log follows this. With one replica, a killed node would take it offline.
+                &format!("offsets.topic.replication.factor={nodes}"),
                 "offsets.topic.num.partitions=2",
                 "transaction.state.log.num.partitions=2",
             ],
