@@ -45,7 +45,6 @@ pub struct SessionRequest {
     pub session_id: i32,
     pub epoch: i32,
     pub uses_topic_ids: bool,
-    pub is_follower: bool,
     pub terms: ReadTerms,
     pub asked: Vec<PartitionRequest>,
     pub forgotten: Vec<(TopicRef, i32)>,
@@ -222,15 +221,14 @@ impl FetchSessions {
         request: SessionRequest,
         name_of: impl Fn(Uuid) -> Option<Str>,
     ) -> Result<(FetchContext, Vec<PartitionRequest>), ErrorCode> {
-        let SessionRequest { session_id, epoch, uses_topic_ids, is_follower, terms, asked, forgotten } =
-            request;
+        let SessionRequest { session_id, epoch, uses_topic_ids, terms, asked, forgotten } = request;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             // A full fetch ends the session that it names.
             self.cache().remove(session_id);
             let kind = if epoch == FINAL_EPOCH {
                 Kind::Sessionless
             } else {
-                Kind::Full { uses_topic_ids, is_follower }
+                Kind::Full { uses_topic_ids, is_follower: terms.follower.is_some() }
             };
             return Ok((FetchContext(kind), last_of_each(asked)));
         }

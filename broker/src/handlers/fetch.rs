@@ -136,6 +136,7 @@ impl Fetch {
             cx.tell_follower();
         }
         let asked = session_request(&image, &cx, follower, request);
+        let has_invalid_bytes_max = asked.terms.has_invalid_bytes_max;
         let (session, asked) = broker.fetch_sessions.begin(asked, |id| name_of(&image, id))?;
         let uses_rack = follower.is_none() && cx.version >= 11 && broker.config.selects_replicas_by_rack;
         let rack = Some(request.rack_id.detached()).filter(|rack| uses_rack && !rack.is_empty());
@@ -146,7 +147,7 @@ impl Fetch {
             session,
             follower,
             rack,
-            has_invalid_bytes_max: request.max_bytes < 0,
+            has_invalid_bytes_max,
             has_quota: false,
             refused: Vec::new(),
         };

@@ -32,7 +32,6 @@ fn request(session_id: i32, epoch: i32, asked: Vec<PartitionRequest>) -> Session
         session_id,
         epoch,
         uses_topic_ids: false,
-        is_follower: false,
         terms: ReadTerms::default(),
         asked,
         forgotten: Vec::new(),
@@ -81,7 +80,8 @@ impl FetchSessions {
     }
 
     fn create_of(&self, partitions: i32, is_follower: bool) -> i32 {
-        let request = SessionRequest { is_follower, ..request(0, 0, many(0..partitions)) };
+        let mut request = request(0, 0, many(0..partitions));
+        request.terms.follower = is_follower.then_some((1, 1));
         self.fetch(request, |_| told(0, b"")).1
     }
 
@@ -385,7 +385,7 @@ fn many_threads_leave_the_cache_in_order() {
             let (id, epoch) = known.filter(|_| roll(3) > 0).unwrap_or((0, 0));
             let first = roll(5) as i32;
             let mut request = request(id, epoch, many(first..first + roll(5) as i32));
-            request.is_follower = roll(2) == 0;
+            request.terms.follower = (roll(2) == 0).then_some((1, 1));
             request.forgotten = many(0..roll(4) as i32).into_iter().map(|a| (a.topic, a.partition)).collect();
             let (error, id, _) = sessions.fetch(request, |_| told(first.into(), b"x"));
             if error == ErrorCode::None && id != 0 {

@@ -18,7 +18,7 @@ pub(super) fn session_request(
     follower: Option<(i32, i64)>,
     request: &FetchRequest,
 ) -> SessionRequest {
-    let (version, is_follower) = (cx.version, follower.is_some());
+    let version = cx.version;
     let uses_topic_ids = version >= 13;
     let topic_ref = |name: &Str, id: Uuid| {
         if uses_topic_ids {
@@ -51,11 +51,11 @@ pub(super) fn session_request(
     };
     let terms = ReadTerms {
         metadata_end_offset: image.end_offset,
-        connection_id: cx.peer().connection_id,
+        connection_id: cx.connection_id(),
         version,
         follower,
         isolation_level: request.isolation_level,
         has_invalid_bytes_max: request.max_bytes < 0,
     };
-    SessionRequest { session_id, epoch, uses_topic_ids, is_follower, terms, asked, forgotten }
+    SessionRequest { session_id, epoch, uses_topic_ids, terms, asked, forgotten }
 }

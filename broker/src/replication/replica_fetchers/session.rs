@@ -112,7 +112,7 @@ mod tests {
 
     use super::*;
     use crate::clients::fetch_sessions::{
-        FetchSessions, PartitionRequest, PartitionResponse, SessionRequest, TopicRef,
+        FetchSessions, PartitionRequest, PartitionResponse, ReadTerms, SessionRequest, TopicRef,
     };
     use host::sim::World;
     use protocol::messages::fetch_response::PartitionData;
@@ -198,8 +198,7 @@ mod tests {
                     session_id: saying.session_id,
                     epoch: saying.session_epoch,
                     uses_topic_ids: true,
-                    is_follower: true,
-                    terms: Default::default(),
+                    terms: ReadTerms { follower: Some((2, 1)), ..Default::default() },
                     asked: saying.named.iter().map(asked).collect(),
                     forgotten: forgotten.collect(),
                 },
