@@ -28,6 +28,11 @@ use super::queue::{AnswerQueue, Next, RequestInfo};
 use super::{Answered, Shared};
 use crate::frame::{Frame, FrameError, FrameReader};
 
+/// The bytes that a connection may receive or send in one poll of its task.
+const TURN_BYTES: u64 = 2 << 20;
+/// Tokio gives each poll a budget of 128 units.
+const BUDGET_UNIT_BYTES: u64 = TURN_BYTES / 128;
+
 /// How a connection ended.
 #[derive(Debug)]
 enum End {
@@ -171,9 +176,19 @@ async fn read_requests(
                 return None;
             }
         };
+        let bytes = frame.payload.len() as u64;
         if !dispatch::handle(shared, &mut session, frame, queue).await {
             return None;
         }
+        share_thread(bytes).await;
+    }
+}
+
+/// Lets other tasks run after about 128 requests or 2 MiB without a wait. Otherwise a peer that keeps its socket busy
+/// would hold the thread, and no other socket might be watched.
+async fn share_thread(bytes: u64) {
+    for _ in 0..=bytes.min(TURN_BYTES) / BUDGET_UNIT_BYTES {
+        tokio::task::coop::consume_budget().await;
     }
 }
 
@@ -211,6 +226,7 @@ async fn write_batch(shared: &Shared, write: &mut WriteHalf, batch: &mut Batch) 
         write.write_chunks(&mut piece).await?;
         shared.touch();
         shared.server.traffic.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
+        share_thread(bytes).await;
     }
     Ok(())
 }

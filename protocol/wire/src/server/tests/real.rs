@@ -11,7 +11,7 @@ use host::OpenMode;
 use protocol::{Chunk, Records, Region};
 use tokio::runtime::Runtime;
 
-use crate::testing::{Desk, fetch_request, metadata_request, serve};
+use crate::testing::{Desk, fetch_request, metadata_request, produce_request, serve};
 use crate::{Server, ServerConfig, ServerHandle};
 
 /// Runs a test beside a server on a free port of 127.0.0.1.
@@ -59,6 +59,36 @@ fn pipelined_requests_are_answered_in_order_over_tcp() {
         }
         sending.join().unwrap();
     });
+}
+
+#[test]
+fn producers_that_keep_their_sockets_full_take_turns_on_one_thread() {
+    const REQUESTS: i32 = 1000;
+    for acks in [0, 1] {
+        // The server runs only within `block_on`, so it finds all requests in the sockets.
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let (desk, server) = runtime.block_on(async {
+            let desk = Desk::new(&host::real::host());
+            let bound =
+                Server::bind(&desk.host, ServerConfig::new("PLAINTEXT", "127.0.0.1:0")).await.unwrap();
+            (Arc::clone(&desk), serve(&desk, bound))
+        });
+        let _streams = [0, REQUESTS].map(|first| {
+            let all: Vec<u8> = (first..first + REQUESTS).flat_map(|id| produce_request(id, acks)).collect();
+            let mut stream = connect(&server);
+            stream.write_all(&all).unwrap();
+            stream
+        });
+        let all_seen = async {
+            while desk.seen_ids().len() < 2 * REQUESTS as usize {
+                desk.host.clock().sleep(Duration::from_millis(5)).await;
+            }
+        };
+        runtime.block_on(desk.host.clock().timeout(Duration::from_secs(20), all_seen)).unwrap();
+        let longest_turn =
+            desk.seen_ids().chunk_by(|a, b| a / REQUESTS == b / REQUESTS).map(<[_]>::len).max();
+        assert!(longest_turn <= Some(400), "acks={acks}: {longest_turn:?} requests in one turn");
+    }
 }
 
 #[test]
