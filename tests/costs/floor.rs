@@ -58,7 +58,7 @@ pub fn start(work: Work, mut followers: Vec<TcpStream>) -> (u16, JoinHandle<f64>
                 position += FETCH_BYTES as usize;
                 continue;
             }
-            std::hint::black_box(crc32c::crc32c(&buffer[..length]));
+            std::hint::black_box(crc_fast::crc32_iscsi(&buffer[..length]));
             file.write_all_at(&buffer[..length], position as u64).unwrap();
             followers.iter().for_each(|follower| send_file(follower, &file, position, length));
             followers.iter_mut().for_each(|follower| assert!(receive(follower, &mut buffer).is_some()));

@@ -9,8 +9,10 @@ use crate::ids::{LeaderEpoch, Offset};
 
 /// Computes the CRC32C of a batch with this header and payload. Ignores `header.crc`.
 pub fn crc_of(header: &BatchHeader, payload: &[u8]) -> u32 {
-    let head = header.to_bytes();
-    crc32c::crc32c_append(crc32c::crc32c(&head[ATTRIBUTES_AT..]), payload)
+    let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
+    digest.update(&header.to_bytes()[ATTRIBUTES_AT..]);
+    digest.update(payload);
+    digest.finalize() as u32
 }
 
 /// Sets the base offset of the batch at the start of `batch`.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::batch::{
     AppendError, AppendRules, Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, Compression,
-    HEADER_BYTES, RecordFault, RecordHeader, TimestampType, batches, check_record_sizes, compress,
+    HEADER_BYTES, RecordFault, RecordHeader, TimestampType, batches, check_record_sizes, compress, crc_of,
     decompress, validate_for_append,
 };
 use protocol::ids::{Offset, ProducerId};
@@ -239,5 +239,17 @@ fn the_decompressed_size_limit_applies_to_each_record_of_a_compressed_batch() {
                 expected.map(AppendError::Malformed)
             );
         }
+    }
+}
+
+/// The implementation changes its method with the length and the alignment.
+#[test]
+fn the_checksum_equals_that_of_another_library() {
+    let header = plain(7).header;
+    let of_header = crc32c::crc32c(&header.to_bytes()[21..]);
+    let bytes: Vec<u8> = (0..200_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
+    for length in (0..3000).chain([16_383, 65_536, 131_073]) {
+        let payload = &bytes[length % 67..][..length];
+        assert_eq!(crc_of(&header, payload), crc32c::crc32c_append(of_header, payload), "{length}");
     }
 }
