@@ -1,4 +1,6 @@
 //! What a feature adds to the CPU time of a produce request. The nodes take turns, so noise affects them alike.
+//!
+//! Two identical nodes differ by about 3 %. Quotas add less than that, so their node is compared with itself.
 
 use std::process::{Child, Command, Stdio};
 
@@ -39,6 +41,7 @@ const FEATURES: [(Feature, &str); 8] = [
 
 /// A node with one feature, and a step for each kind of work.
 struct Setup {
+    feature: Feature,
     node: Node,
     steps: [Box<dyn FnMut()>; 2],
     members: Vec<Child>,
@@ -58,11 +61,12 @@ fn what_features_add() {
     let mut setups = FEATURES.map(|(feature, _)| Setup::start(feature));
     let mut cells = FEATURES.map(|(_, name)| name.to_owned());
     for (kind, (_, steps)) in WORK.into_iter().enumerate() {
-        let mut round = |_| setups.each_mut().map(|setup| setup.measure(kind, scaled(steps)));
+        let mut round = |number| setups.each_mut().map(|setup| setup.round(number, kind, scaled(steps)));
         let rounds: Vec<_> = (0..scaled(ROUNDS)).map(&mut round).collect();
         for (at, cell) in cells.iter_mut().enumerate() {
-            let us = median(rounds.iter().map(|round| round[at]).collect());
-            let ratio = median(rounds.iter().map(|round| round[at] / round[0]).collect());
+            let us = median(rounds.iter().map(|round| round[at].0).collect());
+            let ratio =
+                median(rounds.iter().map(|round| round[at].0 / round[at].1.unwrap_or(round[0].0)).collect());
             *cell += &format!(" | {us:.1} | {:+.0} %", (ratio - 1.0) * 100.0);
         }
     }
@@ -76,14 +80,11 @@ impl Setup {
             Node::unstarted(1, &settings[..1 + usize::from(feature == Feature::Compaction)]).remove(0);
         let authority = (feature == Feature::Tls).then(|| enable_tls(&mut node));
         node.launch();
-        if let Feature::Quotas(limits) = feature {
-            assert!(node.weir(&[&["quota", "set", "--user-default"], limits].concat()).status.success());
-        }
         let address = Address(node.port, authority.as_deref());
         let configs = if feature == Feature::Compaction { &COMPACTED[..] } else { &[] };
         let steps = WORK.map(|(work, _)| work.prepare(address, configs));
         create_topic(address, "other", (1, 1), &[]);
-        let mut setup = Setup { node, steps, members: Vec::new() };
+        let mut setup = Setup { feature, node, steps, members: Vec::new() };
         match feature {
             Feature::Groups => setup.join_groups(&["other".to_owned()]),
             Feature::ReadingGroups => setup.join_groups(&WORK.map(|(work, _)| format!("{work:?}"))),
@@ -106,6 +107,25 @@ impl Setup {
             stable() == groups
         };
         assert!((0..300).any(is_stable), "the groups do not become stable");
+    }
+
+    /// The CPU time of a step with the feature, and without it if it can be turned off.
+    fn round(&mut self, number: usize, kind: usize, steps: usize) -> (f64, Option<f64>) {
+        let Feature::Quotas(limits) = self.feature else { return (self.measure(kind, steps), None) };
+        let names: Vec<&str> = limits.iter().map(|limit| limit.split_once('=').unwrap().0).collect();
+        let mut measure_after = |command: &str, arguments: &[&str]| {
+            let output = self.node.weir(&[&["quota", command, "--user-default"], arguments].concat());
+            assert!(output.status.success(), "{output:?}");
+            // The broker applies the change a moment after the controller.
+            std::thread::sleep(std::time::Duration::from_millis(30));
+            self.measure(kind, steps)
+        };
+        if number.is_multiple_of(2) {
+            (measure_after("set", limits), Some(measure_after("delete", &names)))
+        } else {
+            let without = measure_after("delete", &names);
+            (measure_after("set", limits), Some(without))
+        }
     }
 
     /// The CPU time of a step, including the work that it causes later.

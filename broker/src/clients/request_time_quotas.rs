@@ -19,14 +19,11 @@ pub(crate) struct RequestTimeQuotas {
 
 impl wire::RequestTimeQuotas for RequestTimeQuotas {
     fn is_limited(&self, context: &Context) -> bool {
-        self.metadata.has_client_quotas()
-            && !context.peer().is_follower()
-            && self.quotas.is_limited(
-                &self.metadata.current().client_quotas,
-                context,
-                self.clock.now(),
-                Rate::RequestPercentage,
-            )
+        if !self.metadata.has_request_time_quotas() || context.peer().is_follower() {
+            return false;
+        }
+        let (quotas, now) = (&self.metadata.current().client_quotas, self.clock.now());
+        self.quotas.limit(quotas, context, now, Rate::RequestPercentage).is_some()
     }
 
     fn charge(&self, context: &Context, taken: Duration) -> Duration {

@@ -7,11 +7,13 @@
 //! **Invariant:** images only get newer. A request reads one image from start to end.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use host::{Clock, Instant};
 use metadata::acls::Authorizer;
 use metadata::{Acls, Configs, DelegationTokens, Image, ScramCredentials, Topic};
 use protocol::bounds;
+use security::Rate;
 use tokio::sync::watch;
 
 use crate::cluster::deleted_topics::DeletedTopics;
@@ -21,6 +23,8 @@ pub struct MetadataCache {
     published: watch::Sender<Arc<Image>>,
     /// The newest image that was applied to the replicas.
     applied: watch::Sender<Arc<Image>>,
+    /// Every request reads this, so it must not need the lock of the image.
+    has_request_time_quotas: AtomicBool,
     deleted_topics: DeletedTopics,
     authorizer: Arc<Authorizer>,
 }
@@ -31,6 +35,7 @@ impl Default for MetadataCache {
         MetadataCache {
             published: watch::Sender::new(Arc::clone(&nothing)),
             applied: watch::Sender::new(nothing),
+            has_request_time_quotas: AtomicBool::new(false),
             deleted_topics: DeletedTopics::default(),
             authorizer: Arc::default(),
         }
@@ -61,9 +66,9 @@ impl MetadataCache {
         Arc::clone(&self.applied.borrow())
     }
 
-    /// Whether any client has a quota. Called for every request.
-    pub(crate) fn has_client_quotas(&self) -> bool {
-        !self.published.borrow().client_quotas.is_empty()
+    /// Whether any client has a `request_percentage` quota.
+    pub(crate) fn has_request_time_quotas(&self) -> bool {
+        self.has_request_time_quotas.load(Ordering::Relaxed)
     }
 
     /// Publishes an image. `deleted` lists the topics that were removed since the previous one.
@@ -71,6 +76,8 @@ impl MetadataCache {
         assert!(image.end_offset >= self.current().end_offset, "metadata only gets newer");
         // Do this first, so that a topic is always either in the image or among the deleted topics.
         self.deleted_topics.add(deleted);
+        let limits_time = image.client_quotas.has_key(Rate::RequestPercentage.key());
+        self.has_request_time_quotas.store(limits_time, Ordering::Relaxed);
         self.published.send_replace(image);
     }
 

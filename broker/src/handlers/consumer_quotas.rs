@@ -12,6 +12,7 @@ use crate::broker::Broker;
 /// The bytes per second that the strictest quota of the consumer or its topics allows. A response holds no more than
 /// that, so that one response does not throttle the consumer for long.
 pub(super) fn bytes_max<'a>(
+    broker: &Broker,
     cx: &Context,
     image: &Image,
     topics: impl Iterator<Item = &'a Str>,
@@ -20,7 +21,7 @@ pub(super) fn bytes_max<'a>(
     if limits.is_empty() {
         return None;
     }
-    let of_client = ClientQuotas::limit(limits, cx, Rate::ConsumerBytes);
+    let of_client = broker.client_quotas.limit(limits, cx, broker.host.clock().now(), Rate::ConsumerBytes);
     let of_topics = topics.filter_map(|topic| ClientQuotas::topic_limit(limits, topic, Rate::ConsumerBytes));
     of_client.into_iter().chain(of_topics).map(|rate| rate as u64).min()
 }

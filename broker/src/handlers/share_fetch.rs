@@ -147,7 +147,8 @@ fn resolve(share: &mut ShareRequest, request: &ShareFetchRequest) -> Partitions 
 
 fn budget(share: &ShareRequest, request: &ShareFetchRequest, sources: &[Source]) -> Budget {
     let topics = sources.iter().map(|source| &source.queue.partition.topic);
-    let quota = consumer_quotas::bytes_max(&share.cx, &share.image, topics).unwrap_or(u64::MAX);
+    let quota =
+        consumer_quotas::bytes_max(&share.broker, &share.cx, &share.image, topics).unwrap_or(u64::MAX);
     let bytes_max = (request.max_bytes.max(0) as u64).min(share.broker.config.fetch_bytes_max).min(quota);
     Budget { bytes_min: (request.min_bytes.max(0) as u64).min(bytes_max), bytes_max }
 }

@@ -43,6 +43,8 @@ pub struct ClientQuotas {
     entities: BTreeMap<Entity, Limits>,
     /// For each key, the number of entities of each `form` that set it. Look-ups skip the forms that none has.
     keys: BTreeMap<Str, [usize; FORMS]>,
+    /// The number of entities that are topics. Usually there is none, and requests then need no look-up.
+    topics: usize,
 }
 
 /// How a quota matches one entity type: by name, as the default, or without that type.
@@ -104,9 +106,14 @@ impl ClientQuotas {
         self.exact(&[(IP, Some(Some(ip)))], key).or_else(|| self.exact(&[(IP, Some(None))], key))
     }
 
+    /// Whether some entity has the limit `key`.
+    pub fn has_key(&self, key: &str) -> bool {
+        self.keys.contains_key(key)
+    }
+
     /// Whether some topic has the limit `key`.
     pub fn limits_topics(&self, key: &str) -> bool {
-        self.keys.get(key).is_some_and(|forms| forms[form(None, None)] > 0)
+        self.topics > 0 && self.keys.get(key).is_some_and(|forms| forms[form(None, None)] > 0)
     }
 
     /// A topic's limit `key` for all clients together: its own value, or else the default for topics.
@@ -128,7 +135,11 @@ impl ClientQuotas {
     pub(crate) fn apply(&mut self, record: &ClientQuotaRecord) {
         let part = |e: &EntityData| (e.entity_type.detached(), e.entity_name.as_ref().map(Str::detached));
         let entity: Entity = record.entity.iter().map(part).collect();
-        let limits = self.entities.entry(entity.clone()).or_default();
+        let is_topic = usize::from(entity.contains_key(TOPIC));
+        let limits = self.entities.entry(entity.clone()).or_insert_with(|| {
+            self.topics += is_topic;
+            Limits::new()
+        });
         let former = match record.remove {
             true => limits.remove(record.key.as_str()),
             false => limits.insert(record.key.detached(), record.value),
@@ -143,6 +154,7 @@ impl ClientQuotas {
         }
         if is_empty {
             self.entities.remove(&entity);
+            self.topics -= is_topic;
         }
     }
 

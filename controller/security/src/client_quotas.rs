@@ -52,7 +52,7 @@ pub enum Rate {
 
 impl Rate {
     /// Kafka's name of the quota.
-    fn key(self) -> &'static str {
+    pub fn key(self) -> &'static str {
         match self {
             Rate::ProducerBytes => "producer_byte_rate",
             Rate::ConsumerBytes => "consumer_byte_rate",
@@ -104,10 +104,10 @@ impl Account {
 struct Balance {
     /// The payer is throttled while this is negative.
     amount: f64,
-    /// The time of the last use, relative to the host's start.
-    at: Duration,
+    /// The time of the last use, in seconds since the host's start.
+    at_s: f64,
     /// When the balance reaches its maximum. A missing account also counts as full.
-    full_at: Duration,
+    full_at_s: f64,
 }
 
 /// None until the first use.
@@ -116,8 +116,11 @@ type SharedBalance = Arc<Mutex<Option<Balance>>>;
 /// An account with its limit per second and its balance.
 #[derive(Debug)]
 struct OpenAccount {
-    account: Account,
     limit: f64,
+    /// The burst allowance, as seconds of the rate.
+    saved_max_s: f64,
+    /// The name of the account, if the quota is cluster-wide.
+    cluster_name: Option<Str>,
     balance: SharedBalance,
 }
 
@@ -140,10 +143,11 @@ struct Balances {
 impl Balances {
     /// Removes full accounts that no connection has open, above a threshold. The threshold grows with the remaining
     /// accounts, so this runs rarely.
-    fn clean(&mut self, now: Duration) {
+    fn clean(&mut self, now_s: f64) {
         if self.accounts.len() >= self.clean_from {
             self.accounts.retain(|_, balance| {
-                Arc::strong_count(balance) > 1 || lock(balance).is_some_and(|balance| balance.full_at > now)
+                Arc::strong_count(balance) > 1
+                    || lock(balance).is_some_and(|balance| balance.full_at_s > now_s)
             });
             self.clean_from = (self.accounts.len() * 2).max(ACCOUNTS_CLEANED_FROM);
         }
@@ -178,9 +182,12 @@ impl ClientQuotas {
     }
 
     /// A client's limit per second. None means unlimited.
-    pub fn limit(quotas: &Quotas, cx: &Context, rate: Rate) -> Option<f64> {
-        let limits = rate.keys().filter_map(|key| quotas.limit(&cx.principal.name, client_id(cx), key));
-        limits.reduce(f64::min)
+    pub fn limit(&self, quotas: &Arc<Quotas>, cx: &Context, now: Instant, rate: Rate) -> Option<f64> {
+        let mut known = of_connection(cx);
+        self.accounts(&mut known, quotas, client(cx), now, rate)
+            .iter()
+            .map(|open| open.limit)
+            .reduce(f64::min)
     }
 
     /// A topic's produce or fetch limit per second, for all clients together. None means unlimited.
@@ -188,14 +195,9 @@ impl ClientQuotas {
         rate.keys().filter_map(|key| quotas.topic_limit(topic, key)).reduce(f64::min)
     }
 
-    /// Whether a quota applies to a client.
-    pub fn is_limited(&self, quotas: &Arc<Quotas>, cx: &Context, now: Instant, rate: Rate) -> bool {
-        !self.accounts(&mut of_connection(cx), quotas, client(cx), now, rate).is_empty()
-    }
-
     /// A client's remaining allowance. Negative if it is already throttled; None if it has no quota.
     pub fn left(&self, quotas: &Arc<Quotas>, cx: &Context, now: Instant, rate: Rate) -> Option<f64> {
-        let left = |open: &OpenAccount| self.spend(open, countable(open.limit), now, 0.0);
+        let left = |open: &OpenAccount| open.spend(countable(open.limit), now, 0.0);
         self.accounts(&mut of_connection(cx), quotas, client(cx), now, rate).iter().map(left).reduce(f64::min)
     }
 
@@ -279,9 +281,12 @@ impl ClientQuotas {
 
     fn open(&self, account: Account, limit: f64, now: Instant) -> OpenAccount {
         let mut balances = lock(&self.balances);
-        balances.clean(now.since_start());
-        let balance = Arc::clone(balances.accounts.entry(account.clone()).or_default());
-        OpenAccount { account, limit, balance }
+        balances.clean(now.since_start().as_secs_f64());
+        let cluster_name = account.key.starts_with("cluster_").then(|| account.name());
+        let is_kafkas = matches!(account.payer, Payer::Client(..)) && cluster_name.is_none();
+        let saved_max = if is_kafkas { self.saved_max } else { SAVED_OF_OWN_QUOTAS_MAX };
+        let balance = Arc::clone(balances.accounts.entry(account).or_default());
+        OpenAccount { limit, saved_max_s: saved_max.as_secs_f64(), cluster_name, balance }
     }
 
     /// Charges several accounts and returns the longest throttle time.
@@ -291,31 +296,32 @@ impl ClientQuotas {
 
     /// Charges an account and returns the throttle time.
     fn pay(&self, open: &OpenAccount, now: Instant, amount: f64) -> Duration {
-        let (account, limit) = (&open.account, open.limit);
-        let shared = account.key.starts_with("cluster_").then(|| account.name());
-        let rate = shared.as_ref().map_or(limit, |name| self.shares.rate(name, limit, amount));
-        let rate = countable(rate);
-        let owed = -self.spend(open, rate, now, amount);
-        let wait = Duration::from_secs_f64((owed / rate).clamp(0.0, WAIT_MAX.as_secs_f64()));
+        let shared = open.cluster_name.as_ref();
+        let rate = countable(shared.map_or(open.limit, |name| self.shares.rate(name, open.limit, amount)));
+        let owed = -open.spend(rate, now, amount);
+        if owed <= 0.0 {
+            return Duration::ZERO;
+        }
+        let wait = Duration::from_secs_f64((owed / rate).min(WAIT_MAX.as_secs_f64()));
         if let Some(name) = shared.filter(|_| !wait.is_zero()) {
-            self.shares.lacks(&name);
+            self.shares.lacks(name);
         }
         wait
     }
+}
 
-    /// Charges an account that refills at `rate`. Returns the balance, which may be negative.
-    fn spend(&self, open: &OpenAccount, rate: f64, now: Instant, amount: f64) -> f64 {
-        let account = &open.account;
-        let is_kafkas = matches!(account.payer, Payer::Client(..)) && !account.key.starts_with("cluster_");
-        let saved_max = if is_kafkas { self.saved_max } else { SAVED_OF_OWN_QUOTAS_MAX };
-        let (now, full) = (now.since_start(), rate * saved_max.as_secs_f64());
-        let mut balance = lock(&open.balance);
-        let balance = balance.get_or_insert(Balance { amount: full, at: now, full_at: now });
-        let earned = rate * now.saturating_sub(balance.at).as_secs_f64();
-        balance.amount = (balance.amount + earned).min(full) - amount;
+impl OpenAccount {
+    /// Charges the account, which refills at `rate`. Returns the balance, which may be negative.
+    fn spend(&self, rate: f64, now: Instant, amount: f64) -> f64 {
+        let (now_s, full) = (now.since_start().as_secs_f64(), rate * self.saved_max_s);
+        let mut balance = lock(&self.balance);
+        let balance = balance.get_or_insert(Balance { amount: full, at_s: now_s, full_at_s: now_s });
+        // Another thread may have read the clock later and charged first.
+        let now_s = now_s.max(balance.at_s);
+        balance.amount = (balance.amount + rate * (now_s - balance.at_s)).min(full) - amount;
         balance.amount = balance.amount.max(-rate * WAIT_MAX.as_secs_f64());
-        balance.at = now;
-        balance.full_at = now + Duration::from_secs_f64((full - balance.amount) / rate);
+        balance.at_s = now_s;
+        balance.full_at_s = now_s + (full - balance.amount) / rate;
         balance.amount
     }
 }
@@ -343,11 +349,7 @@ fn of_connection(cx: &Context) -> MutexGuard<'_, ClientAccounts> {
 
 /// The user and the client id.
 fn client(cx: &Context) -> (&str, &str) {
-    (&cx.principal.name, client_id(cx))
-}
-
-fn client_id(cx: &Context) -> &str {
-    cx.client_id.as_deref().unwrap_or_default()
+    (&cx.principal.name, cx.client_id.as_deref().unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -444,6 +446,17 @@ mod tests {
         };
         assert_eq!(wait(1000.0, 1_010_000.0), 1000);
         assert_eq!((wait(1e6, 0.0), wait(1000.0, 0.0)), (1, 1000), "what is owed stays, and is paid faster");
+    }
+
+    #[test]
+    fn charges_that_arrive_out_of_order_earn_no_time_twice() {
+        let image = Image::default().with(&[quota(&[(USER, Some("a"))], 1000.0)]);
+        let quotas = ClientQuotas::default();
+        let wait = |seconds, amount| {
+            let now = Instant::from_start(Duration::from_secs(seconds));
+            quotas.wait(&image.client_quotas, ("a", ""), now, Rate::ProducerBytes, amount).as_secs()
+        };
+        assert_eq!([wait(101, 15_000.0), wait(100, 0.0), wait(101, 0.0)], [5, 5, 5]);
     }
 
     #[test]

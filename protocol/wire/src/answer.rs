@@ -67,6 +67,12 @@ pub enum Answer {
     Close(String),
 }
 
+impl Answer {
+    pub(crate) fn unencodable(error: EncodeError) -> Answer {
+        Answer::Close(format!("the response cannot be encoded: {error}"))
+    }
+}
+
 /// A whole frame: length, header, body.
 #[derive(Debug, Default)]
 pub struct Encoded {

@@ -2,14 +2,10 @@
 //!
 //! Time that a handler spends waiting does not count.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use host::Clock;
-use protocol::Message;
+use host::Instant;
 
-use crate::BoxFuture;
-use crate::answer::Reply;
 use crate::context::Context;
 
 /// The CPU time quotas of clients. No method may block.
@@ -23,57 +19,34 @@ pub trait RequestTimeQuotas: Send + Sync {
 
 /// Measures one request.
 pub(crate) struct Meter {
-    quotas: Arc<dyn RequestTimeQuotas>,
     context: Context,
-    clock: Clock,
+    started: Instant,
     taken: Duration,
 }
 
 impl Meter {
     /// Returns None if no quota applies.
     pub(crate) fn of(context: &Context) -> Option<Meter> {
-        let quotas = context.shared.request_time_quotas()?;
-        let clock = context.shared.clock().clone();
-        let is_limited = quotas.is_limited(context);
+        let is_limited = context.shared.request_time_quotas()?.is_limited(context);
         is_limited.then(|| Meter {
-            quotas: Arc::clone(quotas),
             context: context.clone(),
-            clock,
+            started: Instant::default(),
             taken: Duration::ZERO,
         })
     }
 
-    /// Runs a handler and sets the throttle time in its response.
-    pub(crate) fn run<T: Message>(
-        mut self,
-        handler: BoxFuture<'static, Reply<T>>,
-    ) -> BoxFuture<'static, Reply<T>> {
-        Box::pin(async move {
-            match self.measured(handler).await {
-                // Also measures the deferred part, because a delayed fetch reads its records there.
-                Reply::Later(later) => Reply::Later(self.run(later)),
-                Reply::Now(mut message) => {
-                    let wait = self.quotas.charge(&self.context, self.taken);
-                    if let Some(told) = message.throttle_time_ms() {
-                        *told = (*told).max(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX));
-                    }
-                    Reply::Now(message)
-                }
-                unanswered => {
-                    self.quotas.charge(&self.context, self.taken);
-                    unanswered
-                }
-            }
-        })
+    /// Call it before each poll of the handler, and `stop` after it.
+    pub(crate) fn start(&mut self) {
+        self.started = self.context.shared.clock().now();
     }
 
-    async fn measured<T>(&mut self, mut future: BoxFuture<'static, T>) -> T {
-        std::future::poll_fn(|cx| {
-            let begun = self.clock.now();
-            let polled = future.as_mut().poll(cx);
-            self.taken += self.clock.now() - begun;
-            polled
-        })
-        .await
+    pub(crate) fn stop(&mut self) {
+        self.taken += self.context.shared.clock().now() - self.started;
+    }
+
+    /// Charges the measured time. Returns the throttle time in milliseconds.
+    pub(crate) fn charge(&self) -> i32 {
+        let Some(quotas) = self.context.shared.request_time_quotas() else { return 0 };
+        i32::try_from(quotas.charge(&self.context, self.taken).as_millis()).unwrap_or(i32::MAX)
     }
 }

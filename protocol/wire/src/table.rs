@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{self, Poll};
 
 use futures_util::FutureExt;
 use protocol::messages::{
@@ -44,14 +46,9 @@ impl<S: Send + Sync + 'static> Api<S> {
             let handler = Arc::clone(&handler);
             Box::new(move |context, mut body| {
                 let request = R::decode(&mut body, context.version)?;
-                let (to, state) = (addressed(&context), Arc::clone(&state));
-                if let Some(meter) = Meter::of(&context) {
-                    let reply = meter.run(Box::pin(handler(state, context, request)));
-                    return Ok(Box::pin(reply.map(move |reply| typed_answer(to, reply))));
-                }
-                let reply = handler(state, context, request);
-                // An async block would store the future of the handler twice.
-                Ok(Box::pin(reply.map(move |reply| typed_answer(to, reply))))
+                let (to, meter) = (addressed(&context), Meter::of(&context));
+                let handler = handler(Arc::clone(&state), context, request);
+                Ok(Box::pin(Answering { handler, to, meter }))
             })
         })
     }
@@ -119,16 +116,50 @@ fn addressed(context: &Context) -> Addressed {
     Addressed { key: context.key, version: context.version, correlation_id: context.correlation_id }
 }
 
-fn typed_answer<T: Message>(to: Addressed, reply: Reply<T>) -> Answer {
+pin_project_lite::pin_project! {
+    /// Runs a handler, measures it if a quota applies, and encodes its reply. An async block would store the future of
+    /// the handler twice.
+    struct Answering<F> {
+        #[pin]
+        handler: F,
+        to: Addressed,
+        meter: Option<Meter>,
+    }
+}
+
+impl<T: Message, F: Future<Output = Reply<T>>> Future for Answering<F> {
+    type Output = Answer;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Answer> {
+        let this = self.project();
+        this.meter.iter_mut().for_each(Meter::start);
+        let polled = this.handler.poll(cx);
+        this.meter.iter_mut().for_each(Meter::stop);
+        polled.map(|reply| typed_answer(*this.to, reply, this.meter))
+    }
+}
+
+fn typed_answer<T: Message>(to: Addressed, reply: Reply<T>, meter: &mut Option<Meter>) -> Answer {
+    let charge = || meter.as_ref().map_or(0, Meter::charge);
     match reply {
-        Reply::Now(message) => match to.message(&message) {
-            Ok(encoded) => Answer::Now(encoded),
-            // The handler set a field that this version lacks. That is a bug, but it affects only this response.
-            Err(error) => Answer::Close(format!("the response cannot be encoded: {error}")),
-        },
-        Reply::Later(later) => Answer::Later(Box::pin(async move { typed_answer(to, later.await) })),
-        Reply::Nothing => Answer::Nothing,
-        Reply::Close(reason) => Answer::Close(reason.to_owned()),
+        Reply::Now(mut message) => {
+            let wait_ms = charge();
+            if let Some(told_ms) = message.throttle_time_ms().filter(|_| wait_ms > 0) {
+                *told_ms = wait_ms.max(*told_ms);
+            }
+            // If encoding fails, the handler set a field that this version lacks. That bug affects only this response.
+            to.message(&message).map_or_else(Answer::unencodable, Answer::Now)
+        }
+        // The deferred part is measured too, because a delayed fetch reads its records there.
+        Reply::Later(handler) => Answer::Later(Box::pin(Answering { handler, to, meter: meter.take() })),
+        Reply::Nothing => {
+            charge();
+            Answer::Nothing
+        }
+        Reply::Close(reason) => {
+            charge();
+            Answer::Close(reason.to_owned())
+        }
     }
 }
 

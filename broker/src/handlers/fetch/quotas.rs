@@ -17,7 +17,7 @@ impl Fetch {
             return None;
         }
         let topics = entries.iter().filter_map(|entry| Some(&entry.partition.as_ref().ok()?.topic));
-        consumer_quotas::bytes_max(&self.cx, &self.image, topics)
+        consumer_quotas::bytes_max(&self.broker, &self.cx, &self.image, topics)
     }
 
     /// Whether `quota_bytes` depends on this partition, so that every fetch must list it.
