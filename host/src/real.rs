@@ -11,6 +11,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rustix::time::ClockId;
+
 use crate::clock::ClockSource;
 use crate::spawn::{Ends, Panic, Spawner, Stop, message};
 use crate::{Clock, Entropy, Host, Inner, Instant, Net};
@@ -56,7 +58,7 @@ fn host_that(on_panic: OnPanic) -> Host {
     let hash_seed = entropy.u64();
     Host {
         inner: Arc::new(Inner {
-            clock: Clock::new(Arc::new(RealClock { start: tokio::time::Instant::now() })),
+            clock: Clock::new(Arc::new(RealClock::new())),
             net: Net::new(Arc::new(net::RealNet::default())),
             entropy,
             spawner: Box::new(Tokio { runtime: tokio::runtime::Handle::current(), on_panic }),
@@ -98,7 +100,24 @@ pub fn exit_at_once(code: i32) -> ! {
 }
 
 struct RealClock {
-    start: tokio::time::Instant,
+    /// The monotonic clock at the start.
+    start: Duration,
+    /// The same for timers. It is read second, so that no timer fires before its deadline.
+    timer_start: tokio::time::Instant,
+}
+
+impl RealClock {
+    fn new() -> RealClock {
+        let start = read_clock(ClockId::Monotonic);
+        RealClock { start, timer_start: tokio::time::Instant::now() }
+    }
+}
+
+/// A request reads clocks about ten times, and this takes a third of the instructions of `std::time::Instant`. It
+/// bypasses libc, so libfaketime could not shift a wall clock that is read this way.
+fn read_clock(id: ClockId) -> Duration {
+    let time = rustix::time::clock_gettime(id);
+    Duration::new(time.tv_sec.max(0).cast_unsigned(), u32::try_from(time.tv_nsec).unwrap_or(0))
 }
 
 impl ClockSource for RealClock {
@@ -108,18 +127,17 @@ impl ClockSource for RealClock {
     }
 
     fn now(&self) -> Instant {
-        Instant::from_start(self.start.elapsed())
+        Instant::from_start(read_clock(ClockId::Monotonic).saturating_sub(self.start))
     }
 
     #[cfg(target_os = "linux")]
     fn uptime(&self) -> Duration {
-        let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-        Duration::new(time.tv_sec.max(0).cast_unsigned(), u32::try_from(time.tv_nsec).unwrap_or(0))
+        read_clock(ClockId::Boottime)
     }
 
     #[cfg(not(target_os = "linux"))]
     fn uptime(&self) -> Duration {
-        self.start.elapsed()
+        self.now().since_start()
     }
 
     fn boot(&self) -> String {
@@ -131,7 +149,7 @@ impl ClockSource for RealClock {
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         // Cap the deadline, so that tokio's time arithmetic cannot overflow.
         let never = Duration::from_secs(u64::from(u32::MAX));
-        Box::pin(tokio::time::sleep_until(self.start + deadline.since_start().min(never)))
+        Box::pin(tokio::time::sleep_until(self.timer_start + deadline.since_start().min(never)))
     }
 }
 

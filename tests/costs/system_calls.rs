@@ -13,8 +13,8 @@ use crate::work::Work;
 
 const STEPS: usize = 1000;
 /// The calls on sockets and files. Their number does not depend on timing, unlike that of waits and wake-ups.
-const IO_CALLS: [&str; 8] =
-    ["recvfrom", "sendmsg", "sendfile", "ioctl", "pread64", "preadv2", "pwrite64", "pwritev"];
+const IO_CALLS: [&str; 9] =
+    ["recvfrom", "sendto", "sendmsg", "sendfile", "ioctl", "pread64", "preadv2", "pwrite64", "pwritev"];
 /// The successful I/O calls of a step on all nodes. The fraction allows for indexes and for work after the start.
 const LIMITS: [(Work, f64); 3] =
     [(Work::ProduceSmall, 3.4), (Work::Deliver, 6.4), (Work::ReplicateSmall, 15.4)];

@@ -74,6 +74,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
         _ => Vec::new().into_iter(),
     };
     let mut response = ProduceResponse::default();
+    response.responses.reserve_exact(request.topic_data.len());
     let mut waiting = Vec::new();
     for topic in request.topic_data.iter().filter(|topic| !topic.partition_data.is_empty()) {
         let at = response.responses.len();

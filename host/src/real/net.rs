@@ -285,7 +285,8 @@ impl RealWrite {
 
     pub(crate) async fn write_chunks(&mut self, chunks: &mut VecDeque<Chunk>) -> io::Result<()> {
         if let RealWriteKind::Tls(tls) = &mut self.kind {
-            return tls.write_chunks(chunks, &self.buffers).await;
+            // These boxes keep the future of a small response within the sizes that malloc caches.
+            return Box::pin(tls.write_chunks(chunks, &self.buffers)).await;
         }
         loop {
             region::copy_small(chunks, SLICES_MAX);
@@ -293,7 +294,7 @@ impl RealWrite {
             match front {
                 chunk if chunk.is_empty() => drop(chunks.pop_front()),
                 Chunk::Bytes(_) => write_bytes(&self.socket, chunks).await?,
-                Chunk::File(region) => region::send(&self.socket, region).await?,
+                Chunk::File(region) => Box::pin(region::send(&self.socket, region)).await?,
             }
         }
     }
@@ -301,21 +302,24 @@ impl RealWrite {
 
 /// Writes the byte chunks at the front of the queue, several per system call.
 async fn write_bytes(tcp: &TcpStream, chunks: &mut VecDeque<Chunk>) -> io::Result<()> {
-    let written = tcp
-        .async_io(Interest::WRITABLE, || {
-            let (slices, count, more) = gather(chunks);
-            // Send a header together with the file region that follows it, instead of in a separate packet.
-            let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
-            loop {
-                let mut nothing = SendAncillaryBuffer::default();
-                match rustix::net::sendmsg(tcp, &slices[..count], &mut nothing, flags) {
-                    Err(Errno::INTR) => {}
-                    result => return Ok(result?),
-                }
-            }
-        })
-        .await?;
+    let send = || loop {
+        match send_front(tcp, chunks) {
+            Err(Errno::INTR) => {}
+            result => return Ok(result?),
+        }
+    };
+    let written = tcp.async_io(Interest::WRITABLE, send).await?;
     advance(chunks, written)
+}
+
+fn send_front(tcp: &TcpStream, chunks: &VecDeque<Chunk>) -> Result<usize, Errno> {
+    if let ([Chunk::Bytes(only)], []) = chunks.as_slices() {
+        return rustix::net::send(tcp, only, SendFlags::NOSIGNAL);
+    }
+    let (slices, count, more) = gather(chunks);
+    // Send a header together with the file region that follows it, instead of in a separate packet.
+    let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
+    rustix::net::sendmsg(tcp, &slices[..count], &mut SendAncillaryBuffer::default(), flags)
 }
 
 /// Returns the byte slices at the front of the queue, their count, and whether more chunks follow.

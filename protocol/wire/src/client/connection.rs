@@ -132,7 +132,7 @@ struct Waiting {
 #[derive(Debug)]
 pub struct Pending {
     answer: oneshot::Receiver<Result<Bytes, CallError>>,
-    closed: CallError,
+    peer: Arc<str>,
 }
 
 impl Future for Pending {
@@ -142,7 +142,10 @@ impl Future for Pending {
         match Pin::new(&mut self.answer).poll(cx) {
             Poll::Ready(Ok(answer)) => Poll::Ready(answer),
             // The task was dropped, because its node has stopped.
-            Poll::Ready(Err(_)) => Poll::Ready(Err(self.closed.clone())),
+            Poll::Ready(Err(_)) => Poll::Ready(Err(CallError::Closed {
+                peer: Arc::clone(&self.peer),
+                reason: "its task ended".into(),
+            })),
             Poll::Pending => Poll::Pending,
         }
     }
@@ -215,7 +218,7 @@ impl Connection {
         let permit = Arc::clone(&self.inner.in_flight).acquire_owned().await.expect("it is never closed");
         let (sender, answer) = oneshot::channel();
         self.enqueue(key, version, body, Some((sender, permit)))?;
-        Ok(Pending { answer, closed: self.inner.state.closed_error("its task ended") })
+        Ok(Pending { answer, peer: Arc::clone(&self.inner.peer) })
     }
 
     /// Queues a request that has no response: Produce with acks=0.
@@ -242,11 +245,17 @@ impl Connection {
         queue.next_correlation_id = correlation_id.wrapping_add(1);
         let header =
             RequestHeader { key, version, correlation_id, client_id: self.inner.options.client_id.clone() };
-        let mut out = Encoder::with_capacity(64);
+        let mut out = Encoder::with_capacity(256);
         out.i32(0); // The length, known at the end.
         header.encode(&mut out)?;
-        let mut chunks = out.into_chunks();
-        chunks.extend(body.chunks);
+        let chunks = match &body.chunks[..] {
+            // This copies a small body, so that the request is a single buffer.
+            [protocol::Chunk::Bytes(only)] => {
+                out.shared(only);
+                out.into_chunks()
+            }
+            _ => out.into_chunks().into_iter().chain(body.chunks).collect(),
+        };
         let waiting =
             waiting.map(|(answer, permit)| Waiting { correlation_id, key, version, answer, _permit: permit });
         let sent = queue.outgoing.send(Outgoing { frame: framed(chunks), waiting });

@@ -263,7 +263,10 @@ fn gather(shared: &Shared, queue: &AnswerQueue, cx: &mut Context<'_>) -> Poll<Ba
                 batch.answers.push(ResponseStats { asked, ready_at, bytes, errors });
                 batch.bytes += bytes;
                 batch.memory_bytes += encoded.memory_bytes;
-                batch.chunks.append(&mut encoded.chunks);
+                match batch.chunks.is_empty() {
+                    true => batch.chunks = encoded.chunks,
+                    false => batch.chunks.append(&mut encoded.chunks),
+                }
             }
             Some(Next::Close(reason)) => batch.end = Some(End::Refused(reason)),
             Some(Next::Drained) => batch.end = Some(End::Drained),
@@ -310,6 +313,9 @@ impl Batch {
     /// The next chunks to write, and their length. Pieces are small, so that each completed one shows the peer is
     /// alive.
     fn next_piece(&mut self) -> Option<(VecDeque<Chunk>, u64)> {
+        if self.bytes <= WRITE_BYTES_MAX as u64 {
+            return (!self.chunks.is_empty()).then(|| (std::mem::take(&mut self.chunks), self.bytes));
+        }
         let mut piece = VecDeque::new();
         let mut bytes = 0;
         while let Some(front) = self.chunks.front_mut() {
