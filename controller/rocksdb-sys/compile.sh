@@ -8,8 +8,8 @@ set -euo pipefail
 out=$1
 cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-${HOME:-$out}/.cache}/weir}
 
-# The sources of a unit have at most this many bytes together: it then takes about 1.5 GB of memory to compile.
-UNIT_BYTES=600000
+# The sources of a unit have at most this many bytes together: it then takes about 2 GB of memory to compile.
+UNIT_BYTES=1000000
 
 # Transactions, backups, other databases on top of RocksDB, and what tests and its own tools use.
 LEFT_OUT='^(test_util|tools)/|^utilities/(agg_merge|backup|blob_db|cassandra|checkpoint|convenience|copy_engine|leveldb_options|memory|option_change_migration|options|persistent_cache|secondary_index|simulator_cache|sorted_run_builder)/|^utilities/transactions/([^s]|lock/)|^utilities/(cache_dump|debug|env_mirror|fault_injection|types_util)|^util/build_version\.cc$'
@@ -21,10 +21,11 @@ library=$cache/rocksdb-$CARGO_PKG_VERSION-$TARGET-$(cksum < "$0" | cut -d' ' -f1
 work=$out/units
 
 # The definitions are those of the published crate on Linux. No flag names a processor, so the binary runs on all.
-# The database holds only megabytes, and -O2 would take a quarter longer to compile.
-FLAGS=(-std=c++20 -O1 -fPIC -ffunction-sections -fdata-sections -w -include cstdint
+# The database holds only megabytes, and its time goes to syncs. -O1 would take a third longer to compile.
+# With -Og, GCC cannot force the inlining that xxHash asks for.
+FLAGS=(-std=c++20 -Og -fPIE -fvisibility=hidden -ffunction-sections -fdata-sections -w -include cstdint
   -I"$rocksdb/rocksdb/include" -I"$rocksdb/rocksdb" -I"$rocksdb" -I"$DEP_LZ4_INCLUDE"
-  -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
+  -DNDEBUG=1 -DXXH_NO_INLINE_HINTS=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
   -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
   -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT)
 
