@@ -5,7 +5,7 @@ SEEDS ?= 5000
 SECONDS_PER_TARGET ?= 60
 PREFIX ?= /usr/local
 
-.PHONY: help run build deps test-deps test verify chart k8s fix settings sim properties transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-groups bench-streams bench-tiered bench-console clean-data
+.PHONY: help run build deps test-deps test verify chart k8s fix settings sim properties transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench hot-functions bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-groups bench-streams bench-tiered bench-console clean-data
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 21
@@ -95,6 +95,9 @@ package: build ## build a tarball, a Debian package and a container image in tar
 
 bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
 	OPTIMIZE_TESTS=true COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC cargo test --release --locked --workspace --test costs -- --test-threads 1
+
+hot-functions: build test-deps ## list the functions that the linker puts together; run it after a large change of the request path
+	cargo test --release --locked --workspace --test costs write_the_hot_functions -- --ignored
 
 bench-mirror: build ## measure the cost of mirroring a topic, beside MirrorMaker 2
 	tests/bench_mirror.sh 1000000

@@ -4,10 +4,12 @@
 //! take seconds, and enforce only the limits that do not depend on timing.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, unreachable_pub)]
 
+mod callgrind;
 mod connection;
 mod cpu;
 mod features;
 mod floor;
+mod hot_functions;
 mod instructions;
 mod latency;
 mod system_calls;
@@ -48,15 +50,12 @@ fn print_table(head: &str, rows: &[String]) {
     std::io::stderr().write_all(format!("\n| {head} |\n|{rule}\n{rows}").as_bytes()).unwrap();
 }
 
-/// Starts a single node with a shell command instead of its binary.
-fn start_with(command: impl FnOnce(&Node) -> String) -> Node {
-    let mut node = Node::unstarted(1, &[]).remove(0);
+/// Makes a node start with a shell command instead of its binary.
+fn wrap_binary(node: &mut Node, command: &str) {
     let script = node.dir.path().join("start");
     // A file that this process writes could still be open in the child of another test, and fail to execute.
     let mut write = Command::new("sh");
     write.args(["-c", "cat > \"$0\" && chmod +x \"$0\""]).arg(&script);
-    runtimes::run(write, format!("#!/bin/sh\nexec {} \"$@\"\n", command(&node)).as_bytes());
+    runtimes::run(write, format!("#!/bin/sh\nexec {command} \"$@\"\n").as_bytes());
     node.binary = script;
-    node.launch();
-    node
 }

@@ -2,10 +2,12 @@
 
 use std::time::Instant;
 
+use tests::process::Node;
+
 use crate::connection::Address;
 use crate::usage::{cpu_us, sleeps};
 use crate::work::{Producer, SMALL, create_topic};
-use crate::{print_table, scaled, start_with};
+use crate::{print_table, scaled, wrap_binary};
 
 const CLIENT_THREADS: usize = 4;
 const PARTITIONS: i32 = 200;
@@ -15,8 +17,10 @@ fn many_threads_and_connections() {
     host::real::raise_open_files();
     let (connections, rounds) = (scaled(5000), scaled(100));
     let rows = [2, 64].map(|threads| {
-        let node =
-            start_with(|node| format!("env TOKIO_WORKER_THREADS={threads} '{}'", node.binary.display()));
+        let mut node = Node::unstarted(1, &[]).remove(0);
+        let command = format!("env TOKIO_WORKER_THREADS={threads} '{}'", node.binary.display());
+        wrap_binary(&mut node, &command);
+        node.launch();
         let (address, pids) = (Address(node.port, None), [node.pid()]);
         create_topic(address, "many", (PARTITIONS, 1), &[]);
         let connect = |number| Producer::new(address, "many", number as i32 % PARTITIONS, SMALL);

@@ -4,6 +4,9 @@ use std::io::Write;
 
 use clap::Parser;
 
+// Makes cargo link the program again when the list changes. See link.sh.
+const _: &str = include_str!("../hot-functions.txt");
+
 fn main() {
     let failure = tools::run(tools::cli::Cli::parse()).err();
     if let Some(failure) = &failure {
