@@ -9,11 +9,11 @@ use crate::{floor, is_full, median, print_table, scaled};
 
 /// The work, its steps in a round, and the largest ratio to the floor that `make bench` accepts.
 const MEASURED: [(Work, usize, f64); 6] = [
-    (Work::ProduceSmall, 20_000, 2.0),
+    (Work::ProduceSmall, 20_000, 1.9),
     (Work::ProduceLarge, 2000, 1.7),
     (Work::Consume, 1000, 2.2),
-    (Work::ReplicateSmall, 5000, 3.6),
-    (Work::ReplicateAmongIdle, 5000, 4.0),
+    (Work::ReplicateSmall, 5000, 3.3),
+    (Work::ReplicateAmongIdle, 5000, 3.6),
     (Work::ReplicateLarge, 700, 2.7),
 ];
 

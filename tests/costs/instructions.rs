@@ -14,7 +14,7 @@ const APPEND: &str = "Log>::append";
 const READ: &str = "Log>::read";
 /// The work, the limit of the whole process that `make bench` accepts, and the parts. The limits are for x86-64.
 const LIMITS: [(Work, f64, &[Part]); 3] = [
-    (Work::ProduceSmall, 28_000.0, &[(VALIDATE, 1500.0), (APPEND, 1500.0)]),
+    (Work::ProduceSmall, 26_000.0, &[(VALIDATE, 1500.0), (APPEND, 1500.0)]),
     (Work::ProduceLarge, 210_000.0, &[(VALIDATE, 100_000.0), (APPEND, 2000.0)]),
     (Work::Deliver, 60_000.0, &[(READ, 250.0)]),
 ];
