@@ -97,7 +97,8 @@ impl ClientQuotas {
     }
 
     /// The limit `key` of a client.
-    pub fn limit(&self, user: &str, client_id: &str, key: &str) -> Option<f64> {
+    #[cfg(test)]
+    pub(crate) fn limit(&self, user: &str, client_id: &str, key: &str) -> Option<f64> {
         self.find(user, client_id, key).map(|quota| quota.limit)
     }
 
