@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-use tests::process::{root, weir_binary};
+use tests::process::{root, runtimes, weir_binary};
 
 use crate::callgrind::{self, Profile, STEPS};
 use crate::connection::Address;
@@ -23,9 +23,9 @@ struct Symbol {
 }
 
 fn inspect_binary(program: &str, options: &[&str]) -> String {
-    let output = Command::new(program).args(options).arg(weir_binary()).output().unwrap();
-    assert!(output.status.success(), "{program} failed");
-    String::from_utf8(output.stdout).unwrap()
+    let mut command = Command::new(program);
+    command.args(options).arg(weir_binary());
+    runtimes::run(command, b"")
 }
 
 fn functions() -> Vec<Symbol> {
