@@ -5,6 +5,7 @@ pub(crate) mod disk;
 pub(crate) mod fs;
 pub(crate) mod net;
 mod usage;
+mod wake_chain;
 
 use std::io;
 use std::pin::Pin;
@@ -13,6 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::ClockId;
 
+use self::wake_chain::Chained;
 use crate::clock::ClockSource;
 use crate::spawn::{Ends, Panic, Spawner, Stop, message};
 use crate::{Clock, Entropy, Host, Inner, Instant, Net};
@@ -160,7 +162,7 @@ struct Tokio {
 
 impl Spawner for Tokio {
     fn spawn(&self, _name: &'static str, future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Stop {
-        let abort = self.runtime.spawn(future).abort_handle();
+        let abort = self.runtime.spawn(Chained::new(future)).abort_handle();
         Arc::new(move || abort.abort())
     }
 
@@ -169,6 +171,7 @@ impl Spawner for Tokio {
     }
 
     fn wake_idle_thread(&self) {
+        wake_chain::break_chain();
         // Tokio keeps the newest task for this thread, and wakes another thread for the one before it.
         for _ in 0..2 {
             self.runtime.spawn(async {});

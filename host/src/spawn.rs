@@ -24,7 +24,7 @@ use crate::Host;
 /// The delay before a task restarts after a panic.
 const RESTART_WAIT: Duration = Duration::from_secs(1);
 
-type BoxedTask = Pin<Box<dyn Future<Output = ()> + Send>>;
+pub(crate) type BoxedTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Starts tasks. Calling the returned `Stop` ends the task.
 pub(crate) trait Spawner: Send + Sync {

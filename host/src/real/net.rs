@@ -24,6 +24,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use self::region::Buffers;
 use self::tls::{TlsRead, TlsWrite};
+use super::wake_chain::break_chain;
 use crate::net::{BoxFuture, ListenerKind, NetSource, ReadKind, WriteKind};
 use crate::{Abort, Chunk, Listener, ReadHalf, SocketOptions, Stream, WriteHalf};
 
@@ -35,6 +36,8 @@ const BACKLOG: u32 = 1024;
 const NEXT_ADDRESS_WAIT: Duration = Duration::from_millis(250);
 /// Slices handed to one system call.
 const SLICES_MAX: usize = 64;
+/// Receiving or sending this much takes longer than waking a thread for other tasks.
+const LARGE_BYTES: u64 = 64 << 10;
 
 #[derive(Default)]
 pub(crate) struct RealNet {
@@ -200,6 +203,9 @@ impl RealRead {
     }
 
     pub(crate) async fn read_into(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+        if buffer.len() as u64 >= LARGE_BYTES {
+            break_chain();
+        }
         match self {
             RealRead::Plain(tcp) => loop {
                 match try_read(tcp, buffer) {
@@ -284,6 +290,9 @@ impl RealWrite {
     }
 
     pub(crate) async fn write_chunks(&mut self, chunks: &mut VecDeque<Chunk>) -> io::Result<()> {
+        if chunks.iter().map(Chunk::len).sum::<u64>() >= LARGE_BYTES {
+            break_chain();
+        }
         if let RealWriteKind::Tls(tls) = &mut self.kind {
             // These boxes keep the future of a small response within the sizes that malloc caches.
             return Box::pin(tls.write_chunks(chunks, &self.buffers)).await;
