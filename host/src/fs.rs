@@ -245,6 +245,13 @@ impl File {
         }
     }
 
+    /// Allocates disk space for a range if that makes later writes cheaper. The length and content stay the same.
+    pub fn allocate(&self, position: u64, length: u64) {
+        if let FileKind::Real(fd) = &self.0 {
+            real::fs::allocate(fd, position, length);
+        }
+    }
+
     /// Whether both are the same open file.
     pub fn is_same(&self, other: &File) -> bool {
         match (&self.0, &other.0) {

@@ -24,6 +24,11 @@ use crate::txn_index::TxnIndex;
 
 /// A position in a segment is an i32 in Kafka's index.
 pub(crate) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
+/// Disk space is allocated ahead of the writes by this fraction of the segment, within the limits below.
+const AHEAD_DIVISOR: u64 = 32;
+/// Smaller pieces would fragment the file.
+const AHEAD_BYTES_MIN: u64 = 2 << 20;
+const AHEAD_BYTES_MAX: u64 = 8 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Segment {
@@ -47,6 +52,8 @@ pub(crate) struct Segment {
     pub(crate) written_since_ms: Option<i64>,
     /// The file is longer than its data because of `preallocate`.
     is_longer: bool,
+    /// The end of the range that `allocate_ahead` has covered.
+    allocated_bytes: u64,
     /// Whether the warning about future timestamps was logged for this segment.
     pub(crate) told_of_future: bool,
     /// The offset and position after the batch that was listed last. Share groups make many small consecutive reads,
@@ -98,6 +105,7 @@ impl Segment {
             durable_bytes: None,
             written_since_ms: None,
             is_longer: false,
+            allocated_bytes: 0,
             told_of_future: false,
             listed_end: None,
         }
@@ -140,9 +148,20 @@ impl Segment {
         Ok(())
     }
 
+    /// Allocates disk space for a write that ends at `end`, and for the next ones.
+    fn allocate_ahead(&mut self, fs: &Fs, end: u64) -> io::Result<()> {
+        let (from, ahead) = (self.size_bytes, (end / AHEAD_DIVISOR).min(AHEAD_BYTES_MAX));
+        if end > self.allocated_bytes && ahead >= AHEAD_BYTES_MIN {
+            self.log_file(fs)?.allocate(from, end + ahead - from);
+            self.allocated_bytes = end + ahead;
+        }
+        Ok(())
+    }
+
     /// Appends batches with one write. Call `note` afterwards to index them.
     pub(crate) fn write(&mut self, fs: &Fs, parts: &[&[u8]]) -> io::Result<()> {
         let position = self.size_bytes;
+        self.allocate_ahead(fs, position + parts.iter().map(|part| part.len() as u64).sum::<u64>())?;
         let file = self.log_file(fs)?;
         match file.write_all_vectored_at(parts, position) {
             // Remove a partial write. Its bytes after the next append could be mistaken for records.
@@ -253,7 +272,7 @@ impl Segment {
     /// A power failure must not restore removed records among their replacements.
     pub(crate) fn truncate(&mut self, fs: &Fs, position: u64) -> io::Result<i64> {
         self.log_file(fs)?.set_len(position)?;
-        (self.size_bytes, self.listed_end) = (position, None);
+        (self.size_bytes, self.listed_end, self.allocated_bytes) = (position, None, 0);
         let last_entry = self.offset_index.keep_sound(fs, i64::MAX, position)?;
         let mut next = self.base_offset;
         self.scan(fs, last_entry.map_or(0, |(_, position)| position), |located| {
