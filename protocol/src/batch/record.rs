@@ -148,6 +148,7 @@ pub(super) struct Shape {
 ///
 /// This is the only function that validates the structure of a record. Every consumer can read a record that it
 /// accepts.
+#[inline(always)]
 pub(super) fn walk_record<S: Source>(
     source: &mut S,
     mut header: impl FnMut(Span, Option<Span>),
@@ -174,7 +175,7 @@ pub(super) fn walk_record<S: Source>(
 }
 
 /// Skips a length-prefixed field, which must not extend beyond `end`. Returns None for length -1.
-#[inline]
+#[inline(always)]
 fn nullable_span<S: Source>(source: &mut S, end: usize) -> Result<Option<Span>, Malformed> {
     let length = source.varint()?;
     if length < 0 {

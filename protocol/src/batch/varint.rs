@@ -34,8 +34,7 @@ pub(super) trait Source {
         None
     }
 
-    /// Nearly all numbers have one or two bytes and are decoded inline, because scanning is most of the cost of
-    /// accepting small records.
+    /// Numbers are decoded inline, because scanning is most of the cost of accepting small records.
     #[inline(always)]
     fn varint(&mut self) -> Result<i32, Malformed> {
         let raw = self.varint_raw(5)?;
@@ -59,7 +58,9 @@ pub(super) trait Source {
         if second < 0x80 { Ok(low) } else { self.varint_rest(low, bytes_max) }
     }
 
-    /// Reads the rest of an unsigned integer of at most `bytes_max` bytes, after its first two bytes.
+    /// Reads the rest of an unsigned integer of at most `bytes_max` bytes, after its first two bytes. A call would
+    /// force the source out of registers.
+    #[inline(always)]
     fn varint_rest(&mut self, low: u64, bytes_max: u32) -> Result<u64, Malformed> {
         let mut value = low;
         for index in 2..bytes_max {
