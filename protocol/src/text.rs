@@ -3,11 +3,13 @@
 use bytes::Bytes;
 
 /// UTF-8 text over `Bytes`: cloning is cheap, and reading one from a frame copies nothing.
-#[derive(Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Str(Bytes);
 
 impl Str {
     pub const fn from_static(text: &'static str) -> Str {
+        // The address of `""` is not mapped. With AVX-512, `memcmp` takes a hundred times as long for such an address.
+        let text = if text.is_empty() { " ".split_at(0).0 } else { text };
         Str(Bytes::from_static(text.as_bytes()))
     }
 
@@ -29,6 +31,12 @@ impl Str {
 
     pub fn into_bytes(self) -> Bytes {
         self.0
+    }
+}
+
+impl Default for Str {
+    fn default() -> Str {
+        const { Str::from_static("") }
     }
 }
 
