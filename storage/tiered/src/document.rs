@@ -25,7 +25,7 @@ pub trait Document: Serialize + DeserializeOwned + Send + Sync {
 
     fn encode(&self) -> Bytes {
         let body = serde_json::to_string(self).expect("documents have only string keys");
-        let crc = crc32c::crc32c(body.as_bytes());
+        let crc = crc_fast::crc32_iscsi(body.as_bytes());
         Bytes::from(format!("weir {} {FORMAT_VERSION} {crc:08x}\n{body}", Self::KIND))
     }
 
@@ -44,7 +44,7 @@ pub trait Document: Serialize + DeserializeOwned + Send + Sync {
             }
             _ => return Err(damaged("its header is wrong")),
         }
-        if u32::from_str_radix(crc, 16) != Ok(crc32c::crc32c(body.as_bytes())) {
+        if u32::from_str_radix(crc, 16) != Ok(crc_fast::crc32_iscsi(body.as_bytes())) {
             return Err(damaged("its checksum is wrong"));
         }
         let document: Self = serde_json::from_str(body).map_err(|error| RemoteError::damaged(key, error))?;

@@ -63,7 +63,7 @@ impl Block {
                 block.max_timestamp = block.max_timestamp.max(batch.header.max_timestamp);
             }
         }
-        block.crc = crc32c::crc32c(&bytes[..block.size_bytes as usize]);
+        block.crc = crc_fast::crc32_iscsi(&bytes[..block.size_bytes as usize]);
         Ok(block)
     }
 }

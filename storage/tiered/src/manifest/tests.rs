@@ -107,7 +107,7 @@ fn every_changed_byte_and_every_partial_response_is_detected() {
 #[test]
 fn a_manifest_of_format_1_is_read() {
     let body = r#"{"revision":3,"leader_epoch":2,"log_start":5,"epochs":[[1,0]],"segments":[{"name":"a","base_offset":0,"end_offset":9,"size_bytes":70,"max_timestamp":4,"youngest_ms":4,"appended_ms":[3,4]}],"abandoned":[]}"#;
-    let text = format!("weir manifest 1 {:08x}\n{body}", crc32c::crc32c(body.as_bytes()));
+    let text = format!("weir manifest 1 {:08x}\n{body}", crc_fast::crc32_iscsi(body.as_bytes()));
     let manifest = Manifest::decode("m", text.as_bytes()).expect("valid");
     assert_eq!((manifest.start(), manifest.end(), manifest.size_bytes()), (5, 9, 70));
 }

@@ -90,7 +90,8 @@ impl RangeRequest {
             let (all, from) = (response.await?, (block.position - position) as usize);
             let range = from..from + block.size_bytes as usize;
             let verified = move |fs: &Fs| {
-                let is_sound = all.get(range.clone()).is_some_and(|bytes| crc32c::crc32c(bytes) == block.crc);
+                let is_sound =
+                    all.get(range.clone()).is_some_and(|bytes| crc_fast::crc32_iscsi(bytes) == block.crc);
                 is_sound.then(|| job(fs, all.slice(range)))
             };
             let damaged = || RemoteError::damaged(&key, format!("wrong checksum at byte {}", block.position));

@@ -48,7 +48,7 @@ pub(super) async fn producers_at_end(
         let key = keys.records(&segment.name);
         for block in &index.blocks[..=index.block_of(segment.end_offset - 1)] {
             let bytes = bucket.get_range(&key, block.position..block.position + block.size_bytes).await?;
-            if crc32c::crc32c(&bytes) != block.crc {
+            if crc_fast::crc32_iscsi(&bytes) != block.crc {
                 return Err(RemoteError::damaged(&key, "its checksum is wrong"));
             }
             for batch in batches(bytes) {
