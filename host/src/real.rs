@@ -81,6 +81,16 @@ pub fn raise_open_files() -> u64 {
     limit.unwrap_or(u64::MAX)
 }
 
+/// Returns the free pages of the heap to the system. Other threads cannot allocate meanwhile, so call it rarely.
+#[allow(unsafe_code)]
+pub fn release_free_memory() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    // SAFETY: the function has no preconditions, and touches only freed memory.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 /// Waits for SIGINT or SIGTERM and returns its name.
 pub async fn until_stopped() -> io::Result<&'static str> {
     use tokio::signal::unix::{SignalKind, signal};
