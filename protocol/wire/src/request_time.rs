@@ -20,7 +20,6 @@ pub trait RequestTimeQuotas: Send + Sync {
 /// Measures one request.
 pub(crate) struct Meter {
     context: Context,
-    started: Instant,
     taken: Duration,
 }
 
@@ -28,20 +27,16 @@ impl Meter {
     /// Returns None if no quota applies.
     pub(crate) fn of(context: &Context) -> Option<Meter> {
         let is_limited = context.shared.request_time_quotas()?.is_limited(context);
-        is_limited.then(|| Meter {
-            context: context.clone(),
-            started: Instant::default(),
-            taken: Duration::ZERO,
-        })
+        is_limited.then(|| Meter { context: context.clone(), taken: Duration::ZERO })
     }
 
-    /// Call it before each poll of the handler, and `stop` after it.
-    pub(crate) fn start(&mut self) {
-        self.started = self.context.shared.clock().now();
+    pub(crate) fn now(&self) -> Instant {
+        self.context.shared.clock().now()
     }
 
-    pub(crate) fn stop(&mut self) {
-        self.taken += self.context.shared.clock().now() - self.started;
+    /// Adds the time of one poll of the handler.
+    pub(crate) fn add_since(&mut self, started: Instant) {
+        self.taken += self.now() - started;
     }
 
     /// Charges the measured time. Returns the throttle time in milliseconds.

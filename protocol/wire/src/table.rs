@@ -132,9 +132,11 @@ impl<T: Message, F: Future<Output = Reply<T>>> Future for Answering<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Answer> {
         let this = self.project();
-        this.meter.iter_mut().for_each(Meter::start);
+        let started = this.meter.as_mut().map(|meter| (meter.now(), meter));
         let polled = this.handler.poll(cx);
-        this.meter.iter_mut().for_each(Meter::stop);
+        if let Some((started, meter)) = started {
+            meter.add_since(started);
+        }
         polled.map(|reply| typed_answer(*this.to, reply, this.meter))
     }
 }

@@ -26,6 +26,8 @@ use crate::answer::{Body, Encoded, framed};
 use crate::budget::FrameBudget;
 use crate::frame::{FrameReader, Progress};
 
+const TASK_ENDED: &str = "its task ended";
+
 /// The reason why a request got no response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
@@ -139,16 +141,14 @@ impl Future for Pending {
     type Output = Result<Bytes, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        match Pin::new(&mut self.answer).poll(cx) {
-            Poll::Ready(Ok(answer)) => Poll::Ready(answer),
-            // The task was dropped, because its node has stopped.
-            Poll::Ready(Err(_)) => Poll::Ready(Err(CallError::Closed {
-                peer: Arc::clone(&self.peer),
-                reason: "its task ended".into(),
-            })),
-            Poll::Pending => Poll::Pending,
-        }
+        // The sender is dropped with the task, when its node stops.
+        let answer = Pin::new(&mut self.answer).poll(cx);
+        answer.map(|answer| answer.unwrap_or_else(|_| Err(closed_error(&self.peer, TASK_ENDED))))
     }
+}
+
+fn closed_error(peer: &Arc<str>, reason: &str) -> CallError {
+    CallError::Closed { peer: Arc::clone(peer), reason: Arc::from(reason) }
 }
 
 impl Connection {
@@ -239,7 +239,7 @@ impl Connection {
         // The lock ensures that requests are queued in the order of their correlation ids.
         let mut queue = state.lock();
         if let Some(reason) = &queue.ended {
-            return Err(state.closed_error(reason));
+            return Err(closed_error(&state.peer, reason));
         }
         let correlation_id = queue.next_correlation_id;
         queue.next_correlation_id = correlation_id.wrapping_add(1);
@@ -259,7 +259,7 @@ impl Connection {
         let waiting =
             waiting.map(|(answer, permit)| Waiting { correlation_id, key, version, answer, _permit: permit });
         let sent = queue.outgoing.send(Outgoing { frame: framed(chunks), waiting });
-        sent.map_err(|_| state.closed_error("its task ended"))
+        sent.map_err(|_| closed_error(&state.peer, TASK_ENDED))
     }
 
     /// Closes the connection and fails all pending requests.
@@ -298,10 +298,6 @@ impl State {
         self.queue.lock().expect("the lock is not poisoned")
     }
 
-    fn closed_error(&self, reason: &str) -> CallError {
-        CallError::Closed { peer: Arc::clone(&self.peer), reason: Arc::from(reason) }
-    }
-
     /// Rejects further requests. Keeps the first reason.
     fn end(&self, reason: &str) {
         self.lock().ended.get_or_insert_with(|| Arc::from(reason));
@@ -324,7 +320,7 @@ impl Drop for Guard<'_> {
     fn drop(&mut self) {
         self.state.end("closed");
         self.incoming.close();
-        let error = self.state.closed_error(&self.state.end_reason());
+        let error = closed_error(&self.state.peer, &self.state.end_reason());
         let sent = std::mem::take(&mut *lock(self.waiting));
         let queued = std::iter::from_fn(|| self.incoming.try_recv().ok()).filter_map(|o| o.waiting);
         for waiting in sent.into_iter().chain(queued) {

@@ -209,10 +209,11 @@ impl Shared {
 
 impl Progress for Shared {
     fn received(&self, frame_bytes: usize) {
-        self.touch();
+        let now_ms = self.now_ms();
+        self.active_ms.store(now_ms, Ordering::Relaxed);
         self.frame_bytes.store(frame_bytes as u64, Ordering::Relaxed);
         if self.frame_began_ms.load(Ordering::Relaxed) == NO_FRAME {
-            self.frame_began_ms.store(self.now_ms(), Ordering::Relaxed);
+            self.frame_began_ms.store(now_ms, Ordering::Relaxed);
         }
     }
 
