@@ -7,6 +7,7 @@
 if [[ " $* " == *" --test "* && ${CARGO_CRATE_NAME:-} != figures && ${OPTIMIZE_TESTS:-} != true ]]; then
   exec "$@" -C opt-level=0 -C debug-assertions=off -C codegen-units=16
 fi
+# An optimized `weir` is linked with its hot functions together.
 if [[ " $* " == *" --crate-name weir "*" --crate-type bin --emit=dep-info,link -C opt-level="* ]]; then
   exec "$(dirname "$0")/link.sh" "$@"
 fi

@@ -72,6 +72,7 @@ impl Profile {
 /// The calls of a function from one place.
 pub struct Calls<'a> {
     pub function: &'a str,
+    #[cfg_attr(not(target_arch = "x86_64"), allow(dead_code))]
     pub count: usize,
     pub instructions: u64,
 }
