@@ -240,7 +240,7 @@ impl File {
 
     pub fn set_len(&self, length: u64) -> io::Result<()> {
         match &self.0 {
-            FileKind::Real(fd) => Ok(rustix::fs::ftruncate(fd, length)?),
+            FileKind::Real(fd) => real::fs::set_len(fd, length),
             FileKind::Sim(f) => f.set_len(length),
         }
     }

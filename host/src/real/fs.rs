@@ -136,6 +136,15 @@ pub(crate) fn write_all_vectored_at(fd: &OwnedFd, parts: &[&[u8]], mut position:
     Ok(())
 }
 
+/// After a truncation to zero, ext4 starts writing the whole file to the disk when it is closed (`auto_da_alloc`). For a
+/// full segment, that blocks the caller for a tenth of a second. So an empty file is left alone.
+pub(crate) fn set_len(fd: &OwnedFd, length: u64) -> io::Result<()> {
+    if length > 0 || rustix::fs::fstat(fd)?.st_size > 0 {
+        rustix::fs::ftruncate(fd, length)?;
+    }
+    Ok(())
+}
+
 /// Only on ext4, which otherwise reserves each block separately during the write. XFS allocates ahead by itself, and
 /// btrfs would stop compressing the file.
 pub(crate) fn allocate(fd: &OwnedFd, position: u64, length: u64) {
@@ -156,6 +165,16 @@ mod tests {
     use std::fs::File;
 
     use super::*;
+
+    #[test]
+    fn an_empty_file_is_not_truncated() -> io::Result<()> {
+        let fd = OwnedFd::from(tempfile::tempfile()?);
+        // Every truncation sets the modification time.
+        set_modified_ms(&fd, 1000)?;
+        set_len(&fd, 0)?;
+        assert_eq!(modified_ms(&fd)?, 1000);
+        Ok(())
+    }
 
     #[test]
     fn a_lock_and_that_of_java_shut_each_other_out() -> io::Result<()> {
