@@ -9,7 +9,8 @@
 //! is the batch's timestamp. Results are accurate to `EXACT_MS`. If producers with different clocks alternate, the
 //! lines hold absolute times, and the oldest of them are thinned out beyond `MARKS_MAX`.
 //!
-//! The log does not depend on this file. It is written periodically and never synced. A damaged file is ignored.
+//! The log does not depend on this file. New lines are appended periodically, and never synced. A damaged file is
+//! ignored.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,8 @@ use protocol::ids::Offset;
 const VERSION: &str = "1";
 const EXACT_MS: i64 = 100;
 const MARKS_MAX: usize = 512;
+/// A larger file is replaced by the marks in memory, which take at most 24 KB.
+const FILE_BYTES_MAX: u64 = 64 << 10;
 /// The minimum interval between writes of the file while the log is being appended to.
 const WRITTEN_EVERY_MS: i64 = 1000;
 
@@ -60,6 +63,16 @@ pub(crate) struct AppendTimes {
     written_ms: i64,
     /// The file is out of date.
     is_news: bool,
+    /// None if the file must be replaced, which takes twenty times as long as appending to it.
+    saved: Option<Saved>,
+}
+
+/// What the file contains. It may have older marks that are no longer in memory.
+#[derive(Clone, Copy, Debug)]
+struct Saved {
+    /// The offset of the last mark.
+    last: Offset,
+    bytes: u64,
 }
 
 impl AppendTimes {
@@ -71,6 +84,7 @@ impl AppendTimes {
             let text = String::from_utf8_lossy(&fs.read_to_end(&path)?).into_owned();
             times.marks = parse(&text).unwrap_or_default();
             times.truncate(end);
+            times.limit_marks();
         }
         Ok(times)
     }
@@ -106,8 +120,16 @@ impl AppendTimes {
     fn push(&mut self, mark: AppendMark) {
         self.marks.push(mark);
         self.is_news = true;
-        if self.marks.len() > MARKS_MAX {
+        self.limit_marks();
+    }
+
+    fn limit_marks(&mut self) {
+        while self.marks.len() > MARKS_MAX {
+            let count = self.marks.len();
             self.thin_out();
+            if self.marks.len() == count {
+                self.marks.drain(..count - MARKS_MAX);
+            }
         }
     }
 
@@ -121,9 +143,6 @@ impl AppendTimes {
             was_kept = !(was_kept && is_moment(mark) && at <= half);
             was_kept
         });
-        if self.marks.len() > MARKS_MAX {
-            self.marks.remove(0);
-        }
     }
 
     /// The rule for the append time of the batch at an offset.
@@ -145,7 +164,7 @@ impl AppendTimes {
         let kept = self.marks.partition_point(|mark| mark.from < first.from);
         let told = if self.at(Offset(first.from.0 - 1)) == first.time { &marks[1..] } else { marks };
         if self.marks[kept..] != *told {
-            self.marks.truncate(kept);
+            self.drop_from(first.from);
             told.iter().for_each(|mark| self.push(*mark));
         }
         // If this replica becomes leader, it does not know the delays since the last mark.
@@ -153,10 +172,20 @@ impl AppendTimes {
     }
 
     pub(crate) fn truncate(&mut self, end: Offset) {
+        self.drop_from(end);
+        self.delays = None;
+    }
+
+    fn drop_from(&mut self, end: Offset) {
         let kept = self.marks.partition_point(|mark| mark.from < end);
         self.is_news |= kept < self.marks.len();
         self.marks.truncate(kept);
-        self.delays = None;
+        self.saved = self.saved.filter(|saved| saved.last < end);
+    }
+
+    /// A copy for a log in another directory.
+    pub(crate) fn unsaved_copy(&self) -> AppendTimes {
+        AppendTimes { is_news: !self.marks.is_empty(), saved: None, ..self.clone() }
     }
 
     /// Drops the marks for records before the log start.
@@ -175,7 +204,8 @@ impl AppendTimes {
     /// Writes the file if it is out of date. A failure only reduces precision after the next start.
     pub(crate) fn write(&mut self, fs: &Fs, dir: &Path) {
         if self.is_news {
-            self.is_news = write(fs, &path(dir), &text(&self.marks)).is_err();
+            self.saved = write(fs, &path(dir), &self.marks, self.saved).ok();
+            self.is_news = self.saved.is_none();
         }
     }
 }
@@ -184,18 +214,31 @@ fn path(dir: &Path) -> PathBuf {
     dir.join("append-times")
 }
 
-fn write(fs: &Fs, path: &Path, text: &str) -> io::Result<()> {
+fn write(fs: &Fs, path: &Path, marks: &[AppendMark], saved: Option<Saved>) -> io::Result<Saved> {
     let file = fs.open(path, OpenMode::Create)?;
-    file.set_len(0)?;
-    file.write_all_at(text.as_bytes(), 0)
+    let length = file.len()?;
+    let (position, text) = match saved.filter(|saved| saved.bytes == length && length < FILE_BYTES_MAX) {
+        Some(saved) => (length, lines(&marks[marks.partition_point(|mark| mark.from <= saved.last)..])),
+        None => {
+            file.set_len(0)?;
+            (0, text(marks))
+        }
+    };
+    file.write_all_at(text.as_bytes(), position)?;
+    let last = marks.last().map_or(Offset(-1), |mark| mark.from);
+    Ok(Saved { last, bytes: position + text.len() as u64 })
 }
 
 fn text(marks: &[AppendMark]) -> String {
+    format!("{VERSION}\n{}", lines(marks))
+}
+
+fn lines(marks: &[AppendMark]) -> String {
     let line = |mark: &AppendMark| match mark.time {
         AppendTime::After { ms } => format!("{} after {ms}\n", mark.from.0),
         AppendTime::At { ms } => format!("{} at {ms}\n", mark.from.0),
     };
-    format!("{VERSION}\n{}", marks.iter().map(line).collect::<String>())
+    marks.iter().map(line).collect()
 }
 
 /// Returns None if the file is damaged or from a later release.

@@ -252,7 +252,7 @@ impl Log {
         self.verifications = former.verifications.clone();
         self.producers_checked = former.producers_checked;
         self.set_high_watermark(Offset(former.high_watermark));
-        self.append_times = former.append_times.clone();
+        self.append_times = former.append_times.unsaved_copy();
     }
 
     /// The rule for the append time of the batch that contains `offset`.

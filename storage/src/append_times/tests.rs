@@ -72,28 +72,79 @@ fn a_replica_that_copies_in_pieces_knows_the_same() {
     assert_eq!(follower.marks.len(), known, "what is known is not told twice");
 }
 
-#[test]
-fn what_was_written_is_read_again_and_damage_counts_as_nothing() {
+/// Runs a test in an empty directory of a simulated disk.
+fn on_disk(test: fn(&Fs, &Path)) {
     let world = World::new(1);
     let (host, dir) = (world.host(), Path::new("/log"));
-    let work = async move {
-        let job = move |fs: &Fs| {
-            fs.create_dir_all(dir).unwrap();
-            let mut times = AppendTimes::default();
-            (0..10).for_each(|n| times.note(Offset(n), START_MS * (n % 2), START_MS + n * 200));
-            times.write_if_due(fs, dir, START_MS);
-            let again = AppendTimes::read(fs, dir, Offset(8)).unwrap();
-            assert!(again.marks.len() == 8 && (0..8).all(|n| again.at(Offset(n)) == times.at(Offset(n))));
-            let whole = fs.read_to_end(&path(dir)).unwrap();
-            for length in 0..whole.len() {
-                write(fs, &path(dir), std::str::from_utf8(&whole[..length]).unwrap()).unwrap();
-                let torn = AppendTimes::read(fs, dir, Offset(10)).unwrap();
-                assert!(torn.marks.iter().zip(&times.marks).all(|(a, b)| a == b), "{length}");
-            }
-            write(fs, &path(dir), "2\n0 after 5\n").unwrap();
-            assert_eq!(AppendTimes::read(fs, dir, Offset(10)).unwrap().marks, []);
-        };
-        host.disk(dir).run(job).await.unwrap();
+    let job = move |fs: &Fs| {
+        fs.create_dir_all(dir).unwrap();
+        test(fs, dir);
     };
+    let work = async move { host.disk(dir).run(job).await.unwrap() };
     world.block_on(std::time::Duration::from_secs(60), work).unwrap();
+}
+
+fn replace(fs: &Fs, dir: &Path, content: &[u8]) {
+    let file = fs.open(&path(dir), OpenMode::Create).unwrap();
+    file.set_len(0).unwrap();
+    file.write_all_at(content, 0).unwrap();
+}
+
+#[test]
+fn what_was_written_is_read_again_and_damage_counts_as_nothing() {
+    on_disk(|fs, dir| {
+        let mut times = AppendTimes::default();
+        (0..10).for_each(|n| times.note(Offset(n), START_MS * (n % 2), START_MS + n * 200));
+        times.write_if_due(fs, dir, START_MS);
+        let again = AppendTimes::read(fs, dir, Offset(8)).unwrap();
+        assert!(again.marks.len() == 8 && (0..8).all(|n| again.at(Offset(n)) == times.at(Offset(n))));
+        let whole = fs.read_to_end(&path(dir)).unwrap();
+        for length in 0..whole.len() {
+            replace(fs, dir, &whole[..length]);
+            let torn = AppendTimes::read(fs, dir, Offset(10)).unwrap();
+            assert!(torn.marks.iter().zip(&times.marks).all(|(a, b)| a == b), "{length}");
+        }
+        replace(fs, dir, b"2\n0 after 5\n");
+        assert_eq!(AppendTimes::read(fs, dir, Offset(10)).unwrap().marks, []);
+    });
+}
+
+#[test]
+fn the_file_grows_by_its_new_lines_until_it_is_too_large() {
+    on_disk(|fs, dir| {
+        let (mut times, mut before, mut replacements) = (AppendTimes::default(), Vec::new(), 0);
+        for n in 0..5_000 {
+            times.note(Offset(n), -1, START_MS + n * 200);
+            times.write(fs, dir);
+            let content = fs.read_to_end(&path(dir)).unwrap();
+            assert!(content.len() as u64 <= FILE_BYTES_MAX + 50);
+            replacements += u32::from(!content.starts_with(&before));
+            before = content;
+        }
+        assert_eq!(replacements, 1);
+        let again = AppendTimes::read(fs, dir, Offset(5_000)).unwrap();
+        assert!(
+            again.marks.len() <= MARKS_MAX && again.marks.ends_with(&times.marks[times.marks.len() - 100..])
+        );
+    });
+}
+
+#[test]
+fn the_file_follows_truncations_new_leaders_and_its_own_loss() {
+    on_disk(|fs, dir| {
+        let changes: [fn(&mut AppendTimes, &Fs, &Path); 3] = [
+            |times, _, _| times.truncate(Offset(5)),
+            |times, _, _| times.adopt(&[AppendMark { from: Offset(9), time: AppendTime::After { ms: 3 } }]),
+            |_, fs, dir| fs.remove_file(&path(dir)).unwrap(),
+        ];
+        for change in changes {
+            let mut times = AppendTimes::default();
+            (0..10).for_each(|n| times.note(Offset(n), -1, START_MS + n * 200));
+            times.write(fs, dir);
+            change(&mut times, fs, dir);
+            times.note(Offset(10), -1, START_MS + 5_000);
+            times.write(fs, dir);
+            assert_eq!(AppendTimes::read(fs, dir, Offset(11)).unwrap().marks, times.marks);
+        }
+    });
 }
