@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use tests::process::{Node, runtimes, weir_binary};
 
 use crate::connection::Address;
-use crate::usage::{cpu_us, warm_pages};
+use crate::usage::{cpu_us, separate_cores, warm_pages};
 use crate::work::{Work, create_topic};
 use crate::{is_full, median, print_table, scaled};
 
@@ -59,6 +59,9 @@ fn what_features_add() {
         return;
     }
     let mut setups = FEATURES.map(|(feature, _)| Setup::start(feature));
+    if is_full() {
+        separate_cores(setups.iter().map(|setup| setup.node.pid()));
+    }
     let mut cells = FEATURES.map(|(_, name)| name.to_owned());
     for (kind, (_, steps)) in WORK.into_iter().enumerate() {
         let mut round = |number| setups.each_mut().map(|setup| setup.round(number, kind, scaled(steps)));

@@ -1,4 +1,4 @@
-//! Reads what processes have used so far.
+//! Reads what processes have used so far, and reduces the noise in it.
 
 /// The CPU time of all threads of the processes, in microseconds.
 #[allow(unsafe_code)]
@@ -41,4 +41,19 @@ pub fn sleeps(pids: &[u32]) -> f64 {
 pub fn warm_pages(bytes: usize) {
     let (mut file, block) = (tempfile::tempfile().unwrap(), vec![1; 130_000]);
     (0..bytes.div_ceil(block.len())).for_each(|_| std::io::Write::write_all(&mut file, &block).unwrap());
+}
+
+/// Binds this thread to one core and the processes to another. A request costs half as much whenever the scheduler
+/// happens to put client and node on the same core.
+pub fn separate_cores(pids: impl Iterator<Item = u32>) {
+    let status = std::fs::read_to_string("/proc/thread-self/status").unwrap();
+    let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim();
+    let cores: Vec<&str> = field("Cpus_allowed_list:").split([',', '-']).collect();
+    let taskset = |arguments: [&str; 3]| {
+        let mut command = std::process::Command::new("taskset");
+        command.args(arguments);
+        tests::process::runtimes::run(command, b"");
+    };
+    pids.for_each(|pid| taskset(["-apc", cores[cores.len() - 1], &pid.to_string()]));
+    taskset(["-pc", cores[0], field("Pid:")]);
 }
