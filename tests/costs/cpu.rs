@@ -12,8 +12,8 @@ const MEASURED: [(Work, usize, f64); 6] = [
     (Work::ProduceSmall, 20_000, 1.9),
     (Work::ProduceLarge, 2000, 1.7),
     (Work::Consume, 1000, 2.2),
-    (Work::ReplicateSmall, 5000, 3.3),
-    (Work::ReplicateAmongIdle, 5000, 3.6),
+    (Work::ReplicateSmall, 5000, 2.7),
+    (Work::ReplicateAmongIdle, 5000, 2.9),
     (Work::ReplicateLarge, 700, 2.7),
 ];
 
