@@ -148,3 +148,15 @@ fn the_file_follows_truncations_new_leaders_and_its_own_loss() {
         }
     });
 }
+
+#[test]
+fn a_copy_writes_all_marks_to_its_own_directory() {
+    on_disk(|fs, dir| {
+        let (mut times, other) = (AppendTimes::default(), dir.join("other"));
+        (0..10).for_each(|n| times.note(Offset(n), -1, START_MS + n * 200));
+        times.write(fs, dir);
+        fs.create_dir_all(&other).unwrap();
+        times.unsaved_copy().write(fs, &other);
+        assert_eq!(AppendTimes::read(fs, &other, Offset(10)).unwrap().marks, times.marks);
+    });
+}

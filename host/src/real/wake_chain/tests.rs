@@ -79,7 +79,8 @@ fn no_task_waits_behind_a_poll_on_another_thread() {
     let (_unblocks_at_the_end, blocked) = mpsc::channel::<()>();
     let block = move |cx: &mut Context<'_>| {
         tell.send(cx.waker().clone()).expect("the test listens");
-        Poll::Ready(blocked.recv().unwrap_or(()))
+        blocked.recv().expect_err("the test only drops the sender");
+        Poll::Ready(())
     };
     spawn(&runtime, std::future::poll_fn(block));
     told.recv_timeout(LIMIT).expect("the task starts").wake();
