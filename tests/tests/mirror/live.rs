@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{source_file, until, weir};
+use super::{json, source_file, until, weir};
 use tests::history::{self, Event};
 use tests::kafka::Kafka;
 use tests::load::{self, Load};
@@ -63,8 +63,7 @@ fn producers_and_groups_that_moved_before_notice_nothing_of_the_cut_over() {
         });
         std::thread::sleep(Duration::from_secs(2));
         let from_then = Instant::now();
-        let cutover =
-            || weir(&here, &["mirror", "cutover", "live", "--from", &from, "--topic", topic, "-o", "json"]);
+        let cutover = || json(&here, &["mirror", "cutover", "live", "--from", &from, "--topic", topic]);
         let told = std::thread::scope(|scope| {
             let told = scope.spawn(cutover);
             if topic == "crash" {
@@ -74,10 +73,6 @@ fn producers_and_groups_that_moved_before_notice_nothing_of_the_cut_over() {
             }
             told.join().unwrap()
         });
-        // A batch that the killed leader had forwarded can reach the source after the new leader has stopped copying.
-        // The command then changes nothing, and the operator repeats it.
-        let is_refused = topic == "crash" && told.err.contains("topics still receive writes at the source");
-        let told = if is_refused { cutover() } else { told }.out();
         let cut_over = Instant::now();
         until("producers go on", || {
             if load.is_acknowledged_since(cut_over, PARTITIONS) { Ok(()) } else { Err(String::new()) }
