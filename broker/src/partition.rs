@@ -31,6 +31,7 @@ pub mod read_set;
 mod relocation;
 mod remote_reads;
 mod role;
+mod settings;
 mod tiers;
 mod transactions;
 pub mod waiters;
@@ -40,8 +41,6 @@ use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
 use std::time::Duration;
 
 use host::{Clock, Disk, DiskGone, Fs, Lane};
-use metadata::Image;
-use protocol::config::Configs;
 use protocol::ids::{Offset, PartitionId};
 use protocol::{Str, Uuid};
 use storage::{Log, OpenTransaction};
@@ -52,7 +51,6 @@ use crate::disks::log_dirs::Dir;
 use crate::metrics::TopicMetrics;
 use crate::partition::waiters::{Isolation, Parked, Waiters};
 use crate::settings::broken::Broken;
-use crate::settings::topic_settings::{CopyEnd, TopicSettings};
 
 pub use admin::{DeleteRecordsError, ReplayError};
 pub use append::{AppendError, AppendRequest, CommitWait};
@@ -66,6 +64,7 @@ pub use offset_lookup::{OffsetError, OffsetFound, OffsetQuery};
 pub use read::{Fetched, LeaderError, ReadError, ReadRequest, Tier};
 pub use relocation::{LogCopy, Relocated, RelocationError};
 pub use role::{Registration, Role};
+pub use settings::CachedSettings;
 pub use tiers::RemoteStatus;
 
 /// The services and settings of the broker that a partition uses.
@@ -121,8 +120,7 @@ pub struct Partition {
 #[derive(Debug)]
 struct State {
     context: PartitionContext,
-    /// The settings of the topic, and the version of the configurations that they were computed from.
-    settings: Option<(Arc<metadata::Configs>, Arc<TopicSettings>)>,
+    settings: Option<CachedSettings>,
     offsets: Offsets,
     /// The epoch of the last record, or -1.
     last_record_epoch: i32,
@@ -246,35 +244,6 @@ impl Partition {
         self.log.lock().expect("no code that holds this lock panics")
     }
 
-    /// The settings of the topic in an image. They are computed once for each version of the configurations.
-    pub fn settings(&self, image: &Image, server: &Configs, node_id: i32) -> Arc<TopicSettings> {
-        if let Some((of, settings)) = &self.state().settings
-            && Arc::ptr_eq(of, &image.configs)
-        {
-            return Arc::clone(settings);
-        }
-        let settings = Arc::new(TopicSettings::of(image, server, node_id, &self.topic));
-        self.set_settings(&image.configs, &settings);
-        settings
-    }
-
-    /// Stores the settings that were computed from a version of the configurations.
-    pub fn set_settings(&self, of: &Arc<metadata::Configs>, settings: &Arc<TopicSettings>) {
-        let mut state = self.state();
-        state.replication.min_insync_replicas = settings.min_insync_replicas;
-        state.durability.counts_flushed = settings.flush_on_acknowledge;
-        state.copy.is_complete &= settings.copy_end != CopyEnd::Never;
-        let tiering =
-            |settings: &TopicSettings| (settings.tiering, settings.deletes_remote, settings.retention);
-        if state.settings.as_ref().is_some_and(|(_, before)| tiering(before) != tiering(settings)) {
-            self.request_tiering();
-        }
-        state.settings = Some((Arc::clone(of), Arc::clone(settings)));
-        if state.flush_interval().is_some() {
-            state.context.timed_flush_due.notify_one();
-        }
-    }
-
     pub fn offsets(&self) -> Offsets {
         self.state().offsets
     }
@@ -341,8 +310,7 @@ impl Drop for ParkGuard {
 
 impl State {
     fn flush_interval(&self) -> Option<Duration> {
-        let (_, settings) = self.settings.as_ref()?;
-        let millis = settings.log.flush_ms;
+        let millis = self.settings()?.log.flush_ms;
         (millis < i64::MAX).then(|| Duration::from_millis(millis.unsigned_abs()))
     }
 

@@ -94,7 +94,7 @@ impl Partition {
     }
 
     fn find_rest(&self, fs: &Fs, offset: Offset, now_ms: i64) -> Option<Rest> {
-        let retention = self.state().settings.as_ref().and_then(|(_, settings)| settings.retention);
+        let retention = self.state().settings().and_then(|settings| settings.retention);
         let mut log = self.log();
         let mut offset = offset.max(log.log_start_offset());
         if offset < log.local_log_start_offset() {

@@ -108,11 +108,11 @@ pub struct MirroredRecords {
 impl State {
     /// The mirror that writes this partition. None for a normal partition.
     pub(super) fn mirror(&self) -> Option<&Str> {
-        self.settings.as_ref()?.1.mirror.as_ref()
+        self.settings()?.mirror.as_ref()
     }
 
     fn copy_end(&self) -> CopyEnd {
-        self.settings.as_ref().map_or(CopyEnd::Never, |(_, settings)| settings.copy_end)
+        self.settings().map_or(CopyEnd::Never, |settings| settings.copy_end)
     }
 
     /// Rejects direct writes to a copy.
@@ -385,8 +385,7 @@ impl Partition {
         let mut log = self.log();
         let settings = {
             let state = self.state();
-            let settings = state.settings.as_ref().filter(|_| state.leads_copy(leader_epoch));
-            settings.map(|(_, settings)| Arc::clone(settings)).ok_or(MirrorError::Stale)?
+            state.settings().filter(|_| state.leads_copy(leader_epoch)).cloned().ok_or(MirrorError::Stale)?
         };
         let all = log.producers().producers().iter();
         let open: Vec<_> = all

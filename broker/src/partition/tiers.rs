@@ -88,7 +88,7 @@ fn is_empty(log: &Log) -> bool {
 
 impl State {
     pub(super) fn tiering(&self) -> Option<Tiering> {
-        self.settings.as_ref()?.1.tiering
+        self.settings()?.tiering
     }
 
     /// Whether a new leader must read the manifest first. Otherwise a replica that lost its disk would write at offset

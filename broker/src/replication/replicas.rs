@@ -27,13 +27,12 @@ use tokio::sync::Notify;
 use crate::cluster::directory_assignments::DirectoryAssignments;
 use crate::disks::log_dirs::{Dir, LogDirs};
 use crate::metrics::Metrics;
-use crate::partition::{Partition, PartitionContext, Place, Registration};
+use crate::partition::{CachedSettings, Partition, PartitionContext, Place, Registration};
 use crate::replication::deleted_files;
 use crate::replication::replica_fetchers::{Leader, ReplicaFetchers};
 use crate::settings::broken::Broken;
 use crate::settings::config::BrokerConfig;
 use crate::settings::cordoned_dirs;
-use crate::settings::topic_settings::TopicSettings;
 
 /// The replicas on this broker.
 pub struct Replicas {
@@ -64,9 +63,7 @@ struct Assignment {
 /// A log to be opened in a job.
 struct LogToOpen {
     assigned: Assignment,
-    settings: Arc<TopicSettings>,
-    /// The configs that the settings were computed from.
-    configs: Arc<metadata::Configs>,
+    settings: CachedSettings,
 }
 
 /// Partitions, each with the leader that it follows, if any.
@@ -250,10 +247,9 @@ impl Replicas {
             self.log_dirs.place(&assigned.topic, assigned.id, wanted, |path| planned(path) + open(path));
         let Some(dir) = placed else { return };
         self.tell_directory(assigned.id, &assigned.registration, dir.files.directory_id());
-        let settings = Arc::new(TopicSettings::of(image, &self.server, self.node_id, &assigned.topic));
-        let configs = Arc::clone(&image.configs);
+        let settings = CachedSettings::of(image, &self.server, self.node_id, &assigned.topic);
         let entry = new.entry(dir.files.path().to_owned()).or_insert_with(|| (dir, Vec::new()));
-        entry.1.push(LogToOpen { assigned, settings, configs });
+        entry.1.push(LogToOpen { assigned, settings });
     }
 
     async fn update(&self, path: &Path, partitions: Vec<(Arc<Partition>, Registration)>) {
@@ -309,7 +305,7 @@ impl Replicas {
             let Assignment { id, topic, registration } = opening.assigned;
             let (of_topic, place) = (metrics.topic(&topic), Place::new(&job_dir));
             let partition = Partition::new(id, topic, place, context.clone(), of_topic, log);
-            partition.set_settings(&opening.configs, &opening.settings);
+            partition.update_settings(opening.settings);
             partition.apply(fs, &registration);
             Ok::<_, OpenError>(Ok(Arc::new(partition)))
         });
@@ -473,13 +469,13 @@ fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) 
         // The checkpoints of an earlier log with this name do not apply to this one.
         (files.recovery_point, files.log_start_offset, files.cleaned_to) = (0, 0, 0);
     }
-    match Log::open(fs, &files, &opening.settings.log, now_ms) {
+    match Log::open(fs, &files, &opening.settings.values.log, now_ms) {
         Err(OpenError::OtherTopic { found, .. }) => {
             tracing::info!(%topic, partition = index, %found, "removing the log of a deleted topic");
             let gone = dir.files.mark_deleted(fs, topic, index, unique).map_err(io)?;
             fs.remove_dir_all(&gone).map_err(io)?;
             (files.recovery_point, files.log_start_offset, files.cleaned_to) = (0, 0, 0);
-            Log::open(fs, &files, &opening.settings.log, now_ms)
+            Log::open(fs, &files, &opening.settings.values.log, now_ms)
         }
         Ok(mut log) => {
             log.set_high_watermark(Offset(checkpoint.high_watermark));

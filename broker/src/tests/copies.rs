@@ -1,10 +1,13 @@
 //! Tests which writes the leader of a mirrored topic accepts.
 
-use protocol::ids::{LeaderEpoch, Offset, ProducerId};
+use ::metadata::Record;
+use protocol::ids::{LeaderEpoch, Offset, PartitionId, ProducerId};
+use protocol::messages::ConfigRecord;
 
 use super::*;
 use crate::partition::waiters::Isolation;
 use crate::partition::{LeaderError, MirrorError, MirroredRecords, ReadError, ReadRequest};
+use crate::settings::topic_settings::CopyEnd;
 
 /// Appends what a source has answered, to a topic without records.
 pub(super) async fn copy(rig: &Rig, topic: Uuid, records: Bytes) -> Result<(), MirrorError> {
@@ -80,9 +83,37 @@ fn the_markers_of_a_cut_over_are_committed_when_only_flushed_records_count() {
         let configs = [("weir.mirror", "source"), ("weir.flush.on.acknowledge", "true")];
         let topic = rig.topic("t", &[1], &configs).await;
         copy(&rig, topic, open_transaction(&rig)).await.expect("appended");
-        let id = protocol::ids::PartitionId { topic_id: topic, partition: 0 };
+        let id = PartitionId { topic_id: topic, partition: 0 };
         let partition = rig.broker.replicas.find(id).expect("it is there");
         let end = partition.end_copy(partition.leader_epoch(), 1).await.expect("the marker is written");
         assert_eq!((end, partition.offsets().high_watermark), (Offset(2), Offset(2)));
+    });
+}
+
+#[test]
+fn a_request_with_older_metadata_does_not_resume_a_frozen_copy() {
+    with_broker(&[], async |rig: Rig| {
+        let topic_id = rig.topic("t", &[1], &[("weir.mirror", "source")]).await;
+        let (broker, clock) = (&rig.broker, rig.broker.host.clock());
+        let older = broker.metadata.current();
+        let config = |(name, value): (&str, &str)| {
+            Record::from(ConfigRecord {
+                resource_type: 2,
+                resource_name: "t".into(),
+                name: name.into(),
+                value: Some(value.into()),
+                ..Default::default()
+            })
+        };
+        let changes = [("weir.mirror.end", "frozen"), ("weir.flush.on.acknowledge", "true")];
+        rig.controller.append(changes.map(config).into());
+        clock.sleep(Duration::from_secs(1)).await;
+        let partition = broker.replicas.find(PartitionId { topic_id, partition: 0 }).expect("it is there");
+        partition.freeze_copy(partition.leader_epoch()).await.expect("frozen");
+
+        let settings = partition.settings(&older, &broker.config.server, 1);
+        assert!(settings.flush_on_acknowledge);
+        assert_eq!(partition.copy_end(), (CopyEnd::Frozen, true));
+        assert!(partition.forward_produce().is_none());
     });
 }
