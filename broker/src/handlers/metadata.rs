@@ -25,19 +25,8 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: MetadataRequest) 
     let image = broker.metadata.current();
     let answer = Answer { broker: &broker, cx: &cx, image: &image, request: &request };
     let topics = answer.topics();
-    let listener = &cx.listener().name;
-    let brokers = image.cluster.brokers().filter(|b| !b.fenced).filter_map(|b| {
-        let endpoint = b.listener(listener)?;
-        Some(MetadataResponseBroker {
-            node_id: b.id,
-            host: endpoint.host.clone(),
-            port: i32::from(endpoint.port),
-            rack: b.rack.clone(),
-            ..Default::default()
-        })
-    });
     let mut response = MetadataResponse {
-        brokers: brokers.collect(),
+        brokers: listed_brokers(&image, &cx.listener().name),
         cluster_id: Some(broker.cluster_id.clone()),
         controller_id: broker.controller_for_clients(&image),
         topics,
@@ -52,6 +41,24 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: MetadataRequest) 
         };
     }
     Reply::Now(response)
+}
+
+/// The unfenced brokers, or all brokers if all are fenced. After an empty list, librdkafka forgets every address and
+/// can stay disconnected.
+fn listed_brokers(image: &Image, listener: &str) -> Vec<MetadataResponseBroker> {
+    let are_all_fenced = image.cluster.brokers().all(|broker| broker.fenced);
+    let listed = image.cluster.brokers().filter(|broker| !broker.fenced || are_all_fenced);
+    let entries = listed.filter_map(|broker| {
+        let endpoint = broker.listener(listener)?;
+        Some(MetadataResponseBroker {
+            node_id: broker.id,
+            host: endpoint.host.clone(),
+            port: i32::from(endpoint.port),
+            rack: broker.rack.clone(),
+            ..Default::default()
+        })
+    });
+    entries.collect()
 }
 
 /// Rejects topic ids before version 12, and null topic names without an id. If any topic has an id, topics without one
@@ -211,5 +218,31 @@ impl Answer<'_> {
             }
         }
         answer
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::Record;
+    use protocol::messages::RegisterBrokerRecord;
+    use protocol::messages::register_broker_record::BrokerEndpoint;
+
+    use super::*;
+
+    fn listed(are_fenced: [bool; 2]) -> Vec<i32> {
+        let register = |(broker_id, fenced)| {
+            let end_points = vec![BrokerEndpoint { name: "CLIENTS".into(), ..Default::default() }];
+            Record::from(RegisterBrokerRecord { broker_id, fenced, end_points, ..Default::default() })
+        };
+        let records: Vec<Record> = (1..).zip(are_fenced).map(register).collect();
+        let image = Image::default().with(&records);
+        listed_brokers(&image, "CLIENTS").iter().map(|broker| broker.node_id).collect()
+    }
+
+    #[test]
+    fn fenced_brokers_are_listed_only_if_all_are_fenced() {
+        assert_eq!(listed([false, false]), [1, 2]);
+        assert_eq!(listed([true, false]), [2]);
+        assert_eq!(listed([true, true]), [1, 2]);
     }
 }
