@@ -1,6 +1,8 @@
 //! Tests `/metrics` of a real node: the names that dashboards query, and the metrics that clients push.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+use std::io::Write as _;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use tests::process::{Node, Server as _, runtimes};
@@ -174,13 +176,20 @@ fn a_java_client_pushes_its_metrics_and_they_appear() {
     assert!(
         described.contains("interval.ms=200") && described.contains("metrics=org.apache.kafka.producer.")
     );
-    // The producer pushes at its end at the latest; its connection then ends, and what it told stays for a minute.
-    runtimes::kafka("console-producer", &["--bootstrap-server", &b, "--topic", "t"], b"a\nb\nc\n");
-    let text = until(&node, "the producer's count of records", |text| {
-        text.lines().any(|line| line.starts_with("org_apache_kafka_producer_record_send_total{"))
+    // The producer stays open, because it does not always push when it closes.
+    let mut command = runtimes::script();
+    command.args(["kafka", "console-producer", "--bootstrap-server", &b, "--topic", "t"]);
+    let mut producer = command.stdin(Stdio::piped()).spawn().unwrap();
+    producer.stdin.as_mut().unwrap().write_all(b"a\nb\nc\n").unwrap();
+    let is_count = |line: &&str| {
+        line.starts_with("org_apache_kafka_producer_record_send_total{") && line.ends_with(" 3")
+    };
+    until(&node, "a count of three records", |text| text.lines().any(|line| is_count(&line)));
+    assert!(producer.wait().unwrap().success());
+    let text = until(&node, "the end of the connection", |text| {
+        value(text, "kafka_server_client_metrics_instance_count") == Some(0.0)
     });
-    let line = text.lines().find(|line| line.starts_with("org_apache_kafka_producer_record_send_total{"));
-    let line = line.expect("it was just there");
+    let line = text.lines().find(is_count).expect("the series outlives the connection");
     for label in [
         "client_id=\"console-producer\"",
         "client_software_name=\"apache-kafka-java\"",
@@ -188,7 +197,6 @@ fn a_java_client_pushes_its_metrics_and_they_appear() {
     ] {
         assert!(line.contains(label), "{line}");
     }
-    assert!(line.ends_with(" 3"), "{line}");
     assert!(!text.contains("org_apache_kafka_consumer"), "nobody has asked for those");
     tool(&["--delete", "--name", "java"]);
     assert_eq!(tool(&["--list"]).trim(), "");
@@ -199,7 +207,7 @@ fn a_controller_alone_tells_of_its_quorum() {
     let (port, http_port) = (tests::process::free_port(), tests::process::free_port());
     let dir = tempfile::tempdir().unwrap();
     let mut command = std::process::Command::new(tests::process::weir_binary());
-    command.arg("server").stderr(std::process::Stdio::null());
+    command.arg("server").stderr(Stdio::null());
     for setting in [
         "node.id=1".to_owned(),
         "process.roles=controller".to_owned(),
