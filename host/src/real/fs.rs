@@ -136,11 +136,15 @@ pub(crate) fn write_all_vectored_at(fd: &OwnedFd, parts: &[&[u8]], mut position:
     Ok(())
 }
 
-/// After a truncation to zero, ext4 starts writing the whole file to the disk when it is closed (`auto_da_alloc`). For a
-/// full segment, that blocks the caller for a tenth of a second. So an empty file is left alone.
+/// After a truncation to zero, ext4 starts writing the whole file to the disk when it is next closed (`auto_da_alloc`).
+/// For a full segment, that blocks the caller for a tenth of a second.
 pub(crate) fn set_len(fd: &OwnedFd, length: u64) -> io::Result<()> {
-    if length > 0 || rustix::fs::fstat(fd)?.st_size > 0 {
+    if length > 0 {
         rustix::fs::ftruncate(fd, length)?;
+    } else if rustix::fs::fstat(fd)?.st_size > 0 {
+        rustix::fs::ftruncate(fd, 0)?;
+        // Close it once while it is empty. Without /proc, only the delay remains.
+        drop(std::fs::File::open(format!("/proc/self/fd/{}", fd.as_raw_fd())));
     }
     Ok(())
 }
@@ -173,6 +177,20 @@ mod tests {
         set_modified_ms(&fd, 1000)?;
         set_len(&fd, 0)?;
         assert_eq!(modified_ms(&fd)?, 1000);
+        Ok(())
+    }
+
+    #[test]
+    fn a_file_is_closed_once_after_a_truncation_to_zero() -> io::Result<()> {
+        use rustix::fs::inotify::{CreateFlags, WatchFlags, add_watch, init};
+        let file = tempfile::NamedTempFile::new()?;
+        let fd = OwnedFd::from(file.reopen()?);
+        let closes = init(CreateFlags::NONBLOCK)?;
+        add_watch(&closes, file.path(), WatchFlags::CLOSE_NOWRITE)?;
+        for (length, is_closed) in [(100, false), (0, true)] {
+            set_len(&fd, length)?;
+            assert_eq!(rustix::io::read(&closes, &mut [0; 256]).is_ok(), is_closed);
+        }
         Ok(())
     }
 
