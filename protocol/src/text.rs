@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 /// UTF-8 text over `Bytes`: cloning is cheap, and reading one from a frame copies nothing.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Str(Bytes);
 
 impl Str {
@@ -51,6 +51,13 @@ impl std::ops::Deref for Str {
 impl std::borrow::Borrow<str> for Str {
     fn borrow(&self) -> &str {
         self.as_str()
+    }
+}
+
+/// Hashes like `str`, as `Borrow<str>` requires.
+impl std::hash::Hash for Str {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.as_str().hash(state);
     }
 }
 
@@ -113,6 +120,13 @@ mod tests {
         for bad in [&[0xe4, 0xb8][..], &[0xc0, 0x80], &[0xed, 0xa0, 0x80]] {
             assert_eq!(Str::from_utf8(Bytes::copy_from_slice(bad)), None);
         }
+    }
+
+    #[test]
+    fn it_has_the_hash_of_its_text() {
+        use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        assert_eq!(hasher.hash_one(Str::from("a")), hasher.hash_one("a"));
     }
 
     #[test]
