@@ -11,24 +11,23 @@ use protocol::Uuid;
 
 const NAME: &str = "partition.metadata";
 
-/// Returns the topic id, if any. For an incomplete file, as after a power failure, logs a warning and returns None. The
-/// caller then rewrites the file with the expected topic id.
+/// Returns the topic id. None if the file is missing, or incomplete as after a power failure.
 pub(crate) fn read(fs: &Fs, dir: &Path) -> io::Result<Option<Uuid>> {
     let path = dir.join(NAME);
     if !fs.exists(&path) {
         return Ok(None);
     }
     let text = String::from_utf8_lossy(&fs.read_to_end(&path)?).into_owned();
-    let id = text.lines().find_map(|line| line.strip_prefix("topic_id:")?.trim().parse().ok());
-    if id.is_none() {
-        tracing::warn!(file = %path.display(), "partition.metadata is damaged and has no topic id; rewriting it");
-    }
-    Ok(id)
+    Ok(text.lines().find_map(|line| line.strip_prefix("topic_id:")?.trim().parse().ok()))
 }
 
-/// Writes the file for a new log. The first flush syncs it before any record counts as durable.
+/// Writes the file for a log without a topic id. The next flush syncs it before any record counts as durable.
 pub(crate) fn write(fs: &Fs, dir: &Path, topic_id: Uuid) -> io::Result<()> {
-    let file = fs.open(&dir.join(NAME), OpenMode::Create)?;
+    let path = dir.join(NAME);
+    if fs.exists(&path) {
+        tracing::warn!(file = %path.display(), "partition.metadata is damaged and has no topic id; rewriting it");
+    }
+    let file = fs.open(&path, OpenMode::Create)?;
     file.set_len(0)?;
     file.write_all_at(format!("version: 0\ntopic_id: {topic_id}").as_bytes(), 0)
 }
