@@ -85,7 +85,8 @@ pub fn raise_open_files() -> u64 {
 #[allow(unsafe_code)]
 pub fn release_free_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    // SAFETY: the function has no preconditions, and touches only freed memory.
+    // SAFETY: the function has no preconditions, and touches only freed memory. Tested by
+    // `releasing_free_memory_keeps_the_blocks_between`.
     unsafe {
         libc::malloc_trim(0);
     }
@@ -186,5 +187,16 @@ impl Spawner for Tokio {
         for _ in 0..2 {
             self.runtime.spawn(async {});
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn releasing_free_memory_keeps_the_blocks_between() {
+        let mut blocks: Vec<Vec<u8>> = (0..=255).map(|byte| vec![byte; 20_000]).collect();
+        blocks.retain(|block| block[0] % 2 == 1);
+        super::release_free_memory();
+        assert!(blocks.iter().zip((1..=255).step_by(2)).all(|(block, byte)| *block == [byte; 20_000]));
     }
 }

@@ -63,7 +63,7 @@ pub(crate) struct AppendTimes {
     written_ms: i64,
     /// The file is out of date.
     is_news: bool,
-    /// None if the file must be replaced, which takes twenty times as long as appending to it.
+    /// None if the file must be replaced, which is slower than appending to it.
     saved: Option<Saved>,
 }
 
@@ -221,16 +221,12 @@ fn write(fs: &Fs, path: &Path, marks: &[AppendMark], saved: Option<Saved>) -> io
         Some(saved) => (length, lines(&marks[marks.partition_point(|mark| mark.from <= saved.last)..])),
         None => {
             file.set_len(0)?;
-            (0, text(marks))
+            (0, format!("{VERSION}\n{}", lines(marks)))
         }
     };
     file.write_all_at(text.as_bytes(), position)?;
     let last = marks.last().map_or(Offset(-1), |mark| mark.from);
     Ok(Saved { last, bytes: position + text.len() as u64 })
-}
-
-fn text(marks: &[AppendMark]) -> String {
-    format!("{VERSION}\n{}", lines(marks))
 }
 
 fn lines(marks: &[AppendMark]) -> String {
