@@ -1,7 +1,8 @@
 //! Tests `weir` against one node: topics, produce, consume, JSON, exit codes, HTTP, clean shutdown and restart.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
-use std::io::Write;
+use std::io::{Read as _, Write};
+use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
@@ -93,4 +94,38 @@ fn http_tells_health_and_metrics_and_series_die_with_their_topic() {
         assert!(std::time::Instant::now() < deadline, "the series of a deleted topic stay");
         std::thread::sleep(std::time::Duration::from_millis(20));
     }
+}
+
+fn read_frame(stream: &mut TcpStream) -> Vec<u8> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length).unwrap();
+    let mut frame = length.to_vec();
+    stream.take(u32::from_be_bytes(length).into()).read_to_end(&mut frame).unwrap();
+    frame
+}
+
+/// The address of a broker that passes ApiVersions to `node`, and closes the connection after the next request.
+fn failing_broker(node: &Node) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let mut upstream = TcpStream::connect(node.bootstrap()).unwrap();
+    std::thread::spawn(move || {
+        let (mut client, _) = listener.accept().unwrap();
+        upstream.write_all(&read_frame(&mut client)).unwrap();
+        client.write_all(&read_frame(&mut upstream)).unwrap();
+        read_frame(&mut client);
+    });
+    address
+}
+
+#[test]
+fn a_read_is_repeated_after_a_broker_fails_but_a_change_is_not() {
+    let node = Node::start(&[]);
+    let run = |args: &[&str]| {
+        let bootstrap = format!("{},{}", failing_broker(&node), node.bootstrap());
+        node.weir(&[args, &["-b", &bootstrap]].concat())
+    };
+    stdout(&run(&["quota", "list"]));
+    let created = run(&["topic", "create", "t", "-p", "1", "-r", "1"]);
+    assert!(String::from_utf8_lossy(&created.stderr).contains("was closed"), "{created:?}");
 }

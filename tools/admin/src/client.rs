@@ -82,9 +82,9 @@ impl Client {
         i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// Sends a request to any broker. If the response is lost, the request may still have taken effect.
+    /// Sends a request to any broker. If the response is lost, it repeats a read. A change may still have taken effect.
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, String> {
-        self.cluster.call_any(request, false).await.map_err(in_words)
+        self.cluster.call_any(request, is_local_read(R::KEY)).await.map_err(in_words)
     }
 
     /// Sends an idempotent request that brokers forward to the active controller. One time-out covers all attempts,
@@ -208,6 +208,11 @@ pub fn in_words(error: ClusterError) -> String {
         ClusterError::Refused { what, code, message } => advice::sentence(&what, code, Some(&message)),
         error => error.to_string(),
     }
+}
+
+/// Whether a request changes nothing, and the broker answers it itself.
+fn is_local_read(key: ApiKey) -> bool {
+    (key.name().starts_with("Describe") || key.name().starts_with("List")) && !is_for_controller(key)
 }
 
 /// Whether brokers forward this request to the active controller, and wait if there is none.
