@@ -2,6 +2,7 @@
 //! incomplete copy as complete.
 
 use std::process::Command;
+use std::time::Duration;
 
 use super::{copies, is_copied, json, source_file, until, weir};
 use tests::process::{Node, runtimes, weir_binary};
@@ -77,4 +78,32 @@ fn records_that_are_deleted_at_the_source_are_deleted_here() {
         true => Ok(()),
         false => Err(format!("{:?}", copies(&here, "m"))),
     });
+}
+
+#[test]
+fn a_cut_over_waits_for_a_broker_that_restarts() {
+    let (source, mut node) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (source.bootstrap(), node.bootstrap());
+    weir(&there, &["topic", "create", "orders"]).out();
+    produce(&there, "orders", 100);
+    let from = source_file(source.dir.path(), &there);
+    weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "orders"]).out();
+    until("everything is copied", || is_copied(&here, "m", 1));
+    let offset_requests = || {
+        let (_, metrics) = source.http("/metrics").unwrap();
+        let name = "kafka_network_requestmetrics_requestbytes_count{request=\"ListOffsets\"}";
+        metrics.lines().find(|line| line.starts_with(name)).map(str::to_owned)
+    };
+    let before = offset_requests();
+    let told = std::thread::scope(|scope| {
+        let told = scope.spawn(|| json(&here, &["mirror", "cutover", "m", "--from", &from, "--still", "2"]));
+        until("the command watches the source", || {
+            (offset_requests() != before).then_some(()).ok_or_else(String::new)
+        });
+        node.kill();
+        std::thread::sleep(Duration::from_secs(3));
+        node.launch();
+        told.join().unwrap()
+    });
+    assert_eq!(told["topics"][0]["records"], 100);
 }

@@ -12,16 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::Mirror;
 use protocol::messages::describe_log_dirs_response::MirrorLook;
 use protocol::messages::{
-    DescribeLogDirsRequest, IncrementalAlterConfigsRequest, incremental_alter_configs_request,
+    DescribeLogDirsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    incremental_alter_configs_request,
 };
-use protocol::{Str, config};
+use protocol::{ErrorCode, Str, config};
 use wire::client::NamedPartition;
 
 use crate::client::{Client, in_words, told};
 use crate::configs::{self, DELETE, EntityKind, SET};
 use crate::each_broker;
 use crate::offsets::{self, LATEST};
-use crate::patience::Deadline;
+use crate::patience::{Deadline, retried};
 
 /// A mirrored partition, as reported by its leader.
 pub struct Copied {
@@ -208,8 +209,13 @@ pub async fn set_topics(
     configs: &[(&'static str, Option<&str>)],
 ) -> Result<(), String> {
     let request = topic_changes(topics, configs);
-    // The request is idempotent, so it can be retried.
-    let answer = client.cluster.call_any(&request, true).await.map_err(in_words)?;
+    // The request is idempotent. A broker reports a time-out if the controller fails before it responds.
+    let is_lost = |answer: &IncrementalAlterConfigsResponse| {
+        answer.responses.iter().any(|topic| topic.error_code == ErrorCode::RequestTimedOut.code())
+    };
+    let call = || client.cluster.call_any(&request, true);
+    let answer =
+        retried(client, call, |answer| answer.as_ref().is_ok_and(is_lost)).await.map_err(in_words)?;
     answer.responses.iter().try_for_each(|answer| {
         told(&format!("topic {}", answer.resource_name), answer.error_code, answer.error_message.as_ref())
     })

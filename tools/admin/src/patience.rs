@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use host::{Clock, Instant};
 
+use crate::client::Client;
+
 /// The default for `--timeout`.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 /// The bounds of the polling interval.
@@ -50,6 +52,23 @@ impl Deadline {
                 clock.sleep_until(next).await;
                 true
             }
+        }
+    }
+}
+
+/// Repeats `attempt` while its result is transient, up to the client's time-out. Returns the last result.
+pub(crate) async fn retried<F: Future>(
+    client: &Client,
+    attempt: impl Fn() -> F,
+    is_transient: impl Fn(&F::Output) -> bool,
+) -> F::Output {
+    let clock = client.host.clock();
+    let deadline = Patience { asked: Some(client.timeout) }.deadline(clock.now());
+    loop {
+        let begun = clock.now();
+        let result = attempt().await;
+        if !is_transient(&result) || !deadline.pause(clock, clock.now() - begun).await {
+            return result;
         }
     }
 }

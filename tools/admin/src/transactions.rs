@@ -8,7 +8,6 @@ use protocol::messages::InitProducerIdRequest;
 use protocol::messages::describe_transactions_response::TransactionState;
 
 use crate::client::{Client, in_words, told};
-use crate::patience::Patience;
 
 pub const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 pub const IDLE_STATES: [&str; 3] = ["Empty", "CompleteCommit", "CompleteAbort"];
@@ -44,21 +43,4 @@ pub fn partition_names(state: &TransactionState) -> Vec<String> {
     let mut all: Vec<_> = topics.flat_map(|t| t.partitions.iter().map(|index| (&t.topic, *index))).collect();
     all.sort_unstable();
     all.iter().map(|(topic, index)| format!("{topic}-{index}")).collect()
-}
-
-/// Repeats `attempt` while its result is transient, up to the client's time-out. Returns the last result.
-async fn retried<F: Future>(
-    client: &Client,
-    attempt: impl Fn() -> F,
-    is_transient: impl Fn(&F::Output) -> bool,
-) -> F::Output {
-    let clock = client.host.clock();
-    let deadline = Patience { asked: Some(client.timeout) }.deadline(clock.now());
-    loop {
-        let begun = clock.now();
-        let result = attempt().await;
-        if !is_transient(&result) || !deadline.pause(clock, clock.now() - begun).await {
-            return result;
-        }
-    }
 }

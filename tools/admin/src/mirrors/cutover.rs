@@ -77,6 +77,10 @@ struct Cutover<'a> {
 }
 
 pub async fn run(client: &Client, patience: Patience, options: Options) -> Result<Outcome, String> {
+    // A wrong address fails here. Afterwards, the cut-over waits for brokers that restart.
+    client.metadata(Some(&[])).await?;
+    let client = &client.reconnecting();
+    let options = Options { source: options.source.as_ref().map(Client::reconnecting), ..options };
     let clock = client.host.clock();
     let mut cutover = Cutover::new(client, &options, patience.deadline(clock.now())).await?;
     let checked = if cutover.is_decided().await? { Ok(clock.now()) } else { cutover.stop_copying().await };

@@ -9,7 +9,7 @@ use wire::client::{CommittedOffset, NamedPartition};
 
 use crate::client::Client;
 use crate::groups::{self, Listed};
-use crate::patience::Patience;
+use crate::patience::{Patience, retried};
 
 /// Group offsets are copied every few seconds, so a longer wait does not help.
 const GROUPS_WITHIN: Duration = Duration::from_secs(30);
@@ -24,8 +24,8 @@ pub(super) async fn await_copied(
     mirror: &Mirror,
     topics: &BTreeSet<Str>,
 ) -> Result<Vec<String>, String> {
-    let here = groups::listed(client, &[], &[]).await?;
-    let mut groups = groups::listed(source, &[], &[]).await?;
+    let here = all_groups(client).await?;
+    let mut groups = all_groups(source).await?;
     groups.retain(|group| group.has_positions() && mirror.has_group(&group.name));
     let clock = client.host.clock();
     let deadline = Patience { asked: Some(GROUPS_WITHIN) }.deadline(clock.now());
@@ -59,6 +59,11 @@ pub(super) async fn await_copied(
         }
     }
     Ok(notes)
+}
+
+/// Waits while a broker does not respond or a coordinator is loading.
+async fn all_groups(client: &Client) -> Result<Vec<Listed>, String> {
+    retried(client, || groups::listed(client, &[], &[]), Result::is_err).await
 }
 
 async fn has_had_members(client: &Client, group: &Listed) -> Result<bool, String> {

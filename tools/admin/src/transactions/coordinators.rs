@@ -12,9 +12,10 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, InternalTopic, Str};
 
-use super::{OPEN_STATES, retried};
+use super::OPEN_STATES;
 use crate::client::{Client, in_words, told};
 use crate::each_broker;
+use crate::patience::retried;
 
 pub const OFFLINE: &str = "a partition of __transaction_state has no leader; \
     `weir topic describe __transaction_state --unavailable` shows it";

@@ -10,8 +10,8 @@ use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableT
 use protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
 use wire::client::{ClusterError, NamedPartition, Node};
 
-use super::retried;
 use crate::client::{Client, in_words, told};
+use crate::patience::retried;
 
 const PARTITIONS_PER_REQUEST: usize = 500;
 
