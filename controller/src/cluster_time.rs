@@ -33,16 +33,23 @@ pub(crate) fn report(time_ms: i64, is_known: bool) -> Option<TimeReport> {
 
 impl ClusterTime {
     /// Records a report and returns the agreed time in ms since 1970. None if no majority of brokers agrees.
+    /// `registered` has the id of each broker, and whether it is active.
     pub(crate) fn beat(
         &mut self,
         broker: i32,
         report: Option<TimeReport>,
-        active_brokers: usize,
+        registered: &[(i32, bool)],
         now: Instant,
     ) -> Option<i64> {
         self.reports.retain(|_, (at, _)| now.saturating_since(*at) < REPORTED_FOR);
         self.reports.insert(broker, (now, report));
         let all = self.reports.values();
+        let mut silent = registered.iter().filter(|(id, _)| !self.reports.contains_key(id));
+        // If all who report have new disks, a silent broker may be the only one that has seen a jump.
+        let are_all_new = all.clone().all(|(_, report)| report.is_some_and(|report| !report.is_known));
+        if are_all_new && silent.next().is_some() {
+            return None;
+        }
         // If one broker has seen its clock jump, the clocks of newly started brokers cannot be trusted.
         let has_jumped =
             all.clone().any(|(_, report)| report.is_some_and(|r| r.is_known && r.wall_ms.is_none()));
@@ -56,7 +63,7 @@ impl ClusterTime {
         times.sort_unstable();
         let middle = *times.get(times.len() / 2)?;
         let agreeing = times.iter().filter(|time| time.abs_diff(middle) <= SLACK_MS).count();
-        let asked = self.reports.len().max(active_brokers) - others;
+        let asked = self.reports.len() + silent.filter(|(_, is_active)| *is_active).count() - others;
         (agreeing * 2 > asked).then_some(middle)
     }
 }
@@ -72,11 +79,16 @@ mod tests {
         report(time_ms, true)
     }
 
+    fn active(count: i32) -> Vec<(i32, bool)> {
+        (1..=count).map(|id| (id, true)).collect()
+    }
+
     /// What the last of these brokers hears.
-    fn heard(reports: &[Option<TimeReport>], active_brokers: usize) -> Option<i64> {
+    fn heard(reports: &[Option<TimeReport>], active_brokers: i32) -> Option<i64> {
         let mut time = ClusterTime::default();
         let now = Instant::from_start(Duration::from_secs(60));
-        let heard = (1..).zip(reports).map(|(id, report)| time.beat(id, *report, active_brokers, now));
+        let heard =
+            (1..).zip(reports).map(|(id, report)| time.beat(id, *report, &active(active_brokers), now));
         heard.last().flatten()
     }
 
@@ -107,6 +119,19 @@ mod tests {
     }
 
     #[test]
+    fn brokers_with_new_disks_wait_for_a_fenced_one() {
+        let (mut time, now) = (ClusterTime::default(), Instant::from_start(Duration::from_secs(60)));
+        let (fresh, registered) = (report(TRUE_MS, false), [(1, true), (2, true), (3, false)]);
+        assert_eq!([1, 2, 3].map(|id| time.beat(id, fresh, &registered, now)), [None, None, Some(TRUE_MS)]);
+    }
+
+    #[test]
+    fn a_starting_broker_does_not_answer_for_an_active_one() {
+        let (mut time, now) = (ClusterTime::default(), Instant::from_start(Duration::from_secs(60)));
+        assert_eq!(time.beat(1, shows(TRUE_MS), &[(1, false), (2, true)], now), None);
+    }
+
+    #[test]
     fn brokers_of_earlier_releases_are_not_asked() {
         let (old, right) = (report(-1, false), shows(TRUE_MS));
         assert_eq!(heard(&[old, old, right], 3), Some(TRUE_MS));
@@ -115,9 +140,9 @@ mod tests {
     #[test]
     fn a_report_goes_on_until_its_broker_is_silent() {
         let (mut time, at) = (ClusterTime::default(), |secs| Instant::from_start(Duration::from_secs(secs)));
-        time.beat(1, shows(TRUE_MS), 3, at(10));
-        assert_eq!(time.beat(2, shows(TRUE_MS + 2000), 3, at(12)), Some(TRUE_MS + 2000));
-        assert_eq!(time.beat(3, shows(0), 3, at(13)), Some(TRUE_MS + 3000));
-        assert_eq!(time.beat(3, shows(0), 3, at(21)), None);
+        time.beat(1, shows(TRUE_MS), &active(3), at(10));
+        assert_eq!(time.beat(2, shows(TRUE_MS + 2000), &active(3), at(12)), Some(TRUE_MS + 2000));
+        assert_eq!(time.beat(3, shows(0), &active(3), at(13)), Some(TRUE_MS + 3000));
+        assert_eq!(time.beat(3, shows(0), &active(3), at(21)), None);
     }
 }
