@@ -235,7 +235,9 @@ fn a_failing_store_is_reported_until_it_works_again() {
     assert!(number(&row, "uncopied_bytes") >= RECORDS * RECORD_BYTES, "{row}");
     assert!(weir(node, "topic describe t").contains("weir.remote.storage.url"));
     assert_eq!(node.sample("weir_remote_failing_partitions{topic=\"t\"}"), Some(1.0));
-    assert!(of_topic(node, "remotecopylagbytes") > Some((RECORDS * RECORD_BYTES - SEGMENT_BYTES) as f64));
+    // The lag is measured after each attempt to copy, and the first one may precede the last records.
+    let lag_min = Some((RECORDS * RECORD_BYTES - SEGMENT_BYTES) as f64);
+    until(|| of_topic(node, "remotecopylagbytes"), |lag| *lag > lag_min);
     assert!(of_topic(node, "remotecopylagsegments") >= Some(5.0));
     let failures = |operation| format!("weir_remote_request_failures_total{{operation=\"{operation}\"}}");
     assert!(["get", "put", "upload"].iter().any(|operation| node.sample(&failures(operation)) > Some(0.0)));
