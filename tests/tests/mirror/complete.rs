@@ -89,11 +89,8 @@ fn a_cut_over_waits_for_a_broker_that_restarts() {
     let from = source_file(source.dir.path(), &there);
     weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "orders"]).out();
     until("everything is copied", || is_copied(&here, "m", 1));
-    let offset_requests = || {
-        let (_, metrics) = source.http("/metrics").unwrap();
-        let name = "kafka_network_requestmetrics_requestbytes_count{request=\"ListOffsets\"}";
-        metrics.lines().find(|line| line.starts_with(name)).map(str::to_owned)
-    };
+    let offset_requests =
+        || source.sample("kafka_network_requestmetrics_requestbytes_count{request=\"ListOffsets\"}");
     let before = offset_requests();
     let told = std::thread::scope(|scope| {
         let told = scope.spawn(|| json(&here, &["mirror", "cutover", "m", "--from", &from, "--still", "2"]));
