@@ -8,6 +8,7 @@
 mod brokers;
 mod chaos;
 mod cluster;
+mod discovery;
 mod panics;
 mod restored;
 mod voters;

@@ -106,6 +106,8 @@ pub const CONTROLLER_FETCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const CONTROLLER_FETCH_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The active controller resigns after this time without contact with a majority. Kafka uses 3 s.
 pub const CONTROLLER_QUORUM_SILENCE_MAX: Duration = Duration::from_secs(2);
+/// A controller that knows of no active controller holds DescribeCluster this long.
+pub const CONTROLLER_ELECTION_WAIT: Duration = Duration::from_secs(5);
 /// An operation that is not committed within this time fails with REQUEST_TIMED_OUT. It may still commit later.
 pub const CONTROLLER_OPERATION_TIMEOUT: Duration = Duration::from_secs(15);
 /// The write buffer of the key-value store that holds the metadata log.

@@ -1,5 +1,5 @@
 //! Adds controllers to a running quorum and removes them, with real processes and Kafka's own tool.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stderr, clippy::unwrap_used)]
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -225,6 +225,8 @@ fn kafkas_tool_adds_a_fourth_controller_and_removes_the_others() {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let removed = eventually(&format!("controller {id} is removed"), || {
             let told = quorum(&args);
+            // Shown if the test fails.
+            eprintln!("remove-controller {id} ended with {}: {}", told.code, told.err);
             // One that was removed and whose answer was lost is not found again.
             (told.code == 0 || told.err.contains("VoterNotFound")).then_some(told)
         });

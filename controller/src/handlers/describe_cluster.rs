@@ -5,7 +5,7 @@ use std::sync::Arc;
 use openraft::async_runtime::WatchReceiver as _;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use protocol::{ErrorCode, Str};
+use protocol::{ErrorCode, Str, bounds};
 use wire::Context;
 
 use crate::node::Node;
@@ -26,6 +26,7 @@ pub async fn handle(
             ..Default::default()
         };
     }
+    let controller_id = active_controller(&node).await.unwrap_or(-1);
     let membership = node.raft.metrics().borrow_watched().membership_config.clone();
     let controllers = membership.nodes().filter_map(|(id, _)| {
         let (host, port) = node.address(id.node)?;
@@ -34,8 +35,17 @@ pub async fn handle(
     DescribeClusterResponse {
         endpoint_type: CONTROLLERS,
         cluster_id: node.cluster_id.text(),
-        controller_id: node.active().node_id.unwrap_or(-1),
+        controller_id,
         brokers: controllers.collect(),
         ..Default::default()
     }
+}
+
+/// Waits for a running election. Java's admin client does not ask again after a response without an active controller,
+/// so its calls would time out.
+async fn active_controller(node: &Node) -> Option<i32> {
+    let mut active = node.active.clone();
+    let elected = async { active.wait_for(|active| active.node_id.is_some()).await.ok()?.node_id };
+    // Cancellation is safe: this only watches.
+    node.host.clock().timeout(bounds::CONTROLLER_ELECTION_WAIT, elected).await.ok().flatten()
 }

@@ -17,7 +17,7 @@ use super::{LIMIT, seeds};
 use crate::raft::types::RaftId;
 
 /// Sends a request to a controller's listener.
-fn call<R: Request>(world: &World, cluster: &Cluster, n: usize, request: R) -> R::Response {
+pub(super) fn call<R: Request>(world: &World, cluster: &Cluster, n: usize, request: R) -> R::Response {
     let (host, controller) = (cluster.node(n).host(), cluster.controller(n).unwrap());
     let inner = host.clone();
     let task = host.spawn("call", async move {
