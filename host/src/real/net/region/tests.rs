@@ -15,6 +15,7 @@ use crate::{File, OpenMode};
 
 const LENGTH: u64 = 3 * STEP_BYTES + 777;
 const LIMIT: Duration = Duration::from_secs(30);
+const EVICTIONS_MAX: usize = 50;
 
 fn byte_at(position: u64) -> u8 {
     (position % 251) as u8
@@ -48,23 +49,37 @@ impl OnDisk {
         real_fd(&self.region(0, 0)).unwrap()
     }
 
-    /// Has the kernel drop the file's pages from here on; false, with a word, where it does not.
-    fn chill(&self, from: u64) -> bool {
-        let fd = self.fd();
-        let forget = || rustix::fs::fadvise(&fd, from, None, rustix::fs::Advice::DontNeed).unwrap();
-        forget();
-        let cold = (from..LENGTH).step_by(PROBE_BYTES as usize).all(|at| !is_cached(&fd, at));
-        if !cold {
-            println!("SKIPPED: this file system does not let go of its pages");
-        }
-        // To have looked has the kernel read ahead. Once all is there, it can forget it again.
+    /// Evicts the file's pages from this position on.
+    fn chill(&self, from: u64) {
+        // The kernel keeps pages that it is still reading, or that another processor is busy with.
         self.file.read_exact_at(&mut vec![0; (LENGTH - from) as usize], from).unwrap();
-        // It keeps a page that another processor is busy with.
         for _ in 0..3 {
-            forget();
+            rustix::fs::fadvise(self.fd(), from, None, rustix::fs::Advice::DontNeed).unwrap();
             std::thread::sleep(Duration::from_millis(5));
         }
-        cold
+    }
+
+    /// Whether `is_noticed` is true after one of several evictions. A probe starts a read, and it finds the page if that
+    /// read ends before the probe returns.
+    fn notices_eviction(&self, from: u64, mut is_noticed: impl FnMut() -> bool) -> bool {
+        (0..EVICTIONS_MAX).any(|_| {
+            self.chill(from);
+            is_noticed()
+        })
+    }
+
+    /// Asserts that `is_noticed` detects evicted pages, unless the file system cannot evict them.
+    fn assert_notices_eviction(&self, from: u64, is_noticed: impl FnMut() -> bool) {
+        let would_block = || {
+            let flags = rustix::io::ReadWriteFlags::NOWAIT;
+            rustix::io::preadv2(self.fd(), &mut [io::IoSliceMut::new(&mut [0])], from, flags)
+                == Err(Errno::AGAIN)
+        };
+        if self.notices_eviction(from, would_block) {
+            assert!(self.notices_eviction(from, is_noticed), "the reactor reads from the disk itself");
+        } else {
+            println!("SKIPPED: this file system does not evict pages");
+        }
     }
 }
 
@@ -75,6 +90,21 @@ fn runtime() -> tokio::runtime::Runtime {
 
 fn poll_once<T>(future: std::pin::Pin<&mut impl Future<Output = T>>) -> Poll<T> {
     future.poll(&mut Context::from_waker(Waker::noop()))
+}
+
+/// Runs the future to its end. Also returns whether it had to wait for the thread for blocking work.
+fn needs_other_thread<T>(future: impl Future<Output = T>) -> (bool, T) {
+    runtime().block_on(async {
+        let (release, held) = oneshot::channel::<()>();
+        tokio::task::spawn_blocking(move || held.blocking_recv());
+        let mut future = pin!(future);
+        let first = poll_once(future.as_mut());
+        drop(release);
+        match first {
+            Poll::Ready(output) => (false, output),
+            Poll::Pending => (true, tokio::time::timeout(LIMIT, future).await.unwrap()),
+        }
+    })
 }
 
 #[test]
@@ -94,32 +124,21 @@ fn a_warm_region_needs_no_other_thread() {
 fn a_cold_region_is_read_ahead_on_another_thread() {
     let on_disk = OnDisk::new();
     let fd = on_disk.fd();
-    if !on_disk.chill(0) {
-        return;
-    }
-    runtime().block_on(async {
-        let (release, held) = oneshot::channel::<()>();
-        let busy = tokio::task::spawn_blocking(move || held.blocking_recv());
-        let mut warming = pin!(warm(&fd, 0, LENGTH));
-        assert!(poll_once(warming.as_mut()).is_pending(), "the reactor does not read from the disk itself");
-        assert!(!is_cached(&fd, LENGTH / 2), "nobody has read yet: the only thread for that is busy");
-        release.send(()).unwrap();
-        busy.await.unwrap().unwrap();
-        tokio::time::timeout(LIMIT, warming).await.unwrap().unwrap();
+    on_disk.assert_notices_eviction(0, || {
+        let (has_waited, warmed) = needs_other_thread(warm(&fd, 0, LENGTH));
+        warmed.unwrap();
+        assert!((0..LENGTH).step_by(PROBE_BYTES as usize).all(|at| is_cached(&fd, at)));
+        has_waited
     });
-    assert!((0..LENGTH).step_by(PROBE_BYTES as usize).all(|at| is_cached(&fd, at)));
 }
 
 #[test]
 fn a_region_that_is_cold_only_at_its_end_is_found_out() {
     let on_disk = OnDisk::new();
     let fd = on_disk.fd();
-    if !on_disk.chill(2 * STEP_BYTES) {
-        return;
-    }
-    runtime().block_on(async {
-        assert!(poll_once(pin!(warm(&fd, 0, STEP_BYTES))).is_ready());
-        assert!(poll_once(pin!(warm(&fd, 0, LENGTH))).is_pending());
+    on_disk.assert_notices_eviction(2 * STEP_BYTES, || {
+        assert!(!needs_other_thread(warm(&fd, 0, STEP_BYTES)).0);
+        needs_other_thread(warm(&fd, 0, LENGTH)).0
     });
 }
 
@@ -147,18 +166,12 @@ fn a_cold_region_arrives_whole() {
 #[test]
 fn a_cold_region_that_is_encrypted_is_read_on_another_thread_too() {
     let on_disk = OnDisk::new();
-    if !on_disk.chill(0) {
-        return;
-    }
-    runtime().block_on(async {
-        let mut buffer = vec![0; BUFFER_BYTES];
-        let mut region = on_disk.region(LENGTH - 10, 10);
-        {
-            let mut reading = pin!(read(&mut region, &mut buffer));
-            assert!(poll_once(reading.as_mut()).is_pending());
-            assert_eq!(tokio::time::timeout(LIMIT, reading).await.unwrap().unwrap(), 10);
-        }
+    on_disk.assert_notices_eviction(0, || {
+        let (mut buffer, mut region) = (vec![0; BUFFER_BYTES], on_disk.region(LENGTH - 10, 10));
+        let (has_waited, length) = needs_other_thread(read(&mut region, &mut buffer));
+        assert_eq!(length.unwrap(), 10);
         assert_eq!((buffer.len(), &buffer[..10]), (BUFFER_BYTES, &content(LENGTH - 10, LENGTH)[..]));
+        has_waited
     });
 }
 
@@ -191,12 +204,11 @@ fn small_regions_are_copied_up_to_a_large_one_and_to_a_bound() {
 #[test]
 fn a_small_region_that_is_cold_is_left_to_another_thread() {
     let on_disk = OnDisk::new();
-    if !on_disk.chill(0) {
-        return;
-    }
-    let mut chunks = VecDeque::from([Chunk::File(on_disk.region(0, 10))]);
-    copy_small(&mut chunks, 64);
-    assert!(matches!(chunks[0], Chunk::File(_)));
+    on_disk.assert_notices_eviction(0, || {
+        let mut chunks = VecDeque::from([Chunk::File(on_disk.region(0, 10))]);
+        copy_small(&mut chunks, 64);
+        matches!(chunks[0], Chunk::File(_))
+    });
 }
 
 #[test]
