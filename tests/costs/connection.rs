@@ -11,7 +11,7 @@ use protocol::header::{RequestHeader, decode_response_header};
 use protocol::{Decoder, Encoder, Message, Request, Str};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use tests::process::requests::frame;
+use tests::process::requests::{frame, read_frame};
 
 /// The newest version of Produce and Fetch that names topics.
 const VERSION: i16 = 12;
@@ -47,11 +47,7 @@ impl Connection {
     }
 
     pub fn receive_frame(&mut self) -> Bytes {
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length).unwrap();
-        let mut payload = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut payload).unwrap();
-        payload.into()
+        read_frame(&mut self.stream).unwrap().into()
     }
 
     pub fn receive<R: Request>(&mut self) -> R::Response {

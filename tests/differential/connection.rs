@@ -1,7 +1,7 @@
 //! A client connection that sends any request, and decodes the responses with the schema interpreter.
 
 use std::collections::VecDeque;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use protocol::schema::Message;
 use protocol::value::{self, Value};
 use protocol::{ApiKey, Decoder, Encoder, Str};
 use serde_json::{Value as Json, json};
+use tests::process::requests::read_frame;
 
 use crate::mask::{self, Ids};
 use crate::scenario::Waits;
@@ -152,7 +153,7 @@ impl Connection {
     /// The answer to the oldest request that has none.
     pub fn answer(&mut self) -> Answer {
         let Some(asked) = self.asked.pop_front() else { return Answer::Not("nothing was asked".to_owned()) };
-        match self.read_frame() {
+        match read_frame(&mut self.stream).map(Bytes::from) {
             Ok(frame) => {
                 let mut input = Decoder::new(frame);
                 match decode_response_header(&mut input, asked.key, asked.version) {
@@ -169,13 +170,5 @@ impl Connection {
                 Answer::Not(if silent { "silent" } else { "closed" }.to_owned())
             }
         }
-    }
-
-    fn read_frame(&mut self) -> std::io::Result<Bytes> {
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length)?;
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut frame)?;
-        Ok(Bytes::from(frame))
     }
 }

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use tests::process::{Node, Server as _, runtimes};
+use tests::process::{Node, Server as _, requests, runtimes};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -265,15 +265,14 @@ fn figures_of_an_answer_with_ten_thousand_partitions_and_a_thousand_groups() {
 /// The slowest of many small requests, one at a time, while metrics are asked for or not.
 fn slowest(node: &Node, during: Duration, with_scrapes: bool) -> Duration {
     use protocol::{Encoder, Message, messages::ApiVersionsRequest};
-    use std::io::{Read, Write};
+    use std::io::Write;
     let mut body = Encoder::new();
     body.i16(18);
     body.i16(0);
     body.i32(1);
     body.i16(-1);
     ApiVersionsRequest::default().encode(&mut body, 0).unwrap();
-    let body = body.into_bytes().unwrap();
-    let frame = [&(body.len() as u32).to_be_bytes()[..], &body].concat();
+    let frame = requests::frame(&body.into_bytes().unwrap());
     let mut stream = node.connect();
     stream.set_nodelay(true).unwrap();
     let end = Instant::now() + during;
@@ -289,10 +288,7 @@ fn slowest(node: &Node, during: Duration, with_scrapes: bool) -> Duration {
         while Instant::now() < end {
             let began = Instant::now();
             stream.write_all(&frame).unwrap();
-            let mut length = [0; 4];
-            stream.read_exact(&mut length).unwrap();
-            let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-            stream.read_exact(&mut answer).unwrap();
+            requests::read_frame(&mut stream).unwrap();
             slowest = slowest.max(began.elapsed());
         }
         slowest

@@ -1,11 +1,12 @@
 //! Tests `weir` against one node: topics, produce, consume, JSON, exit codes, HTTP, clean shutdown and restart.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
-use std::io::{Read as _, Write};
+use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
+use tests::process::requests::{frame, read_frame};
 use tests::process::{Node, weir_binary};
 
 fn stdout(output: &Output) -> String {
@@ -96,14 +97,6 @@ fn http_tells_health_and_metrics_and_series_die_with_their_topic() {
     }
 }
 
-fn read_frame(stream: &mut TcpStream) -> Vec<u8> {
-    let mut length = [0; 4];
-    stream.read_exact(&mut length).unwrap();
-    let mut frame = length.to_vec();
-    stream.take(u32::from_be_bytes(length).into()).read_to_end(&mut frame).unwrap();
-    frame
-}
-
 /// The address of a broker that passes ApiVersions to `node`, and closes the connection after the next request.
 fn failing_broker(node: &Node) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -111,9 +104,9 @@ fn failing_broker(node: &Node) -> String {
     let mut upstream = TcpStream::connect(node.bootstrap()).unwrap();
     std::thread::spawn(move || {
         let (mut client, _) = listener.accept().unwrap();
-        upstream.write_all(&read_frame(&mut client)).unwrap();
-        client.write_all(&read_frame(&mut upstream)).unwrap();
-        read_frame(&mut client);
+        upstream.write_all(&frame(&read_frame(&mut client).unwrap())).unwrap();
+        client.write_all(&frame(&read_frame(&mut upstream).unwrap())).unwrap();
+        read_frame(&mut client).unwrap();
     });
     address
 }

@@ -1,6 +1,6 @@
 //! Sends requests that are written as JSON to a node of either system.
 
-use std::io::{Read as _, Write as _};
+use std::io::{Read, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,18 @@ pub fn frame(body: &[u8]) -> Vec<u8> {
     let mut all = (body.len() as u32).to_be_bytes().to_vec();
     all.extend_from_slice(body);
     all
+}
+
+/// Reads one request or response, and returns it without its length.
+///
+/// # Errors
+/// The connection ends or times out first.
+pub fn read_frame(stream: &mut impl Read) -> std::io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let mut body = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut body)?;
+    Ok(body)
 }
 
 /// Sends the requests in their newest version on one connection, without waiting for the responses in between.
@@ -67,10 +79,7 @@ fn exchange(
     let mut responses = std::io::BufReader::new(connection);
     std::thread::spawn(move || peer.write_all(&frames));
     for _ in 0..count {
-        let mut length = [0; 4];
-        responses.read_exact(&mut length).expect("the node responds");
-        let mut bytes = vec![0; u32::from_be_bytes(length) as usize];
-        responses.read_exact(&mut bytes).expect("the response is complete");
+        let bytes = read_frame(&mut responses).expect("the node responds");
         let mut input = Decoder::new(bytes.into());
         decode_response_header(&mut input, key, version).expect("the header is valid");
         each(value::to_json(
