@@ -125,10 +125,13 @@ fn a_cold_region_is_read_ahead_on_another_thread() {
     let on_disk = OnDisk::new();
     let fd = on_disk.fd();
     on_disk.assert_notices_eviction(0, || {
-        let (has_waited, warmed) = needs_other_thread(warm(&fd, 0, LENGTH));
+        // The probe runs after the first poll of `warm`, while the only thread that may read is busy.
+        let probe = async { !is_cached(&fd, LENGTH / 2) };
+        let (has_waited, (warmed, was_unread)) =
+            needs_other_thread(async { tokio::join!(biased; warm(&fd, 0, LENGTH), probe) });
         warmed.unwrap();
         assert!((0..LENGTH).step_by(PROBE_BYTES as usize).all(|at| is_cached(&fd, at)));
-        has_waited
+        has_waited && was_unread
     });
 }
 
