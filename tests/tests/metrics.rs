@@ -265,7 +265,6 @@ fn figures_of_an_answer_with_ten_thousand_partitions_and_a_thousand_groups() {
 /// The slowest of many small requests, one at a time, while metrics are asked for or not.
 fn slowest(node: &Node, during: Duration, with_scrapes: bool) -> Duration {
     use protocol::{Encoder, Message, messages::ApiVersionsRequest};
-    use std::io::Write;
     let mut body = Encoder::new();
     body.i16(18);
     body.i16(0);

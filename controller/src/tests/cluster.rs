@@ -9,8 +9,9 @@ use host::Host;
 use host::sim::{CrashKind, Node, World};
 use metadata::{Image, Record};
 use protocol::messages::TopicRecord;
-use protocol::{ErrorCode, Str, Uuid};
+use protocol::{ErrorCode, Request, Str, Uuid};
 use wire::SecurityProtocol;
+use wire::client::{Connection, ConnectionOptions};
 
 use super::LIMIT;
 use crate::decide::Decision;
@@ -416,4 +417,16 @@ impl Cluster {
             world.run_for(Duration::from_millis(50));
         }
     }
+}
+
+/// Sends a request to a controller's listener.
+pub(super) fn call<R: Request>(world: &World, cluster: &Cluster, n: usize, request: R) -> R::Response {
+    let (host, controller) = (cluster.node(n).host(), cluster.controller(n).unwrap());
+    let inner = host.clone();
+    let task = host.spawn("call", async move {
+        let stream = controller.connect();
+        let connection = Connection::start(&inner, stream, "controller", ConnectionOptions::default());
+        connection.call(*R::VERSIONS.end(), &request).await.unwrap()
+    });
+    world.block_on(LIMIT, task).unwrap().unwrap()
 }

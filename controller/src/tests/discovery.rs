@@ -6,8 +6,7 @@ use host::sim::{CrashKind, World};
 use protocol::bounds;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-use super::cluster::Cluster;
-use super::voters::call;
+use super::cluster::{Cluster, call};
 use super::{LIMIT, seeds};
 
 fn describe(world: &World, cluster: &Cluster, n: usize) -> DescribeClusterResponse {

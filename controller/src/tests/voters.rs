@@ -9,24 +9,11 @@ use protocol::messages::{
     AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, UpdateRaftVoterRequest,
     describe_quorum_request,
 };
-use protocol::{ErrorCode, Request, Str, Uuid};
-use wire::client::{Connection, ConnectionOptions};
+use protocol::{ErrorCode, Str, Uuid};
 
-use super::cluster::{Cluster, Lie};
+use super::cluster::{Cluster, Lie, call};
 use super::{LIMIT, seeds};
 use crate::raft::types::RaftId;
-
-/// Sends a request to a controller's listener.
-pub(super) fn call<R: Request>(world: &World, cluster: &Cluster, n: usize, request: R) -> R::Response {
-    let (host, controller) = (cluster.node(n).host(), cluster.controller(n).unwrap());
-    let inner = host.clone();
-    let task = host.spawn("call", async move {
-        let stream = controller.connect();
-        let connection = Connection::start(&inner, stream, "controller", ConnectionOptions::default());
-        connection.call(*R::VERSIONS.end(), &request).await.unwrap()
-    });
-    world.block_on(LIMIT, task).unwrap().unwrap()
-}
 
 fn add_request(cluster: &Cluster, n: usize) -> AddRaftVoterRequest {
     let id = cluster.id(n);
