@@ -16,8 +16,8 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 pub const SHARE_VERSION: &str = "share.version";
 pub const STREAMS_VERSION: &str = "streams.version";
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.version";
-/// The feature for Weir's extensions to Kafka's records. Level 1 adds nothing; it exists so that this release can
-/// reject level 2.
+/// The feature for Weir's own formats on disks, in the metadata and in buckets. Level 1 adds nothing. A node writes a
+/// format only at the level that introduced it, so an upgrade can be rolled back until the operator raises the level.
 pub const WEIR_VERSION: &str = "weir.version";
 
 /// A level of `metadata.version`.
@@ -193,7 +193,7 @@ pub fn supported() -> [Feature; 8] {
         feature(SHARE_VERSION, 0..=2, 2),
         feature(STREAMS_VERSION, 0..=1, 1),
         feature(TRANSACTION_VERSION, 0..=2, 2),
-        feature(WEIR_VERSION, 0..=1, 1),
+        feature(WEIR_VERSION, 0..=2, 2),
     ]
 }
 
@@ -217,6 +217,11 @@ pub struct Features {
 }
 
 impl Features {
+    /// Whether nodes may write the formats of `weir.version` 2, which earlier releases cannot read.
+    pub fn has_weir_formats_2(&self) -> bool {
+        self.level(WEIR_VERSION) >= 2
+    }
+
     /// The finalized level of a feature; 0 for one that is not finalized.
     pub fn level(&self, name: &str) -> i16 {
         match self.levels.get(name) {

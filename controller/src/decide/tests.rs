@@ -227,12 +227,12 @@ fn a_new_cluster_begins_with_the_levels_of_what_this_release_serves() {
         ("share.version", 2),
         ("streams.version", 1),
         ("transaction.version", 2),
-        ("weir.version", 1),
+        ("weir.version", 2),
     ];
     assert_eq!(levels, expected.map(|(name, level)| (name.to_owned(), level)));
     let first = &bootstrap_records(&world.context())[0];
     assert!(matches!(first, Record::FeatureLevel(r) if r.name == *METADATA_VERSION));
-    assert_eq!(world.image.features.level(WEIR_VERSION), 1);
+    assert_eq!(world.image.features.level(WEIR_VERSION), 2);
     assert_eq!(world.image.features.metadata_version(), MetadataVersion::LATEST);
     let min_isr =
         world.image.configs.value(&metadata::ConfigResource::cluster_default(), "min.insync.replicas");
