@@ -10,17 +10,20 @@
 //!
 //! Files: `definition` (one config), `value` (parsing and validation), `table` (reading the tables), `configs` (a set
 //! of values, and defaults for topics and groups), `endpoints` (listeners and voters), `per_listener` (settings of one
-//! listener).
+//! listener), `unread` (settings that nothing reads), `documentation` (descriptions for DescribeConfigs).
 
 mod configs;
 mod definition;
+mod documentation;
 mod endpoints;
 mod per_listener;
 mod table;
+mod unread;
 mod value;
 
 pub use configs::{Configs, group_default, topic_default};
 pub use definition::{Check, Default, Definition, Importance, Mode, Type};
+pub use documentation::documentation;
 pub use endpoints::{
     DirectoryVoter, Endpoint, EndpointError, SecurityProtocol, SecurityProtocols, parse_addresses,
     parse_directory_voters, parse_listeners, parse_voters,
@@ -30,4 +33,5 @@ pub use table::{
     Definitions, Synonym, broker_quota, client_metrics, group, group_synonym, ip, is_without_effect, mirror,
     server, topic, topic_quota, topic_synonyms, user,
 };
+pub use unread::{unread_dynamic_settings, unread_settings};
 pub use value::{ConfigError, Value, duration_ms};

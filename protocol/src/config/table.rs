@@ -20,7 +20,7 @@ use super::definition::{Check, Default, Definition, Importance, Mode, Type};
 
 const KAFKA: &str = include_str!("../../schema/configs-4.4.0.table");
 const WEIR: &str = include_str!("../../schema/configs-weir.table");
-const WITHOUT_EFFECT: &str = include_str!("../../schema/configs-without-effect.txt");
+pub(super) const WITHOUT_EFFECT: &str = include_str!("../../schema/configs-without-effect.txt");
 
 /// The config definitions of one resource type, ordered by name.
 #[derive(Debug, Default)]
@@ -115,8 +115,19 @@ pub fn mirror() -> &'static Definitions {
 
 /// Whether a server config is accepted but has no effect yet.
 pub fn is_without_effect(name: &str) -> bool {
-    let server = WITHOUT_EFFECT.split("\n[").find(|section| section.starts_with("server]"));
-    server.is_some_and(|section| section.lines().any(|line| line == name))
+    lines_of(WITHOUT_EFFECT, "server").any(|line| line == name)
+}
+
+/// The lines below `[section]`.
+pub(super) fn lines_of<'a>(text: &'static str, section: &'a str) -> impl Iterator<Item = &'static str> + 'a {
+    let parts = text.split("\n[").filter_map(move |part| part.strip_prefix(section)?.strip_prefix("]"));
+    parts.flat_map(str::lines)
+}
+
+/// The name of the section that has this definition.
+pub(super) fn section_of(definition: &Definition) -> Option<&'static str> {
+    let has = |all: &Definitions| all.get(definition.name).is_some_and(|it| std::ptr::eq(it, definition));
+    TABLES.sections.iter().find(|(_, all)| has(all)).map(|(name, _)| *name)
 }
 
 /// The server configs that provide the default of a topic config, in order of precedence.
