@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use admin::client::ClientConfig;
 use protocol::bounds::CLIENT_CONNECT_TIMEOUT;
-use wire::client::{ClientSecurity, SecurityError, without_files};
+use wire::client::{ClientSecurity, SecurityError, with_java_names, without_files};
 
 use crate::cli::Target;
 use crate::output::Format;
@@ -70,7 +70,10 @@ impl Given {
         let mut values = read.into_iter().map(|p| (p.name, p.value)).collect();
         // Secrets may come from config providers: ${file:...}, ${env:...}.
         settings::resolve(&mut values).map_err(|why| format!("{}: {why}", path.display()))?;
-        Ok(Given { values, lines, path: path.to_owned() })
+        let translated = with_java_names(&mut values);
+        let given = Given { values, lines, path: path.to_owned() };
+        translated.map_err(|error| given.useless(&error))?;
+        Ok(given)
     }
 
     fn refused(&self, name: &str, why: &str) -> String {
@@ -156,5 +159,17 @@ mod tests {
         }
         let refused = of(&target(Some("localhost"), None)).expect_err("refused");
         assert!(refused.contains("host:port"), "{refused}");
+    }
+
+    #[test]
+    fn a_file_for_librdkafka_is_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("kcat.conf");
+        let text = "metadata.broker.list=a:1\nsecurity.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\n\
+                    sasl.username=ann\nsasl.password=secret\n";
+        std::fs::write(&file, text).expect("written");
+        let read = of_file(&file).expect("read");
+        assert_eq!(read.bootstrap, ["a:1"]);
+        assert_eq!(format!("{:?}", read.security), "Some(ClientSecurity(plaintext, PLAIN))");
     }
 }

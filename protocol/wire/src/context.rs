@@ -57,6 +57,7 @@ pub struct Peer {
     /// Reported in ApiVersions 3 and later.
     pub(crate) software: OnceLock<ClientSoftware>,
     pub(crate) is_follower: AtomicBool,
+    pub(crate) is_broker: AtomicBool,
     pub(crate) represented: OnceLock<Box<Represented>>,
     /// The quota accounts that earlier requests used. The crate that implements quotas defines the type.
     pub quota_accounts: OnceLock<Box<dyn Any + Send + Sync>>,
@@ -75,6 +76,11 @@ impl Peer {
     pub fn is_follower(&self) -> bool {
         self.is_follower.load(Ordering::Relaxed)
     }
+
+    /// Whether the peer has proved that it is a registered broker.
+    pub fn is_broker(&self) -> bool {
+        self.is_broker.load(Ordering::Relaxed)
+    }
 }
 
 /// Everything about a request but its body. Cloning is cheap.
@@ -84,6 +90,8 @@ pub struct Context {
     pub version: i16,
     pub correlation_id: i32,
     pub client_id: Option<Str>,
+    /// The size of the header and the body that the client has sent. For a forwarded request, that of its envelope.
+    pub request_bytes: u32,
     pub principal: Arc<Principal>,
     /// Whether the client authenticated with a delegation token. Such a client cannot obtain further tokens.
     pub is_by_token: bool,
@@ -146,6 +154,7 @@ impl Context {
             version: header.version,
             correlation_id: header.correlation_id,
             client_id: header.client_id.clone(),
+            request_bytes: self.request_bytes,
             principal: Arc::new(principal),
             is_by_token,
             is_this_process: false,
@@ -160,6 +169,11 @@ impl Context {
         let is_anybody = self.listener().protocol == SecurityProtocol::Plaintext
             || *self.principal == Principal::ANONYMOUS;
         !self.is_by_token && (self.forwarded_for.is_some() || !is_anybody)
+    }
+
+    /// Whether a broker has forwarded the request for its client.
+    pub fn is_forwarded(&self) -> bool {
+        self.forwarded_for.is_some()
     }
 
     /// The client's IP address, for matching ACLs.
@@ -193,6 +207,11 @@ impl Context {
     /// Marks this as a follower's connection, for observers.
     pub fn tell_follower(&self) {
         self.shared.peer.is_follower.store(true, Ordering::Relaxed);
+    }
+
+    /// Records that the peer has proved that it is a registered broker.
+    pub fn tell_broker(&self) {
+        self.shared.peer.is_broker.store(true, Ordering::Relaxed);
     }
 
     /// Stops reading requests from this connection for `duration`, starting now. The response is sent immediately and

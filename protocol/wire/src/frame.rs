@@ -24,12 +24,38 @@ use crate::budget::{FrameBudget, FrameHold};
 pub enum FrameError {
     #[error("invalid frame length {0}")]
     Negative(i32),
-    #[error("a frame of {length} bytes exceeds the limit of {max}")]
+    #[error("a frame of {length} bytes exceeds the limit of {max}{}", hint(*.length))]
     TooLarge { length: usize, max: usize },
-    #[error("the stream ended within a frame: received {received} of {length} bytes")]
+    #[error("the stream ended within a frame: received {received} of {length} bytes{}", hint(.length.saturating_sub(4)))]
     EndedWithin { received: usize, length: usize },
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+/// The protocol of a peer whose first four bytes were read as this frame length.
+fn foreign_protocol(length: usize) -> Option<&'static str> {
+    const HTTP: [&[u8; 4]; 9] =
+        [b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"PATC", b"PRI ", b"HTTP"];
+    match u32::try_from(length).ok()?.to_be_bytes() {
+        // An alert or a handshake record.
+        [0x15 | 0x16, 3, 0..=4, _] => Some("TLS"),
+        start => HTTP.contains(&&start).then_some("HTTP"),
+    }
+}
+
+fn hint(length: usize) -> &'static str {
+    match foreign_protocol(length) {
+        Some("TLS") => ": the peer uses TLS, but this side does not; check security.protocol",
+        Some(_) => ": the peer uses HTTP, not the Kafka protocol; check the port",
+        None => "",
+    }
+}
+
+impl FrameError {
+    /// Whether the peer speaks TLS or HTTP instead of sending frames.
+    pub(crate) fn is_foreign_protocol(&self) -> bool {
+        matches!(self, FrameError::TooLarge { length, .. } if foreign_protocol(*length).is_some())
+    }
 }
 
 /// Receives the progress of a frame, for enforcing time-outs.

@@ -37,13 +37,15 @@ pub use protocol::access::{Operation, Principal, Resource, ResourceType};
 pub use protocol::config::SecurityProtocol;
 pub use request_time::RequestTimeQuotas;
 pub use security::{
-    CertificateEnd, SecurityError, new_salt, salted_password, scram_credential, unsupported_setting,
+    CertificateEnd, SecurityError, new_salt, read_small_file, salted_password, scram_credential,
+    unsupported_setting,
 };
 #[cfg(fuzzing)]
 pub use server::fuzzing;
 pub use server::{
     Answered, Bound, Credentials, DelegationTokenSecret, ListenerSecurity, LiveSecurity, LogInMethods,
-    NoCredentials, Observer, Server, ServerConfig, ServerHandle, TokenKeys, Traffic, provider_access,
+    NoCredentials, Observer, Server, ServerConfig, ServerHandle, TlsEnds, TokenKeys, Traffic,
+    provider_access,
 };
 pub use table::{Api, Service, Table, sasl_rows};
 

@@ -13,4 +13,5 @@ pub(crate) mod verifiers;
 pub use certificate_end::CertificateEnd;
 pub use scram::{new_salt, salted_password, scram_credential};
 pub use settings::SecurityError;
+pub use stores::read_small_file;
 pub use unsupported::unsupported_setting;

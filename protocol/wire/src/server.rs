@@ -37,7 +37,7 @@ use crate::table::Service;
 #[cfg(fuzzing)]
 pub use security::fuzzing;
 pub use security::{
-    Credentials, DelegationTokenSecret, ListenerSecurity, LiveSecurity, LogInMethods, NoCredentials,
+    Credentials, DelegationTokenSecret, ListenerSecurity, LiveSecurity, LogInMethods, NoCredentials, TlsEnds,
     TokenKeys, provider_access,
 };
 pub(crate) use shared::Shared;
@@ -251,6 +251,7 @@ impl Inner {
             address,
             software: std::sync::OnceLock::new(),
             is_follower: AtomicBool::new(false),
+            is_broker: AtomicBool::new(false),
             represented: std::sync::OnceLock::new(),
             quota_accounts: std::sync::OnceLock::new(),
         };
@@ -284,9 +285,6 @@ async fn accept(inner: Arc<Inner>, mut listener: Listener) {
         match listener.accept().await {
             Ok((stream, address)) => {
                 match quotas.admit(address.ip(), slot) {
-                    Some(admitted) if inner.config.is_protected => {
-                        inner.serve(stream, address, Some(admitted))
-                    }
                     Some(admitted) => serve_in_turn(&inner, stream, address, admitted),
                     None => {
                         inner.traffic.refused.fetch_add(1, Ordering::Relaxed);

@@ -6,15 +6,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{self, Poll};
 
-use futures_util::FutureExt;
 use protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use protocol::{ApiKey, DecodeError, Decoder, ErrorCode, Message, Request, Str};
+use protocol::value::{self, Value};
+use protocol::{ApiKey, Chunk, DecodeError, Decoder, Encoder, ErrorCode, Message, Request, Str};
 
 use crate::answer::{Addressed, Answer, Body, Reply};
 use crate::request_time::Meter;
-use crate::{BoxFuture, Context};
+use crate::{BoxFuture, Context, SecurityProtocol};
 
 /// Decodes the body of a request and starts its handler. The future is the ordered part of the request.
 type Start = Box<dyn Fn(Context, Decoder) -> Result<BoxFuture<'static, Answer>, DecodeError> + Send + Sync>;
@@ -65,9 +65,9 @@ impl<S: Send + Sync + 'static> Api<S> {
         Api::with_bind(key, move |state| {
             let handler = Arc::clone(&handler);
             Box::new(move |context, body| {
-                let to = addressed(&context);
-                let reply = handler(Arc::clone(&state), context, body);
-                Ok(Box::pin(reply.map(move |reply| raw_answer(to, reply))))
+                let (to, meter) = (addressed(&context), Meter::of(&context));
+                let handler = handler(Arc::clone(&state), context, body);
+                Ok(Box::pin(Answering { handler, to, meter }))
             })
         })
     }
@@ -127,7 +127,7 @@ pin_project_lite::pin_project! {
     }
 }
 
-impl<T: Message, F: Future<Output = Reply<T>>> Future for Answering<F> {
+impl<T: Response, F: Future<Output = Reply<T>>> Future for Answering<F> {
     type Output = Answer;
 
     fn poll(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Answer> {
@@ -137,21 +137,14 @@ impl<T: Message, F: Future<Output = Reply<T>>> Future for Answering<F> {
         if let Some((started, meter)) = started {
             meter.add_since(started);
         }
-        polled.map(|reply| typed_answer(*this.to, reply, this.meter))
+        polled.map(|reply| answer(*this.to, reply, this.meter))
     }
 }
 
-fn typed_answer<T: Message>(to: Addressed, reply: Reply<T>, meter: &mut Option<Meter>) -> Answer {
+fn answer<T: Response>(to: Addressed, reply: Reply<T>, meter: &mut Option<Meter>) -> Answer {
     let charge = || meter.as_ref().map_or(0, Meter::charge);
     match reply {
-        Reply::Now(mut message) => {
-            let wait_ms = charge();
-            if let Some(told_ms) = message.throttle_time_ms().filter(|_| wait_ms > 0) {
-                *told_ms = wait_ms.max(*told_ms);
-            }
-            // If encoding fails, the handler set a field that this version lacks. That bug affects only this response.
-            to.message(&message).map_or_else(Answer::unencodable, Answer::Now)
-        }
+        Reply::Now(response) => response.encoded(to, charge()),
         // The deferred part is measured too, because a delayed fetch reads its records there.
         Reply::Later(handler) => Answer::Later(Box::pin(Answering { handler, to, meter: meter.take() })),
         Reply::Nothing => {
@@ -165,13 +158,50 @@ fn typed_answer<T: Message>(to: Addressed, reply: Reply<T>, meter: &mut Option<M
     }
 }
 
-fn raw_answer(to: Addressed, reply: Reply<Body>) -> Answer {
-    match reply {
-        Reply::Now(body) => Answer::Now(to.body(body)),
-        Reply::Later(later) => Answer::Later(Box::pin(async move { raw_answer(to, later.await) })),
-        Reply::Nothing => Answer::Nothing,
-        Reply::Close(reason) => Answer::Close(reason.to_owned()),
+/// What a handler returns: a message or an encoded body.
+trait Response: Send + 'static {
+    /// Encodes the response, with a throttle time of at least `wait_ms`.
+    fn encoded(self, to: Addressed, wait_ms: i32) -> Answer;
+}
+
+impl<T: Message> Response for T {
+    fn encoded(mut self, to: Addressed, wait_ms: i32) -> Answer {
+        if let Some(told_ms) = self.throttle_time_ms().filter(|_| wait_ms > 0) {
+            *told_ms = wait_ms.max(*told_ms);
+        }
+        // If encoding fails, the handler set a field that this version lacks. That bug affects only this response.
+        to.message(&self).map_or_else(Answer::unencodable, Answer::Now)
     }
+}
+
+impl Response for Body {
+    fn encoded(mut self, to: Addressed, wait_ms: i32) -> Answer {
+        if wait_ms > 0
+            && let Some(chunks) = with_throttle_time(&self.chunks, to, wait_ms)
+        {
+            self.chunks = chunks;
+        }
+        Answer::Now(to.body(self))
+    }
+}
+
+/// Raises the throttle time of an encoded response. None if the response has no such field.
+fn with_throttle_time(chunks: &[Chunk], to: Addressed, wait_ms: i32) -> Option<Vec<Chunk>> {
+    let mut bytes = Vec::new();
+    for chunk in chunks {
+        let Chunk::Bytes(part) = chunk else { return None };
+        bytes.extend_from_slice(part);
+    }
+    let schema = value::of_key(to.key, "response")?;
+    let mut response = value::decode(schema, &mut Decoder::new(bytes.into()), to.version).ok()?;
+    let Value::Struct(fields) = &mut response else { return None };
+    let (_, Value::Int(told_ms)) = fields.iter_mut().find(|(name, _)| *name == "ThrottleTimeMs")? else {
+        return None;
+    };
+    *told_ms = i64::from(wait_ms).max(*told_ms);
+    let mut out = Encoder::new();
+    value::encode(schema, &response, &mut out, to.version).ok()?;
+    Some(out.into_chunks())
 }
 
 /// All rows of a listener.
@@ -227,7 +257,10 @@ pub(crate) struct Route {
 /// Rows that reject unexpected SASL requests: on a listener without SASL, or after authentication. Expected SASL
 /// requests never reach a table.
 pub fn sasl_rows<S: Send + Sync + 'static>() -> [Api<S>; 2] {
-    let handshake = |_: Arc<S>, _: Context, _: SaslHandshakeRequest| {
+    let handshake = |_: Arc<S>, context: Context, _: SaslHandshakeRequest| {
+        if matches!(context.listener().protocol, SecurityProtocol::Plaintext | SecurityProtocol::Ssl) {
+            context.shared.complain("uses SASL, but the listener does not; check security.protocol");
+        }
         let error_code = ErrorCode::IllegalSaslState.code();
         std::future::ready(Reply::Now(SaslHandshakeResponse { error_code, ..Default::default() }))
     };

@@ -8,9 +8,8 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
+use wire::client::ServiceTrust;
 
 use super::web;
 
@@ -36,6 +35,8 @@ impl From<String> for Failure {
 #[derive(Clone, Debug)]
 pub(super) struct Api {
     account: PathBuf,
+    /// `weir.ssl.weak.certificates.enable`
+    takes_weak: bool,
     host: String,
     port: u16,
 }
@@ -43,14 +44,19 @@ pub(super) struct Api {
 impl Api {
     /// # Errors
     /// Outside of a pod.
-    pub(super) fn of_pod() -> Result<Api, String> {
+    pub(super) fn of_pod(takes_weak: bool) -> Result<Api, String> {
         let variable = |name: &str| {
             std::env::var(name).map_err(|_| format!("not running in a Kubernetes pod: {name} is not set"))
         };
         let port = variable("KUBERNETES_SERVICE_PORT")?;
         let port =
             port.parse().map_err(|_| format!("KUBERNETES_SERVICE_PORT is not a valid port: {port}"))?;
-        Ok(Api { account: PathBuf::from(ACCOUNT), host: variable("KUBERNETES_SERVICE_HOST")?, port })
+        Ok(Api {
+            account: PathBuf::from(ACCOUNT),
+            takes_weak,
+            host: variable("KUBERNETES_SERVICE_HOST")?,
+            port,
+        })
     }
 
     /// The namespace of the pod.
@@ -105,12 +111,8 @@ impl Api {
 
     fn trusted(&self) -> Result<Arc<rustls::ClientConfig>, String> {
         let path = self.account.join("ca.crt");
-        let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
-        let mut roots = rustls::RootCertStore::empty();
-        for certificate in CertificateDer::pem_file_iter(&path).map_err(|e| failed(&e))? {
-            roots.add(certificate.map_err(|e| failed(&e))?).map_err(|e| failed(&e))?;
-        }
-        Ok(Arc::new(rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()))
+        ServiceTrust { file: Some(&path.to_string_lossy()), with_system: false, takes_weak: self.takes_weak }
+            .client_config()
     }
 }
 
@@ -125,7 +127,7 @@ pub(super) mod tests {
     use super::*;
 
     fn at(account: &Path, port: u16) -> Api {
-        Api { account: account.to_owned(), host: "127.0.0.1".to_owned(), port }
+        Api { account: account.to_owned(), takes_weak: false, host: "127.0.0.1".to_owned(), port }
     }
 
     /// An API that gives these answers in turn, and what it was asked.

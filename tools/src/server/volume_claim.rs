@@ -31,10 +31,10 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
 /// Returns None if no claim is configured.
 pub(super) fn grower(host: &Host, server: &Configs) -> Option<VolumeGrower> {
     let claim = server.opt_string(SETTING).filter(|claim| !claim.trim().is_empty())?;
-    let host = host.clone();
+    let (host, takes_weak) = (host.clone(), server.bool("weir.ssl.weak.certificates.enable"));
     Some(VolumeGrower(Arc::new(move |request| {
         let (host, claim) = (host.clone(), claim.clone());
-        Box::pin(async move { grow(&host, &Api::of_pod()?, &claim, &request).await })
+        Box::pin(async move { grow(&host, &Api::of_pod(takes_weak)?, &claim, &request).await })
     })))
 }
 

@@ -41,8 +41,9 @@ pub enum Target {
 }
 
 impl Target {
+    /// Ignores a prefix such as `SASL_SSL://`, as Kafka's clients do.
     pub fn address(address: &str) -> Target {
-        Target::Address(Arc::from(address))
+        Target::Address(Arc::from(address.split_once("://").map_or(address, |(_, rest)| rest)))
     }
 
     /// Connects to a server in this process through an in-memory stream.

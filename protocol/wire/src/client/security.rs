@@ -6,10 +6,13 @@
 //! `settings.rs` reads the configuration from Kafka's client settings. **Invariant:** errors and `Debug` output never
 //! contain secrets.
 
+mod librdkafka;
 mod portable;
 mod scram;
+mod service_trust;
 mod settings;
 
+use std::io::ErrorKind;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -24,7 +27,10 @@ use super::connection::{CallError, Connection};
 use crate::security::CertificateEnd;
 use scram::Scram;
 
+pub use librdkafka::with_java_names;
 pub use portable::without_files;
+pub use service_trust::ServiceTrust;
+pub use settings::file_of_url;
 
 /// The number of random 64-bit words in a nonce.
 const NONCE_WORDS: usize = 3;
@@ -115,7 +121,13 @@ impl ClientSecurity {
         let encrypted = host::real::connect_tls(stream, config, name).await;
         encrypted.map_err(|error| match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(error) => untrusted(in_words(error)),
-            None => CallError::Connect { peer: Arc::clone(address), reason: error.to_string().into() },
+            None => {
+                // Kafka and earlier releases close a plaintext listener's connection without a response.
+                let is_closed = matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
+                let hint =
+                    if is_closed { "; the listener may not use TLS, see security.protocol" } else { "" };
+                CallError::Connect { peer: Arc::clone(address), reason: format!("{error}{hint}").into() }
+            }
         })
     }
 
@@ -133,6 +145,9 @@ impl ClientSecurity {
         let request =
             SaslHandshakeRequest { mechanism: Str::from_static(login.mechanism()), ..Default::default() };
         let answer = connection.call(1, &request).await?;
+        if answer.error_code == ErrorCode::IllegalSaslState.code() {
+            return Err(refused("the listener does not use SASL; check security.protocol".to_owned()));
+        }
         if answer.error_code != ErrorCode::None.code() {
             let served: Vec<&str> = answer.mechanisms.iter().map(Str::as_str).collect();
             return Err(refused(format!("the listener supports only {}", served.join(", "))));
@@ -165,7 +180,7 @@ impl ClientSecurity {
 }
 
 /// Describes a handshake error and how to fix it.
-fn in_words(error: &rustls::Error) -> String {
+pub(crate) fn in_words(error: &rustls::Error) -> String {
     use rustls::CertificateError::{
         Expired, ExpiredContext, NotValidForName, NotValidForNameContext, Other, UnknownIssuer,
     };

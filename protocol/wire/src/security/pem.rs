@@ -1,12 +1,17 @@
 //! Reads PEM as Kafka does. One text may hold certificates and a key. It comes from a file or from a setting, where
 //! spaces may replace line breaks.
 
+mod legacy;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 const BEGIN: &str = "-----BEGIN ";
+const WRONG_PASSWORD: &str = "cannot decrypt the key; check ssl.key.password";
+const UNKNOWN_ENCRYPTION: &str =
+    "the key's encryption is not supported; convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc`";
 const DASHES: &str = "-----";
 
 /// The text between BEGIN and END.
@@ -50,29 +55,31 @@ pub(crate) fn private_key(text: &str, password: &str) -> Result<PrivateKeyDer<'s
     let all = sections(text)?;
     let key = all.iter().find(|section| section.label.ends_with("PRIVATE KEY"));
     let key = key.ok_or("no private key found")?;
-    if key.body.contains("ENCRYPTED") {
-        return Err(
-            "the key uses OpenSSL's legacy encryption, which is not supported; convert it with `openssl pkcs8 -topk8`"
-                .to_owned(),
-        );
+    let with_headers = key.body.split_once("DEK-Info:").map(|(_, rest)| rest.trim_start());
+    if password.is_empty() && (with_headers.is_some() || key.label == "ENCRYPTED PRIVATE KEY") {
+        return Err("the key is encrypted; set ssl.key.password".to_owned());
     }
-    match key.label {
-        "RSA PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs1(key.der()?.into())),
-        "EC PRIVATE KEY" => Ok(PrivateKeyDer::Sec1(key.der()?.into())),
-        "ENCRYPTED PRIVATE KEY" if password.is_empty() => {
-            Err("the key is encrypted; set ssl.key.password".to_owned())
+    let der = match with_headers {
+        Some(rest) => {
+            let (info, body) = rest.split_once(char::is_whitespace).ok_or(UNKNOWN_ENCRYPTION)?;
+            legacy::decrypt_openssl(info, &Section { label: key.label, body }.der()?, password)?
         }
-        "ENCRYPTED PRIVATE KEY" => decrypted(&key.der()?, password).map(PrivateKeyDer::from),
-        _ => Ok(PrivateKeyDer::Pkcs8(key.der()?.into())),
+        None => key.der()?,
+    };
+    match key.label {
+        "RSA PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs1(der.into())),
+        "EC PRIVATE KEY" => Ok(PrivateKeyDer::Sec1(der.into())),
+        "ENCRYPTED PRIVATE KEY" => decrypted(&der, password).map(PrivateKeyDer::from),
+        _ => Ok(PrivateKeyDer::Pkcs8(der.into())),
     }
 }
 
 fn decrypted(der: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer<'static>, String> {
-    let unknown =
-        "the key's encryption is not supported; convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc`";
-    let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(|_| unknown)?;
-    let opened = encrypted.decrypt(password);
-    let opened = opened.map_err(|_| "cannot decrypt the key; check ssl.key.password")?;
+    if let Some(key) = legacy::EncryptedKey::parse(der) {
+        return Ok(key.decrypt(password).ok_or(WRONG_PASSWORD)?.into());
+    }
+    let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(|_| UNKNOWN_ENCRYPTION)?;
+    let opened = encrypted.decrypt(password).map_err(|_| WRONG_PASSWORD)?;
     Ok(opened.as_bytes().to_vec().into())
 }
 

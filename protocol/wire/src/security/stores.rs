@@ -3,6 +3,8 @@
 
 mod jks;
 
+use std::io::Read as _;
+
 use p12_keystore::{KeyStoreEntry, Pkcs12ImportPolicy};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -25,7 +27,7 @@ pub(crate) enum Store {
 
 impl Store {
     pub(crate) fn read(path: &str, password: &str) -> Result<Store, String> {
-        let bytes = std::fs::read(path).map_err(|e| format!("{path}: {e}"))?;
+        let bytes = read_small_file(path)?;
         Store::of(&bytes, password).map_err(|why| {
             format!("{path}: {why}; check the password, and that the file is PEM, PKCS#12 or JKS")
         })
@@ -90,6 +92,18 @@ impl Store {
             }
         };
         if found.is_empty() { Err("the store contains no key".to_owned()) } else { Ok(found) }
+    }
+}
+
+/// Reads a file of certificates or keys. The limit protects against a path such as `/dev/zero`.
+#[allow(clippy::disallowed_types)] // The operator's file.
+pub fn read_small_file(path: &str) -> Result<Vec<u8>, String> {
+    const BYTES_MAX: u64 = 16 << 20;
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    match read.map_err(|error| format!("{path}: {error}"))? as u64 {
+        ..=BYTES_MAX => Ok(bytes),
+        _ => Err(format!("{path}: the file is larger than 16 MiB")),
     }
 }
 

@@ -28,7 +28,7 @@ const CHAIN_MAX: usize = 8;
 /// The minimum size of RSA keys that sign handshakes.
 const RSA_BITS_MIN: usize = 2048;
 /// The setting that allows SHA-1 signatures and CAs with 1024-bit keys.
-pub(super) const SETTING: &str = "weir.ssl.weak.certificates.enable";
+pub(crate) const SETTING: &str = "weir.ssl.weak.certificates.enable";
 
 /// The role of the peer that presents a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,9 @@ pub(crate) enum Role {
 pub(crate) struct Trust {
     /// The CA certificates.
     pub(super) authorities: Arc<RootCertStore>,
-    pub(crate) all: Vec<CertificateDer<'static>>,
+    pub(super) all: Vec<CertificateDer<'static>>,
+    /// How many of `all`, from the front, were configured. The others are the system's.
+    configured: usize,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -62,9 +64,31 @@ impl Trust {
         }
     }
 
-    /// Trusts only these CAs. Used for the system's CAs.
-    pub(crate) fn of_authorities(authorities: RootCertStore, takes_weak: bool) -> Trust {
-        Trust::of(authorities, Vec::new(), takes_weak)
+    /// Trusts no certificate.
+    pub(crate) fn empty(takes_weak: bool) -> Trust {
+        Trust::of(RootCertStore::empty(), Vec::new(), takes_weak)
+    }
+
+    /// Adds the certificates of the system, or of `SSL_CERT_FILE` and `SSL_CERT_DIR` if they are set.
+    pub(crate) fn with_system(self) -> Trust {
+        self.with_unconfigured(rustls_native_certs::load_native_certs().certs)
+    }
+
+    /// The rules of a truststore apply, but a certificate that cannot be parsed is skipped.
+    fn with_unconfigured(mut self, certificates: Vec<CertificateDer<'static>>) -> Trust {
+        let authorities = certificates.iter().filter(|it| parsed(it).is_none_or(|read| is_authority(&read)));
+        Arc::make_mut(&mut self.authorities).add_parsable_certificates(authorities.cloned());
+        self.all.extend(certificates);
+        self
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// The certificates that are not the system's.
+    pub(crate) fn configured(&self) -> &[CertificateDer<'static>] {
+        &self.all[..self.configured]
     }
 
     fn of(authorities: RootCertStore, all: Vec<CertificateDer<'static>>, takes_weak: bool) -> Trust {
@@ -72,7 +96,7 @@ impl Trust {
         if takes_weak {
             algorithms.all = &WITH_WEAK;
         }
-        Trust { authorities: Arc::new(authorities), all, algorithms }
+        Trust { authorities: Arc::new(authorities), configured: all.len(), all, algorithms }
     }
 
     /// The trusted subjects that this node sends to clients.
@@ -93,8 +117,7 @@ impl Trust {
     pub(super) fn is_unconstrained(&self, intermediates: &[CertificateDer<'_>]) -> bool {
         let has_none =
             |link| parsed(link).is_some_and(|it| it.name_constraints().is_ok_and(|it| it.is_none()));
-        !self.all.is_empty()
-            && self.authorities.roots.iter().all(|root| root.name_constraints.is_none())
+        self.authorities.roots.iter().all(|root| root.name_constraints.is_none())
             && intermediates.iter().all(has_none)
     }
 
@@ -213,7 +236,7 @@ fn is_in_force(read: &X509Certificate<'_>, now: UnixTime, role: Role) -> bool {
 }
 
 /// Returns the content of the first DER element and the remaining bytes.
-fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(super) fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (&length, rest) = der.get(1..)?.split_first()?;
     let (length, rest) = match length {
         0..=0x7f => (usize::from(length), rest),

@@ -33,6 +33,10 @@ const TURN_BYTES: u64 = 2 << 20;
 /// Tokio gives each poll a budget of 128 units.
 const BUDGET_UNIT_BYTES: u64 = TURN_BYTES / 128;
 
+/// An HTTP client shows this text. A TLS client reports that the server does not use TLS, instead of a lost connection.
+const TO_FOREIGN_PEER: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
+    This port serves the Kafka protocol, not HTTP.\n";
+
 /// How a connection ended.
 #[derive(Debug)]
 enum End {
@@ -172,6 +176,7 @@ async fn read_requests(
             Err(FrameError::Io(error)) => return Some(End::Lost(error)),
             Err(error @ FrameError::EndedWithin { .. }) => return Some(End::Lost(io::Error::other(error))),
             Err(error) => {
+                queue.set_foreign(error.is_foreign_protocol());
                 queue.push_close(error.to_string());
                 return None;
             }
@@ -268,7 +273,13 @@ fn gather(shared: &Shared, queue: &AnswerQueue, cx: &mut Context<'_>) -> Poll<Ba
                     false => batch.chunks.append(&mut encoded.chunks),
                 }
             }
-            Some(Next::Close(reason)) => batch.end = Some(End::Refused(reason)),
+            Some(Next::Close(reason)) => {
+                if queue.is_foreign() {
+                    batch.chunks.push_back(Chunk::Bytes(bytes::Bytes::from_static(TO_FOREIGN_PEER)));
+                    batch.bytes += TO_FOREIGN_PEER.len() as u64;
+                }
+                batch.end = Some(End::Refused(reason));
+            }
             Some(Next::Drained) => batch.end = Some(End::Drained),
             None if batch.bytes == 0 => {
                 // acks=0 leaves nothing to write.

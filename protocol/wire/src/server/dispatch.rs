@@ -171,6 +171,7 @@ fn check_header<'a>(
     if !route.versions.contains(&version) && key != ApiKey::ApiVersions {
         return Err(Refused::Close(format!("{key} has no version {version}")));
     }
+    let request_bytes = u32::try_from(frame.len()).unwrap_or(u32::MAX);
     let mut input = Decoder::for_request(frame);
     let header = RequestHeader::decode(&mut input, key, version)
         .map_err(|e| Refused::Close(format!("cannot decode the header of {key} v{version}: {e}")))?;
@@ -184,6 +185,7 @@ fn check_header<'a>(
         version,
         correlation_id: header.correlation_id,
         client_id: session.keep_client_id(header.client_id),
+        request_bytes,
         principal: Arc::clone(user.unwrap_or(&session.principal)),
         is_by_token: session.log_in.as_ref().is_some_and(|log_in| log_in.is_by_token()),
         is_this_process: shared.is_within_process() && user.is_none(),

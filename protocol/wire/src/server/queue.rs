@@ -68,6 +68,8 @@ struct State {
     is_closed: bool,
     /// The peer has closed its side. Responses that are not ready are dropped.
     is_half_closed: bool,
+    /// The peer speaks another protocol.
+    is_foreign: bool,
 }
 
 /// The writer's next action.
@@ -92,6 +94,7 @@ impl AnswerQueue {
             is_writing: false,
             is_closed: false,
             is_half_closed: false,
+            is_foreign: false,
         };
         AnswerQueue { state: Mutex::new(state), answers_max, bytes_max }
     }
@@ -111,6 +114,15 @@ impl AnswerQueue {
     /// Closes the connection after all earlier responses are written.
     pub(super) fn push_close(&self, reason: String) {
         self.lock().slots.push_back(Slot::Close(reason));
+    }
+
+    pub(super) fn set_foreign(&self, is_foreign: bool) {
+        self.lock().is_foreign = is_foreign;
+    }
+
+    /// Whether the connection is closed because the peer speaks another protocol.
+    pub(super) fn is_foreign(&self) -> bool {
+        self.lock().is_foreign
     }
 
     /// Marks the end of the queue. The writer stops after the last response.

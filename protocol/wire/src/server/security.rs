@@ -20,6 +20,7 @@ mod settings;
 mod tests;
 mod token_keys;
 mod tokens;
+mod trial;
 
 use std::io::ErrorKind;
 use std::sync::{Arc, RwLock};
@@ -37,6 +38,7 @@ use log_in::Sasl;
 pub use direct::LogInMethods;
 pub(super) use log_in::{Gate, LogIn};
 pub use token_keys::{TokenKeys, provider_access};
+pub use trial::TlsEnds;
 
 /// Looks up credentials. A higher layer implements this with the cluster metadata.
 pub trait Credentials: Send + Sync {

@@ -90,6 +90,11 @@ impl Shared {
         self.server.config.auditor.as_ref()
     }
 
+    /// Logs a warning about the peer, at a limited rate.
+    pub(crate) fn complain(&self, what: &str) {
+        self.server.complaints.warn(|| format!("the client at {} {what}", self.peer.address));
+    }
+
     /// Logs and audits a failed authentication.
     pub(super) fn turn_away(&self, why: &str) {
         let address = self.peer.address;

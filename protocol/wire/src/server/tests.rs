@@ -16,6 +16,7 @@ use crate::testing::{
 use crate::{ConnectionLimits, ConnectionQuotas, Context, FrameBudget, RequestTimeQuotas};
 
 mod memory;
+mod mismatches;
 mod observing;
 mod real;
 
@@ -130,7 +131,6 @@ fn bad_frames_close_the_connection_and_no_other() {
     for bad in [&(-1i32).to_be_bytes()[..], &i32::MIN.to_be_bytes(), &oversized, &i32::MAX.to_be_bytes()] {
         assert_eq!(closed_after(bad.to_vec()), NONE);
     }
-    assert_eq!(closed_after(&b"GET / HTTP/1.1\r\n\r\n"[..]), NONE);
     for short in 0..8 {
         assert_eq!(closed_after(framed(&[0; 8][..short])), NONE, "a request of {short} bytes");
     }

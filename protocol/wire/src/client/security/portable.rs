@@ -20,6 +20,13 @@ const LINE_CHARS: usize = 64;
 pub fn without_files(settings: &mut BTreeMap<String, String>) -> Result<(), SecurityError> {
     const TRUSTED: &str = "ssl.truststore.location";
     const OWN: &str = "ssl.keystore.location";
+    super::with_java_names(settings)?;
+    // Empty values are not stored.
+    if let Some(algorithm) =
+        settings.get_mut("ssl.endpoint.identification.algorithm").filter(|it| it.is_empty())
+    {
+        "none".clone_into(algorithm);
+    }
     let trusted_password = settings.remove("ssl.truststore.password").unwrap_or_default();
     if let Some(path) = settings.remove(TRUSTED) {
         let certificates = Store::read(&path, &trusted_password).and_then(|store| store.certificates());

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use protocol::config::SecurityProtocol;
 use protocol::scram::ScramMechanism;
+use rustls::ClientConfig;
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, RootCertStore};
 
 use super::{ClientSecurity, Login, Parts, Token};
 use crate::security::jaas::Jaas;
@@ -22,7 +22,9 @@ impl ClientSecurity {
     /// Returns None for plaintext without authentication. Unrelated settings are ignored.
     pub fn of(settings: &BTreeMap<String, String>) -> Result<Option<ClientSecurity>, SecurityError> {
         const PROTOCOL: &str = "security.protocol";
-        let settings = Settings(settings);
+        let mut settings = settings.clone();
+        super::with_java_names(&mut settings)?;
+        let settings = Settings(&settings);
         let name = settings.get(PROTOCOL).unwrap_or("PLAINTEXT");
         let unknown = || refused(PROTOCOL, "it must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL");
         let (has_tls, has_login) = match SecurityProtocol::from_name(name).ok_or_else(unknown)? {
@@ -45,12 +47,17 @@ fn tls(settings: &Settings<'_>) -> Result<(Arc<ClientConfig>, Arc<[CertificateEn
     unsupported::check_client(settings.0)?;
     let trust = match trust(settings)? {
         Some(trust) => trust,
-        None => Trust::of_authorities(roots_of_this_machine()?, takes_weak(settings)),
+        // As in Java, the system's certificates apply if no truststore is configured.
+        None => Trust::empty(takes_weak(settings)).with_system(),
     };
-    // As in Kafka, an empty value disables host name verification.
-    let is_named =
-        settings.0.get("ssl.endpoint.identification.algorithm").is_none_or(|name| !name.trim().is_empty());
-    let mut ends = certificate_end::trusted_ends(&trust.all);
+    if trust.is_empty() {
+        let why = "no certificate is trusted; specify a file with the CA certificate of the brokers";
+        return Err(refused("ssl.truststore.location", why));
+    }
+    // Java disables host name verification with an empty value, and librdkafka with `none`.
+    let algorithm = settings.0.get("ssl.endpoint.identification.algorithm").map(|name| name.trim());
+    let is_named = algorithm.is_none_or(|name| !name.is_empty() && !name.eq_ignore_ascii_case("none"));
+    let mut ends = certificate_end::trusted_ends(trust.configured());
     let verifier = verifiers::OfServers::new(trust, is_named);
     let verifier = verifier.map_err(|why| refused("ssl.truststore.location", why))?;
     let provider = provider(settings, true)?;
@@ -70,12 +77,11 @@ fn tls(settings: &Settings<'_>) -> Result<(Arc<ClientConfig>, Arc<[CertificateEn
     Ok((Arc::new(config), ends.into()))
 }
 
-/// The system's trusted CAs. As in Java, they are used if no truststore is configured.
-fn roots_of_this_machine() -> Result<RootCertStore, SecurityError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let why = "no certificate is trusted; specify a file with the CA certificate of the brokers";
-    if roots.is_empty() { Err(refused("ssl.truststore.location", why)) } else { Ok(roots) }
+/// The path in a `file:` URL, in the forms that Java accepts: `file:/path`, `file:///path`, `file://localhost/path`.
+pub fn file_of_url(url: &str) -> Option<&str> {
+    let rest = url.trim().strip_prefix("file:")?;
+    let of_localhost = rest.strip_prefix("//localhost").filter(|path| path.starts_with('/'));
+    of_localhost.or(rest.strip_prefix("//")).or(Some(rest))
 }
 
 fn login(settings: &Settings<'_>) -> Result<Login, SecurityError> {
@@ -87,7 +93,7 @@ fn login(settings: &Settings<'_>) -> Result<Login, SecurityError> {
         options.get(name).cloned().ok_or_else(|| refused(JAAS, format!("the option {name} is missing")))
     };
     let scram = |mechanism| {
-        let is_token = options.get("tokenauth").is_some_and(|value| value == "true");
+        let is_token = options.get("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
         Ok(Login::Scram { mechanism, user: option("username")?, password: option("password")?, is_token })
     };
     match settings.get(MECHANISM).unwrap_or("GSSAPI") {
@@ -105,7 +111,7 @@ fn login(settings: &Settings<'_>) -> Result<Login, SecurityError> {
 fn token(settings: &Settings<'_>, options: &BTreeMap<String, String>) -> Result<Token, SecurityError> {
     const URL: &str = "sasl.oauthbearer.token.endpoint.url";
     match (settings.get(URL), options.get("unsecuredLoginStringClaim_sub")) {
-        (Some(url), _) => match url.strip_prefix("file://") {
+        (Some(url), _) => match file_of_url(url) {
             Some(path) => Ok(Token::File(PathBuf::from(path))),
             None => {
                 Err(refused(URL, "tokens are read from files only, for example file:///run/secrets/token"))

@@ -89,9 +89,13 @@ fn handshake(server: &[(&str, &str)], client: &[(&str, &str)]) -> Result<(), Str
     let mut client = map(client);
     client.insert("security.protocol".to_owned(), "SSL".to_owned());
     let client = ClientSecurity::of(&client).map_err(|error| error.to_string())?.expect("it has TLS");
+    connect(&listener, client.parts().tls.expect("it has TLS"))
+}
+
+fn connect(listener: &LiveSecurity, client: Arc<rustls::ClientConfig>) -> Result<(), String> {
     let name = ServerName::try_from("kafka.example").expect("a name");
     let mut server = ServerConnection::new(listener.tls().expect("it has TLS")).expect("a server");
-    let mut client = ClientConnection::new(client.parts().tls.expect("it has TLS"), name).expect("a client");
+    let mut client = ClientConnection::new(client, name).expect("a client");
     for _ in 0..5 {
         let mut wire = Vec::new();
         while client.wants_write() {
@@ -216,4 +220,39 @@ fn signatures_by_sha_1_are_taken_if_a_setting_says_so_and_named_otherwise() {
     assert_eq!(shown_by_client(&own, &trusted, (setting, "true")), Ok(()));
     let told = shown_by_client(&own, &trusted, (setting, "false")).expect_err("refused");
     assert!(told.contains("CN=old is signed with SHA-1") && told.contains(setting), "{told}");
+}
+
+#[test]
+fn clients_of_other_services_trust_what_the_kafka_client_trusts() {
+    // `openssl req -x509` makes such certificates, which webpki rejects because they are CAs.
+    let self_signed = |host: &str| {
+        let (mut params, key) = (named("store", &[host]), KeyPair::generate().expect("a key"));
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Own::new(params.self_signed(&key).expect("signed").der(), &key)
+    };
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("trusted.pem").display().to_string();
+    let is_accepted = |own: &Own, trusted: &Own| {
+        std::fs::write(&path, &trusted.certificate).expect("written");
+        let client = super::ServiceTrust { file: Some(&path), ..Default::default() }.client_config();
+        let settings = [("ssl.keystore.key", &own.key), ("ssl.keystore.certificate.chain", &own.certificate)];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.clone())).into();
+        let (tokens, users) = (TokenKeys::default(), Arc::new(NoCredentials));
+        let listener = ListenerSecurity::of(&settings, SecurityProtocol::Ssl, users, &tokens).expect("valid");
+        let is_accepted = connect(&LiveSecurity::new(listener), client.expect("valid")).is_ok();
+        assert_eq!(is_accepted, shown_by_server(own, &trusted.certificate, "https").is_ok());
+        is_accepted
+    };
+    let (own, misnamed) = (self_signed("kafka.example"), self_signed("other.example"));
+    assert!(is_accepted(&own, &own));
+    assert!(!is_accepted(&own, &misnamed) && !is_accepted(&misnamed, &misnamed));
+    assert_eq!(shown_by_server(&misnamed, &misnamed.certificate, "none"), Ok(()));
+}
+
+#[test]
+fn file_urls_have_the_forms_of_java() {
+    for url in ["file:/a/b", "file:///a/b", "file://localhost/a/b"] {
+        assert_eq!(super::file_of_url(url), Some("/a/b"), "{url}");
+    }
+    assert_eq!(super::file_of_url("https://a/b"), None);
 }

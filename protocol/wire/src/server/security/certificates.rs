@@ -32,7 +32,7 @@ impl Certificates {
         })
     }
 
-    fn for_name(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
+    pub(super) fn for_name(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
         // With only one certificate, the name is not checked.
         let named = name.filter(|_| self.0.len() > 1).and_then(|name| self.valid_for(name));
         named.or(self.0.first()).cloned()

@@ -364,9 +364,10 @@ impl LogIn {
             return Err((mechanism, Refusal::because(why)));
         }
         let clock = host.clock();
+        // Clients take a lifetime of 0 for no limit.
         let of_proof = proof
             .expires_ms
-            .map(|ms| Duration::from_millis(ms.saturating_sub(clock.latest_ms()).max(0) as u64));
+            .map(|ms| Duration::from_millis(ms.saturating_sub(clock.latest_ms()).max(1) as u64));
         let of_listener =
             self.sasl.mechanisms.iter().find(|(one, _)| *one == mechanism).and_then(|(_, longest)| *longest);
         let lifetime = [of_proof, of_listener].into_iter().flatten().min().filter(|time| *time < SESSION_MAX);

@@ -64,7 +64,7 @@ impl ListenerSecurity {
     }
 }
 
-fn tls(settings: &Settings<'_>) -> Result<Tls, SecurityError> {
+pub(super) fn tls(settings: &Settings<'_>) -> Result<Tls, SecurityError> {
     const RULES: &str = "ssl.principal.mapping.rules";
     const KEY_STORE: &str = "ssl.keystore.location";
     let (own, provider) = (identities(settings)?, provider(settings, false)?);
@@ -82,7 +82,7 @@ fn tls(settings: &Settings<'_>) -> Result<Tls, SecurityError> {
         "none" => None,
         wanted @ ("required" | "requested") => {
             let trust = trust_in_clients(settings)?;
-            ends.extend(certificate_end::trusted_ends(&trust.all));
+            ends.extend(certificate_end::trusted_ends(trust.configured()));
             let verifier = verifiers::OfClients::new(trust, wanted == "required");
             Some(Arc::new(verifier.map_err(|why| refused(TRUST_STORE, why))?))
         }
@@ -97,7 +97,8 @@ fn tls(settings: &Settings<'_>) -> Result<Tls, SecurityError> {
     config.ticketer = rustls::crypto::aws_lc_rs::Ticketer::new()
         .map_err(|error| refused("ssl.protocol", format!("cannot create TLS session tickets: {error}")))?;
     // Kernel TLS needs the session keys.
-    config.enable_secret_extraction = settings.get("weir.ssl.kernel.enable") == Some("true");
+    config.enable_secret_extraction =
+        settings.get("weir.ssl.kernel.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"));
     let rules = CertificateNames::parse(settings.get(RULES).unwrap_or("DEFAULT"));
     let names = rules.map_err(|why| refused(RULES, why))?;
     Ok(Tls { config: Arc::new(config), own, clients, names, certificate_ends: ends.into() })

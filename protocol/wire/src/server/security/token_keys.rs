@@ -160,12 +160,14 @@ pub fn provider_access(
     url: &str,
 ) -> Result<Option<ClientSecurity>, SecurityError> {
     const JAAS: &str = "sasl.jaas.config";
+    const WEAK: &str = crate::security::trust::SETTING;
     if !url.starts_with("https:") {
         return Ok(None);
     }
     let text = settings.get(&format!("oauthbearer.{JAAS}")).map_or("m required;", String::as_str);
     let Jaas { mut options, .. } = Jaas::parse(text).map_err(|why| refused(JAAS, why))?;
     options.retain(|name, _| name.starts_with("ssl."));
+    options.extend(settings.get_key_value(WEAK).map(|(name, value)| (name.clone(), value.clone())));
     options.insert("security.protocol".to_owned(), SecurityProtocol::Ssl.name().to_owned());
     ClientSecurity::of(&options)
 }

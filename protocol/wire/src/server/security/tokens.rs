@@ -101,6 +101,8 @@ fn verify(rules: &TokenRules, keys: &TokenKeys, now_ms: i64, token: &str) -> Res
     check_audience(rules, &said["aud"])?;
     let subject = said[rules.subject_claim.as_str()].as_str().map(str::trim).filter(|name| !name.is_empty());
     let subject = subject.ok_or_else(|| format!("it has no {}", rules.subject_claim))?;
+    // A token that is accepted only because of the clock skew is valid until that tolerance ends.
+    let expires_ms = if expires_ms > now_ms { expires_ms } else { expires_ms.saturating_add(rules.skew_ms) };
     Ok(Proof {
         principal: Principal::user(Str::from(subject)),
         expires_ms: Some(expires_ms),
@@ -186,6 +188,17 @@ mod tests {
             (proof.principal.to_string().as_str(), proof.expires_ms),
             ("User:alice", Some(NOW_MS + 60_000))
         );
+    }
+
+    #[test]
+    fn a_token_that_expired_within_the_clock_skew_is_valid_for_the_rest_of_it() {
+        let (key, keys) = issuer();
+        for (age_s, left_ms) in [(0, 30_000), (10, 20_000), (29, 1000)] {
+            let mut claims = claims();
+            claims["exp"] = json!(NOW_MS / 1000 - age_s);
+            let proof = check(&rules(), &keys, NOW_MS, &message(&key, "k", &claims)).expect("accepted");
+            assert_eq!(proof.expires_ms, Some(NOW_MS + left_ms));
+        }
     }
 
     #[test]
