@@ -271,6 +271,7 @@ fn server_properties(dir: &Path, at: usize, nodes: &[Node], cluster_id: &str) ->
         format!("share.coordinator.state.topic.replication.factor={copies}"),
         format!("share.coordinator.state.topic.min.isr={}", state_topics::min_isr(copies)),
         format!("default.replication.factor={copies}"),
+        format!("min.insync.replicas={}", state_topics::min_isr(copies)),
         String::new(),
         "# Clients authenticate with a password (SCRAM), nodes with certificates.".to_owned(),
         format!("listeners=CLIENTS://0.0.0.0:{for_clients},NODES://0.0.0.0:{for_nodes}{of_controller}"),
@@ -379,5 +380,17 @@ mod tests {
             assert!(text.lines().any(|other| other == line), "{line} is not in {text}");
         }
         assert_eq!(http_port(2, &three), 9644);
+    }
+
+    #[test]
+    fn three_nodes_need_two_replicas_for_a_write() {
+        let all = read(&["1@a", "2@b", "3@c"]).expect("valid");
+        for (count, line) in
+            [(1, "min.insync.replicas=1"), (2, "min.insync.replicas=1"), (3, "min.insync.replicas=2")]
+        {
+            assert!(
+                server_properties(Path::new("/etc"), 0, &all[..count], "id").lines().any(|it| it == line)
+            );
+        }
     }
 }
