@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use coordinator::{GroupOperation, check_group_id};
-use protocol::ErrorCode;
 use protocol::messages::consumer_group_describe_response::DescribedGroup;
 use protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource, ResourceType};
 
 use crate::broker::Broker;
@@ -34,7 +34,7 @@ pub async fn handle(
         let mut response = ConsumerGroupDescribeResponse::default();
         for (group, answer) in waiting {
             let mut described = match response_of(answer).await {
-                Ok(described) => described,
+                Ok(described) => check_topics(&cx, described),
                 Err(error) => {
                     DescribedGroup { group_id: group, error_code: error.code(), ..Default::default() }
                 }
@@ -48,4 +48,21 @@ pub async fn handle(
         }
         response
     })
+}
+
+/// Hides a group whose assignments name a topic that the client may not describe.
+fn check_topics(cx: &Context, group: DescribedGroup) -> DescribedGroup {
+    let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
+    let may_describe = |name| cx.allowed(Operation::Describe, Resource::topic(name));
+    if assignments.flat_map(|it| &it.topic_partitions).all(|topic| may_describe(&topic.topic_name)) {
+        return group;
+    }
+    DescribedGroup {
+        group_id: group.group_id.clone(),
+        error_code: ErrorCode::TopicAuthorizationFailed.code(),
+        error_message: Some(Str::from_static(
+            "Describing the group requires the DESCRIBE permission on all its topics.",
+        )),
+        ..Default::default()
+    }
 }
