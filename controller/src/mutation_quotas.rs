@@ -29,7 +29,8 @@ pub(crate) fn quotas(properties: &BTreeMap<Str, Str>) -> ClientQuotas {
 }
 
 impl Node {
-    /// Runs a decision within the client's remaining quota. The response contains the throttle time.
+    /// Runs a decision within the client's remaining quota. A client that supports the quota error is
+    /// throttled only if it gets that error.
     pub(crate) fn within_quota<A: Message>(
         &self,
         quotas: &Arc<Quotas>,
@@ -39,10 +40,12 @@ impl Node {
     ) -> Result<Decision<A>, Refusal> {
         let (now, rate) = (self.host.clock().now(), Rate::ControllerMutations);
         let left = self.client_quotas.left(quotas, cx, now, rate).filter(|_| cx.version >= refuses_from);
-        let mut allowance = Allowance { left, used: 0 };
+        let mut allowance = Allowance { left, ..Allowance::default() };
         let mut decision = decide(&mut allowance)?;
-        let wait = self.client_quotas.charge(quotas, cx, now, rate, allowance.used as f64);
-        if let Some(told) = decision.answer.throttle_time_ms() {
+        let wait = self.client_quotas.record(quotas, cx, now, rate, allowance.used as f64);
+        let is_throttled = !wait.is_zero() && (cx.version < refuses_from || allowance.has_refused);
+        if let Some(told) = decision.answer.throttle_time_ms().filter(|_| is_throttled) {
+            cx.throttle(wait);
             *told = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
         }
         Ok(decision)

@@ -120,7 +120,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     })
 }
 
-/// Charges the request to the quotas. Returns the throttle time.
+/// Charges the whole request to the client's quota, and its batches to their topics. Returns the throttle time.
 fn charge(broker: &Broker, cx: &Context, image: &Image, request: &ProduceRequest) -> Duration {
     if image.client_quotas.is_empty() {
         return Duration::ZERO;
@@ -130,8 +130,7 @@ fn charge(broker: &Broker, cx: &Context, image: &Image, request: &ProduceRequest
         records.map(protocol::Records::len).sum::<u64>()
     };
     let (quotas, limits, now) = (&broker.client_quotas, &image.client_quotas, broker.host.clock().now());
-    let all: u64 = request.topic_data.iter().map(bytes).sum();
-    let of_client = quotas.charge(limits, cx, now, Rate::ProducerBytes, all as f64);
+    let of_client = quotas.charge(limits, cx, now, Rate::ProducerBytes, cx.request_bytes.into());
     let topics = request.topic_data.iter().filter_map(|topic| {
         let found = broker.resolve(image, cx.version >= NAMES_TOPICS_BY_ID_FROM, &topic.name, topic.topic_id);
         Some((found.ok()?.name.clone(), bytes(topic)))

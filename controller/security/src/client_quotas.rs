@@ -210,15 +210,24 @@ impl ClientQuotas {
         rate: Rate,
         amount: f64,
     ) -> Duration {
+        throttled(cx, self.record(quotas, cx, now, rate, amount))
+    }
+
+    /// Like `charge`, but does not throttle the client.
+    pub fn record(
+        &self,
+        quotas: &Arc<Quotas>,
+        cx: &Context,
+        now: Instant,
+        rate: Rate,
+        amount: f64,
+    ) -> Duration {
         if quotas.is_empty() {
             return Duration::ZERO;
         }
-        let mut wait =
+        let wait =
             self.pay_all(self.accounts(&mut of_connection(cx), quotas, client(cx), now, rate), now, amount);
-        if rate == Rate::RequestPercentage {
-            wait = wait.min(REQUEST_TIME_WAIT_MAX);
-        }
-        throttled(cx, wait)
+        if rate == Rate::RequestPercentage { wait.min(REQUEST_TIME_WAIT_MAX) } else { wait }
     }
 
     /// Records a client's usage against topic quotas and returns the resulting throttle time.

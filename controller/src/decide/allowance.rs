@@ -12,12 +12,15 @@ pub struct Allowance {
     pub left: Option<f64>,
     /// Partitions created or deleted by this request.
     pub used: usize,
+    /// Whether a topic was rejected because of the quota.
+    pub has_refused: bool,
 }
 
 impl Allowance {
     /// Charges for creating or deleting a topic. One topic may exceed the quota; later ones are then rejected.
     pub(super) fn take(&mut self, partitions: usize) -> Result<(), Refusal> {
         if self.left.is_some_and(|left| left < self.used as f64) {
+            self.has_refused = true;
             let message = "The throttling quota has been exceeded.";
             return Err(Refusal::new(ErrorCode::ThrottlingQuotaExceeded, message));
         }

@@ -146,7 +146,27 @@ fn check(known: &Definitions, key: &str, value: f64) -> Result<(), Refusal> {
         _ if (value - value.round()).abs() > 1e-6 => {
             return Err(invalid(format!("Configuration {key} must be a Long value")));
         }
+        // As a double, the largest long is rounded up.
+        Type::Long if value == i64::MAX as f64 => i64::MAX.to_string(),
         _ => format!("{value:.0}"),
     };
     definition.parse(&text).map(drop).map_err(|error| invalid(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_value_of_each_type_is_a_valid_quota() {
+        let (long, int) = (i64::MAX as f64, f64::from(i32::MAX));
+        for (known, key, largest) in [
+            (config::user(), "producer_byte_rate", long),
+            (config::user(), "cluster_consumer_byte_rate", long),
+            (config::topic_quota(), "consumer_byte_rate", long),
+            (config::ip(), "connection_creation_rate", int),
+        ] {
+            assert!(check(known, key, largest).is_ok() && check(known, key, largest * 2.0).is_err(), "{key}");
+        }
+    }
 }

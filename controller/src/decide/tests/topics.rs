@@ -383,7 +383,7 @@ fn whoever_has_used_up_his_allowance_creates_and_deletes_nothing() {
     let mut allowance = Allowance::default();
     assert_eq!(act(&mut allowance), ([ErrorCode::None; 2], 5));
     assert_eq!(allowance.used, 5, "three partitions made, two gone");
-    let mut nothing = Allowance { left: Some(-0.5), used: 0 };
+    let mut nothing = Allowance { left: Some(-0.5), ..Allowance::default() };
     assert_eq!(act(&mut nothing), ([ErrorCode::ThrottlingQuotaExceeded; 2], 0));
 }
 
@@ -393,7 +393,7 @@ fn a_request_creates_topics_until_its_allowance_is_used_up() {
     let topics = (0..40).map(|n| topic(&format!("t{n}"), 5, 1)).collect();
     let request = CreateTopicsRequest { topics, ..Default::default() };
     let mut next = || 7;
-    let mut allowance = Allowance { left: Some(11.0), used: 0 };
+    let mut allowance = Allowance { left: Some(11.0), ..Allowance::default() };
     let created =
         create_topics(&world.context(), &request, &|_| true, &mut allowance, &mut Random(&mut next)).unwrap();
     let codes: Vec<_> = created.answer.topics.iter().map(|t| ErrorCode::from_code(t.error_code)).collect();
