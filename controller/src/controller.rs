@@ -21,7 +21,7 @@ use metadata::{Image, QuorumStatus, Record};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{ServerState, SnapshotPolicy};
 use protocol::{ClusterId, Str, Uuid, bounds};
-use security::{NodeCertificates, NodeSecurity, SecurityRefresh, TextFetcher, Unsecured};
+use security::{NodeCertificates, NodeSecurity, SecurityRefresh, TextFetcher, UnreadSettings, Unsecured};
 use tokio::sync::{Notify, watch};
 use wire::SecurityProtocol;
 use wire::client::ClientSecurity;
@@ -203,6 +203,7 @@ impl Controller {
             told_wrong: watch::Sender::new(None),
             tokens: TokenSettings::of(&config.properties),
             client_quotas: mutation_quotas::quotas(&config.properties),
+            local_configs: security.local_configs(),
             cluster_quotas: Mutex::default(),
             server: describe_configs::static_configs(&config.properties),
             cluster_time: Mutex::default(),
@@ -213,7 +214,7 @@ impl Controller {
             registering::request(host, config.node_id, &config.listeners, &node.advertised_address);
         let listener = listener::listen(&node, &config, &mut security).await?;
         let mut tasks = tend(&node, &store, intervals);
-        tasks.extend(keep_secure(&node, security));
+        tasks.extend(keep_secure(&node, &config, security));
         tasks.extend([
             host.spawn("controller quorum", Quorum { access, raft, id, cluster_id, founders }.join()),
             host.spawn("controller registration", registering::run(node.clone(), registration)),
@@ -337,19 +338,29 @@ fn tend(node: &Arc<Node>, store: &LogStore, intervals: balancing::Intervals) -> 
     ]
 }
 
-fn keep_secure(node: &Arc<Node>, security: NodeSecurity) -> [Task<()>; 2] {
-    let settings = follow_settings(node.publisher.watch(), security.refresher());
+fn keep_secure(node: &Arc<Node>, config: &ControllerConfig, security: NodeSecurity) -> [Task<()>; 2] {
+    let properties = config.properties.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+    // In a combined node, the broker names them.
+    let is_alone = config.properties.get("process.roles").is_none_or(|roles| !roles.contains("broker"));
+    let unread = is_alone.then(|| UnreadSettings::new(config.node_id, properties.collect()));
+    let settings = follow_settings(node.publisher.watch(), security.refresher(), unread);
     let host = &node.host;
     [host.spawn("controller security settings", settings), host.spawn("controller security", security.keep())]
 }
 
 /// Applies security settings to new connections as soon as the settings are committed.
-async fn follow_settings(mut committed: watch::Receiver<Committed>, security: SecurityRefresh) {
+async fn follow_settings(
+    mut committed: watch::Receiver<Committed>,
+    security: SecurityRefresh,
+    unread: Option<UnreadSettings>,
+) {
     let mut known = Arc::clone(&committed.borrow_and_update().image.configs);
     // Cancellation is safe: this only watches. An error means that the node is stopping.
     while let Ok(now) = committed.wait_for(|now| !Arc::ptr_eq(&now.image.configs, &known)).await {
         known = Arc::clone(&now.image.configs);
+        drop(now);
         security.request();
+        unread.iter().for_each(|unread| unread.log(&known));
     }
 }
 

@@ -63,6 +63,7 @@ pub struct Node {
     pub told_wrong: watch::Sender<Option<String>>,
     pub(crate) tokens: TokenSettings,
     pub(crate) client_quotas: ClientQuotas,
+    pub(crate) local_configs: security::LocalConfigs,
     pub(crate) cluster_quotas: Mutex<ClusterQuotas>,
     /// `server.properties`
     pub server: Configs,

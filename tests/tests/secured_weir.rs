@@ -1,6 +1,9 @@
 //! Tests a secured cluster: authentication, authorization, and changes while clients are connected.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+#[path = "secured_weir/requests.rs"]
+mod requests;
+
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};

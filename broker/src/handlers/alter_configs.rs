@@ -11,25 +11,36 @@ use protocol::{Decoder, ErrorCode, Str};
 use wire::{Body, Context, Reply};
 
 use crate::broker::Broker;
-use crate::handlers::forwarding::{self, Forwarded, RefusedPart};
+use crate::handlers::forwarding::{self, Forwarded, LocalPart};
 use crate::settings::cordoned_dirs;
 
 pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
-    forwarding::forward_checked(broker, cx, body, Forwarded { refuse, is_visible }, take_refused)
+    forwarding::forward_checked(broker, cx, body, Forwarded { refuse, is_visible }, take_local)
 }
 
-fn take_refused(
+fn take_local(
     broker: &Broker,
+    cx: &Context,
     request: &mut AlterConfigsRequest,
-) -> Option<RefusedPart<AlterConfigsRequest>> {
-    let (resources, why) =
-        cordoned_dirs::take_refused(&broker.config, &mut request.resources, id, new_cordons)?;
-    let mut response =
-        refuse(&AlterConfigsRequest { resources, ..Default::default() }, ErrorCode::InvalidRequest, 0);
-    response.responses.iter_mut().for_each(|refused| refused.error_message = Some(why.clone()));
-    let add =
-        |whole: &mut AlterConfigsResponse, part: AlterConfigsResponse| whole.responses.extend(part.responses);
-    Some(RefusedPart { response, add })
+) -> Option<LocalPart<AlterConfigsRequest>> {
+    let mut responses =
+        broker.console_users.local_configs.take_replacing(cx, &broker.metadata.current(), request);
+    if let Some((resources, why)) =
+        cordoned_dirs::take_refused(&broker.config, &mut request.resources, id, new_cordons)
+    {
+        let refused =
+            refuse(&AlterConfigsRequest { resources, ..Default::default() }, ErrorCode::InvalidRequest, 0);
+        let explained =
+            |refused| AlterConfigsResourceResponse { error_message: Some(why.clone()), ..refused };
+        responses.extend(refused.responses.into_iter().map(explained));
+    }
+    (!responses.is_empty()).then(|| LocalPart {
+        response: AlterConfigsResponse { responses, ..Default::default() },
+        is_whole: request.resources.is_empty(),
+        add: |whole: &mut AlterConfigsResponse, part: AlterConfigsResponse| {
+            whole.responses.extend(part.responses)
+        },
+    })
 }
 
 fn new_cordons(resource: &AlterConfigsResource) -> Option<&Str> {

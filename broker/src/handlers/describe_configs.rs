@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use metadata::describe_configs::{Node, describe_configs};
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use security::refusal_to_describe_configs;
-use tracing::level_filters::LevelFilter;
+use security::{LogLevels, refusal_to_describe_configs};
 use wire::{Context, Reply};
 
 use crate::broker::Broker;
@@ -18,7 +17,7 @@ pub async fn handle(
 ) -> Reply<DescribeConfigsResponse> {
     let image = broker.metadata.current();
     let (id, server) = (broker.config.node_id, &broker.config.server);
-    let log_level = LevelFilter::current().to_string().to_uppercase();
-    let node = Node { id, image: &image, server, log_level: &log_level };
+    let loggers = LogLevels::describe();
+    let node = Node { id, image: &image, server, loggers: &loggers };
     Reply::Now(describe_configs(node, &request, |kind, name| refusal_to_describe_configs(&cx, kind, name)))
 }

@@ -26,10 +26,12 @@ pub(super) struct Forwarded<R: Request> {
     pub(super) is_visible: fn(&R, &R::Response, &Image) -> bool,
 }
 
-/// The part of a request that this broker rejects. Only the rest is forwarded.
-pub(super) struct RefusedPart<R: Request> {
+/// The part of a request that this broker has handled or rejected. Only the rest is forwarded.
+pub(super) struct LocalPart<R: Request> {
     pub(super) response: R::Response,
-    /// Merges the rejected part into the controller's response.
+    /// Whether nothing is left for the controller.
+    pub(super) is_whole: bool,
+    /// Merges this part into the controller's response.
     pub(super) add: fn(&mut R::Response, R::Response),
 }
 
@@ -40,30 +42,34 @@ pub(super) fn forward<R: Request>(
     body: Decoder,
     api: Forwarded<R>,
 ) -> Reply<Body> {
-    forward_checked(broker, cx, body, api, |_, _| None)
+    forward_checked(broker, cx, body, api, |_, _, _| None)
 }
 
-/// Like `forward`, but omits the parts that `take_refused` removes.
+/// Like `forward`, but omits the parts that `take_local` removes.
 pub(super) fn forward_checked<R: Request>(
     broker: Arc<Broker>,
     cx: Context,
     body: Decoder,
     api: Forwarded<R>,
-    take_refused: fn(&Broker, &mut R) -> Option<RefusedPart<R>>,
+    take_local: fn(&Broker, &Context, &mut R) -> Option<LocalPart<R>>,
 ) -> Reply<Body> {
     let mut body = body.into_rest();
     let mut request = match R::decode(&mut Decoder::for_request(body.clone()), cx.version) {
         Ok(request) => request,
         Err(_) => return Reply::Close("the request cannot be decoded"),
     };
-    let refused = take_refused(&broker, &mut request);
-    if refused.is_some() {
+    let local = take_local(&broker, &cx, &mut request);
+    if let Some(part) = local.as_ref().filter(|part| part.is_whole) {
+        return encoded(&part.response, cx.version)
+            .map_or(Reply::Close("the response cannot be encoded"), Reply::Now);
+    }
+    if local.is_some() {
         let mut rest = Encoder::new();
         request.encode(&mut rest, cx.version).expect("it was decoded with this version");
         body = rest.into_bytes().expect("it has no file regions");
     }
     Reply::later_reply(async move {
-        match answer(&broker, &cx, body, &request, api, refused).await {
+        match answer(&broker, &cx, body, &request, api, local).await {
             Some(body) => Reply::Now(body),
             None => Reply::Close("the controller's response cannot be decoded"),
         }
@@ -93,11 +99,11 @@ async fn answer<R: Request>(
     body: Bytes,
     request: &R,
     api: Forwarded<R>,
-    refused: Option<RefusedPart<R>>,
+    local: Option<LocalPart<R>>,
 ) -> Option<Body> {
     let version = cx.version;
-    let whole = |mut response: R::Response, refused: Option<RefusedPart<R>>| {
-        if let Some(part) = refused {
+    let whole = |mut response: R::Response, local: Option<LocalPart<R>>| {
+        if let Some(part) = local {
             (part.add)(&mut response, part.response);
         }
         encoded(&response, version)
@@ -107,11 +113,11 @@ async fn answer<R: Request>(
     let frame = match broker.link.forward(&envelope, deadline).await {
         Ok(frame) => frame,
         Err(ForwardError::TimedOut) => {
-            return whole((api.refuse)(request, ErrorCode::RequestTimedOut, version), refused);
+            return whole((api.refuse)(request, ErrorCode::RequestTimedOut, version), local);
         }
         // The controller does not support this request version, so it should not have been advertised to the client.
         Err(ForwardError::Refused(ErrorCode::UnsupportedVersion)) => return None,
-        Err(ForwardError::Refused(error)) => return whole((api.refuse)(request, error, version), refused),
+        Err(ForwardError::Refused(error)) => return whole((api.refuse)(request, error, version), local),
     };
     let mut input = Decoder::new(frame);
     decode_response_header(&mut input, R::KEY, version).ok()?;
@@ -126,8 +132,8 @@ async fn answer<R: Request>(
     let visible_by = clock.now() + bounds::FORWARD_VISIBLE_WAIT;
     // If the change is not visible in time, the client may have to retry, as with Kafka.
     broker.metadata.wait_for(clock, visible_by, |image| (api.is_visible)(request, &response, image)).await;
-    if refused.is_some() {
-        return whole(response, refused);
+    if local.is_some() {
+        return whole(response, local);
     }
     // The response is encoded again only to count its error codes. The client gets the controller's bytes.
     let mut counted = Encoder::new();

@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs (key 44, KIP-339), forwarded to the controller.
+//! IncrementalAlterConfigs (key 44, KIP-339), forwarded to the controller, except for the broker's log levels.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use protocol::{Decoder, ErrorCode, Str};
 use wire::{Body, Context, Reply};
 
 use crate::broker::Broker;
-use crate::handlers::forwarding::{self, Forwarded, RefusedPart};
+use crate::handlers::forwarding::{self, Forwarded, LocalPart};
 use crate::settings::cordoned_dirs;
 
 /// Kafka's `AlterConfigOp.OpType`.
@@ -20,25 +20,35 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 
 pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
-    forwarding::forward_checked(broker, cx, body, Forwarded { refuse, is_visible }, take_refused)
+    forwarding::forward_checked(broker, cx, body, Forwarded { refuse, is_visible }, take_local)
 }
 
-fn take_refused(
+fn take_local(
     broker: &Broker,
+    cx: &Context,
     request: &mut IncrementalAlterConfigsRequest,
-) -> Option<RefusedPart<IncrementalAlterConfigsRequest>> {
-    let (resources, why) =
-        cordoned_dirs::take_refused(&broker.config, &mut request.resources, id, new_cordons)?;
-    let mut response = refuse(
-        &IncrementalAlterConfigsRequest { resources, ..Default::default() },
-        ErrorCode::InvalidRequest,
-        0,
-    );
-    response.responses.iter_mut().for_each(|refused| refused.error_message = Some(why.clone()));
-    let add = |whole: &mut IncrementalAlterConfigsResponse, part: IncrementalAlterConfigsResponse| {
-        whole.responses.extend(part.responses)
-    };
-    Some(RefusedPart { response, add })
+) -> Option<LocalPart<IncrementalAlterConfigsRequest>> {
+    let mut responses =
+        broker.console_users.local_configs.take_incremental(cx, &broker.metadata.current(), request);
+    if let Some((resources, why)) =
+        cordoned_dirs::take_refused(&broker.config, &mut request.resources, id, new_cordons)
+    {
+        let refused = refuse(
+            &IncrementalAlterConfigsRequest { resources, ..Default::default() },
+            ErrorCode::InvalidRequest,
+            0,
+        );
+        let explained =
+            |refused| AlterConfigsResourceResponse { error_message: Some(why.clone()), ..refused };
+        responses.extend(refused.responses.into_iter().map(explained));
+    }
+    (!responses.is_empty()).then(|| LocalPart {
+        response: IncrementalAlterConfigsResponse { responses, ..Default::default() },
+        is_whole: request.resources.is_empty(),
+        add: |whole: &mut IncrementalAlterConfigsResponse, part: IncrementalAlterConfigsResponse| {
+            whole.responses.extend(part.responses)
+        },
+    })
 }
 
 /// Dirs that are removed from the setting need not exist.

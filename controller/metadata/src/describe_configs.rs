@@ -1,8 +1,7 @@
 //! DescribeConfigs: the effective values and their sources for topics, brokers, groups and metrics subscriptions on one
-//! node. The logic follows Kafka's `ConfigHelper`. Responses omit the documentation strings, which would have to be
-//! copied from Kafka.
+//! node. The logic follows Kafka's `ConfigHelper`. The documentation of a config is Weir's own text.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::config::{self, Configs, Definition, Definitions, Mode, Value};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -28,7 +27,8 @@ pub struct Node<'a> {
     pub image: &'a Image,
     /// Its `server.properties`.
     pub server: &'a Configs,
-    pub log_level: &'a str,
+    /// The level of each logger.
+    pub loggers: &'a BTreeMap<String, String>,
 }
 
 fn is_known(kind: Kind) -> bool {
@@ -57,7 +57,11 @@ pub fn describe_configs(
                 None => answer.describe(resource),
             },
         };
-        result(resource, described)
+        let mut result = result(resource, described);
+        if request.include_documentation {
+            result.configs.iter_mut().for_each(|config| document(Kind(resource.resource_type), config));
+        }
+        result
     });
     DescribeConfigsResponse { results: results.collect(), ..Default::default() }
 }
@@ -84,6 +88,18 @@ fn result(
         }
     }
     result
+}
+
+fn document(kind: Kind, entry: &mut DescribeConfigsResourceResult) {
+    let definition = match kind {
+        Kind::TOPIC => config::topic().get(&entry.name),
+        Kind::GROUP => config::group().get(&entry.name),
+        Kind::CLIENT_METRICS => config::client_metrics().get(&entry.name),
+        Kind::MIRROR => config::mirror().get(&entry.name),
+        Kind::BROKER => definition_of(&entry.name),
+        _ => None,
+    };
+    entry.documentation = definition.map(|definition| Str::from(config::documentation(definition)));
 }
 
 struct Answer<'a> {
@@ -251,14 +267,15 @@ impl Answer<'_> {
         }
     }
 
-    /// The levels of this process's log. There is one logger; Kafka has one per class.
+    /// The levels of this process's log.
     fn loggers(&self) -> Vec<DescribeConfigsResourceResult> {
-        vec![DescribeConfigsResourceResult {
-            name: Str::from_static("root"),
-            value: Some(Str::from(self.node.log_level)),
+        let logger = |(name, level): (&String, &String)| DescribeConfigsResourceResult {
+            name: Str::from(name.as_str()),
+            value: Some(Str::from(level.as_str())),
             config_source: Source::BrokerLogger as i8,
             ..Default::default()
-        }]
+        };
+        self.node.loggers.iter().map(logger).collect()
     }
 
     /// The source of a config, and all its layers if synonyms were requested.
@@ -307,4 +324,36 @@ fn default_layer(definition: &Definition) -> Vec<Layer> {
 
 fn invalid(message: impl Into<String>) -> Refusal {
     (ErrorCode::InvalidRequest, Some(message.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_config_has_documentation_if_it_is_requested() {
+        let (image, server) =
+            (Image::default(), Configs::parse(config::server(), [("node.id", "1")]).expect("valid"));
+        let node = Node { id: 1, image: &image, server: &server, loggers: &BTreeMap::new() };
+        let resource = |(kind, name): (Kind, &str)| DescribeConfigsResource {
+            resource_type: kind.0,
+            resource_name: Str::from(name),
+            ..Default::default()
+        };
+        let resources =
+            [(Kind::BROKER, "1"), (Kind::GROUP, "g"), (Kind::CLIENT_METRICS, "c"), (Kind::MIRROR, "m")];
+        for include_documentation in [false, true] {
+            let resources = resources.map(resource).into();
+            let request = DescribeConfigsRequest { resources, include_documentation, ..Default::default() };
+            for result in describe_configs(node, &request, |_, _| None).results {
+                let is_right =
+                    |it: &DescribeConfigsResourceResult| it.documentation.is_some() == include_documentation;
+                assert!(
+                    !result.configs.is_empty() && result.configs.iter().all(is_right),
+                    "{}",
+                    result.resource_name
+                );
+            }
+        }
+    }
 }

@@ -92,7 +92,7 @@ async fn fetch(
     url: &str,
     access: Option<wire::client::ClientSecurity>,
 ) -> Result<String, String> {
-    match (url.strip_prefix("file://"), fetcher) {
+    match (wire::client::file_of_url(url), fetcher) {
         (Some(path), _) => std::fs::read_to_string(path).map_err(|error| error.to_string()),
         (None, Some(TextFetcher(fetch))) => fetch(url.to_owned(), access).await,
         (None, None) => Err("this node has no HTTP client".to_owned()),

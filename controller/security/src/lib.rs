@@ -14,9 +14,14 @@ mod delegation_tokens;
 mod describe_tokens;
 mod describe_users;
 mod key_fetcher;
+mod local_configs;
+mod log_levels;
 mod node_certificates;
 mod node_security;
+mod saved_stores;
 mod settings;
+mod settings_trial;
+mod unread_settings;
 
 use std::sync::Arc;
 
@@ -37,9 +42,12 @@ pub use delegation_tokens::{
 };
 pub use describe_tokens::describe_delegation_tokens;
 pub use describe_users::describe_scram_credentials;
+pub use local_configs::LocalConfigs;
+pub use log_levels::LogLevels;
 pub use node_certificates::{NodeCertificate, NodeCertificates};
 pub use node_security::{NodeSecurity, SecurityRefresh, Unsecured};
-pub use settings::unusable_setting;
+pub use settings::{unusable_client, unusable_setting};
+pub use unread_settings::UnreadSettings;
 
 /// Access to a node's current cluster metadata.
 pub trait Metadata: Send + Sync {

@@ -19,8 +19,10 @@ use crate::acl_authorizer::{AclAuthorizer, rules};
 use crate::cluster_users::ClusterUsers;
 use crate::key_fetcher::{KeyFetcher, keys_url};
 use crate::node_certificates::NodeCertificates;
-use crate::settings::{PLAIN_JAAS, apply_valid, fingerprint, of_client, of_listener};
-use crate::{Metadata, TextFetcher};
+use crate::saved_stores::SavedStores;
+use crate::settings::{PLAIN_JAAS, apply_valid, fingerprint, of_client, of_layers, of_listener};
+use crate::settings_trial::SettingsTrial;
+use crate::{LocalConfigs, Metadata, TextFetcher};
 
 /// The interval between checks for changed settings and files.
 pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -71,6 +73,29 @@ impl NodeSettings {
     pub(crate) fn of_listener(&self, name: &str, protocol: SecurityProtocol) -> BTreeMap<String, String> {
         of_listener(&self.properties, &self.metadata.configs(), self.node_id, (name, protocol))
     }
+
+    /// Builds the first configuration of a listener, and returns it with its settings.
+    fn build_first<T>(
+        &self,
+        (name, protocol): (&str, SecurityProtocol),
+        build: impl Fn(&BTreeMap<String, String>) -> Result<T, SecurityError>,
+    ) -> Result<(T, BTreeMap<String, String>), SecurityError> {
+        let settings = self.of_listener(name, protocol);
+        match build(&settings) {
+            Ok(built) => Ok((built, settings)),
+            Err(error) => {
+                let saved = SavedStores::of(&self.properties, name).instead_of_missing(&settings);
+                saved.and_then(|saved| Some((build(&saved).ok()?, saved))).ok_or(error)
+            }
+        }
+    }
+
+    fn save_stores(&self, (name, protocol): (&str, SecurityProtocol), applied: &BTreeMap<String, String>) {
+        if matches!(protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
+            let of_file = of_layers(&self.properties, [None, None], (name, protocol));
+            SavedStores::of(&self.properties, name).save(applied, &of_file);
+        }
+    }
 }
 
 /// Makes a running `NodeSecurity` apply new settings immediately.
@@ -97,6 +122,7 @@ impl SecurityRefresh {
 pub struct NodeSecurity {
     host: Host,
     settings: NodeSettings,
+    trial: SettingsTrial,
     fetcher: Option<TextFetcher>,
     users: Arc<ClusterUsers>,
     listeners: Vec<Listener>,
@@ -119,9 +145,11 @@ impl NodeSecurity {
         let users =
             Arc::new(ClusterUsers { host: host.clone(), metadata: Arc::clone(&metadata), secret_key });
         let (refresh, refreshes) = mpsc::channel(REFRESHES_MAX);
+        let settings = NodeSettings { node_id, properties: Arc::new(properties), metadata };
         NodeSecurity {
             host: host.clone(),
-            settings: NodeSettings { node_id, properties: Arc::new(properties), metadata },
+            trial: SettingsTrial::new(settings.clone()),
+            settings,
             fetcher,
             users,
             listeners: Vec::new(),
@@ -147,6 +175,11 @@ impl NodeSecurity {
         self.listeners.iter().find(|listener| listener.name == name).map(|listener| listener.live.clone())
     }
 
+    /// Tries changes for all listeners and links, including those added later.
+    pub fn local_configs(&self) -> LocalConfigs {
+        LocalConfigs(self.trial.clone())
+    }
+
     /// A handle for callers that know when settings change.
     pub fn refresher(&self) -> SecurityRefresh {
         self.refresh.clone()
@@ -164,10 +197,14 @@ impl NodeSecurity {
         if protocol == SecurityProtocol::Plaintext {
             return Ok(None);
         }
-        let (settings, token_keys) = (self.settings.of_listener(name, protocol), TokenKeys::default());
+        let token_keys = TokenKeys::default();
         let refused = |error| Unsecured::Listener { listener: name.to_owned(), error };
-        let security = ListenerSecurity::of(&settings, protocol, self.users.clone(), &token_keys);
-        let live = LiveSecurity::new(security.map_err(refused)?);
+        let built = self.settings.build_first((name, protocol), |settings| {
+            ListenerSecurity::of(settings, protocol, self.users.clone(), &token_keys)
+        });
+        let (security, settings) = built.map_err(refused)?;
+        let live = LiveSecurity::new(security);
+        self.trial.add_listener(name, protocol);
         self.certificates.add_listener(name, &live);
         if let Some(url) = keys_url(&settings) {
             provider_access(&settings, url).map_err(refused)?;
@@ -177,7 +214,7 @@ impl NodeSecurity {
             protocol,
             live: live.clone(),
             token_keys,
-            seen: fingerprint(&settings),
+            seen: fingerprint(&self.settings.of_listener(name, protocol)),
             applied: settings,
         });
         Ok(Some(live))
@@ -193,18 +230,22 @@ impl NodeSecurity {
         protocol: SecurityProtocol,
         mechanism_setting: &'static str,
     ) -> Result<Option<ClientSecurity>, Unsecured> {
-        let settings = of_client(self.settings.of_listener(listener, protocol), protocol, mechanism_setting);
-        let security = ClientSecurity::of(&settings);
-        let security = security.map_err(|error| Unsecured::Link { listener: listener.to_owned(), error })?;
+        let for_client = |settings| of_client(settings, protocol, mechanism_setting);
+        let built = self
+            .settings
+            .build_first((listener, protocol), |settings| ClientSecurity::of(&for_client(settings.clone())));
+        let (security, settings) =
+            built.map_err(|error| Unsecured::Link { listener: listener.to_owned(), error })?;
         if let Some(security) = &security {
+            self.trial.set_link((listener, protocol), mechanism_setting, &settings);
             self.certificates.add_link(listener, security);
             self.links.push(Link {
                 listener: listener.to_owned(),
                 protocol,
                 mechanism_setting,
                 security: security.clone(),
-                seen: fingerprint(&settings),
-                applied: settings,
+                seen: fingerprint(&for_client(self.settings.of_listener(listener, protocol))),
+                applied: for_client(settings),
             });
         }
         Ok(security)
@@ -232,10 +273,12 @@ impl NodeSecurity {
             Poll::<()>::Pending
         });
         let renewing = async {
-            let mut requested: Option<oneshot::Sender<()>> = None;
+            let (mut requested, mut is_first): (Option<oneshot::Sender<()>>, _) = (None, true);
             loop {
-                self.renew_listeners();
-                self.renew_links();
+                let has_changed = self.renew_listeners() | self.renew_links();
+                if std::mem::take(&mut is_first) || has_changed {
+                    self.save_stores();
+                }
                 self.certificates.tell(&self.host);
                 if let Some(done) = requested {
                     // The caller may have stopped waiting.
@@ -269,7 +312,17 @@ impl NodeSecurity {
         with_log_in.map(|listener| Box::pin(fetcher(listener).run()) as BoxFuture<'static, ()>).collect()
     }
 
-    fn renew_listeners(&mut self) {
+    fn save_stores(&self) {
+        let of_links = self.links.iter().map(|it| (it.listener.as_str(), (it.protocol, &it.applied)));
+        let of_listeners = self.listeners.iter().map(|it| (it.name.as_str(), (it.protocol, &it.applied)));
+        for (name, (protocol, applied)) in of_links.chain(of_listeners).collect::<BTreeMap<_, _>>() {
+            self.settings.save_stores((name, protocol), applied);
+        }
+    }
+
+    /// Returns whether a setting or a file has changed.
+    fn renew_listeners(&mut self) -> bool {
+        let mut has_changed = false;
         for at in 0..self.listeners.len() {
             let Listener { name, protocol, .. } = &self.listeners[at];
             let settings = self.settings.of_listener(name, *protocol);
@@ -278,10 +331,12 @@ impl NodeSecurity {
             if listener.seen == seen {
                 continue;
             }
-            listener.seen = seen;
-            let (protocol, keys) = (listener.protocol, &listener.token_keys);
+            (listener.seen, has_changed) = (seen, true);
+            let (name, protocol, keys) = (&listener.name, listener.protocol, &listener.token_keys);
             let (security, error) = apply_valid(&mut listener.applied, &settings, |settings| {
-                ListenerSecurity::of(settings, protocol, users.clone(), keys)
+                let built = ListenerSecurity::of(settings, protocol, users.clone(), keys)
+                    .map_err(|it| it.to_string())?;
+                self.trial.check_own_handshake(name, settings).map(|()| built)
             });
             if let Some(mut security) = security {
                 // The previous users were replaced, even if their replacement is invalid.
@@ -305,9 +360,12 @@ impl NodeSecurity {
                 }
             }
         }
+        has_changed
     }
 
-    fn renew_links(&mut self) {
+    /// Runs after `renew_listeners`, which compares new certificates with those of the links.
+    fn renew_links(&mut self) -> bool {
+        let mut has_changed = false;
         for at in 0..self.links.len() {
             let link = &self.links[at];
             let settings = of_client(
@@ -320,10 +378,14 @@ impl NodeSecurity {
             if link.seen == seen {
                 continue;
             }
-            link.seen = seen;
-            let (security, error) = apply_valid(&mut link.applied, &settings, ClientSecurity::of);
+            (link.seen, has_changed) = (seen, true);
+            let (security, error) = apply_valid(&mut link.applied, &settings, |settings| {
+                let built = ClientSecurity::of(settings).map_err(|error| error.to_string())?;
+                self.trial.check_own_handshake(&link.listener, settings).map(|()| built)
+            });
             if let Some(security) = security.flatten() {
                 link.security.renew(&security);
+                self.trial.set_link((&link.listener, link.protocol), link.mechanism_setting, &link.applied);
             }
             if let Some(error) = error {
                 tracing::warn!(
@@ -332,215 +394,9 @@ impl NodeSecurity {
                 );
             }
         }
+        has_changed
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Mutex;
-    use std::sync::atomic::{AtomicU32, Ordering};
-
-    use host::sim::World;
-    use metadata::{Acls, ConfigResource, Configs, DelegationTokens, Image, Record, ScramCredentials};
-    use protocol::Str;
-    use protocol::messages::api_versions_response::ApiVersion;
-    use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, ConfigRecord, DelegationTokenRecord};
-    use wire::client::{Node, NodeOptions, Target};
-    use wire::{Api, Context, Credentials as _, Reply, Server, ServerConfig, Table};
-
-    use super::*;
-
-    const ADDRESS: &str = "server:9092";
-    const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
-    const LIMIT: Duration = Duration::from_secs(3600);
-
-    /// What a cluster has set.
-    #[derive(Default)]
-    struct Cluster(Mutex<Image>);
-
-    impl Cluster {
-        fn image(&self) -> Image {
-            self.0.lock().expect("no code that holds this lock panics").clone()
-        }
-
-        fn set(&self, name: &str, value: &str) {
-            let resource = ConfigResource::broker(1);
-            let record = Record::from(ConfigRecord {
-                resource_type: resource.kind.0,
-                resource_name: resource.name,
-                name: Str::from(name),
-                value: Some(Str::from(value)),
-                ..Default::default()
-            });
-            let image = self.image().with(&[record]);
-            *self.0.lock().expect("no code that holds this lock panics") = image;
-        }
-    }
-
-    impl Metadata for Cluster {
-        fn acls(&self) -> Arc<Acls> {
-            self.image().acls
-        }
-
-        fn scram(&self) -> Arc<ScramCredentials> {
-            self.image().scram
-        }
-
-        fn delegation_tokens(&self) -> Arc<DelegationTokens> {
-            self.image().delegation_tokens
-        }
-
-        fn configs(&self) -> Arc<Configs> {
-            self.image().configs
-        }
-    }
-
-    fn settings<const N: usize>(settings: [(&str, &str); N]) -> BTreeMap<String, String> {
-        settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
-    }
-
-    async fn api_versions(_: Arc<()>, _: Context, _: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
-        let own = ApiVersion { api_key: 18, min_version: 0, max_version: 4 };
-        ApiVersionsResponse { api_keys: vec![own], ..Default::default() }.into()
-    }
-
-    const JAAS: &str = "listener.name.out.plain.sasl.jaas.config";
-
-    #[test]
-    fn a_password_that_the_cluster_has_replaced_is_refused_after_a_refresh() {
-        assert_eq!(accepted_passwords(&[]), (false, true));
-    }
-
-    #[test]
-    fn invalid_stored_settings_do_not_restore_a_replaced_password() {
-        const CLASS: (&str, &str) = ("principal.builder.class", "com.example.X");
-        assert_eq!(accepted_passwords(&[CLASS]), (false, true));
-        assert_eq!(accepted_passwords(&[CLASS, ("sasl.enabled.mechanisms", "PLAIN,GSSAPI")]), (false, true));
-    }
-
-    #[test]
-    fn an_invalid_stored_list_of_users_does_not_restore_the_users_of_the_file() {
-        assert_eq!(accepted_passwords(&[(JAAS, "invalid")]), (false, false));
-    }
-
-    /// Starts a node with the file's password, then loads a new password and `stored` together, as after a restart.
-    /// Returns whether the old and the new password are accepted.
-    fn accepted_passwords(stored: &'static [(&'static str, &'static str)]) -> (bool, bool) {
-        const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
-        let (world, cluster) = (World::new(1), Arc::new(Cluster::default()));
-        let host = world.node("server").host();
-        let users = |password: &str| format!("{MODULE} required user_ann=\"{password}\";");
-        let of_file = settings([("sasl.enabled.mechanisms", "PLAIN"), (JAAS, &users("old"))]);
-        let mut security = NodeSecurity::new(&host, 1, of_file, cluster.clone(), None);
-        let live =
-            security.listener("OUT", SecurityProtocol::SaslPlaintext).expect("valid").expect("secured");
-        let (client, refresh) = (world.host(), security.refresher());
-        let is_let_in = move |password: &'static str| {
-            let jaas = format!("m required username=\"ann\" password=\"{password}\";");
-            let security = ClientSecurity::of(&settings([
-                ("security.protocol", "SASL_PLAINTEXT"),
-                ("sasl.mechanism", "PLAIN"),
-                ("sasl.jaas.config", &jaas),
-            ]));
-            let options = NodeOptions { security: security.expect("valid"), ..Default::default() };
-            let node = Node::new(&client, Target::address(ADDRESS), options);
-            async move { node.session().await.is_ok() }
-        };
-        let serving = async move {
-            host.spawn("security", security.keep());
-            let config = ServerConfig {
-                protocol: SecurityProtocol::SaslPlaintext,
-                security: Some(live),
-                ..ServerConfig::new("OUT", ADDRESS)
-            };
-            let service = Arc::new(Table::new([Api::new(api_versions)])).with(Arc::new(()));
-            Server::start(&host, config, service).await.expect("the address is free");
-            assert!(is_let_in("old").await && !is_let_in("new").await);
-            cluster.set(JAAS, &users("new"));
-            for (name, value) in stored {
-                cluster.set(name, value);
-            }
-            refresh.refresh().await;
-            (is_let_in("old").await, is_let_in("new").await)
-        };
-        world.block_on(LIMIT, serving).expect("in time")
-    }
-
-    #[test]
-    fn a_delegation_token_stays_expired_when_the_clock_is_set_back() {
-        const HOUR: Duration = Duration::from_secs(3600);
-        let (world, cluster) = (World::new(1), Arc::new(Cluster::default()));
-        let node = world.node("server");
-        let host = node.host();
-        // A running node has its time confirmed.
-        host.clock().believe();
-        let ends_ms = host.clock().wall_ms() + 3_600_000;
-        let record = DelegationTokenRecord {
-            owner: Str::from("User:ann"),
-            token_id: Str::from("id"),
-            max_timestamp: ends_ms,
-            expiration_timestamp: ends_ms,
-            ..Default::default()
-        };
-        let image = cluster.image().with(&[Record::from(record)]);
-        *cluster.0.lock().expect("no code that holds this lock panics") = image;
-        let users = ClusterUsers { host, metadata: cluster, secret_key: Some("key".to_owned()) };
-        assert!(users.delegation_token("id").is_some());
-        world.run_for(2 * HOUR);
-        assert!(users.delegation_token("id").is_none());
-        node.set_skew_ms(-10 * 3_600_000);
-        assert!(users.delegation_token("id").is_none());
-    }
-
-    #[test]
-    fn keys_of_tokens_are_fetched_at_once_when_one_is_missing_and_not_too_often() {
-        let world = World::new(1);
-        let (host, fetches) = (world.host(), Arc::<AtomicU32>::default());
-        let counted = Arc::clone(&fetches);
-        let fetcher = TextFetcher(Arc::new(move |url: String, _| {
-            assert_eq!(url, "http://provider/keys");
-            counted.fetch_add(1, Ordering::SeqCst);
-            Box::pin(async { Ok(r#"{"keys":[{"kty":"RSA","kid":"a","n":"AQAB","e":"AQAB"}]}"#.to_owned()) })
-        }));
-        let of_file = settings([
-            ("sasl.enabled.mechanisms", "OAUTHBEARER"),
-            (JWKS_URL, "http://provider/keys"),
-            ("sasl.oauthbearer.expected.audience", "weir"),
-            ("sasl.oauthbearer.expected.issuer", "provider"),
-        ]);
-        let mut security = NodeSecurity::new(&host, 1, of_file, Arc::new(Cluster::default()), Some(fetcher));
-        security.listener("OUT", SecurityProtocol::SaslPlaintext).expect("valid");
-        let keys = security.listeners[0].token_keys.clone();
-        let asking = async move {
-            let sleep = async |ms| host.clock().sleep(Duration::from_millis(ms)).await;
-            host.spawn("security", security.keep());
-            sleep(3000).await;
-            assert_eq!(fetches.load(Ordering::SeqCst), 1, "they are fetched at the start");
-            keys.request();
-            sleep(10).await;
-            assert_eq!(fetches.load(Ordering::SeqCst), 2, "a missing key cannot wait");
-            for _ in 0..1000 {
-                keys.request();
-                sleep(10).await;
-            }
-            assert!((3..=8).contains(&fetches.load(Ordering::SeqCst)), "{fetches:?} in ten seconds");
-        };
-        world.block_on(LIMIT, asking).expect("in time");
-    }
-
-    #[test]
-    fn a_truststore_for_the_identity_provider_that_cannot_be_read_is_refused() {
-        let jaas = "m required ssl.truststore.location=\"/nowhere.pem\";";
-        let of_file = settings([
-            ("sasl.enabled.mechanisms", "OAUTHBEARER"),
-            (JWKS_URL, "https://provider/keys"),
-            ("sasl.oauthbearer.expected.audience", "weir"),
-            ("sasl.oauthbearer.expected.issuer", "provider"),
-            ("listener.name.out.oauthbearer.sasl.jaas.config", jaas),
-        ]);
-        let world = World::new(1);
-        let mut security = NodeSecurity::new(&world.host(), 1, of_file, Arc::new(Cluster::default()), None);
-        let refused = security.listener("OUT", SecurityProtocol::SaslPlaintext).map(drop);
-        assert!(refused.is_err_and(|error| error.to_string().contains("/nowhere.pem")));
-    }
-}
+pub(crate) mod tests;

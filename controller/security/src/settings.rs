@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
+use metadata::configs::Values;
 use metadata::{ConfigResource, Configs};
 use protocol::config::{SecurityProtocol, for_listener};
-use wire::client::ClientSecurity;
+use wire::client::{ClientSecurity, file_of_url};
 use wire::{ListenerSecurity, NoCredentials, TokenKeys, unsupported_setting};
 
 /// The setting that lists a listener's PLAIN users.
 pub(crate) const PLAIN_JAAS: &str = "plain.sasl.jaas.config";
 
 /// Settings that name files whose content is checked for changes.
-const FILES: [&str; 4] = [
+pub(crate) const FILES: [&str; 4] = [
     "ssl.keystore.location",
     "ssl.truststore.location",
     "sasl.oauthbearer.jwks.endpoint.url",
@@ -25,11 +26,25 @@ pub(crate) fn of_listener(
     properties: &BTreeMap<String, String>,
     dynamic: &Configs,
     node_id: i32,
+    listener: (&str, SecurityProtocol),
+) -> BTreeMap<String, String> {
+    of_layers(properties, layers(dynamic, node_id), listener)
+}
+
+/// The cluster's dynamic defaults and a node's own dynamic configs.
+pub(crate) fn layers(dynamic: &Configs, node_id: i32) -> [Option<&Values>; 2] {
+    let resources = [ConfigResource::cluster_default(), ConfigResource::broker(node_id)];
+    resources.map(|resource| dynamic.values(&resource).map(|values| &**values))
+}
+
+/// Like `of_listener`. A later layer overrides an earlier one.
+pub(crate) fn of_layers(
+    properties: &BTreeMap<String, String>,
+    layers: [Option<&Values>; 2],
     (listener, protocol): (&str, SecurityProtocol),
 ) -> BTreeMap<String, String> {
     const CLIENT_AUTH: &str = "ssl.client.auth";
-    let layers = [ConfigResource::cluster_default(), ConfigResource::broker(node_id)];
-    let set = layers.iter().filter_map(|resource| dynamic.values(resource));
+    let set = layers.into_iter().flatten();
     let mut all: BTreeMap<&str, &str> =
         properties.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     set.for_each(|values| all.extend(values.iter().map(|(name, value)| (name.as_str(), value.as_str()))));
@@ -89,8 +104,25 @@ pub fn unusable_setting(name: &str, value: &str) -> Option<String> {
         .or_else(|| error.map(|error| format!("{name}: {}", error.why)))
 }
 
+/// Returns an error message if no broker could reach a mirror's source with these new settings. Reads no files.
+pub fn unusable_client(values: &Values, present: &Values) -> Option<String> {
+    let of_security = |values: &Values| -> BTreeMap<String, String> {
+        let all =
+            values.iter().filter(|(name, _)| is_of_security(name) || name.as_str() == "security.protocol");
+        all.map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    };
+    let mut settings = of_security(values);
+    if settings == of_security(present) {
+        return None;
+    }
+    settings.retain(|name, _| !name.ends_with("store.location"));
+    // The system's certificates of this node do not matter.
+    let error = ClientSecurity::of(&settings).err().filter(|error| error.name != "ssl.truststore.location");
+    error.map(|error| error.to_string())
+}
+
 /// Settings that must change together, such as a keystore and its password, share a group.
-fn group_of(name: &str) -> &str {
+pub(crate) fn group_of(name: &str) -> &str {
     ["ssl.key", "ssl.truststore."].into_iter().find(|prefix| name.starts_with(*prefix)).unwrap_or(name)
 }
 
@@ -135,23 +167,22 @@ pub(crate) fn apply_valid<T, E>(
 }
 
 /// Distinguishes security settings from a node's many other dynamic settings.
-fn is_of_security(name: &str) -> bool {
+pub(crate) fn is_of_security(name: &str) -> bool {
     const PARTS: [&str; 4] =
         ["ssl.", "sasl.", "connections.max.reauth.ms", "connection.failed.authentication.delay.ms"];
     PARTS.iter().any(|part| name.contains(part))
 }
 
 /// A hash of the security settings and the files they name, used to detect changes.
-#[allow(clippy::disallowed_methods)] // The operator's files, of a few kilobytes.
 pub(crate) fn fingerprint(settings: &BTreeMap<String, String>) -> Vec<u8> {
     let mut all = digest::Context::new(&digest::SHA256);
     for (name, value) in settings.iter().filter(|(name, _)| is_of_security(name)) {
         all.update(name.as_bytes());
         all.update(value.as_bytes());
         if FILES.contains(&name.as_str()) {
-            let path = value.strip_prefix("file://").unwrap_or(value);
+            let path = file_of_url(value).unwrap_or(value.trim());
             // The code that uses the file reports read errors.
-            all.update(&std::fs::read(path).unwrap_or_default());
+            all.update(&wire::read_small_file(path).unwrap_or_default());
         }
     }
     all.finish().as_ref().to_vec()
@@ -218,5 +249,20 @@ mod tests {
         let mut others = settings.clone();
         others.insert("min.insync.replicas".to_owned(), "2".to_owned());
         assert_eq!(fingerprint(&others), fingerprint(&settings));
+    }
+
+    #[test]
+    fn a_mirror_needs_usable_client_settings_when_they_change() {
+        let values = |pairs: &[(&str, &str)]| -> Values {
+            pairs.iter().map(|(name, value)| (Str::from(*name), Str::from(*value))).collect()
+        };
+        let without_user = values(&[("security.protocol", "SASL_PLAINTEXT")]);
+        assert!(
+            unusable_client(&without_user, &Values::new())
+                .is_some_and(|why| why.contains("sasl.jaas.config"))
+        );
+        assert_eq!(unusable_client(&without_user, &without_user), None);
+        let on_brokers = values(&[("security.protocol", "SSL"), ("ssl.keystore.location", "/elsewhere")]);
+        assert_eq!(unusable_client(&on_brokers, &Values::new()), None);
     }
 }

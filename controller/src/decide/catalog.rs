@@ -148,7 +148,9 @@ pub(super) fn check(
         ResourceType::MIRROR if values.is_empty() => Ok(()),
         ResourceType::MIRROR => {
             let invalid = |error: MirrorError| Refusal::new(ErrorCode::InvalidConfig, error.to_string());
-            Mirror::parse(&resource.name, values).map(drop).map_err(invalid)
+            Mirror::parse(&resource.name, values).map_err(invalid)?;
+            let unusable = security::unusable_client(values, present);
+            unusable.map_or(Ok(()), |why| Err(Refusal::new(ErrorCode::InvalidConfig, why)))
         }
         ResourceType(other) => invalid_request(&format!("Unknown resource type {other}")),
     }

@@ -228,6 +228,9 @@ fn check_resource<'a>(
     match ResourceType(kind) {
         ResourceType::TOPIC | ResourceType::BROKER | ResourceType::GROUP => Ok(()),
         ResourceType::CLIENT_METRICS | ResourceType::MIRROR => Ok(()),
+        ResourceType::BROKER_LOGGER => {
+            invalid("Log levels can be changed only with IncrementalAlterConfigs, sent to that node.".into())
+        }
         _ => invalid(format!("Unknown resource type {kind}")),
     }
 }

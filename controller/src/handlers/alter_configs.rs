@@ -28,6 +28,7 @@ pub async fn handle(node: Arc<Node>, cx: Context, mut request: AlterConfigsReque
         }));
         refusal.is_none()
     });
+    let local = node.local_configs.take_replacing(&cx, &node.publisher.committed().image, &mut request);
     let resources: Vec<_> =
         request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
     let mut answer = match node.perform(move |context, _| Ok(decide::alter_configs(context, &request))).await
@@ -45,6 +46,6 @@ pub async fn handle(node: Arc<Node>, cx: Context, mut request: AlterConfigsReque
             }
         }
     };
-    answer.responses.extend(unauthorized);
+    answer.responses.extend(local.into_iter().chain(unauthorized));
     answer
 }

@@ -8,8 +8,7 @@ use metadata::describe_configs::{Node as Described, describe_configs};
 use protocol::Str;
 use protocol::config::{self, Configs};
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use security::refusal_to_describe_configs;
-use tracing::level_filters::LevelFilter;
+use security::{LogLevels, refusal_to_describe_configs};
 use wire::Context;
 
 use crate::node::Node;
@@ -20,9 +19,9 @@ pub async fn handle(
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let committed = node.publisher.committed();
-    let log_level = LevelFilter::current().to_string().to_uppercase();
+    let loggers = LogLevels::describe();
     let described =
-        Described { id: node.id.node, image: &committed.image, server: &node.server, log_level: &log_level };
+        Described { id: node.id.node, image: &committed.image, server: &node.server, loggers: &loggers };
     describe_configs(described, &request, |kind, name| refusal_to_describe_configs(&cx, kind, name))
 }
 

@@ -38,6 +38,14 @@ pub async fn handle(
         }));
         refusal.is_none()
     });
+    let local = node.local_configs.take_incremental(&cx, &node.publisher.committed().image, &mut request);
+    // The log levels can also be changed on a controller that is not active.
+    if request.resources.is_empty() && !local.is_empty() {
+        return IncrementalAlterConfigsResponse {
+            responses: [local, unauthorized].concat(),
+            ..Default::default()
+        };
+    }
     let resources: Vec<_> =
         request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
     let mut answer = match node
@@ -57,6 +65,6 @@ pub async fn handle(
             }
         }
     };
-    answer.responses.extend(unauthorized);
+    answer.responses.extend(local.into_iter().chain(unauthorized));
     answer
 }

@@ -1,0 +1,123 @@
+//! Tests permissions, quotas, the audit log and local settings with single requests.
+
+use std::io::{Read as _, Write as _};
+use std::time::{Duration, Instant};
+
+use protocol::header::{RequestHeader, decode_response_header};
+use protocol::{ApiKey, Decoder, Encoder, Str, value};
+use serde_json::{Value as Json, json};
+use tests::process::Node;
+use tests::secured::Secured;
+
+use super::{WITHIN, is_refused};
+
+fn ask(node: &Node, client_id: &str, (key, version): (ApiKey, i16), body: &Json) -> Json {
+    let schema = value::of_key(key, "request").unwrap();
+    let mut out = Encoder::new();
+    RequestHeader { key, version, correlation_id: 1, client_id: Some(Str::from(client_id)) }
+        .encode(&mut out)
+        .unwrap();
+    value::encode(schema, &value::from_json(schema, body, version).unwrap(), &mut out, version).unwrap();
+    let (frame, mut stream, mut length) = (out.into_bytes().unwrap(), node.connect(), [0; 4]);
+    stream.write_all(&[&(frame.len() as u32).to_be_bytes(), &frame[..]].concat()).unwrap();
+    stream.read_exact(&mut length).unwrap();
+    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut frame).unwrap();
+    let (schema, mut input) = (value::of_key(key, "response").unwrap(), Decoder::new(frame.into()));
+    decode_response_header(&mut input, key, version).unwrap();
+    value::to_json(schema, &value::decode(schema, &mut input, version).unwrap(), version)
+}
+
+fn until(what: &str, mut is_reached: impl FnMut() -> bool) {
+    let deadline = Instant::now() + WITHIN;
+    while !is_reached() {
+        assert!(Instant::now() < deadline, "{what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+fn run(node: &Node, args: &[&str]) {
+    let output = node.weir(args);
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+fn a_key_store_is_tried_before_it_is_accepted() {
+    let cluster = Secured::start(1, &[]);
+    let other = cluster.dir.join("other");
+    let mut init = std::process::Command::new(tests::process::weir_binary());
+    assert!(
+        init.args(["security", "init", "--node", "1@127.0.0.1"])
+            .arg(&other)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    let set = |listener: &str, path: std::path::PathBuf| {
+        let setting = format!("listener.name.{listener}.ssl.keystore.location={}", path.display());
+        cluster.admin(&["config", "set", "broker", "1", &setting], "")
+    };
+    is_refused(&set("clients", cluster.dir.join("missing.pem")), "missing.pem");
+    for listener in ["nodes", "controller"] {
+        is_refused(&set(listener, other.join("node-1.pem")), "other nodes could not connect");
+    }
+    assert_eq!(set("nodes", cluster.dir.join("node-1.pem")).code, 0);
+}
+
+#[test]
+fn a_consumer_group_is_hidden_from_a_user_who_may_not_describe_its_topics() {
+    let node =
+        Node::start(&["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]);
+    run(&node, &["topic", "create", "wages"]);
+    ask(&node, "", (ApiKey::FindCoordinator, 1), &json!({"key": "g"}));
+    let describe = || {
+        ask(&node, "", (ApiKey::ConsumerGroupDescribe, 0), &json!({"groupIds": ["g"]}))["groups"][0].clone()
+    };
+    let join = json!({
+        "groupId": "g", "memberId": "m", "memberEpoch": 0, "rebalanceTimeoutMs": 60000,
+        "subscribedTopicNames": ["wages"], "topicPartitions": []
+    });
+    until("the member has an assignment", || {
+        ask(&node, "", (ApiKey::ConsumerGroupHeartbeat, 1), &join);
+        describe()["members"][0]["assignment"].to_string().contains("wages")
+    });
+    run(
+        &node,
+        &["acl", "add", "--deny-principal", "User:ANONYMOUS", "--operation", "all", "--topic", "wages"],
+    );
+    until("the group is hidden", || describe()["errorCode"] == 29);
+    assert!(!describe().to_string().contains("wages"));
+}
+
+#[test]
+fn the_mutation_quota_delays_a_new_client_only_with_a_rejection() {
+    let node = Node::start(&[]);
+    for (id, version) in [("new", 7), ("old", 5)] {
+        run(&node, &["quota", "set", "--client-id", id, "controller_mutation_rate=0.01"]);
+        let create = |name: &str| {
+            let topics =
+                json!([{"name": format!("{id}-{name}"), "numPartitions": 5, "replicationFactor": 1}]);
+            let response = ask(
+                &node,
+                id,
+                (ApiKey::CreateTopics, version),
+                &json!({"topics": topics, "timeoutMs": 30000}),
+            );
+            (response["topics"][0]["errorCode"].as_i64().unwrap(), response["throttleTimeMs"] != 0)
+        };
+        let expected = if id == "new" { [(0, false), (89, true)] } else { [(0, true), (0, true)] };
+        assert_eq!([create("a"), create("b")], expected, "{id}");
+    }
+}
+
+#[test]
+fn the_producer_quota_counts_the_whole_request() {
+    let node = Node::start(&[]);
+    let id = "p".repeat(200);
+    run(&node, &["quota", "set", "--client-id", &id, "producer_byte_rate=1"]);
+    let empty = json!({"acks": 1, "timeoutMs": 1000, "topicData": []});
+    until("a request without records counts", || {
+        ask(&node, &id, (ApiKey::Produce, 3), &empty)["throttleTimeMs"] != 0
+    });
+}
