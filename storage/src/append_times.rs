@@ -106,7 +106,7 @@ impl AppendTimes {
         if is_told {
             return;
         }
-        let is_steady = self.delays.is_some_and(|(least, most)| most - least <= EXACT_MS);
+        let is_steady = self.delays.is_some_and(|(least, most)| is_near(most, least));
         let is_rare = now_ms.saturating_sub(self.marked_ms) >= WRITTEN_EVERY_MS;
         let time = match delay {
             Some(ms) if is_steady || is_rare => AppendTime::After { ms },

@@ -160,3 +160,12 @@ fn a_copy_writes_all_marks_to_its_own_directory() {
         assert_eq!(AppendTimes::read(fs, &other, Offset(10)).unwrap().marks, times.marks);
     });
 }
+
+#[test]
+fn the_largest_timestamp_followed_by_zero_gets_the_time_of_the_append() {
+    let mut times = AppendTimes::default();
+    for (offset, timestamp) in [(0, i64::MAX), (1, 0), (2, i64::MAX)] {
+        times.note(Offset(offset), timestamp, START_MS);
+        assert_eq!(times.at(Offset(offset)).of(timestamp), START_MS);
+    }
+}

@@ -413,6 +413,7 @@ impl Machine for GroupShard {
             self.measured_epochs.extend(group.epoch().map(|epoch| (id.clone(), epoch)));
             group.loaded(&mut turn);
         }
-        self.timers.set(Deadline::Expiry, now.timer_ms + self.config.retention_check_interval_ms);
+        self.timers
+            .set(Deadline::Expiry, now.timer_ms.saturating_add(self.config.retention_check_interval_ms));
     }
 }

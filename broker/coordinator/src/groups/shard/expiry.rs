@@ -49,7 +49,7 @@ impl GroupShard {
             }
         }
         let wait_ms = if is_cut_short { 0 } else { self.config.retention_check_interval_ms };
-        self.timers.set(Deadline::Expiry, now.timer_ms + wait_ms);
+        self.timers.set(Deadline::Expiry, now.timer_ms.saturating_add(wait_ms));
     }
 
     fn note_unread(&mut self, now: Moment) {
