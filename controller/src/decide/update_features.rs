@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use metadata::features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION,
-    TRANSACTION_VERSION, find,
+    TRANSACTION_VERSION, WEIR_VERSION, find,
 };
 use metadata::{FeatureRange, MetadataVersion, Record};
 use protocol::messages::update_features_request::FeatureUpdateKey;
@@ -121,6 +121,11 @@ fn update_one(
         }
         // A quorum control record finalizes this feature, so no metadata record is needed.
         return Ok(Vec::new());
+    }
+    if *name == *WEIR_VERSION && wanted < current && current >= 2 && upgrade_type != UNSAFE_DOWNGRADE {
+        return Err(invalid(
+            "Nodes may have written data that earlier releases cannot read. Use an unsafe downgrade.",
+        ));
     }
     if *name == *METADATA_VERSION {
         check_metadata_version(context, wanted, upgrade_type)?;

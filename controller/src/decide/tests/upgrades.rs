@@ -1,6 +1,6 @@
 //! Tests decisions that depend on the releases of the nodes, or on the metadata versions of Kafka 4.4.
 
-use metadata::features::{SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
+use metadata::features::{SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, WEIR_VERSION};
 use protocol::ErrorCode::{ControllerIdNotRegistered, InvalidRequest, UnsupportedVersion};
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::register_controller_record::ControllerFeature;
@@ -109,4 +109,15 @@ fn a_new_acl_for_a_network_needs_level_32_and_valid_notation() {
         assert_eq!(create_acl(&mut world, host, ""), InvalidRequest, "{host}");
     }
     assert_eq!(world.image.acls.len(), 4);
+}
+
+#[test]
+fn only_an_unsafe_downgrade_lowers_the_level_of_weirs_formats() {
+    let mut world = World::new();
+    world.set_level(WEIR_VERSION, 2);
+    assert!(refusal(update(&world, WEIR_VERSION, 1, 2)).1.contains("earlier releases cannot read"));
+    assert!(update(&world, WEIR_VERSION, 1, 3).is_ok());
+    world.set_level(WEIR_VERSION, 1);
+    assert!(update(&world, WEIR_VERSION, 0, 2).is_ok());
+    assert!(update(&world, WEIR_VERSION, 2, 1).is_ok());
 }
