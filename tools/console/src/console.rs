@@ -174,6 +174,10 @@ impl Console {
             Refusal::UnknownHost => {
                 response::text(StatusCode::FORBIDDEN, "This host name is not in weir.console.hosts.\n")
             }
+            Refusal::UnknownClient => response::text(
+                StatusCode::BAD_REQUEST,
+                "The proxy did not send the IP address of the client. Make it set X-Forwarded-For.\n",
+            ),
             Refusal::ForeignPage => response::text(
                 StatusCode::FORBIDDEN,
                 "The request comes from another site. Behind a proxy, see weir.console.trusted.proxies.\n",

@@ -33,6 +33,8 @@ pub(crate) enum Refusal {
     /// The request must be repeated with TLS, at this origin.
     NeedsTls(String),
     UnknownHost,
+    /// A trusted proxy has named the client by something other than an IP address.
+    UnknownClient,
     ForeignPage,
 }
 
@@ -54,8 +56,9 @@ impl Source {
             || config.hosts.iter().any(|known| known == host)
             || peer.tls.as_ref().is_some_and(|tls| tls.current().has_host_name(host));
         let source = Source {
-            address: client_address(config, peer.address, headers),
-            is_https: forwarded("x-forwarded-proto").map_or(peer.tls.is_some(), |scheme| scheme == "https"),
+            address: client_address(config, peer.address, headers)?,
+            is_https: forwarded("x-forwarded-proto")
+                .map_or(peer.tls.is_some(), |scheme| scheme.eq_ignore_ascii_case("https")),
             is_local: !is_proxied && peer.is_loopback() && names_loopback,
             certificates: if is_proxied { Vec::new() } else { peer.certificates },
             authority,
@@ -110,16 +113,40 @@ fn has_passed_a_proxy(request: &Parts) -> bool {
     request.version < Version::HTTP_11 || request.headers.keys().any(|name| is_of_proxy(name.as_str()))
 }
 
-/// Follows `X-Forwarded-For` backwards while trusted proxies wrote it. The client can have invented the rest.
-fn client_address(config: &ConsoleConfig, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
-    let mut earlier = items(headers, "x-forwarded-for").rev().map_while(|item| item.parse::<IpAddr>().ok());
-    let mut address = peer;
+/// Follows the forwarded addresses backwards while trusted proxies wrote them. The client can have invented the rest.
+///
+/// An unreadable address is refused. With the proxy's address instead, an ACL for the client's host would not apply.
+fn client_address(config: &ConsoleConfig, peer: IpAddr, headers: &HeaderMap) -> Result<IpAddr, Refusal> {
+    let (mut earlier, mut address) = (forwarded_addresses(headers), peer);
     while config.is_trusted_proxy(address)
-        && let Some(previous) = earlier.next()
+        && let Some(previous) = earlier.pop()
     {
-        address = previous.to_canonical();
+        address = parse_address(previous).ok_or(Refusal::UnknownClient)?.to_canonical();
     }
-    address
+    Ok(address)
+}
+
+/// The items of `X-Forwarded-For`. Without that header, those of `X-Real-IP` or `Forwarded` (RFC 7239).
+fn forwarded_addresses(headers: &HeaderMap) -> Vec<&str> {
+    if let Some(name) = ["x-forwarded-for", "x-real-ip"].into_iter().find(|name| headers.contains_key(*name))
+    {
+        return items(headers, name).collect();
+    }
+    let clients = items(headers, "forwarded").map(|item| {
+        let mut pairs = item.split(';').filter_map(|pair| pair.trim().split_once('='));
+        pairs.find(|(name, _)| name.eq_ignore_ascii_case("for")).map_or("", |(_, value)| value)
+    });
+    clients.collect()
+}
+
+/// Accepts an address with or without quotes, brackets, an IPv6 zone and a port.
+fn parse_address(text: &str) -> Option<IpAddr> {
+    let text = text.trim_matches('"');
+    let plain = |text: &str| text.split('%').next()?.parse::<IpAddr>().ok();
+    match text.strip_prefix('[') {
+        Some(rest) => plain(rest.split_once(']')?.0),
+        None => plain(text).or_else(|| plain(text.rsplit_once(':')?.0)),
+    }
 }
 
 #[cfg(test)]
@@ -150,6 +177,30 @@ mod tests {
                 Refusal::UnknownHost,
                 "{host}"
             );
+        }
+    }
+
+    #[test]
+    fn a_forwarded_address_is_read_in_any_form_or_refused() {
+        let settings = [("trusted.proxies", "192.0.2.0/24"), ("remote.access", "anonymous")];
+        let address = |name, value| {
+            source(&settings, "192.0.2.1", &[("host", "localhost"), (name, value)])
+                .map(|it| it.address.to_string())
+        };
+        for (name, value, expected) in [
+            ("x-forwarded-for", "invented, 198.51.100.7:51234, 192.0.2.9:80", "198.51.100.7"),
+            ("x-forwarded-for", "[2001:db8::7]:51234", "2001:db8::7"),
+            ("x-forwarded-for", "[2001:db8::7]", "2001:db8::7"),
+            ("x-forwarded-for", "2001:db8::7:51234", "2001:db8::7"),
+            ("x-forwarded-for", "fe80::7%12", "fe80::7"),
+            ("x-forwarded-for", "[::ffff:198.51.100.7]:1", "198.51.100.7"),
+            ("x-real-ip", "198.51.100.7", "198.51.100.7"),
+            ("forwarded", "for=127.0.0.1, proto=https;For=\"[2001:db8::7]:4711\"", "2001:db8::7"),
+        ] {
+            assert_eq!(address(name, value).as_deref(), Ok(expected), "{value}");
+        }
+        for value in ["unknown", "198.51.100.7, client.example:80", "198.51.100.7,"] {
+            assert_eq!(address("x-forwarded-for", value), Err(Refusal::UnknownClient), "{value}");
         }
     }
 
