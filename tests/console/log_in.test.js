@@ -135,6 +135,25 @@ test('single sign-on accepts only a token for Kafka, in the browser that asked f
   await assertReadsAs(page, 'olivia');
 });
 
+test('single sign-on falls back to the ID token, and asks for an account after a log-out', async (t) => {
+  const page = await suite.open(null, { origins: [provider.url] });
+  provider.accessClaims = { aud: 'another service' };
+  t.after(() => { provider.accessClaims = {}; });
+  const prompt = async () => {
+    const { location } = (await page.request.get('/login/oidc', { maxRedirects: 0 })).headers();
+    return new URL(location).searchParams.get('prompt');
+  };
+  assert.equal(await prompt(), null);
+  await signOn(page, '/topics');
+  await assertReadsAs(page, 'olivia');
+  await page.getByRole('button', { name: 'Log out' }).click();
+  await page.getByRole('link', { name: 'log out at the identity provider' }).click();
+  await page.getByText('Logged out at the provider').waitFor();
+  assert.equal(await prompt(), 'login');
+  await signOn(page, '/topics');
+  assert.equal(await prompt(), null);
+});
+
 test('a certificate identifies its owner, unless a proxy presents it', async () => {
   const clientCertificates = [{ origin: node(1).url, ...certificate('carl') }];
   await assertReadsAs(await suite.open(null, { clientCertificates }), 'carl');

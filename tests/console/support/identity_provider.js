@@ -8,6 +8,8 @@ const [CLIENT, SECRET] = ['console', 'secret-of-this-test'];
 class IdentityProvider {
   // The claims of the next tokens.
   claims = { sub: 'olivia', aud: 'kafka' };
+  // Replaces claims in the access token only.
+  accessClaims = {};
   #keys = crypto.generateKeyPairSync('ec', { namedCurve: 'P-256' });
   #grants = new Map();
 
@@ -36,9 +38,11 @@ class IdentityProvider {
       '/.well-known/openid-configuration': () => ({
         authorization_endpoint: `${this.url}/authorize?tenant=test`,
         token_endpoint: `${this.url}/token`,
+        end_session_endpoint: `${this.url}/logout`,
       }),
       '/keys': () => ({ keys: [{ ...this.#keys.publicKey.export({ format: 'jwk' }), kid: 'key' }] }),
       '/authorize': () => this.#consentPage(searchParams),
+      '/logout': () => '<p>Logged out at the provider</p>',
       '/token': () => this.#redeem(form, request.headers.authorization),
     }[pathname]?.();
     const isPage = typeof body === 'string';
@@ -59,13 +63,14 @@ class IdentityProvider {
     const challenge = crypto.createHash('sha256').update(form.get('code_verifier')).digest('base64url');
     const isValid = grant?.get('code_challenge') === challenge
       && grant.get('redirect_uri') === form.get('redirect_uri')
+      && !form.has('client_id')
       && authorization === `Basic ${btoa(`${CLIENT}:${SECRET}`)}`;
-    return isValid ? { access_token: this.#token() } : null;
+    return isValid ? { access_token: this.#token(this.accessClaims), id_token: this.#token({}) } : null;
   }
 
-  #token() {
+  #token(claims) {
     const iat = Math.floor(Date.now() / 1000);
-    const parts = [{ alg: 'ES256', kid: 'key' }, { iss: this.url, iat, exp: iat + 3600, ...this.claims }];
+    const parts = [{ alg: 'ES256', kid: 'key' }, { iss: this.url, iat, exp: iat + 3600, ...this.claims, ...claims }];
     const text = parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
     const key = { key: this.#keys.privateKey, dsaEncoding: 'ieee-p1363' };
     return `${text}.${crypto.sign('sha256', Buffer.from(text), key).toString('base64url')}`;

@@ -44,7 +44,7 @@ impl Lanes {
 
 /// Whether `respond` handles this path also for a user who is logged in.
 pub(crate) fn has_path(path: &str) -> bool {
-    ["/login", "/logout", oidc::BEGIN, oidc::CALLBACK].contains(&path)
+    ["/login", "/logout", oidc::BEGIN, oidc::CALLBACK, oidc::END].contains(&path)
 }
 
 /// Every other path shows the log-in page, which then leads back to it.
@@ -62,7 +62,7 @@ pub(crate) async fn respond(request: &Incoming, visitor: &Visitor, body: Body) -
         }
         (true, "/login") => {
             let password = url::value(&fields, "password").to_owned();
-            let secret = async { Ok(Secret::Password { user: form.user.to_owned(), password }) };
+            let secret = async { Ok(vec![Secret::Password { user: form.user.to_owned(), password }]) };
             open_session(request, visitor, secret, &form.next).await
         }
         (true, "/logout") => return Ok(log_out(request, visitor).await),
@@ -72,6 +72,7 @@ pub(crate) async fn respond(request: &Incoming, visitor: &Visitor, body: Body) -
         }),
         (false, oidc::BEGIN) => oidc::begin(request, visitor, &form.next).await,
         (false, oidc::CALLBACK) => oidc::finish(request, visitor).await,
+        (false, oidc::END) => oidc::end(request, visitor).await,
         (false, "/login" | "/logout") => return Ok(form.page(request, visitor, StatusCode::OK)),
         (false, _) => {
             form.next = request.here().to_string();
@@ -83,20 +84,28 @@ pub(crate) async fn respond(request: &Incoming, visitor: &Visitor, body: Body) -
     }))
 }
 
+/// Logs in with the first of the secrets that a broker accepts.
 async fn open_session(
     request: &Incoming,
     visitor: &Visitor,
-    secret: impl Future<Output = Result<Secret, Problem>>,
+    secrets: impl Future<Output = Result<Vec<Secret>, Problem>>,
     next: &str,
 ) -> Outcome {
     let console = &request.console;
     let token: SessionToken = in_lane(request, async {
-        let call = Call::LogIn(LogIn {
-            secret: secret.await?,
-            certificates: request.source.certificates.clone(),
-            lifetime_ms: console.config.server.long("weir.console.session.ms"),
-        });
-        console.gateway.call(request, visitor, &call).await
+        let mut refusal = Problem::denied("There are no credentials.");
+        for secret in secrets.await? {
+            let call = Call::LogIn(LogIn {
+                secret,
+                certificates: request.source.certificates.clone(),
+                lifetime_ms: console.config.server.long("weir.console.session.ms"),
+            });
+            match console.gateway.call(request, visitor, &call).await {
+                Err(problem) if problem.status == StatusCode::FORBIDDEN => refusal = problem,
+                result => return result,
+            }
+        }
+        Err(refusal)
     })
     .await?;
     let root = request.url("/").to_string();
@@ -142,7 +151,12 @@ async fn log_out(request: &Incoming, visitor: &Visitor) -> Response {
             )
         }
     };
-    request.without_cookie(response, Cookie::Session)
+    let response = request.without_cookie(response, Cookie::Session);
+    if oidc::is_offered(request, visitor) {
+        request.with_cookie(response, Cookie::SignedOut, "true")
+    } else {
+        response
+    }
 }
 
 struct LogInForm<'a> {
@@ -162,6 +176,9 @@ impl LogInForm<'_> {
             @if oidc::is_offered(request, visitor) {
                 // A link, because the content security policy forbids a form to redirect to another site.
                 (widgets::button(request.url(oidc::BEGIN).with("next", &self.next), "Use single sign-on"))
+                @if request.cookie(Cookie::SignedOut).is_some() {
+                    small { a href=(request.url(oidc::END)) { "Also log out at the identity provider" } }
+                }
             } @else if identity.accepts_tokens && !identity.accepts_passwords {
                 p { "Single sign-on needs the setting " code { "weir.console.oidc.client.id" } "." }
             }

@@ -13,6 +13,8 @@ pub(crate) enum Cookie {
     Session,
     /// The state of a single sign-on in progress.
     SignOn,
+    /// The last user has logged out, but the identity provider may still have that user's session.
+    SignedOut,
     /// The result of a change, for the next page.
     Notice,
     Theme,
@@ -35,7 +37,7 @@ impl Incoming {
             Cookie::Session => self.console.config.server.long("weir.console.session.ms") / 1000,
             Cookie::SignOn => 600,
             Cookie::Notice => 60,
-            Cookie::Theme | Cookie::Zone => 365 * 24 * 3600,
+            Cookie::SignedOut | Cookie::Theme | Cookie::Zone => 365 * 24 * 3600,
         };
         response::with_header(response, SET_COOKIE, &self.cookie_line(cookie, value, seconds))
     }
@@ -51,6 +53,7 @@ impl Incoming {
         match cookie {
             Cookie::Session => format!("{secure}weir-session-{}", encoded(&self.console.cluster_id)),
             Cookie::SignOn => format!("{secure}weir-sign-on"),
+            Cookie::SignedOut => format!("{secure}weir-signed-out"),
             Cookie::Notice => format!("{secure}weir-notice"),
             Cookie::Theme => "weir-theme".to_owned(),
             Cookie::Zone => "weir-zone".to_owned(),
@@ -65,7 +68,7 @@ impl Incoming {
         }
         let domain = &self.console.config.cookie_domain;
         let is_in_domain = format!(".{}", self.source.authority.host()).ends_with(&format!(".{domain}"));
-        if cookie == Cookie::Session && !domain.is_empty() && is_in_domain {
+        if matches!(cookie, Cookie::Session | Cookie::SignedOut) && !domain.is_empty() && is_in_domain {
             line += &format!("; Domain={domain}");
         }
         line
