@@ -58,6 +58,14 @@ test('settings show every digit and their origin, and a change that deletes mess
   await prints(['config', 'describe', 'topic', 'listed'], /cleanup.policy\s+compact/);
 });
 
+test('a change of the retention asks first if the user may not see how much it deletes', async () => {
+  await suite.cluster.weir(['topic', 'create', 'owned']);
+  await suite.cluster.addUser('owner', ['--topic=owned', '--operation=all']);
+  const page = await suite.open('owner');
+  await shows(page, '/topics/owned/settings/retention.bytes', /New value/);
+  assert.match(await submit(page, 'Save', { 'New value': '1' }), /Nothing has been changed yet[^]*amount is unknown/);
+});
+
 test('a user with few rights sees no foreign name and no button, and cannot change anything', async () => {
   const page = await suite.open('reader');
   assert.doesNotMatch(await shows(page, '/topics', /2 rows/), /secret/);

@@ -138,8 +138,7 @@ async fn alter(
         ]);
     }
     // Estimate before the change, because deletion may start immediately.
-    let effects = client.aside(async { Ok(effects::of_change(client, entity, &configs).await) }).await;
-    for effect in effects.unwrap_or_default() {
+    for effect in Box::pin(effects::of_change(client, entity, &configs)).await {
         output.note(effect);
     }
     send(client, entity, configs, dry_run).await?;

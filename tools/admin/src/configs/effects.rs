@@ -1,31 +1,40 @@
 //! Estimates which records a config change deletes. The command prints this with and without `--dry-run`.
+//!
+//! **Invariant:** a change that may delete records has a note, also if the estimate fails.
+
+mod estimates;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::Str;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
-use wire::client::NamedPartition;
+use protocol::{ErrorCode, Str};
 
-use super::{APPEND, DELETE, Entity, EntityKind, SUBTRACT, ask};
-use crate::client::Client;
-use crate::offsets::{EARLIEST, LATEST};
-use crate::replica_sizes::{self, ReplicaSize};
+use super::{APPEND, DELETE, DYNAMIC_TOPIC_CONFIG, Entity, EntityKind, SUBTRACT, ask, send};
+use crate::client::{Client, told};
 use crate::words::{bytes_in_words, time_in_words};
+use estimates::in_time;
 
 const POLICY: &str = "cleanup.policy";
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";
 const TOMBSTONES_MS: &str = "delete.retention.ms";
+const COMPACTION_LAG_MS: &str = "min.compaction.lag.ms";
+const TIERING: &str = "remote.storage.enable";
+const UNCLEAN: &str = "unclean.leader.election.enable";
+const OF_TOPICS: [&str; 7] =
+    [POLICY, RETENTION_MS, RETENTION_BYTES, TOMBSTONES_MS, COMPACTION_LAG_MS, TIERING, UNCLEAN];
 
 /// Broker settings that affect deletion, with the topic configs for which they are the default.
-const OF_BROKERS: [(&str, &str); 6] = [
+const OF_BROKERS: [(&str, &str); 8] = [
     ("log.cleanup.policy", POLICY),
     ("log.retention.ms", RETENTION_MS),
     ("log.retention.minutes", RETENTION_MS),
     ("log.retention.hours", RETENTION_MS),
     ("log.retention.bytes", RETENTION_BYTES),
     ("log.cleaner.delete.retention.ms", TOMBSTONES_MS),
+    ("log.cleaner.min.compaction.lag.ms", COMPACTION_LAG_MS),
+    (UNCLEAN, UNCLEAN),
 ];
 
 /// The settings of a topic that decide what is deleted.
@@ -37,11 +46,16 @@ struct Rules {
     age_ms_max: Option<i64>,
     bytes_max: Option<u64>,
     tombstones_ms: i64,
+    compaction_lag_ms: i64,
+    is_tiered: bool,
+    elects_unclean: bool,
 }
 
 impl Rules {
     fn of(values: &BTreeMap<&str, String>) -> Option<Rules> {
-        let number = |name: &str| values.get(name)?.parse::<i64>().ok();
+        let number = |name: &str| values.get(name)?.trim().parse::<i64>().ok();
+        let is_on =
+            |name: &str| values.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let has = |policy: &str| {
             values.get(POLICY).is_some_and(|all| all.split(',').any(|one| one.trim() == policy))
         };
@@ -51,11 +65,14 @@ impl Rules {
             age_ms_max: Some(number(RETENTION_MS)?).filter(|ms| *ms >= 0),
             bytes_max: u64::try_from(number(RETENTION_BYTES)?).ok(),
             tombstones_ms: number(TOMBSTONES_MS)?,
+            compaction_lag_ms: number(COMPACTION_LAG_MS).unwrap_or(0),
+            is_tiered: is_on(TIERING),
+            elects_unclean: is_on(UNCLEAN),
         })
     }
 }
 
-/// Notes about the records that a change deletes. Errors are ignored here, because the change itself reports them.
+/// Notes about the records that a change deletes or may delete. An invalid change has none, because it will fail.
 pub async fn of_change(client: &Client, entity: &Entity, changes: &[AlterableConfig]) -> Vec<String> {
     if entity.kind == EntityKind::Broker {
         let topics_own = |change: &AlterableConfig| OF_BROKERS.iter().find(|(name, _)| change.name == **name);
@@ -68,67 +85,74 @@ pub async fn of_change(client: &Client, entity: &Entity, changes: &[AlterableCon
             })
             .collect();
     }
-    if entity.kind != EntityKind::Topic {
+    let is_relevant = |change: &AlterableConfig| OF_TOPICS.contains(&change.name.as_str());
+    if entity.kind != EntityKind::Topic || !changes.iter().any(is_relevant) {
         return Vec::new();
     }
-    let mut notes = of_rules(client, entity, changes).await;
-    notes.extend(of_disabled_tiering(client, &entity.name, changes).await);
-    notes
+    match in_time(client, rules(client, entity, changes)).await {
+        Ok(Some((before, after))) => of_topic(client, &entity.name, &before, &after).await,
+        Ok(None) => Vec::new(),
+        Err(why) => vec![format!("may delete records; the effect of this change is unknown: {why}")],
+    }
 }
 
-async fn of_rules(client: &Client, entity: &Entity, changes: &[AlterableConfig]) -> Vec<String> {
-    let names = [POLICY, RETENTION_MS, RETENTION_BYTES, TOMBSTONES_MS];
-    if !changes.iter().any(|change| names.contains(&change.name.as_str())) {
-        return Vec::new();
+/// The rules before and after a change. None if the topic does not exist or the change is invalid.
+async fn rules(
+    client: &Client,
+    entity: &Entity,
+    changes: &[AlterableConfig],
+) -> Result<Option<(Rules, Rules)>, String> {
+    let keys = Some(OF_TOPICS.map(Str::from_static).to_vec());
+    let present = ask(client, entity, keys).await?.pop().unwrap_or_default();
+    if present.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+        return Ok(None);
     }
-    let keys = Some(names.map(Str::from_static).to_vec());
-    let Ok(described) = ask(client, entity, keys).await else { return Vec::new() };
-    let present: Vec<DescribeConfigsResourceResult> =
-        described.into_iter().flat_map(|one| one.configs).collect();
+    told("cannot read the settings", present.error_code, present.error_message.as_ref())?;
     let values = |changes: &[AlterableConfig]| {
         let value = |config: &DescribeConfigsResourceResult| {
-            let name = *names.iter().find(|name| config.name == ***name)?;
-            Some((name, changed(config, changes.iter().find(|change| change.name == *name))))
+            let name = *OF_TOPICS.iter().find(|name| config.name == ***name)?;
+            Some((name, changed(config, changes.iter().find(|change| change.name == *name))?))
         };
-        Rules::of(&present.iter().filter_map(value).collect())
+        Rules::of(&present.configs.iter().filter_map(value).collect())
     };
-    match (values(&[]), values(changes)) {
-        (Some(before), Some(after)) => of_topic(client, &entity.name, &before, &after).await,
-        _ => Vec::new(),
+    if let Some(both) = values(&[]).zip(values(changes)) {
+        return Ok(Some(both));
+    }
+    match send(client, entity, changes.to_vec(), true).await {
+        Err(why) if why.contains("INVALID_CONFIG") => Ok(None),
+        _ => Err("the broker does not report the value that will apply".to_owned()),
     }
 }
 
-/// The value of a config after a change.
-fn changed(config: &DescribeConfigsResourceResult, change: Option<&AlterableConfig>) -> String {
+/// The value of a config after a change. None if the broker does not report the value that the topic inherits.
+fn changed(config: &DescribeConfigsResourceResult, change: Option<&AlterableConfig>) -> Option<String> {
     let present = config.value.as_deref().unwrap_or_default();
-    let Some(change) = change else { return present.to_owned() };
+    let Some(change) = change else { return Some(present.to_owned()) };
     let given = change.value.as_deref().unwrap_or_default();
-    match change.config_operation {
+    Some(match change.config_operation {
+        DELETE if config.config_source != DYNAMIC_TOPIC_CONFIG => present.to_owned(),
         DELETE => {
-            let below =
-                config.synonyms.iter().find(|synonym| synonym.name != config.name || synonym.source != 1);
-            let below = below.and_then(|synonym| synonym.value.as_deref());
-            in_topic_unit(below.unwrap_or(present), config)
+            let below = config.synonyms.iter().find(|synonym| synonym.source != DYNAMIC_TOPIC_CONFIG)?;
+            in_topic_unit(&below.name, below.value.as_deref()?)
         }
         APPEND => format!("{present},{given}"),
         SUBTRACT => present
             .split(',')
-            .filter(|one| !given.split(',').any(|other| other == *one))
+            .filter(|one| !given.split(',').any(|other| other.trim() == one.trim()))
             .collect::<Vec<_>>()
             .join(","),
         _ => given.to_owned(),
-    }
+    })
 }
 
 /// Converts a synonym such as `log.retention.hours` to the unit of `retention.ms`.
-fn in_topic_unit(value: &str, config: &DescribeConfigsResourceResult) -> String {
-    let below = config.synonyms.iter().find(|synonym| synonym.value.as_deref() == Some(value));
-    let factor = match below.map(|synonym| synonym.name.as_str()) {
-        Some(name) if name.ends_with(".hours") => 3_600_000,
-        Some(name) if name.ends_with(".minutes") => 60_000,
+fn in_topic_unit(name: &str, value: &str) -> String {
+    let factor = match name.rsplit('.').next() {
+        Some("hours") => 3_600_000,
+        Some("minutes") => 60_000,
         _ => return value.to_owned(),
     };
-    value.parse::<i64>().map_or_else(|_| value.to_owned(), |number| (number * factor).to_string())
+    value.parse::<i64>().map_or_else(|_| value.to_owned(), |number| number.saturating_mul(factor).to_string())
 }
 
 async fn of_topic(client: &Client, topic: &str, before: &Rules, after: &Rules) -> Vec<String> {
@@ -140,20 +164,23 @@ async fn of_topic(client: &Client, topic: &str, before: &Rules, after: &Rules) -
     if after.deletes
         && let Some(age_ms_max) = after.age_ms_max.filter(|_| is_less(age(after), age(before)))
     {
-        let count = older_than(client, topic, age_ms_max).await;
-        told.extend(count.filter(|count| *count > 0).map(|count| {
-            format!("deletes about {count} records, which are older than {}", time_in_words(age_ms_max))
-        }));
+        let (age, count) =
+            (time_in_words(age_ms_max), estimates::older_than(client, topic, age_ms_max).await);
+        told.extend(count.note(
+            |count| format!("deletes about {count} records, which are older than {age}"),
+            &format!("deletes all records that are older than {age}"),
+        ));
     }
     if after.deletes
         && let Some(bytes_max) = after.bytes_max.filter(|_| is_less(after.bytes_max, before.bytes_max))
     {
-        let surplus = larger_than(client, topic, bytes_max).await;
-        told.extend(
-            surplus
-                .filter(|bytes| *bytes > 0)
-                .map(|bytes| format!("deletes up to {} of the oldest records", bytes_in_words(bytes))),
-        );
+        told.extend(estimates::larger_than(client, topic, bytes_max).await.note(
+            |bytes| format!("deletes up to {} of the oldest records", bytes_in_words(bytes)),
+            &format!(
+                "deletes the oldest records of each partition that exceeds {}",
+                bytes_in_words(bytes_max)
+            ),
+        ));
     }
     if after.compacts && !before.compacts {
         told.push(
@@ -166,54 +193,29 @@ async fn of_topic(client: &Client, topic: &str, before: &Rules, after: &Rules) -
         let time = time_in_words(after.tombstones_ms);
         told.push(format!("consumers that are more than {time} behind may miss deletions of keys"));
     }
+    if after.compacts && before.compacts && after.compaction_lag_ms < before.compaction_lag_ms {
+        let time = time_in_words(after.compaction_lag_ms);
+        told.push(format!("compaction deletes the replaced records of a key that are older than {time}"));
+    }
+    if after.elects_unclean && !before.elects_unclean {
+        told.push(
+            "a replica that is out of sync may become the leader, which deletes the records that it lacks"
+                .to_owned(),
+        );
+    }
+    if before.is_tiered && !after.is_tiered {
+        told.extend(of_disabled_tiering(client, topic).await);
+    }
     told
 }
 
-async fn partitions(client: &Client, topic: &str) -> Option<Vec<(NamedPartition, i32)>> {
-    let found = client.topic(topic).await.ok()?;
-    Some(found.partitions.iter().map(|p| ((Str::from(topic), p.partition_index), p.leader_id)).collect())
-}
-
-/// Counts the records that are older than `age_ms`.
-async fn older_than(client: &Client, topic: &str, age_ms: i64) -> Option<i64> {
-    let keys: Vec<NamedPartition> =
-        partitions(client, topic).await?.into_iter().map(|(key, _)| key).collect();
-    let limit_ms = client.host.clock().wall_ms().saturating_sub(age_ms).max(0);
-    let first = client.cluster.offsets_for(keys.clone(), EARLIEST).await;
-    let end = client.cluster.offsets_for(keys.clone(), LATEST).await;
-    let younger = client.cluster.offsets_for(keys, limit_ms).await;
-    let mut count = 0;
-    for (key, first) in first {
-        // An offset of -1 means that all records are older.
-        let younger = younger.get(&key)?.as_ref().ok().filter(|offset| **offset >= 0);
-        let until = *younger.or(end.get(&key)?.as_ref().ok())?;
-        count += until.saturating_sub(first.ok()?).max(0);
-    }
-    Some(count)
-}
-
-/// The total bytes by which partitions exceed `bytes_max`.
-async fn larger_than(client: &Client, topic: &str, bytes_max: u64) -> Option<u64> {
-    let sizes = leader_sizes(client, topic).await?;
-    Some(sizes.iter().map(|size| size.total_bytes().saturating_sub(bytes_max)).sum())
-}
-
-async fn leader_sizes(client: &Client, topic: &str) -> Option<Vec<ReplicaSize>> {
-    let leaders: BTreeSet<(i32, NamedPartition)> =
-        partitions(client, topic).await?.into_iter().map(|(key, leader)| (leader, key)).collect();
-    Some(replica_sizes::read(client, &leaders).await.into_values().collect())
-}
-
 /// The note for a change that turns tiered storage off.
-async fn of_disabled_tiering(client: &Client, topic: &str, changes: &[AlterableConfig]) -> Option<String> {
-    let value = changes.iter().find(|change| change.name == *"remote.storage.enable")?.value.as_deref();
-    if value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
-        return None;
-    }
-    let sizes = leader_sizes(client, topic).await?;
-    let bytes: u64 = sizes.iter().map(|size| size.total_bytes().saturating_sub(size.local_bytes)).sum();
-    let words = bytes_in_words(bytes);
-    (bytes > 0).then(|| format!("deletes {words} of the oldest records, which are only in the object store"))
+async fn of_disabled_tiering(client: &Client, topic: &str) -> Option<String> {
+    const ONLY_REMOTE: &str = "which are only in the object store";
+    estimates::only_remote(client, topic).await.note(
+        |bytes| format!("deletes {} of the oldest records, {ONLY_REMOTE}", bytes_in_words(bytes)),
+        &format!("deletes the oldest records, {ONLY_REMOTE}"),
+    )
 }
 
 #[cfg(test)]
@@ -233,6 +235,7 @@ mod tests {
         let config = |name: &str, value: &str, below: DescribeConfigsSynonym| DescribeConfigsResourceResult {
             name: Str::from(name),
             value: Some(Str::from(value)),
+            config_source: DYNAMIC_TOPIC_CONFIG,
             synonyms: vec![synonym(name, value, 1), below],
             ..Default::default()
         };
@@ -240,11 +243,15 @@ mod tests {
             let value = Some(Str::from(value));
             let change =
                 AlterableConfig { name: config.name.clone(), config_operation, value, ..Default::default() };
-            changed(config, Some(&change))
+            changed(config, Some(&change)).unwrap_or_else(|| "unknown".to_owned())
         };
         let retention = config(RETENTION_MS, "5", synonym("log.retention.hours", "2", 4));
         assert_eq!(change(&retention, SET, "7"), "7");
         assert_eq!(change(&retention, DELETE, ""), "7200000");
+        let same_number = config(RETENTION_MS, "2", synonym("log.retention.hours", "2", 4));
+        assert_eq!(change(&same_number, DELETE, ""), "7200000");
+        let alone = DescribeConfigsResourceResult { synonyms: Vec::new(), ..retention };
+        assert_eq!(change(&alone, DELETE, ""), "unknown");
         let policy = config(POLICY, "delete", synonym("log.cleanup.policy", "delete", 5));
         assert_eq!(change(&policy, APPEND, "compact"), "delete,compact");
         assert_eq!(change(&policy, SUBTRACT, "delete"), "");
