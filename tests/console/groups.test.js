@@ -55,6 +55,38 @@ test('a reset sets the offsets of its preview, although messages have arrived si
   assert.deepEqual(await offsets('replay'), [100, 100]);
 });
 
+test('a reset is rejected if the group has moved or the new offset was deleted since the preview', async () => {
+  await fill('moved');
+  await commit('mover', 'moved', '10');
+  const page = await suite.open();
+  await shows(page, '/groups/reset?id=mover&to=shift&value=1', /Read again\s+0\s/);
+  await commit('mover', 'moved', '100');
+  assert.match(await submit(page, 'Reset to these offsets'), /Nothing was changed.*moved-0 has changed/);
+  await shows(page, '/groups/reset?id=mover&to=earliest', /Read again\s+200\s/);
+  await weir('topic delete-records moved --before 5');
+  assert.match(await submit(page, 'Reset to these offsets'), /offset 0 of moved-0 has been deleted/);
+  assert.deepEqual(await offsets('mover'), [100, 100]);
+});
+
+test('a page updates while its table has the focus, and says when a selection stops it', async () => {
+  await fill('watched');
+  await commit('watcher', 'watched', '100');
+  const page = await suite.open();
+  await page.clock.install();
+  await shows(page, '/groups/show?id=watcher', /Lag\s+0\s/);
+  await page.locator('tbody td.num').first().click();
+  await weir('produce watched -p 0', 'late\n'.repeat(7));
+  const becomes = (selector, pattern) => eventually(async () => {
+    await page.clock.fastForward(10_000);
+    // The page's request must end before the clock reaches its time-out.
+    await page.locator(selector, { hasText: pattern }).waitFor({ timeout: 2000 });
+  });
+  await becomes('main .stats', /Lag\s*7/);
+  assert.equal(await page.locator('.scroll:focus').count(), 1);
+  await page.locator('h1').selectText();
+  await becomes('#stale', /Not updated since .*text is selected/);
+});
+
 test('a streams group shows its tasks and a drawing of its topology', async () => {
   await joinStreamsGroup(suite.cluster, 'word-count', 'orders', HOSTILE);
   const page = await suite.open();

@@ -2,6 +2,7 @@
 // Pages poll, because browsers allow only six open connections to a host.
 
 const REFRESH_MS = 10_000;
+const FOCUSABLE = 'a, button, input, textarea, summary, [tabindex]';
 
 /** @param {string} id */
 const byId = (id, root = document) => /** @type {HTMLElement} */ (root.getElementById(id));
@@ -24,29 +25,55 @@ async function load(url) {
   return page;
 }
 
-// An update must not discard the user's input, focus, selection or scroll position.
+// An update must not discard the user's input or selection. It restores the focus and the scroll positions.
 let isEdited = false;
-function isInUse() {
-  const hasFocus = main !== document.activeElement && main.contains(document.activeElement);
-  const isScrolled = [...main.querySelectorAll('.scroll')].some((area) => area.scrollLeft > 0);
-  return isEdited || hasFocus || isScrolled || !getSelection()?.isCollapsed || main.querySelector('details[open]');
+function obstacle() {
+  if (isEdited) return 'a form has your input; reload the page to continue';
+  if (main.querySelector('select:focus')) return 'a list has the focus';
+  const selection = getSelection();
+  return selection && !selection.isCollapsed && main.contains(selection.anchorNode) ? 'text is selected' : '';
+}
+
+/**
+ * Identifies a control across updates. Its position could belong to another row afterwards.
+ * @param {Element} element
+ */
+function identity(element) {
+  const attributes = ['href', 'name', 'aria-label'].map((name) => element.getAttribute(name));
+  const label = element.matches('button') ? element.textContent : '';
+  return JSON.stringify([element.tagName, ...attributes, element.closest('form')?.getAttribute('action'), label]);
+}
+
+/** @param {Element} fresh */
+function replaceContent(fresh) {
+  const controls = () => /** @type {HTMLElement[]} */ ([...main.querySelectorAll(FOCUSABLE)]);
+  const focused = controls().find((control) => control === document.activeElement);
+  const wanted = focused && identity(focused);
+  const scrolled = [...main.querySelectorAll('.scroll')].map((area) => area.scrollLeft);
+  const opened = [...main.querySelectorAll('details')].map((details) => details.open);
+  main.replaceChildren(...fresh.childNodes);
+  main.querySelectorAll('details').forEach((details, at) => { details.open = opened[at] ?? details.open; });
+  main.querySelectorAll('.scroll').forEach((area, at) => { area.scrollLeft = scrolled[at] ?? 0; });
+  if (wanted) (controls().find((control) => identity(control) === wanted) ?? main).focus({ preventScroll: true });
 }
 
 let updatedAt = new Date();
 async function refresh() {
-  const stale = byId('stale');
+  let why = obstacle();
   try {
-    const fresh = byId('content', await load(location.href));
-    if (isInUse()) return;
-    main.replaceChildren(...fresh.childNodes);
-    main.toggleAttribute('data-refresh', fresh.hasAttribute('data-refresh'));
-    updatedAt = new Date();
-    stale.textContent = '';
+    const fresh = why ? null : byId('content', await load(location.href));
+    why ||= obstacle();
+    if (fresh && !why) {
+      replaceContent(fresh);
+      main.toggleAttribute('data-refresh', fresh.hasAttribute('data-refresh'));
+      updatedAt = new Date();
+    }
   } catch (error) {
-    const since = updatedAt.toLocaleTimeString([], { timeZoneName: 'short' });
-    const text = `Not updated since ${since}: ${reason(error)}`;
-    if (stale.textContent !== text) stale.textContent = text;
+    why = reason(error);
   }
+  const since = updatedAt.toLocaleTimeString([], { timeZoneName: 'short' });
+  const [stale, text] = [byId('stale'), why && `Not updated since ${since}: ${why}`];
+  if (stale.textContent !== text) stale.textContent = text;
 }
 
 async function keepFresh() {
@@ -60,7 +87,7 @@ async function keepFresh() {
   main.addEventListener('input', () => { isEdited = true; });
   while (main.hasAttribute('data-refresh')) {
     await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
-    if (!isPaused && !document.hidden && !isInUse()) await refresh();
+    if (!isPaused && !document.hidden) await refresh();
   }
   pause.hidden = true;
 }

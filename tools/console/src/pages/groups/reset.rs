@@ -1,12 +1,16 @@
 //! Resets the offsets of a group after a preview.
 //!
 //! The form of the preview carries the new offsets, so the result equals the preview even if messages arrive meanwhile.
+//! It also carries the old offsets, and is rejected if the group has left them.
+
+use std::collections::BTreeMap;
 
 use admin::groups::GroupType;
 use admin::groups::describe::Described;
+use admin::groups::positions;
 use admin::groups::reset::{self, Move, Moves, Place};
-use admin::moment;
-use admin::offsets::Offsets;
+use admin::offsets::{self, EARLIEST, LATEST};
+use admin::{Remarks, moment};
 use protocol::Str;
 use wire::client::NamedPartition;
 
@@ -16,6 +20,8 @@ use crate::pages::messages::parse_time;
 use crate::prelude::*;
 
 type Row = (NamedPartition, Move);
+/// The old and the new offset of each partition.
+type Previewed = BTreeMap<NamedPartition, (Option<i64>, i64)>;
 
 const PLACES: [(&str, &str); 6] = [
     ("earliest", "The earliest message"),
@@ -100,18 +106,25 @@ fn table(visit: &Visit, moves: &Moves) -> Markup {
         .render()
 }
 
-/// `orders:0:17 orders:1:4`
+/// `orders:0:17:40 orders:1:4:`, with the new offset before the old one.
 fn encode(moves: &Moves) -> String {
-    let words = moves.iter().map(|((topic, index), moved)| format!("{topic}:{index}:{}", moved.new));
-    words.collect::<Vec<_>>().join(" ")
+    let word = |((topic, index), moved): (&NamedPartition, &Move)| {
+        format!(
+            "{topic}:{index}:{}:{}",
+            moved.new,
+            moved.current.map(|old| old.to_string()).unwrap_or_default()
+        )
+    };
+    moves.iter().map(word).collect::<Vec<_>>().join(" ")
 }
 
-fn decode(text: &str) -> Option<Offsets> {
+fn decode(text: &str) -> Option<Previewed> {
     let entry = |word: &str| {
-        let [topic, index, offset] = word.split(':').collect::<Vec<_>>()[..] else { return None };
+        let [topic, index, new, old] = word.split(':').collect::<Vec<_>>()[..] else { return None };
+        let old = if old.is_empty() { None } else { Some(old.parse().ok()?) };
         Some((
             (Str::from(topic), index.parse().ok()?),
-            offset.parse::<i64>().ok().filter(|offset| *offset >= 0)?,
+            (old, new.parse::<i64>().ok().filter(|new| *new >= 0)?),
         ))
     };
     text.split(' ').map(entry).collect()
@@ -119,8 +132,38 @@ fn decode(text: &str) -> Option<Offsets> {
 
 pub(super) async fn apply(visit: Visit) -> Outcome {
     let group = requested(&visit).await?;
-    let offsets =
+    let previewed =
         decode(visit.param("offsets")).ok_or_else(|| Problem::invalid("The new offsets are not valid."))?;
+    if let Some(why) = Box::pin(outdated(&visit, &group, &previewed)).await? {
+        return Err(Problem::invalid(format!(
+            "Nothing was changed, because {why} since the preview. Preview the reset again."
+        )));
+    }
+    let offsets = previewed.into_iter().map(|(key, (_, new))| (key, new)).collect();
     reset::apply(visit.client(), &group, offsets).await?;
     visit.done(url(&visit, "show", &group.name), "The offsets were reset.")
+}
+
+/// Why the reset would have another effect than its preview showed.
+async fn outdated(visit: &Visit, group: &Described, previewed: &Previewed) -> Result<Option<String>, String> {
+    let (client, mut remarks) = (visit.client(), Remarks::default());
+    let positions = positions::read(client, group, &mut remarks).await?;
+    if let Some(why) = remarks.failures.pop() {
+        return Err(why);
+    }
+    let keys: Vec<NamedPartition> = previewed.keys().cloned().collect();
+    let begins = offsets::at(client, &keys, EARLIEST).await?;
+    let ends = offsets::at(client, &keys, LATEST).await?;
+    Ok(previewed.iter().find_map(|(key, (old, new))| {
+        let (topic, index) = key;
+        if positions.get(key).and_then(|position| position.current) != *old {
+            return Some(format!("the offset of the group in {topic}-{index} has changed"));
+        }
+        // Consumers would apply `auto.offset.reset` to an offset outside of the log.
+        let is_in_log = begins
+            .get(key)
+            .zip(ends.get(key))
+            .is_some_and(|(begin, end)| (begin..=end.max(begin)).contains(&new));
+        (!is_in_log).then(|| format!("offset {new} of {topic}-{index} has been deleted"))
+    }))
 }
