@@ -66,10 +66,17 @@ test('partitions are merged newest first, and searched by text, header, JSON pat
     await reaches(page, 'Finished');
     assert.deepEqual(await ids(), range(60).reverse());
   });
+  await follow(page, /UTC$/);
+  await page.goBack();
+  await reaches(page, 'Finished');
+  assert.deepEqual(await ids(), range(60).reverse());
   for (const [query, expected] of [
     ['text=ZÜRICH', [5]],
     ['header=trace=t42', [42]],
     ['partition=1&from=18', [48, 49]],
+    ['from=1700000005000', range(10).map((index) => 50 + index)],
+    ['text="id": 42,', [42]],
+    ['path=id > 40 and id < 43', [42, 41]],
     ['path=$.items[*].price > 57', [59, 58, 57]],
   ]) {
     await list(page, `/topics/orders?${query}`);
@@ -187,9 +194,15 @@ test('messages of open and aborted transactions are shown only on request', asyn
   producer.stdin.write(`undecided\n${' '.repeat(100_000)}`);
   const page = await suite.open();
   assert.doesNotMatch(await shows(page, '/topics/pending', /follow an open transaction/), /undecided/);
+  await shows(page, '/topics/pending?uncommitted=on', /open transaction\s+null\s+undecided/);
   await suite.cluster.weir(['transaction', 'abort', 'open']);
   assert.match(await list(page, '/topics/pending'), /1 message/);
-  await shows(page, '/topics/pending?uncommitted=on', /undecided/);
+  await shows(page, '/topics/pending/messages/0/1', /aborted Consumers/);
+  await shows(page, '/topics/pending?uncommitted=on&text=undecided', /aborted\s+null\s+undecided/);
+  await createTopic('revived');
+  assert.match(await submit(page, 'Copy selected', { 'Select all': true }), /1 message of aborted or open/);
+  assert.match(await submit(page, 'Copy', { 'Target topic': 'revived' }), /Nothing was copied/);
+  assert.match(await submit(page, 'Copy', { 'Also copy uncommitted messages': true }), /Copied 1 message/);
 });
 
 test('seven tabs tail 50,000 messages a second, count the skipped ones, and keep their memory flat', async (t) => {
@@ -225,6 +238,11 @@ test('seven tabs tail 50,000 messages a second, count the skipped ones, and keep
   await produce(suite.cluster, 'busy', batch([{ value: 'during the pause' }]));
   await tabs[1].getByText('during the pause').waitFor();
   assert.equal(await first.getByText('during the pause').count(), 0);
+  const kept = await column(first, 'offset');
+  await follow(first, /UTC$/);
+  await first.goBack();
+  await first.locator('#activity', { hasText: 'Stopped' }).waitFor();
+  assert.deepEqual(await column(first, 'offset'), kept);
   await press(first, 'Continue');
   await first.getByText('during the pause').waitFor();
 });
@@ -247,6 +265,38 @@ test('a message is produced from text, hex or null', async () => {
     { key: { base64: '/w==' }, value: { base64: 'AP8=' }, headers: [] },
     { key: 'k', value: null, headers: [] },
   ]);
+});
+
+test('producing and copying ask first if the key is in another partition or the values have a schema', async () => {
+  await createTopic('keyed', [], 4);
+  // Kafka's Java client sends this key to partition 2.
+  await produce(suite.cluster, 'keyed', batch([{ key: 'foobar', value: hex('0000000001 02') }]), 1);
+  await createTopic('plain', [batch([{ key: 'foobar', value: 'text' }])]);
+  const page = await suite.open();
+  const send = (fields) => shows(page, '/topics/keyed/produce', /Format/).then(() => submit(page, 'Produce', fields));
+  const tombstone = { Key: 'foobar', 'Format of the value': ['null'] };
+  assert.match(await send(tombstone), /Nothing has been produced[^]*in partition 1, but .* to partition 2/);
+  await assertAccessible(page, 'produce-warning');
+  await shows(page, '/topics/plain/copy?message=0-0', /1 message selected/);
+  assert.match(await submit(page, 'Copy', { 'Target topic': 'keyed' }), /have a schema id[^]*in partition 1/);
+  assert.match(await send({ ...tombstone, Partition: '1' }), /Produced the message to partition 1/);
+  assert.match(await send({ Value: '{"id":1}' }), /1 of the 1 newest values have a schema id/);
+  assert.equal((await consume('keyed')).length, 2);
+  assert.match(await submit(page, 'Produce anyway'), /Produced the message/);
+});
+
+test('a message with an old timestamp does not hide the newest ones', async () => {
+  await createTopic('late', [], 2);
+  const many = (value, ageMs) => batch(range(60).map(() => ({ value })), Date.now() - ageMs);
+  await produce(suite.cluster, 'late', many('old', 3_600_000), 1);
+  for (const records of [many('fresh', 0), batch([{ value: 'replayed' }], 1)]) {
+    await produce(suite.cluster, 'late', records);
+  }
+  const page = await suite.open();
+  await eventually(async () => {
+    await list(page, '/topics/late', 'PageFull');
+    assert.deepEqual(await column(page, 'value'), ['replayed', ...range(49).map(() => 'fresh')]);
+  });
 });
 
 test('copies have identical keys, values and headers, and headers can be left out', async () => {

@@ -13,6 +13,7 @@ const state = () => byId('progress').dataset.state;
 const nextUrl = () => new URL(byId('progress').dataset.next ?? '', location.href);
 const isTail = state() === 'Tailing';
 const continues = () => isTail || state() === 'Searching';
+const user = document.getElementById('user')?.textContent ?? '';
 
 /** @type {AbortController | null} */
 let running = null;
@@ -67,6 +68,36 @@ function stop(message) {
   running?.abort();
   running = null;
   showControls(message);
+  remember();
+}
+
+// Browsers do not keep these pages for the Back button, so the entry in the history holds the results.
+function remember() {
+  for (const box of rows.querySelectorAll('input')) box.toggleAttribute('checked', box.checked);
+  const parts = [document.querySelector('.missing'), byId('progress'), rows.closest('table')];
+  const html = parts.map((part) => part?.outerHTML ?? '').join('');
+  try {
+    history.replaceState({ html, user, isRunning: running !== null, top: scrollY }, '');
+  } catch {
+    // The state exceeds a limit of the browser. Back then shows an earlier state or the first page.
+  }
+}
+
+/** Returns whether the listing was running when the user left it. */
+function restore() {
+  const [navigation] = /** @type {PerformanceNavigationTiming[]} */ (performance.getEntriesByType('navigation'));
+  const saved = history.state;
+  if (navigation?.type !== 'back_forward' || saved?.user !== user) {
+    history.replaceState(null, '');
+    return true;
+  }
+  const page = new DOMParser().parseFromString(saved.html, 'text/html');
+  byId('progress').replaceWith(byId('progress', page));
+  rows.replaceChildren(...byId('rows', page).children);
+  document.querySelector('.missing')?.remove();
+  showMissing(page.querySelector('.missing'));
+  scrollTo(0, saved.top);
+  return saved.isRunning;
 }
 
 /** @param {string} message */
@@ -102,6 +133,10 @@ rows.addEventListener('click', ({ target }) => {
   const isPlain = target instanceof Element && !target.closest('a, .select') && getSelection()?.isCollapsed;
   if (isPlain) target.closest('tr')?.querySelector('a')?.click();
 });
+document.addEventListener('click', ({ target }) => {
+  if (target instanceof Element && target.closest('a, button')) remember();
+}, { capture: true });
+const wasRunning = restore();
 enableSelection();
-if (continues()) run();
-else showControls('');
+if (wasRunning && continues()) run();
+else showControls(continues() ? 'Stopped' : '');

@@ -10,6 +10,7 @@ pub(crate) mod cursor;
 pub(crate) mod dead_letter;
 pub(crate) mod decode;
 pub(crate) mod filter;
+pub(crate) mod fit;
 pub(crate) mod json_path;
 pub(crate) mod read;
 pub(crate) mod registry;

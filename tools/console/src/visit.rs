@@ -1,6 +1,7 @@
 //! One request of a user: its parameters, the user's Kafka client, and what the page could not find out.
 //!
 //! **Invariant:** pages learn about the cluster only through `Visit::client`, so brokers authorize all that they show.
+//! `Visit::unfiltered_image` names the exceptions.
 
 use std::any::Any;
 use std::fmt::Display;
@@ -16,6 +17,7 @@ use host::{Host, Instant};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
+use protocol::InternalTopic;
 use protocol::config::Configs;
 use security::console::User;
 use wire::Principal;
@@ -114,6 +116,11 @@ impl Visit {
         parsed.map_err(|_| Problem::invalid(format!("{text:?} is not a valid value for {name}.")))
     }
 
+    /// Whether the user has seen the warnings of this form.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        !self.param("confirmed").is_empty()
+    }
+
     /// Checks the field of `form::confirmation`.
     pub(crate) fn confirm(&self, name: &str) -> Result<(), Problem> {
         match self.params("confirmation") == [name] {
@@ -178,6 +185,15 @@ impl Visit {
         }
     }
 
+    /// Adds a note if a partition of this topic has no leader. No broker then lists what that partition stores.
+    pub(crate) fn check_coordinators(&self, what: &str, topic: InternalTopic) {
+        let image = self.unfiltered_image();
+        let stored = image.topics.by_name(topic.name());
+        if stored.is_some_and(|stored| stored.partitions.values().any(|partition| partition.leader < 0)) {
+            self.missing(what, "some may be missing, because a coordinator is offline");
+        }
+    }
+
     pub(crate) fn missing_parts(&self) -> Vec<(String, String)> {
         self.0.missing.lock().expect("no code that holds this lock panics").clone()
     }
@@ -196,8 +212,8 @@ impl Visit {
         Ok(self.request().with_cookie(self.redirect(url)?, Cookie::Notice, &notice))
     }
 
-    /// The node's metadata. It ignores permissions, so a page must not show it, and may use it only for an action that
-    /// a broker has authorized.
+    /// The node's metadata. It ignores permissions, so a page may use it only for an action that a broker has
+    /// authorized, or to show what needs no permission, such as the addresses for clients.
     pub(crate) fn unfiltered_image(&self) -> Arc<metadata::Image> {
         (self.request().console.image)()
     }

@@ -34,6 +34,23 @@ pub(crate) fn danger(label: impl Render) -> Markup {
     html! { button.danger { (label) } }
 }
 
+/// The reasons why a form was not applied yet. Empty without warnings.
+pub(crate) fn warnings(heading: &str, warnings: &[String]) -> Markup {
+    html! {
+        @if !warnings.is_empty() {
+            div.note.warning role="alert" {
+                strong { (heading) }
+                @for warning in warnings { p { (widgets::sentence(warning)) } }
+            }
+        }
+    }
+}
+
+/// The button that submits a form despite its warnings. `Visit::is_confirmed` checks it.
+pub(crate) fn anyway(label: impl Render) -> Markup {
+    html! { button.danger name="confirmed" value="on" { (label) } }
+}
+
 /// Asks the user to type a name. `Visit::confirm` checks it.
 pub(crate) fn confirmation(name: &str) -> Markup {
     html! {

@@ -9,7 +9,7 @@ use protocol::batch::Record;
 
 use super::HEADERS_MAX;
 use super::dead_letter::{Origin, is_dead_letter_header};
-use super::source::Source;
+use super::source::{Selected, Source};
 use super::write::{Message, Writer};
 use crate::prelude::*;
 use crate::workers;
@@ -29,26 +29,41 @@ async fn first_records(
     source: Source<'_>,
     partition: i32,
     selection: &Selection,
-) -> Result<Vec<Record>, Problem> {
+) -> Result<Selected, Problem> {
     let offsets: Vec<i64> = selection.range(..=(partition, i64::MAX)).map(|(_, offset)| *offset).collect();
     source.records(partition, &offsets).await
 }
 
-/// Counts the selected dead letters by the topic that they came from. Empty if any message is not a dead letter.
-pub(crate) async fn origins(
-    source: Source<'_>,
-    mut selection: Selection,
-) -> Result<BTreeMap<String, usize>, Problem> {
-    let mut counts = BTreeMap::new();
+/// What the user must know about the selected messages.
+#[derive(Default)]
+pub(crate) struct Survey {
+    /// The number of dead letters by the topic that they came from. Empty if any message is not a dead letter.
+    pub(crate) origins: BTreeMap<String, usize>,
+    /// The number of messages of aborted and open transactions.
+    pub(crate) uncommitted: usize,
+    /// The first message with a value and the first tombstone, by whether they have a value.
+    pub(crate) examples: BTreeMap<bool, Message>,
+}
+
+pub(crate) async fn survey(source: Source<'_>, mut selection: Selection) -> Result<Survey, Problem> {
+    let (mut survey, count) = (Survey::default(), selection.len());
     while let Some(&(partition, _)) = selection.first() {
         let _permit = workers::reserve_reader(source.visit).await?;
-        for record in first_records(source, partition, &selection).await? {
+        let Selected { records, uncommitted } = first_records(source, partition, &selection).await?;
+        survey.uncommitted += uncommitted.map_or(0, |_| records.len());
+        for record in records {
             selection.remove(&(partition, record.offset.0));
-            let Some(origin) = Origin::of(&record) else { return Ok(BTreeMap::new()) };
-            *counts.entry(origin.topic).or_default() += 1;
+            if let Some(origin) = Origin::of(&record) {
+                *survey.origins.entry(origin.topic).or_default() += 1;
+            }
+            let Record { key, value, headers, .. } = record;
+            survey.examples.entry(value.is_some()).or_insert(Message { key, value, headers });
         }
     }
-    Ok(counts)
+    if survey.origins.values().sum::<usize>() < count {
+        survey.origins.clear();
+    }
+    Ok(survey)
 }
 
 pub(crate) struct Copier<'a> {
@@ -56,28 +71,36 @@ pub(crate) struct Copier<'a> {
     /// None sends each message to the topic and partition that its headers name.
     target: Option<&'a str>,
     headers: Headers,
+    /// Whether messages of aborted and open transactions may become committed copies.
+    allows_uncommitted: bool,
     writers: BTreeMap<String, Writer>,
 }
 
 impl<'a> Copier<'a> {
-    pub(crate) fn new(source: Source<'a>, target: Option<&'a str>, headers: Headers) -> Copier<'a> {
-        Copier { source, target, headers, writers: BTreeMap::new() }
+    pub(crate) fn new(
+        source: Source<'a>,
+        target: Option<&'a str>,
+        headers: Headers,
+        allows_uncommitted: bool,
+    ) -> Copier<'a> {
+        Copier { source, target, headers, allows_uncommitted, writers: BTreeMap::new() }
     }
 
     /// Stops at the first error. The selection then contains the messages that are left.
     pub(crate) async fn run(mut self, selection: &mut Selection) -> Result<(), Problem> {
         while let Some(&(partition, _)) = selection.first() {
             let _permit = workers::reserve_reader(self.source.visit).await?;
-            for record in first_records(self.source, partition, selection).await? {
+            let Selected { records, uncommitted } = first_records(self.source, partition, selection).await?;
+            for record in records {
                 let offset = record.offset.0;
-                self.copy(record).await?;
+                self.copy(record, uncommitted.is_some()).await?;
                 selection.remove(&(partition, offset));
             }
         }
         Ok(())
     }
 
-    async fn copy(&mut self, mut record: Record) -> Result<(), Problem> {
+    async fn copy(&mut self, mut record: Record, mut is_uncommitted: bool) -> Result<(), Problem> {
         let (visit, offset) = (self.source.visit, record.offset);
         let refuse = |why: &str| Problem::invalid(format!("The message at offset {offset} {why}."));
         let origin = if self.target.is_none() { Origin::of(&record) } else { None };
@@ -92,7 +115,13 @@ impl<'a> Copier<'a> {
         if let Some(origin) = origin.filter(|origin| origin.is_pointer) {
             let (partition, offset) =
                 partition.zip(origin.offset).ok_or_else(|| refuse("does not name its original"))?;
-            record = Source::uncommitted(visit, &writer.topic).records(partition, &[offset]).await?.remove(0);
+            let mut original =
+                Source::uncommitted(visit, &writer.topic).records(partition, &[offset]).await?;
+            record = original.records.remove(0);
+            is_uncommitted |= original.uncommitted.is_some();
+        }
+        if is_uncommitted && !self.allows_uncommitted {
+            return Err(refuse("or its original belongs to an aborted or open transaction"));
         }
         let Record { key, value, mut headers, .. } = record;
         match self.headers {

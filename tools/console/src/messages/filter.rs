@@ -1,10 +1,14 @@
 //! The conditions of a search. A message must satisfy all of them.
 
+mod text;
+mod whole;
+
 use protocol::batch::{Record, RecordHeader};
-use regex::bytes::{Regex, RegexBuilder};
 
 use super::decode::{Decoded, Schemas, hex, split_schema_id};
 use super::json_path::JsonPath;
+use text::Text;
+use whole::Whole;
 
 const CONDITION_BYTES_MAX: usize = 1000;
 /// Marks a key or header value that is entered in hex.
@@ -13,10 +17,10 @@ const HEX_PREFIX: &str = "hex:";
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Filter {
     /// Occurs in the key, the value or a header, in upper or lower case.
-    text: Option<Regex>,
-    pub(crate) key: Option<Vec<u8>>,
+    text: Option<Text>,
+    pub(crate) key: Option<Whole>,
     /// Without a value, the header only has to exist.
-    header: Option<RecordHeader>,
+    header: Option<(String, Option<Whole>)>,
     path: Option<JsonPath>,
 }
 
@@ -27,11 +31,14 @@ impl Filter {
             return Err(format!("A search text or JSON path can have at most {CONDITION_BYTES_MAX} bytes."));
         }
         let given = |field| Some(field).filter(|field: &&str| !field.is_empty());
-        let literal = |text| RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
+        let named = |text: &str| match text.split_once('=') {
+            Some((name, value)) => Whole::parse(value).map(|value| (name.to_owned(), Some(value))),
+            None => Ok((text.to_owned(), None)),
+        };
         Ok(Filter {
-            text: given(text).map(literal).transpose().map_err(|error| error.to_string())?,
-            key: given(key).map(parse_bytes).transpose()?,
-            header: given(header).map(parse_header).transpose()?,
+            text: given(text).map(Text::parse).transpose()?,
+            key: given(key).map(Whole::parse).transpose()?,
+            header: given(header).map(named).transpose()?,
             path: given(path).map(JsonPath::parse).transpose()?,
         })
     }
@@ -47,11 +54,15 @@ impl Filter {
         schemas: &mut Schemas,
         problem: &mut Option<String>,
     ) -> bool {
-        let has_header = |wanted: &RecordHeader| {
-            let mut named = record.headers.iter().filter(|header| header.key == wanted.key);
-            named.any(|header| wanted.value.is_none() || header.value == wanted.value)
+        let has_header = |(name, wanted): &(String, Option<Whole>)| {
+            let mut named = record.headers.iter().filter(|header| header.key == name.as_bytes());
+            // Pages show headers without a schema.
+            let is_wanted =
+                |wanted: &Whole, value| wanted.matches(value, &mut |_| Err(String::new()), &mut None);
+            named
+                .any(|header| wanted.as_ref().is_none_or(|wanted| is_wanted(wanted, header.value.as_deref())))
         };
-        self.key.as_deref().is_none_or(|key| record.key.as_deref() == Some(key))
+        self.key.as_ref().is_none_or(|key| key.matches(record.key.as_deref(), schemas, problem))
             && self.header.as_ref().is_none_or(has_header)
             && self.text.as_ref().is_none_or(|text| {
                 let mut headers =
@@ -59,20 +70,25 @@ impl Filter {
                 contains(record.value.as_deref(), text, schemas, problem)
                     // Numeric keys often look as if they started with a schema id.
                     || contains(record.key.as_deref(), text, schemas, &mut None)
-                    || headers.any(|bytes| text.is_match(bytes))
+                    || headers.any(|bytes| text.occurs_in(bytes))
             })
             && self.path.as_ref().is_none_or(|path| {
-                decode(record.value.as_deref(), schemas, problem)
-                    .json()
-                    .is_some_and(|json| path.matches(json))
+                let decoded = decode(record.value.as_deref(), schemas, problem);
+                let json = decoded.json();
+                if json.is_none() && decoded.content.starts_with(b"{") {
+                    problem.get_or_insert_with(|| {
+                        "A JSON path does not match values that are not valid JSON.".to_owned()
+                    });
+                }
+                json.is_some_and(|json| path.matches(json))
             })
     }
 }
 
-fn contains(bytes: Option<&[u8]>, text: &Regex, schemas: &mut Schemas, problem: &mut Option<String>) -> bool {
+fn contains(bytes: Option<&[u8]>, text: &Text, schemas: &mut Schemas, problem: &mut Option<String>) -> bool {
     match bytes.and_then(split_schema_id) {
-        Some(_) => text.is_match(&decode(bytes, schemas, problem).content),
-        None => text.is_match(bytes.unwrap_or_default()),
+        Some(_) => text.occurs_in(&decode(bytes, schemas, problem).content),
+        None => text.occurs_in(bytes.unwrap_or_default()),
     }
 }
 
@@ -151,7 +167,28 @@ mod tests {
     #[test]
     fn any_key_can_be_entered() {
         for key in [&b""[..], b"a", b"hex:00", b"a\nb", b"\xff"] {
-            assert_eq!(Filter::parse("", &format_bytes(key), "", "").unwrap().key.as_deref(), Some(key));
+            assert_eq!(Filter::parse("", &format_bytes(key), "", "").unwrap().key.unwrap().encodings, [key]);
+        }
+    }
+
+    #[test]
+    fn a_key_is_found_in_the_form_that_a_page_shows() {
+        let source = r#"{"type":"record","name":"A","fields":[{"name":"id","type":"int"}]}"#;
+        let mut schemas = move |_| Schema::parse("AVRO", source, &[]).map(Arc::new);
+        let cases: [(&str, &[u8], bool); 8] = [
+            (r#"{"id": 1001}"#, b"\0\0\0\0\x01\xd2\x0f", true),
+            (r#"{"id": 1001}"#, br#"{"id":1001}"#, true),
+            (r#"{"id": "ü"}"#, br#"{"id":"\u00fc"}"#, true),
+            (r#"{"id": 1001}"#, br#"{"id":"1001"}"#, false),
+            (r#"{"id": 100}"#, b"\0\0\0\0\x01\xd2\x0f", false),
+            ("hex 00 ff", b"\0\xff", true),
+            ("1001", b"\0\0\x03\xe9", true),
+            ("01001", b"\0\0\x03\xe9", false),
+        ];
+        for (text, key, expected) in cases {
+            let record = Record { key: Some(key.to_vec().into()), ..record() };
+            let filter = Filter::parse("", text, "", "").unwrap();
+            assert_eq!(filter.matches(&record, &mut schemas, &mut None), expected, "{text} {key:?}");
         }
     }
 }

@@ -1,8 +1,13 @@
 //! Conditions on JSON documents, such as `$.items[*].price > 10`. They are evaluated in one pass over the tokens.
+//!
+//! **Invariant:** syntax that this module does not know is an error. It never becomes part of a name or an operand.
+
+mod decimal;
 
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
-use super::decode::json::{Kind, Token, tokens};
+use super::decode::json::{self, Kind, Token, tokens};
+use decimal::Decimal;
 
 /// Each operator with the orderings that satisfy it. Longer operators come first.
 const OPERATORS: [(&str, &[Ordering]); 7] = [
@@ -14,6 +19,13 @@ const OPERATORS: [(&str, &[Ordering]); 7] = [
     ("<", &[Less]),
     (">", &[Greater]),
 ];
+/// The words between conditions. True starts an alternative.
+const CONNECTIVES: [(&str, bool); 4] = [("&&", false), ("and ", false), ("||", true), ("or ", true)];
+/// An operand needs quotes to contain one of these.
+const RESERVED: [char; 19] =
+    ['$', '&', '|', '=', '!', '<', '>', '~', '(', ')', '[', ']', '{', '}', ',', ';', '"', '\'', '*'];
+const INVALID: &str = "Invalid JSON path. Examples: $.user.id = 7, $.items[*].price > 10 && $[\"a b\"] != \"x\". \
+                       Put a text with special characters in quotes.";
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -22,50 +34,92 @@ enum Step {
     Any,
 }
 
+/// Alternatives, each with conditions that must all hold.
+#[derive(Clone, Debug)]
+pub(crate) struct JsonPath(Vec<Vec<Condition>>);
+
 /// A path, and optionally a comparison. Without a comparison, the path only has to exist.
 #[derive(Clone, Debug)]
-pub(crate) struct JsonPath {
+struct Condition {
     steps: Vec<Step>,
-    comparison: Option<(&'static [Ordering], String)>,
+    comparison: Option<(&'static [Ordering], Operand)>,
+}
+
+#[derive(Clone, Debug)]
+struct Operand {
+    text: String,
+    number: Option<Decimal>,
+    /// Whether it stands for a number, and not for a text that looks like one.
+    is_number: bool,
 }
 
 impl JsonPath {
     pub(crate) fn parse(text: &str) -> Result<JsonPath, String> {
-        let text = text.trim();
-        let rooted = match text.strip_prefix('$') {
-            Some(rest) => rest.to_owned(),
-            None if text.starts_with(['.', '[']) => text.to_owned(),
-            None => format!(".{text}"),
-        };
-        let examples =
-            "Invalid JSON path. Examples: $.user.id = 7, $.items[*].price > 10, $[\"a b\"] != \"x\".";
-        JsonPath::parse_steps(&rooted).ok_or_else(|| examples.to_owned())
+        let (mut alternatives, mut all, mut rest, mut follows_word) = (Vec::new(), Vec::new(), text, false);
+        loop {
+            let (condition, after) = Condition::parse(rest.trim_start()).ok_or(INVALID)?;
+            // The last word of `team = sales and marketing` is not meant as a path.
+            if follows_word && condition.comparison.is_none() && !rest.trim_start().starts_with('$') {
+                return Err(INVALID.to_owned());
+            }
+            all.push(condition);
+            let after = after.trim_start();
+            if after.is_empty() {
+                alternatives.push(all);
+                return Ok(JsonPath(alternatives));
+            }
+            let (word, is_or) = connective(after).ok_or(INVALID)?;
+            if is_or {
+                alternatives.push(std::mem::take(&mut all));
+            }
+            (rest, follows_word) = (&after[word.len()..], word.ends_with(' '));
+        }
     }
 
-    fn parse_steps(mut rest: &str) -> Option<JsonPath> {
-        let mut steps = Vec::new();
+    pub(crate) fn matches(&self, json: &str) -> bool {
+        self.0.iter().any(|all| all.iter().all(|condition| condition.matches(json)))
+    }
+}
+
+fn connective(text: &str) -> Option<(&'static str, bool)> {
+    CONNECTIVES
+        .into_iter()
+        .find(|(word, _)| text.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word)))
+}
+
+impl Condition {
+    /// Also returns the text after the condition.
+    fn parse(text: &str) -> Option<(Condition, &str)> {
+        let (mut steps, mut rest) = (Vec::new(), text.strip_prefix('$').unwrap_or(text));
+        if !text.starts_with(['$', '.', '[']) {
+            let (step, after) = parse_name(text)?;
+            (steps, rest) = (vec![step], after);
+        }
         while rest.starts_with(['.', '[']) {
             let (step, after) = parse_step(rest)?;
             steps.push(step);
             rest = after;
         }
-        if rest.is_empty() {
-            return Some(JsonPath { steps, comparison: None });
-        }
         let rest = rest.trim_start();
-        let (operator, orderings) = OPERATORS.into_iter().find(|(operator, _)| rest.starts_with(operator))?;
-        let operand = rest[operator.len()..].trim();
-        (!operand.is_empty()).then(|| JsonPath { steps, comparison: Some((orderings, unquoted(operand))) })
+        let Some((operator, orderings)) =
+            OPERATORS.into_iter().find(|(operator, _)| rest.starts_with(operator))
+        else {
+            return Some((Condition { steps, comparison: None }, rest));
+        };
+        let (operand, rest) = Operand::parse(rest[operator.len()..].trim_start())?;
+        Some((Condition { steps, comparison: Some((orderings, operand)) }, rest))
     }
 
     /// Whether any value at the path satisfies the comparison.
-    pub(crate) fn matches(&self, json: &str) -> bool {
-        self.select(json).any(|value| match &self.comparison {
-            None => true,
-            Some((orderings, operand)) => match compare(value, operand) {
-                Some(ordering) => orderings.contains(&ordering),
-                None => *orderings == [Less, Greater],
-            },
+    fn matches(&self, json: &str) -> bool {
+        self.select(json).any(|value| {
+            self.comparison.as_ref().is_none_or(|(orderings, operand)| {
+                let is_equality = *orderings == [Equal] || *orderings == [Less, Greater];
+                match operand.compare(value, is_equality) {
+                    Some(ordering) => orderings.contains(&ordering),
+                    None => *orderings == [Less, Greater],
+                }
+            })
         })
     }
 
@@ -106,34 +160,61 @@ impl Step {
 /// Parses `.name`, `.*`, `[0]`, `[*]` or `["name"]`, and returns the text after it.
 fn parse_step(text: &str) -> Option<(Step, &str)> {
     if let Some(rest) = text.strip_prefix('.') {
-        let (name, rest) =
-            rest.split_at(rest.find(['.', '[', ' ', '=', '!', '<', '>']).unwrap_or(rest.len()));
-        let step = if name == "*" { Step::Any } else { Step::Name(name.to_owned()) };
-        return (!name.is_empty()).then_some((step, rest));
+        return parse_name(rest);
     }
-    let (inner, rest) = text.strip_prefix('[')?.split_once(']')?;
-    let step = match inner {
-        "*" => Step::Any,
-        name if name.starts_with(['"', '\'']) => Step::Name(unquoted(name)),
-        index => Step::Index(index.parse().ok()?),
-    };
-    Some((step, rest))
+    let inner = text.strip_prefix('[')?;
+    if let Some((name, rest)) = parse_quoted(inner) {
+        return Some((Step::Name(name), rest.strip_prefix(']')?));
+    }
+    let (inner, rest) = inner.split_once(']')?;
+    Some((if inner == "*" { Step::Any } else { Step::Index(inner.parse().ok()?) }, rest))
 }
 
-fn unquoted(text: &str) -> String {
-    let in_single_quotes = text.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
-    in_single_quotes.map_or_else(|| Token { kind: Kind::String, text }.unquoted().into_owned(), str::to_owned)
+fn parse_name(text: &str) -> Option<(Step, &str)> {
+    if let Some(rest) = text.strip_prefix('*') {
+        return Some((Step::Any, rest));
+    }
+    let ends = |c: char| c == '.' || c.is_whitespace() || c != '$' && RESERVED.contains(&c);
+    let (name, rest) = text.split_at(text.find(ends).unwrap_or(text.len()));
+    (!name.is_empty()).then(|| (Step::Name(name.to_owned()), rest))
 }
 
-/// Compares strings as text, integers exactly, and other numbers as floating-point numbers.
-fn compare(value: Token<'_>, operand: &str) -> Option<Ordering> {
-    match value.kind {
-        Kind::String => Some((*value.unquoted()).cmp(operand)),
-        Kind::Literal if value.text == operand => Some(Equal),
-        _ => match (value.text.parse::<i128>(), operand.parse::<i128>()) {
-            (Ok(value), Ok(operand)) => Some(value.cmp(&operand)),
-            _ => value.text.parse::<f64>().ok()?.partial_cmp(&operand.parse().ok()?),
-        },
+/// Parses a JSON string or a text in single quotes, and returns the text after it.
+fn parse_quoted(text: &str) -> Option<(String, &str)> {
+    if let Some(rest) = text.strip_prefix('\'') {
+        return rest.split_once('\'').map(|(inner, rest)| (inner.to_owned(), rest));
+    }
+    let token = tokens(text).next().filter(|_| text.starts_with('"'))?;
+    Some((serde_json::from_str(token.text).ok()?, &text[token.text.len()..]))
+}
+
+impl Operand {
+    fn parse(text: &str) -> Option<(Operand, &str)> {
+        if let Some((text, rest)) = parse_quoted(text) {
+            return Some((Operand { number: Decimal::parse(&text), text, is_number: false }, rest));
+        }
+        let ends = |(at, c): &(usize, char)| {
+            RESERVED.contains(c) || c.is_whitespace() && connective(text[*at..].trim_start()).is_some()
+        };
+        let (bare, rest) = text.split_at(text.char_indices().find(ends).map_or(text.len(), |(at, _)| at));
+        let (bare, number) = (bare.trim_end(), Decimal::parse(bare.trim_end()));
+        // A number followed by words is an unknown operator or unit.
+        let has_suffix = bare.split_once(' ').is_some_and(|(first, _)| Decimal::parse(first).is_some());
+        let is_number = number.is_some() && json::is_value(bare);
+        (!bare.is_empty() && !has_suffix)
+            .then(|| (Operand { text: bare.to_owned(), number, is_number }, rest))
+    }
+
+    /// How a value relates to the operand. Strings that contain numbers, such as prices, are compared as numbers.
+    fn compare(&self, value: Token<'_>, is_equality: bool) -> Option<Ordering> {
+        let text = value.unquoted();
+        let as_numbers = || Some(Decimal::parse(&text)?.compare(self.number.as_ref()?));
+        match value.kind {
+            Kind::String if self.is_number => as_numbers(),
+            Kind::String => as_numbers().filter(|_| !is_equality).or_else(|| Some((*text).cmp(&self.text))),
+            Kind::Literal if text.eq_ignore_ascii_case(&self.text) => Some(Equal),
+            _ => as_numbers(),
+        }
     }
 }
 
@@ -166,8 +247,41 @@ mod tests {
     }
 
     #[test]
+    fn conditions_combine_and_strings_with_numbers_compare_as_numbers() {
+        let json = r#"{"n":1,"m":2,"price":"9.50","zip":"01234","city":"New York","day":"2030-01-31","a]&&":"b or c"}"#;
+        for (condition, expected) in [
+            ("$.n = 1 && $.m = 2", true),
+            ("n=1&&m=3", false),
+            ("$.n = 1 AND $.m = 2 and $.zip", true),
+            ("n = 2 && m = 2 || city = New York", true),
+            ("n = 1 or m = 3 and zip = 5", true),
+            ("$.price > 10", false),
+            ("$.price < '10' && price = 9.5", true),
+            ("zip = 01234 && zip != \"1234\"", true),
+            ("city > 10", false),
+            ("day > 2029-12-31", true),
+            ("$[\"a]&&\"] = 'b or c'", true),
+        ] {
+            assert_eq!(JsonPath::parse(condition).unwrap().matches(json), expected, "{condition}");
+        }
+    }
+
+    #[test]
     fn malformed_conditions_are_rejected() {
-        for text in ["", "$..a", "$.a[", "$.a[x]", "$.a =", "$.a ~ 1", "$a"] {
+        let unknown = [
+            "a === 1",
+            "a <> 1",
+            "a =~ x",
+            "a = $.b",
+            "a = 1, b = 2",
+            "a = 1 b",
+            "a = [1]",
+            "a.length() > 1",
+        ];
+        let unfinished =
+            ["a = \"x", "a = 'x' y", "a = 1 &&", "a = 1 & b = 2", "(a = 1)", "a = b and c", "a = x*"];
+        let malformed = ["", "$..a", "$.a[", "$.a[x]", "$.a =", "$.a ~ 1", "$a"];
+        for text in malformed.into_iter().chain(unknown).chain(unfinished) {
             assert!(JsonPath::parse(text).is_err(), "{text}");
         }
     }

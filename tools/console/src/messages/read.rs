@@ -13,6 +13,9 @@ use super::source::{ByPartition, Source, report_missing};
 use crate::prelude::*;
 use crate::workers;
 
+/// Selects the message with the highest timestamp in ListOffsets.
+const MAX_TIMESTAMP: i64 = -3;
+
 /// Where reading begins in partitions that the cursor does not name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
@@ -59,6 +62,17 @@ pub(crate) async fn step<T: Send + 'static>(
         match range {
             Ok(range) => scan.add(partition, range),
             Err(why) => drop(scan.failures.insert(partition, why)),
+        }
+    }
+    let is_merged = query.start == Start::Newest && query.partitions.len() > 1;
+    // A search takes many steps and reads all partitions anyway.
+    if is_merged && query.filter.is_empty() {
+        let readable: Vec<i32> = scan.positions().map(|(partition, _)| partition).collect();
+        for (partition, peak) in Box::pin(source.offsets_with_times(&readable, MAX_TIMESTAMP)).await {
+            // The peak only improves the order.
+            if let Ok((offset @ 0.., timestamp)) = peak {
+                scan.set_peak(partition, offset, timestamp);
+            }
         }
     }
     let (mut cursor, unread_before) = (query.cursor.clone(), scan.unread());
@@ -122,8 +136,11 @@ async fn feed<T: Send + 'static>(source: Source<'_>, mut scan: Scan<T>) -> Resul
     let _permit = workers::reserve_reader(source.visit).await?;
     let clock = source.visit.host().clock().clone();
     let began = clock.now();
-    let mut context =
-        Context { schemas: registry::schemas(source.visit), elapsed: Box::new(move || clock.now() - began) };
+    let mut context = Context {
+        schemas: registry::schemas(source.visit),
+        elapsed: Box::new(move || clock.now() - began),
+        now_ms: source.visit.now_ms(),
+    };
     loop {
         let windows = scan.windows(&context);
         if windows.is_empty() {

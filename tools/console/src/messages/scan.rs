@@ -2,6 +2,9 @@
 //!
 //! The scan keeps only the first rows by rank. If a row is displaced, its partition resumes there on the next page.
 //!
+//! A partition stays in offset order, so a single timestamp must not decide the rank of all messages behind it. A message
+//! was appended after those before it, and therefore counts as at least as new. Times in the future prove nothing.
+//!
 //! **Invariant:** every matching message is in the rows, or still unread, or in a batch that `skipped_batches` names.
 
 mod lane;
@@ -16,7 +19,7 @@ use protocol::batch::{Batch, Record};
 
 use super::decode::Schemas;
 use super::filter::Filter;
-use super::source::{Chunk, Window};
+use super::source::{Chunk, Uncommitted, Window};
 use lane::Lane;
 
 /// The most bytes that are requested at the same time.
@@ -26,6 +29,8 @@ const SCAN_TIME: Duration = Duration::from_millis(400);
 /// A batch that takes longer to search is skipped.
 const BATCH_TIME_MAX: Duration = Duration::from_secs(10);
 const SKIPPED_BATCHES_MAX: usize = 5;
+/// The clock of a producer may be this far ahead.
+const CLOCK_SKEW_MS: i64 = 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
@@ -47,6 +52,7 @@ pub(crate) struct Row<T> {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) timestamp: i64,
+    pub(crate) uncommitted: Option<Uncommitted>,
     pub(crate) summary: T,
     rank: i64,
 }
@@ -56,7 +62,26 @@ pub(super) struct Context {
     pub(super) schemas: Box<Schemas>,
     /// The time since the scan began.
     pub(super) elapsed: Box<dyn Fn() -> Duration + Send>,
+    pub(super) now_ms: i64,
 }
+
+impl Context {
+    /// The timestamp, or the earliest time if it is in the future.
+    fn credible(&self, timestamp: i64) -> i64 {
+        if timestamp <= self.now_ms.saturating_add(CLOCK_SKEW_MS) { timestamp } else { i64::MIN }
+    }
+}
+
+/// A batch with what its chunk reveals about it.
+struct Placed {
+    batch: Batch,
+    /// The newest credible timestamp in the batches before it.
+    earlier_ms: i64,
+    uncommitted: Option<Uncommitted>,
+}
+
+/// Messages with the times by which they are ranked.
+type Matches = VecDeque<(Record, i64)>;
 
 pub(crate) struct Scan<T> {
     direction: Direction,
@@ -96,7 +121,14 @@ impl<T> Scan<T> {
     }
 
     pub(super) fn add(&mut self, partition: i32, offsets: Range<i64>) {
-        self.lanes.insert(partition, Lane::new(self.direction, offsets, self.limits.rows as i64));
+        self.lanes.insert(partition, Lane::new(self.direction, offsets, self.limits.rows as i64 + 1));
+    }
+
+    /// Reports the message with the highest timestamp of a partition.
+    pub(super) fn set_peak(&mut self, partition: i32, offset: i64, timestamp: i64) {
+        if let Some(lane) = self.lanes.get_mut(&partition) {
+            lane.peak = Some((offset, timestamp));
+        }
     }
 
     pub(super) fn positions(&self) -> impl Iterator<Item = (i32, i64)> {
@@ -154,17 +186,34 @@ impl<T> Scan<T> {
             Some(end) if end <= start => Err(format!("the leader has not reached offset {start} yet")),
             _ => Ok(chunk),
         });
-        match chunk.map(|chunk| self.lane(partition).accept(chunk)) {
-            Ok(Some((batches, covered))) => self.take_batches(partition, &batches, covered, context),
-            Ok(None) => {}
-            Err(why) => drop(self.failures.insert(partition, why)),
+        let mut chunk = match chunk {
+            Ok(chunk) => chunk,
+            Err(why) => return drop(self.failures.insert(partition, why)),
+        };
+        let (uncommitted, is_merged) = (std::mem::take(&mut chunk.uncommitted), self.lanes.len() > 1);
+        let Some((batches, mut covered)) = self.lane(partition).accept(chunk) else { return };
+        let mut newest_ms = i64::MIN;
+        let place = |batch: Batch| {
+            let earlier_ms = newest_ms;
+            newest_ms = newest_ms.max(context.credible(batch.header.max_timestamp));
+            Placed { uncommitted: uncommitted.get(&batch.header.base_offset.0).copied(), earlier_ms, batch }
+        };
+        let mut batches: Vec<Placed> = batches.into_iter().map(place).collect();
+        if self.direction == Direction::NewestFirst {
+            batches.reverse();
+            // Nothing shows whether the oldest batch is late. The next window starts with it.
+            if is_merged && batches.len() > 1 && covered.start > self.lanes[&partition].unread.start {
+                covered.start =
+                    batches.pop().map_or(covered.start, |oldest| oldest.batch.header.next_offset().0);
+            }
         }
+        self.take_batches(partition, &batches, covered, context);
     }
 
     fn take_batches(
         &mut self,
         partition: i32,
-        batches: &[Batch],
+        batches: &[Placed],
         covered: Range<i64>,
         context: &mut Context,
     ) {
@@ -182,23 +231,27 @@ impl<T> Scan<T> {
         self.has_progress = true;
     }
 
-    fn take_batch(&mut self, partition: i32, batch: &Batch, context: &mut Context) {
+    fn take_batch(&mut self, partition: i32, placed: &Placed, context: &mut Context) {
+        let Placed { batch, uncommitted, .. } = placed;
         self.read_bytes += batch.size_bytes() as u64;
         let offsets = batch.header.base_offset.0..batch.header.next_offset().0;
-        let (matches, last_timestamp) = self.search(partition, batch, context).unwrap_or_else(|why| {
+        let (matches, last_timestamp) = self.search(partition, placed, context).unwrap_or_else(|why| {
             let (first, last) = (offsets.start, offsets.end - 1);
             self.skipped_batches.push(format!("offsets {first} to {last} of partition {partition}: {why}"));
             Default::default()
         });
-        for record in matches {
+        for (record, time_ms) in matches {
             let (offset, timestamp) = (record.offset.0, record.timestamp);
-            let rank = self.lane(partition).advance_rank(timestamp);
+            let rank = self.lane(partition).advance_rank(time_ms);
             if !self.has_room_for(rank) {
                 return self.lane(partition).resume_at(offset);
             }
             let summary = (self.summarize)(&record, &mut *context.schemas);
             let index = self.rows.partition_point(|row| row.rank <= rank);
-            self.rows.insert(index, Row { partition, offset, timestamp, summary, rank });
+            self.rows.insert(
+                index,
+                Row { partition, offset, timestamp, uncommitted: *uncommitted, summary, rank },
+            );
             if self.rows.len() > self.limits.rows {
                 let displaced = self.rows.remove(self.limits.rows);
                 self.lane(displaced.partition).resume_at(displaced.offset);
@@ -210,17 +263,19 @@ impl<T> Scan<T> {
         }
     }
 
-    /// The first unread matches of a batch, at most one more than a page holds, and the timestamp of its last unread
+    /// The first unread matches of a batch, at most one more than a page holds, and the time of its last unread
     /// message. Both refer to the reading order.
     fn search(
         &mut self,
         partition: i32,
-        batch: &Batch,
+        placed: &Placed,
         context: &mut Context,
-    ) -> Result<(VecDeque<Record>, Option<i64>), String> {
-        let (unread, deadline) = (&self.lanes[&partition].unread, (context.elapsed)() + BATCH_TIME_MAX);
+    ) -> Result<(Matches, Option<i64>), String> {
+        let (Lane { unread, peak, .. }, deadline) =
+            (&self.lanes[&partition], (context.elapsed)() + BATCH_TIME_MAX);
+        let mut newest_ms = placed.earlier_ms;
         let (mut matches, mut last_timestamp) = (VecDeque::new(), None);
-        for record in super::records(batch).map_err(|error| error.to_string())? {
+        for record in super::records(&placed.batch).map_err(|error| error.to_string())? {
             let record = record.map_err(|error| error.to_string())?;
             if !unread.contains(&record.offset.0) {
                 continue;
@@ -228,14 +283,21 @@ impl<T> Scan<T> {
             if (context.elapsed)() > deadline {
                 return Err("the batch takes too long to search".to_owned());
             }
+            let peak_ms =
+                peak.filter(|(offset, _)| *offset <= record.offset.0).map_or(i64::MIN, |(_, ms)| ms);
+            newest_ms = newest_ms.max(context.credible(record.timestamp)).max(context.credible(peak_ms));
+            let time_ms = match self.direction {
+                Direction::OldestFirst => context.credible(record.timestamp),
+                Direction::NewestFirst => newest_ms.max(record.timestamp),
+            };
             if self.direction == Direction::OldestFirst || last_timestamp.is_none() {
-                last_timestamp = Some(record.timestamp);
+                last_timestamp = Some(time_ms);
             }
             if self.filter.matches(&record, &mut *context.schemas, &mut self.decode_problem) {
                 match self.direction {
                     Direction::OldestFirst if matches.len() > self.limits.rows => break,
-                    Direction::OldestFirst => matches.push_back(record),
-                    Direction::NewestFirst => matches.push_front(record),
+                    Direction::OldestFirst => matches.push_back((record, time_ms)),
+                    Direction::NewestFirst => matches.push_front((record, time_ms)),
                 }
                 matches.truncate(self.limits.rows + 1);
             }

@@ -1,6 +1,6 @@
 //! Requests offsets and batches of one topic from all its leaders in parallel. Each partition has its own result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin::client::told;
@@ -35,10 +35,47 @@ pub(super) struct Window {
 }
 
 /// The data batches of a window.
+#[derive(Default)]
 pub(super) struct Chunk {
     pub(super) batches: Vec<Batch>,
     /// The chunk contains all messages from the window's offset up to this one. None if no batch fitted.
     pub(super) end: Option<i64>,
+    /// By the base offset of the batch.
+    pub(super) uncommitted: BTreeMap<i64, Uncommitted>,
+}
+
+/// Why consumers with `read_committed` do not receive a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Uncommitted {
+    Aborted,
+    /// Its transaction or an earlier one is open. Brokers report the outcome only after all of them have ended.
+    Open,
+}
+
+/// Messages of one batch.
+pub(crate) struct Selected {
+    /// Never empty.
+    pub(crate) records: Vec<Record>,
+    pub(crate) uncommitted: Option<Uncommitted>,
+}
+
+impl Chunk {
+    fn transactional_offsets(&self) -> impl Iterator<Item = i64> {
+        let transactional = self.batches.iter().filter(|batch| batch.header.is_transactional());
+        transactional.map(|batch| batch.header.base_offset.0)
+    }
+
+    /// Marks the batches that `committed`, which is the same window with `read_committed`, lacks.
+    fn compared_with(self, committed: &Chunk) -> Chunk {
+        let kept: BTreeSet<i64> = committed.transactional_offsets().collect();
+        let state = |offset| match committed.end.is_some_and(|end| offset < end) {
+            true => (offset, Uncommitted::Aborted),
+            false => (offset, Uncommitted::Open),
+        };
+        let uncommitted =
+            self.transactional_offsets().filter(|offset| !kept.contains(offset)).map(state).collect();
+        Chunk { uncommitted, ..self }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -55,22 +92,57 @@ impl<'a> Source<'a> {
 
     /// The offsets at a time, or at `EARLIEST` or `LATEST`. An offset is -1 if all messages are older.
     pub(crate) async fn offsets(self, partitions: &[i32], timestamp: i64) -> ByPartition<i64> {
+        let found = self.offsets_with_times(partitions, timestamp).await;
+        found.into_iter().map(|(partition, found)| (partition, found.map(|(offset, _)| offset))).collect()
+    }
+
+    /// Like `offsets`, with the timestamp of the message at each offset.
+    pub(super) async fn offsets_with_times(
+        self,
+        partitions: &[i32],
+        timestamp: i64,
+    ) -> ByPartition<(i64, i64)> {
         self.ask_leaders(partitions, |leader, partitions| self.offsets_from(leader, partitions, timestamp))
             .await
     }
 
     pub(super) async fn fetch(self, windows: &BTreeMap<i32, Window>) -> ByPartition<Chunk> {
+        let mut chunks = Box::pin(self.fetch_once(windows)).await;
+        if self.read_committed {
+            return chunks;
+        }
+        // Brokers name aborted transactions only to a fetch with `read_committed`.
+        let mut unclear = windows.clone();
+        unclear.retain(|partition, _| {
+            chunks[partition].as_ref().is_ok_and(|chunk| chunk.transactional_offsets().next().is_some())
+        });
+        for (partition, committed) in
+            Box::pin(Source { read_committed: true, ..self }.fetch_once(&unclear)).await
+        {
+            if let Some(Ok(chunk)) = chunks.remove(&partition) {
+                chunks.insert(partition, committed.map(|committed| chunk.compared_with(&committed)));
+            }
+        }
+        chunks
+    }
+
+    async fn fetch_once(self, windows: &BTreeMap<i32, Window>) -> ByPartition<Chunk> {
         let partitions: Vec<i32> = windows.keys().copied().collect();
         self.ask_leaders(&partitions, |leader, partitions| self.fetch_from(leader, partitions, windows)).await
     }
 
     /// The message at the first of these sorted offsets, and the others that are in the same batch. The caller must
     /// hold a reader's permit.
-    pub(crate) async fn records(self, partition: i32, offsets: &[i64]) -> Result<Vec<Record>, Problem> {
+    pub(crate) async fn records(self, partition: i32, offsets: &[i64]) -> Result<Selected, Problem> {
         let (first, offsets) = (offsets[0], offsets.to_vec());
         // A leader returns the first batch even if it exceeds the limit.
         let windows = [(partition, Window { offset: first, bytes_max: 1 })].into();
         let chunk = self.fetch(&windows).await.remove(&partition).expect("each partition has a result")?;
+        let uncommitted = chunk
+            .batches
+            .first()
+            .and_then(|batch| chunk.uncommitted.get(&batch.header.base_offset.0))
+            .copied();
         let select = move || -> Result<Vec<Record>, BatchError> {
             let Some(batch) = chunk.batches.first() else { return Ok(Vec::new()) };
             let is_unwanted = |record: &Record| offsets.binary_search(&record.offset.0).is_err();
@@ -86,7 +158,7 @@ impl<'a> Source<'a> {
                 "Partition {partition} of {name} has no message at offset {first}."
             )));
         }
-        Ok(records)
+        Ok(Selected { records, uncommitted })
     }
 
     async fn ask_leaders<T, F>(self, partitions: &[i32], ask: impl Fn(i32, Vec<i32>) -> F) -> ByPartition<T>
@@ -121,7 +193,7 @@ impl<'a> Source<'a> {
         leader: i32,
         partitions: Vec<i32>,
         timestamp: i64,
-    ) -> Result<ByPartition<i64>, String> {
+    ) -> Result<ByPartition<(i64, i64)>, String> {
         let partition =
             |partition_index| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
         let partitions = partitions.into_iter().map(partition).collect();
@@ -134,7 +206,12 @@ impl<'a> Source<'a> {
         let response = self.visit.client().call_broker(leader, &request).await?;
         let found = response.topics.into_iter().flat_map(|topic| topic.partitions);
         Ok(found
-            .map(|p| (p.partition_index, told("cannot list offsets", p.error_code, None).map(|()| p.offset)))
+            .map(|p| {
+                (
+                    p.partition_index,
+                    told("cannot list offsets", p.error_code, None).map(|()| (p.offset, p.timestamp)),
+                )
+            })
             .collect())
     }
 
@@ -212,7 +289,7 @@ impl<'a> Source<'a> {
         }
         if !suspects.is_empty() {
             let local_starts = self.offsets_from(leader, suspects.clone(), EARLIEST_LOCAL).await?;
-            let start = |index: i32| local_starts.get(&index).and_then(|start| start.clone().ok());
+            let start = |index: i32| local_starts.get(&index).and_then(|start| Some(start.as_ref().ok()?.0));
             // After an error, the next fetch shows whether this broker is still the leader.
             suspects.retain(|index| is_below(*index, start(*index).unwrap_or(i64::MAX)));
         }
@@ -227,14 +304,14 @@ impl<'a> Source<'a> {
         told("cannot read messages", data.error_code, None)?;
         if is_response_empty {
             // The size limits did not apply, so the rest of the log has no batches.
-            return Ok(Chunk { batches: Vec::new(), end: Some(self.readable_end(&data)) });
+            return Ok(Chunk { end: Some(self.readable_end(&data)), ..Chunk::default() });
         }
         let aborted =
             data.aborted_transactions.iter().flatten().map(|a| (a.producer_id, a.first_offset)).collect();
         let fetched = Fetched { records: data.records.unwrap_or_default(), aborted, ..Fetched::default() };
         let (batches, end) =
             data_batches(&fetched, self.read_committed).map_err(|error| error.to_string())?;
-        Ok(Chunk { batches, end })
+        Ok(Chunk { batches, end, ..Chunk::default() })
     }
 }
 

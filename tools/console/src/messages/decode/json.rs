@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use serde::de::IgnoredAny;
+
 /// The deepest nesting that is accepted.
 const DEPTH_MAX: usize = 128;
 
@@ -36,6 +38,29 @@ impl<'a> Token<'a> {
             Some(inner) => inner.into(),
             None => self.text.into(),
         }
+    }
+
+    /// The text without the escapes that JSON does not require, such as `\u00fc` and `\/`. It may be truncated.
+    pub(crate) fn readable(self) -> Cow<'a, str> {
+        if !self.text.contains('\\') {
+            return self.text.into();
+        }
+        let (mut readable, mut rest) = (String::new(), self.text);
+        while let Some(at) = rest.find('\\') {
+            readable.push_str(&rest[..at]);
+            rest = &rest[at..];
+            let optional = if rest.starts_with("\\/") { Some(('/', 2)) } else { unicode_escape(rest) };
+            let optional = optional.filter(|(c, _)| !c.is_control() && !matches!(c, '"' | '\\'));
+            let (character, length) = optional.unwrap_or(('\\', 1));
+            readable.push(character);
+            rest = &rest[length..];
+            // An escaped backslash does not start another escape.
+            if let Some(after) = rest.strip_prefix('\\').filter(|_| optional.is_none()) {
+                readable.push('\\');
+                rest = after;
+            }
+        }
+        (readable + rest).into()
     }
 }
 
@@ -79,39 +104,42 @@ fn string_length(text: &str) -> usize {
 
 /// Whether the text is one JSON object or array.
 pub(crate) fn is_document(text: &str) -> bool {
-    let mut open: Vec<&str> = Vec::new();
-    let mut previous = None;
-    for token in tokens(text) {
-        let in_object = open.last() == Some(&"{");
-        let starts_item = matches!(previous, Some(Kind::Open | Kind::Comma));
-        let starts_value = previous == Some(Kind::Colon) || starts_item && !in_object;
-        let follows_value = matches!(previous, Some(Kind::Close | Kind::String | Kind::Literal));
-        let is_valid = match token.kind {
-            Kind::Open => {
-                open.push(token.text);
-                (starts_value || previous.is_none()) && open.len() <= DEPTH_MAX
-            }
-            Kind::Close => {
-                let is_pair = open.pop().is_some() && in_object == (token.text == "}");
-                is_pair && (follows_value || previous == Some(Kind::Open))
-            }
-            Kind::Comma => follows_value && !open.is_empty(),
-            Kind::Colon => previous == Some(Kind::Name),
-            Kind::Name => in_object && starts_item,
-            Kind::String => starts_value,
-            Kind::Literal => starts_value && is_literal(token.text),
-        };
-        if !is_valid {
-            return false;
-        }
-        previous = Some(token.kind);
-    }
-    previous.is_some() && open.is_empty()
+    check_document(text).is_ok()
 }
 
-fn is_literal(text: &str) -> bool {
-    let has_digit = text.trim_start_matches('-').starts_with(|c: char| c.is_ascii_digit());
-    matches!(text, "true" | "false" | "null") || has_digit && text.parse::<f64>().is_ok()
+/// Validates an object or array by RFC 8259.
+pub(crate) fn check_document(text: &str) -> Result<(), Cow<'static, str>> {
+    if !text.trim_ascii_start().starts_with(['{', '[']) {
+        return Err("it does not start with a bracket".into());
+    }
+    let mut depth = 0usize;
+    for token in tokens(text) {
+        depth = (depth + usize::from(token.kind == Kind::Open))
+            .saturating_sub(usize::from(token.kind == Kind::Close));
+        if depth > DEPTH_MAX {
+            return Err("it is nested too deeply".into());
+        }
+    }
+    // This checks the syntax without converting numbers or building a tree.
+    serde_json::from_str::<IgnoredAny>(text).map(drop).map_err(|error| error.to_string().into())
+}
+
+/// Whether the text is any JSON value.
+pub(crate) fn is_value(text: &str) -> bool {
+    serde_json::from_str::<IgnoredAny>(text).is_ok()
+}
+
+/// Whether two texts differ only in white space and escapes.
+pub(crate) fn is_same(one: &str, other: &str) -> bool {
+    let plain = |text| tokens(text).map(|token| (token.kind, token.unquoted()));
+    plain(one).eq(plain(other))
+}
+
+/// The character of the `\u` escape or surrogate pair at the start of `text`, and the length of its escapes.
+fn unicode_escape(text: &str) -> Option<(char, usize)> {
+    let unit = |at: usize| u16::from_str_radix(text.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
+    let character = char::decode_utf16([unit(0)?].into_iter().chain(unit(6))).next()?.ok()?;
+    Some((character, 6 * character.len_utf16()))
 }
 
 /// The values of some members of an object: strings without their quotes, others as compact JSON. Empty if absent.
@@ -164,6 +192,16 @@ mod tests {
     }
 
     #[test]
+    fn optional_escapes_are_shown_as_characters() {
+        let readable = |text| Token { kind: Kind::String, text }.readable();
+        assert_eq!(readable(r#""M\u00fcller\/\ud83d\ude00\u5c71""#), "\"Müller/😀山\"");
+        for kept in [r#""\\u00fc \" \n \u0022 \u0000 \ud83d""#, r#""\u00f"#, r#""\é\"#] {
+            assert_eq!(readable(kept), kept);
+        }
+        assert!(is_document("[1e999, -0.0, 123456789012345678901234567890]"));
+    }
+
+    #[test]
     fn only_members_of_the_outermost_object_are_found() {
         let found = members(r#"{"a":"x", "b":{"a":[1], "c":2}}"#, ["a", "b", "c"]);
         assert_eq!(found, ["x", r#"{"a":[1],"c":2}"#, ""]);
@@ -186,6 +224,15 @@ mod tests {
             "{\"a\"}",
             "[\"a\":1]",
             "[\"é",
+            r#"{"path":"C:\data"}"#,
+            r#"["\u12"]"#,
+            "[01234]",
+            "[1.]",
+            "[-]",
+            "[1e]",
+            "[\"two\nlines\"]",
+            "[\"a\tb\"]",
+            "[\u{c}1]",
         ];
         for text in malformed.into_iter().chain([deep.as_str()]) {
             assert!(!is_document(text), "{text:.20}");

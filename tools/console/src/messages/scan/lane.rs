@@ -19,6 +19,8 @@ pub(super) struct Lane {
     pub(super) unread: Range<i64>,
     /// The highest rank so far. Unread messages get at least this rank, which keeps a partition in offset order.
     pub(super) rank: i64,
+    /// The offset and the time of the message with the highest timestamp.
+    pub(super) peak: Option<(i64, i64)>,
     /// The number of offsets in the next backward window.
     span: i64,
     fetch_bytes: i32,
@@ -26,7 +28,7 @@ pub(super) struct Lane {
 
 impl Lane {
     pub(super) fn new(direction: Direction, unread: Range<i64>, span: i64) -> Lane {
-        Lane { direction, unread, rank: i64::MIN, span, fetch_bytes: FETCH_BYTES_MIN }
+        Lane { direction, unread, rank: i64::MIN, peak: None, span, fetch_bytes: FETCH_BYTES_MIN }
     }
 
     pub(super) fn position(&self) -> i64 {
@@ -44,7 +46,7 @@ impl Lane {
         Window { offset, bytes_max: self.fetch_bytes }
     }
 
-    /// Takes the response to `window`. Returns its batches in reading order and the offsets that they cover, or None
+    /// Takes the response to `window`. Returns its batches in offset order and the offsets that they cover, or None
     /// if the lane must fetch again.
     pub(super) fn accept(&mut self, chunk: Chunk) -> Option<(Vec<Batch>, Range<i64>)> {
         let start = self.window().offset;
@@ -62,7 +64,6 @@ impl Lane {
         let used_bytes = batches.iter().map(Batch::size_bytes).sum::<usize>() as f64;
         let growth = (f64::from(self.fetch_bytes) * 0.75 / used_bytes).min(SPAN_GROWTH_MAX);
         self.span = ((span as f64 * growth) as i64).max(1);
-        batches.reverse();
         Some((batches, start..end))
     }
 

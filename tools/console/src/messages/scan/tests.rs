@@ -8,6 +8,8 @@ use super::*;
 
 const PAGE: Limits = Limits { rows: 7, bytes: u64::MAX };
 
+const NOW_MS: i64 = 1_000_000;
+
 type Log = Vec<Batch>;
 
 /// A log of (offset, timestamp) pairs. Messages whose offset is a multiple of 3 have the key "third".
@@ -33,7 +35,7 @@ fn fetch(log: &Log, window: Window, is_first: bool) -> Chunk {
             batches.push(batch.clone());
         }
     }
-    Chunk { end: batches.last().map(|batch| batch.header.next_offset().0), batches }
+    Chunk { end: batches.last().map(|batch| batch.header.next_offset().0), batches, ..Chunk::default() }
 }
 
 fn start(logs: &[Log], direction: Direction, key: &str, limits: Limits) -> Scan<()> {
@@ -46,8 +48,11 @@ fn start(logs: &[Log], direction: Direction, key: &str, limits: Limits) -> Scan<
 
 /// Returns the number of rounds.
 fn run(scan: &mut Scan<()>, logs: &[Log], elapsed: Duration) -> usize {
-    let mut context =
-        Context { schemas: Box::new(|_| Err(String::new())), elapsed: Box::new(move || elapsed) };
+    let mut context = Context {
+        schemas: Box::new(|_| Err(String::new())),
+        elapsed: Box::new(move || elapsed),
+        now_ms: NOW_MS,
+    };
     for round in 0..1000 {
         let windows = scan.windows(&context);
         if windows.is_empty() {
@@ -117,6 +122,47 @@ fn partitions_are_merged_by_timestamp() {
         assert!(all_pages(&logs, OldestFirst, key, Duration::ZERO).is_sorted_by_key(|row| row.timestamp));
         assert!(all_pages(&logs, NewestFirst, key, Duration::ZERO).is_sorted_by_key(|row| -row.timestamp));
     }
+}
+
+/// How many rows of the first page come from partition 0, which has these timestamps. Those of partition 1 are 500.
+fn rows_of_first_partition(
+    timestamps: &[i64],
+    per_batch: usize,
+    direction: Direction,
+    knows_peak: bool,
+) -> usize {
+    let messages = || (0..).zip(timestamps.iter().copied());
+    let logs = [log(messages(), per_batch, 1), log((0..30).map(|offset| (offset, 500)), 3, 1)];
+    let mut scan = start(&logs, direction, "", PAGE);
+    if let Some((offset, timestamp)) =
+        messages().max_by_key(|(_, timestamp)| *timestamp).filter(|_| knows_peak)
+    {
+        scan.set_peak(0, offset, timestamp);
+    }
+    run(&mut scan, &logs, Duration::ZERO);
+    scan.rows.iter().filter(|row| row.partition == 0).count()
+}
+
+#[test]
+fn a_late_message_does_not_hide_the_newer_ones_before_it() {
+    for (late_at, per_batch) in (20..30).flat_map(|at| [(at, 1), (at, 4)]) {
+        let mut timestamps = [900; 30];
+        timestamps[late_at] = -1;
+        assert_eq!(
+            rows_of_first_partition(&timestamps, per_batch, NewestFirst, false),
+            7,
+            "{late_at} {per_batch}"
+        );
+    }
+    let replayed = [&[900; 10][..], &[1; 40]].concat();
+    assert_eq!(rows_of_first_partition(&replayed, 10, NewestFirst, true), 7);
+}
+
+#[test]
+fn a_message_from_the_future_does_not_move_the_others_of_its_partition() {
+    let timestamps = [&[i64::MAX][..], &[1; 20]].concat();
+    assert_eq!(rows_of_first_partition(&timestamps, 30, NewestFirst, true), 0);
+    assert_eq!(rows_of_first_partition(&timestamps, 30, OldestFirst, false), 7);
 }
 
 #[test]

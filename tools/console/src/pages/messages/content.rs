@@ -2,6 +2,7 @@
 
 use crate::messages::decode::json::{self, Kind, Token};
 use crate::messages::decode::{Decoded, Format, hex};
+use crate::messages::source::Uncommitted;
 use crate::prelude::*;
 
 pub(super) fn description(decoded: &Decoded<'_>) -> String {
@@ -63,7 +64,15 @@ fn highlighted(token: Token<'_>) -> Markup {
         Kind::Literal => "literal",
         _ => return html! { (token.text) },
     };
-    html! { span class=(class) { (widgets::text(token.text)) } }
+    html! { span class=(class) { (widgets::text(&token.readable())) } }
+}
+
+/// Marks a message that consumers with `read_committed` do not receive.
+pub(super) fn uncommitted(state: Uncommitted) -> Markup {
+    match state {
+        Uncommitted::Aborted => widgets::badge(Tone::Bad, "aborted"),
+        Uncommitted::Open => widgets::badge(Tone::Warning, "open transaction"),
+    }
 }
 
 pub(super) fn time(visit: &Visit, timestamp: i64) -> Markup {

@@ -3,33 +3,43 @@
 use std::collections::BTreeMap;
 
 use crate::html::form::Field;
-use crate::messages::copy::{Copier, Headers, Selection, origins};
+use crate::messages::copy::{Copier, Headers, Selection, Survey, survey};
+use crate::messages::fit;
 use crate::messages::source::Source;
 use crate::pages::topics::sub_page;
 use crate::prelude::*;
 use crate::topic::Topic;
 
 const SELECTED_MAX: usize = 500;
+const CONSENT: &str = "Also copy uncommitted messages";
 
 pub(super) async fn page(visit: Visit) -> Outcome {
     let topic = Topic::of_page(&visit).await?;
     let (source, mut selection) = (Source::uncommitted(&visit, &topic), selection(&visit)?);
     let mut page = sub_page(&visit, &topic, "Copy messages");
-    if visit.is_post() && !visit.param("to").is_empty() {
-        match copy(source, &mut selection).await {
-            Err(problem) => page = page.problem(Some(problem)),
+    let survey = Box::pin(survey(source, selection.clone())).await.unwrap_or_else(|problem| {
+        visit.missing("The selected messages", problem.text);
+        Survey::default()
+    });
+    let is_submitted = visit.is_post() && !visit.param("to").is_empty();
+    let warnings = if is_submitted { Box::pin(warnings(&visit, &survey)).await } else { Vec::new() };
+    let mut has_failed = false;
+    if is_submitted && warnings.is_empty() {
+        match copy(source, &survey, &mut selection).await {
+            Err(problem) => (page, has_failed) = (page.problem(Some(problem)), true),
             done => return done,
         }
     }
-    let origins = origins(source, selection.clone()).await.unwrap_or_else(|problem| {
-        visit.missing("The selected messages", problem.text);
-        BTreeMap::new()
-    });
+    // The survey does not read the originals that dead letters point to.
+    let consent = html! {
+        @if survey.uncommitted > 0 || has_failed { (Field::new(&visit, "uncommitted", CONSENT).checkbox()) }
+    };
     let card = |title: &str, to: &str, fields: Markup| {
         let fields = html! {
             h2 { (title) }
             (form::hidden("to", to))
             @for (partition, offset) in &selection { (form::hidden("message", format!("{partition}-{offset}"))) }
+            (consent)
             (fields)
         };
         html! { div.card { (form::post(topic.url(&visit).segment("copy"), fields)) } }
@@ -39,14 +49,21 @@ pub(super) async fn page(visit: Visit) -> Outcome {
             strong { (format::counted(selection.len(), "message")) " selected. " }
             "The copies have the same keys and values, and the current time. The originals stay in this topic."
         }
+        @if survey.uncommitted > 0 {
+            p.note.warning {
+                "The selection has " (format::counted(survey.uncommitted, "message")) " of aborted or open transactions. "
+                "Copies are committed, so all consumers of the target will process them."
+            }
+        }
+        (form::warnings("Nothing has been copied yet.", &warnings))
         div.grid {
-            @if !origins.is_empty() {
-                (card("Back to the source", "source", source_fields(&visit, &origins)))
+            @if !survey.origins.is_empty() {
+                (card("Back to the source", "source", source_fields(&visit, &survey.origins)))
             }
             (card("To a topic", "topic", html! {
                 (Field::new(&visit, "target", "Target topic").hint("The key selects the partition.").required().text())
                 (headers_field(&visit, "all"))
-                (form::submit("Copy"))
+                div.row { (form::submit("Copy")) @if !warnings.is_empty() { (form::anyway("Copy anyway")) } }
             }))
         }
     })
@@ -81,15 +98,39 @@ fn selection(visit: &Visit) -> Result<Selection, Problem> {
     selection.ok_or_else(|| Problem::invalid(format!("Select 1 to {SELECTED_MAX} messages.")))
 }
 
-async fn copy(source: Source<'_>, selection: &mut Selection) -> Outcome {
+/// None sends dead letters back to their source.
+fn target(visit: &Visit) -> Option<&str> {
+    (visit.param("to") != "source").then(|| visit.param("target").trim())
+}
+
+/// Compares examples of the selection with the messages of the target.
+async fn warnings(visit: &Visit, survey: &Survey) -> Vec<String> {
+    let mut warnings = Vec::new();
+    // The copy itself reports a target that does not exist.
+    if let Some(name) = target(visit).filter(|_| !visit.is_confirmed())
+        && let Ok(topic) = Topic::load(visit, name).await
+    {
+        for message in survey.examples.values() {
+            warnings.extend(fit::warnings(visit, &topic, message, None).await);
+        }
+    }
+    warnings
+}
+
+async fn copy(source: Source<'_>, survey: &Survey, selection: &mut Selection) -> Outcome {
     let (visit, count) = (source.visit, selection.len());
-    let target = (visit.param("to") != "source").then(|| visit.param("target").trim());
+    let (target, allows_uncommitted) = (target(visit), !visit.param("uncommitted").is_empty());
+    if survey.uncommitted > 0 && !allows_uncommitted {
+        return Err(Problem::invalid(format!("Nothing was copied. Select \"{CONSENT}\" to continue.")));
+    }
     let headers = match visit.param("headers") {
         "none" => Headers::None,
         "original" => Headers::WithoutDeadLetter,
         _ => Headers::All,
     };
-    if let Err(mut problem) = Box::pin(Copier::new(source, target, headers).run(selection)).await {
+    if let Err(mut problem) =
+        Box::pin(Copier::new(source, target, headers, allows_uncommitted).run(selection)).await
+    {
         let copied = count - selection.len();
         problem.text = format!("Copied {copied} of {count}; the rest is still selected. {}", problem.text);
         return Err(problem);

@@ -6,7 +6,7 @@ use super::{STYLE, content};
 use crate::messages::dead_letter::Origin;
 use crate::messages::decode::{Decoded, Format, Schemas, big_endian};
 use crate::messages::filter::format_bytes;
-use crate::messages::source::Source;
+use crate::messages::source::{Selected, Source, Uncommitted};
 use crate::messages::{HEADERS_MAX, registry};
 use crate::pages::topics::sub_page;
 use crate::prelude::*;
@@ -24,6 +24,7 @@ struct Detail {
     topic: Topic,
     partition: i32,
     record: Record,
+    uncommitted: Option<Uncommitted>,
 }
 
 pub(super) async fn show(visit: Visit) -> Outcome {
@@ -52,8 +53,9 @@ impl Detail {
         let topic = Topic::of_page(visit).await?;
         let partition = topic.parse_partition(visit.param("partition"))?;
         let offset = visit.parsed("offset")?.unwrap_or(-1);
-        let record = Source::uncommitted(visit, &topic).records(partition, &[offset]).await?.remove(0);
-        Ok(Detail { visit: visit.clone(), topic, partition, record })
+        let Selected { mut records, uncommitted } =
+            Source::uncommitted(visit, &topic).records(partition, &[offset]).await?;
+        Ok(Detail { visit: visit.clone(), topic, partition, record: records.remove(0), uncommitted })
     }
 
     fn url(&self) -> Url {
@@ -61,7 +63,7 @@ impl Detail {
     }
 
     fn page(&self, schemas: &mut Schemas) -> Outcome {
-        let Detail { visit, topic, partition, record } = self;
+        let Detail { visit, topic, partition, record, uncommitted } = self;
         let (offset, in_partition) = (record.offset.0, topic.url(visit).with("partition", partition));
         let actions = html! {
             @if let Some(key) = record.key.as_ref().filter(|key| key.len() <= LINKED_KEY_BYTES_MAX) {
@@ -84,6 +86,9 @@ impl Detail {
         let page =
             VIEWS.iter().fold(page, |page, (view, label, _)| page.tab(label, self.url().with("view", view)));
         page.actions(actions).body(html! {
+            @if let Some(state) = *uncommitted {
+                p { (content::uncommitted(state)) " " (explanation(state)) }
+            }
             (widgets::facts(facts))
             (self.part("Key", record.key.as_deref(), schemas))
             (self.part("Value", record.value.as_deref(), schemas))
@@ -148,6 +153,16 @@ impl Detail {
             .empty("This message has no headers.")
             .render()
     }
+}
+
+fn explanation(state: Uncommitted) -> Markup {
+    widgets::sentence(match state {
+        Uncommitted::Aborted => "Consumers with `read_committed` never receive this message.",
+        Uncommitted::Open => {
+            "Its transaction or an earlier one is open, so it may end as aborted. Consumers with `read_committed` have \
+             not received this message."
+        }
+    })
 }
 
 fn origin_link(visit: &Visit, origin: &Origin) -> Markup {

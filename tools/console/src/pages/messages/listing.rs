@@ -3,10 +3,12 @@
 //! GET returns the page with the first step. The script then requests further steps with POST, because the cursor of a
 //! topic with many partitions is too long for a URL.
 
+use admin::offsets::LATEST;
 use protocol::access::Operation;
 
 use super::progress::Progress;
 use super::{SCRIPT, STYLE, search_form, start};
+use crate::cells::some_of;
 use crate::messages::read::{self, Query, Start};
 use crate::messages::scan::{Row, Summarize};
 use crate::messages::source::Source;
@@ -49,6 +51,9 @@ impl Listing<'_> {
             return visit.redirect(self.url_from(time_ms));
         }
         let source = Source { visit, topic, read_committed: visit.param("uncommitted").is_empty() };
+        if let Some(time_ms) = pasted_timestamp(source, &query).await {
+            return visit.redirect(self.url_from(time_ms));
+        }
         let step = read::step(source, &query, self.cells).await?;
         let progress = Progress::after(visit, self.search_url(), &query, &step);
         let rows = html! { tbody id="rows" { @for row in &step.scan.rows { (self.row(row)) } } };
@@ -82,7 +87,11 @@ impl Listing<'_> {
             }
             @if query.partitions.len() < count && visit.param("partition").trim().is_empty() {
                 p.note.neutral {
-                    "Only partition " (query.partitions[0]) " is read, to which Kafka's Java client sends this key. "
+                    @match &query.partitions[..] {
+                        [only] => { "Only partition " (only) " is read, " }
+                        several => { "Only partitions " (some_of(several)) " are read, " }
+                    }
+                    "to which Kafka's Java client sends this key. "
                     "If the producer uses another partitioner, as librdkafka does, or partitions were added, "
                     a href=(self.search_url().with("partition", "all")) { "search all " (count) " partitions" } "."
                 }
@@ -139,9 +148,22 @@ impl Listing<'_> {
                     td.num.partition { (partition) }
                     td.num.offset { (offset) }
                 }
-                td.time { a href=(url) { (super::content::time(self.visit, timestamp)) } }
+                td.time {
+                    a href=(url) { (super::content::time(self.visit, timestamp)) }
+                    @if let Some(state) = row.uncommitted { div { (super::content::uncommitted(state)) } }
+                }
                 (row.summary)
             }
         }
     }
+}
+
+/// The number in the field "From", if it is a time in milliseconds that no partition has reached as an offset.
+async fn pasted_timestamp(source: Source<'_>, query: &Query) -> Option<i64> {
+    let Start::Offset(number @ start::TIMESTAMP_MS_MIN..) = query.start else { return None };
+    if !query.cursor.0.is_empty() || jiff::Timestamp::from_millisecond(number).is_err() {
+        return None;
+    }
+    let ends = Source { read_committed: false, ..source }.offsets(&query.partitions, LATEST).await;
+    ends.into_values().flatten().max().filter(|end| *end < number).map(|_| number)
 }

@@ -1,5 +1,7 @@
 //! The search form, and the query that its fields describe.
 
+use std::collections::BTreeSet;
+
 use admin::producer::partition_for_key;
 
 use super::progress::Totals;
@@ -28,7 +30,7 @@ pub(super) fn fields(visit: &Visit) -> Markup {
     html! {
         div.row {
             (field("text", "Text").hint("In key, value or headers").text())
-            (field("key", "Key").hint("Exact text, or `hex:00ff`").text())
+            (field("key", "Key").hint("The whole key, or `hex:00ff`").text())
             (from_field(visit))
             (field("partition", "Partition").hint("A number, or `all`").text())
             (buttons())
@@ -68,7 +70,11 @@ pub(super) fn query(visit: &Visit, topic: &Topic) -> Result<Query, String> {
     let filter =
         Filter::parse(visit.param("text"), visit.param("key"), visit.param("header"), visit.param("path"))?;
     let partitions = match (visit.param("partition").trim(), &filter.key) {
-        ("", Some(key)) => vec![partition_for_key(key, topic.partitions.len())],
+        ("", Some(key)) if !key.is_structured() => {
+            let partitions =
+                key.encodings.iter().map(|bytes| partition_for_key(bytes, topic.partitions.len()));
+            partitions.collect::<BTreeSet<i32>>().into_iter().collect()
+        }
         ("" | "all", _) => topic.indexes(),
         (index, _) => vec![topic.parse_partition(index)?],
     };

@@ -4,14 +4,18 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
+use crate::format;
 use crate::messages::read::Start;
 
+/// A smaller number is not read as a time in milliseconds. This one is in 1973.
+pub(super) const TIMESTAMP_MS_MIN: i64 = 100_000_000_000;
+
 pub(super) fn parse(text: &str, zone: &TimeZone, now_ms: i64) -> Result<Start, String> {
-    let text = text.trim();
-    let time_ms = match (text.to_lowercase().as_str(), text.parse::<i64>()) {
+    let text = admin::pasted::name(text);
+    let time_ms = match (text.to_lowercase().as_str(), whole_number(text)) {
         ("" | "newest" | "latest", _) => return Ok(Start::Newest),
         ("oldest" | "earliest", _) => return Ok(Start::Offset(0)),
-        (_, Ok(offset @ 0..)) => return Ok(Start::Offset(offset)),
+        (_, Some(offset)) => return Ok(Start::Offset(offset)),
         _ if text.starts_with('@') => admin::moment::time_ms(text)?,
         _ => match admin::moment::duration_ms(text) {
             Ok(ago_ms) => now_ms.saturating_sub(ago_ms.abs()),
@@ -22,10 +26,20 @@ pub(super) fn parse(text: &str, zone: &TimeZone, now_ms: i64) -> Result<Start, S
     Ok(Start::Time(time_ms.max(0)))
 }
 
-/// Parses a time with a UTC offset, or as the console shows it. The zone's abbreviation is optional.
+/// Parses digits, which may be in groups of three as pages show them.
+fn whole_number(text: &str) -> Option<i64> {
+    let number = text.replace(',', "").parse::<i64>().ok().filter(|number| *number >= 0)?;
+    (!text.contains(',') || format::count(number) == text).then_some(number)
+}
+
+/// Parses a timestamp, a time with a UTC offset, or a time as the console shows it. The zone's abbreviation is optional.
 pub(crate) fn parse_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
-    if let Ok(time) = text.parse() {
+    // Some zones have an offset such as +03 as their abbreviation.
+    if let Ok(time) = text.replace(" +", "+").replace(" -", "-").parse() {
         return Ok(time);
+    }
+    if let Some(ms) = whole_number(text.trim_start_matches('@')).filter(|ms| *ms >= TIMESTAMP_MS_MIN) {
+        return Timestamp::from_millisecond(ms).map_err(|_| format!("{text} is not a time in milliseconds."));
     }
     let (local, abbreviation) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
     let local: DateTime = local
@@ -84,14 +98,18 @@ mod tests {
             ("2026-10-25 02:30:00 CET", second),
             ("2026-10-25 01:30:00 UTC", second),
             ("2026-10-25T02:30:00+01:00", second),
+            ("2026-10-25 04:30:00 +03", second),
+            ("2026-10-24 22:30:00 -03", second),
             ("1h", first),
             ("1960-01-01", 0),
         ] {
             assert_eq!(parse(text, &zone, second), Ok(Start::Time(expected)), "{text}");
         }
+        assert_eq!(parse("1,200\u{a0}", &zone, 0), Ok(Start::Offset(1200)));
+        assert_eq!(parse_time("1792888200000", &zone).map(Timestamp::as_millisecond), Ok(first));
         assert_eq!(exact(first, &zone), "2026-10-25T02:30:00+02:00");
         assert_eq!([first, first - HOUR_MS].map(|ms| other_occurrence(ms, &zone)), [Some(second), None]);
-        for text in ["2026-03-29 02:30", "2026-10-25 02:30 EST", "-1", "soon", "é"] {
+        for text in ["2026-03-29 02:30", "2026-10-25 02:30 EST", "-1", "1,2", "soon", "é"] {
             assert!(parse(text, &zone, 0).is_err(), "{text}");
         }
     }

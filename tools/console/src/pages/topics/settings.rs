@@ -37,8 +37,8 @@ pub(super) async fn edit(visit: Visit) -> Outcome {
     let changes = vec![configs::alterable(name, if new_value.is_some() { SET } else { DELETE }, new_value)];
     let (entity, back) = (entity(&topic), topic.url(&visit).segment("settings"));
     let page = sub_page(&visit, &topic, name).crumb("Settings", back.clone());
-    if visit.is_post() && visit.param("confirmed").is_empty() {
-        let warnings = effects::of_change(visit.client(), &entity, &changes).await;
+    if visit.is_post() && !visit.is_confirmed() {
+        let warnings = Box::pin(effects::of_change(visit.client(), &entity, &changes)).await;
         if !warnings.is_empty() {
             return page.body(confirmation(&visit, &warnings));
         }
@@ -68,7 +68,7 @@ fn fields(visit: &Visit, setting: &Setting) -> Markup {
     }
 }
 
-/// Asks before a change that deletes messages.
+/// Asks before a change that deletes or may delete messages.
 fn confirmation(visit: &Visit, warnings: &[String]) -> Markup {
     let fields = html! {
         p { "Nothing has been changed yet." }
