@@ -70,6 +70,8 @@ test('a broker that hangs is named, and then its consequences with their remedie
   const text = await shows(page, '/', /Failing[^]*Brokers are offline\s+Since .*UTC[^]*Controller 3/);
   assert.match(text, /Partitions have no leader[^]*weir partition elect unclean[^]*Broker 3[^]*weir broker drain/);
   await assertAccessible(page, 'overview-problems');
+  await shows(page, '/', /broker 3 is down, so its samples are missing[^]*The part of broker 3 is missing/);
+  await shows(page, '/topics?q=wages', /without a leader are not counted[^]*wages\s+No leader\s+3\s+1\s+–/);
   const visible = await shows(restricted, '/', /orders: 1 of 3 partitions/);
   assert.doesNotMatch(visible, /wages|topic-0|group-0|\d more|Traffic/);
 

@@ -71,6 +71,17 @@ impl Balance {
         Ok(Proposal { changed, cost, before, after })
     }
 
+    /// A note if the loads and costs leave out partitions.
+    pub fn incomplete(&self) -> Option<String> {
+        let (count, all) = (self.loads.unmeasured, self.state.partitions.len());
+        (count > 0).then(|| {
+            format!(
+                "the load of {count} of {all} partitions is unknown, so sizes and traffic may be higher than shown; \
+                 `weir topic describe --unavailable` shows the partitions without a leader"
+            )
+        })
+    }
+
     /// The load of a broker before and after the moves.
     pub fn load(&self, proposal: &Proposal, broker: i32, measure: Measure) -> [u64; 2] {
         [&proposal.before, &proposal.after]

@@ -262,6 +262,11 @@ pub async fn brokers(client: &Client) -> Result<BTreeMap<i32, BrokerState>, Stri
     Ok(answer.brokers.iter().map(|b| (b.broker_id, state(b))).collect())
 }
 
+/// The registered brokers that are down or still starting. Metadata responses omit them.
+pub async fn fenced_brokers(client: &Client) -> Result<Vec<i32>, String> {
+    Ok(brokers(client).await?.into_iter().filter(|(_, broker)| broker.is_fenced).map(|(id, _)| id).collect())
+}
+
 /// All running reassignments in the cluster.
 pub async fn reassignments(
     client: &Client,

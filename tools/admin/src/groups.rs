@@ -116,6 +116,21 @@ impl Listing {
     }
 }
 
+/// Says that listings lack the groups whose coordinator is offline, which no broker reports. None also if the user may
+/// not describe the offsets topic.
+pub async fn offline_coordinators(client: &Client) -> Option<String> {
+    let name = protocol::InternalTopic::ConsumerOffsets.name();
+    let partitions = client.metadata(Some(&[name.to_owned()])).await.ok()?.topics.pop()?.partitions;
+    let offline = partitions.iter().filter(|p| p.leader_id < 0).count();
+    (offline > 0).then(|| {
+        format!(
+            "groups may be missing, because {offline} of {} partitions of {name} have no leader; `weir topic \
+             describe {name} --unavailable` shows them",
+            partitions.len()
+        )
+    })
+}
+
 /// The groups of every broker, by name.
 pub async fn listed(client: &Client, types: &[String], states: &[String]) -> Result<Vec<Listed>, String> {
     let texts = |all: &[String]| all.iter().map(|t| Str::from(t.as_str())).collect();

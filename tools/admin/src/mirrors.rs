@@ -64,9 +64,27 @@ pub struct Known {
     pub looks: BTreeMap<Str, Vec<MirrorLook>>,
     /// Errors of live brokers that did not respond. The partitions that they lead are missing from `copies`.
     pub silent: Vec<String>,
+    /// The topics with a partition that has no leader. Such partitions are missing from `copies` too.
+    pub leaderless: BTreeSet<Str>,
 }
 
 impl Known {
+    /// Says that the figures of mirrors may leave out partitions without a leader.
+    pub fn offline(&self) -> Option<String> {
+        let (first, count) = (self.leaderless.first()?, self.leaderless.len());
+        Some(format!(
+            "mirrored partitions may be missing, because {count} topic(s) have partitions without a leader, such as {first}"
+        ))
+    }
+
+    /// Whether `copies` lacks partitions of a mirror, as far as the other partitions reveal.
+    pub fn is_partial(&self, name: &str) -> bool {
+        let mut own = self.copies.iter().filter(|(_, copy)| *copy.mirror == *name).peekable();
+        !self.silent.is_empty()
+            || own.peek().is_none() && !self.leaderless.is_empty()
+            || own.any(|((topic, _), _)| self.leaderless.contains(topic))
+    }
+
     /// `settings` is the result of `settings_of`.
     pub fn summary(&self, name: &str, settings: &BTreeMap<String, Option<String>>) -> Summary {
         let copies: Vec<_> = self.copies.iter().filter(|(_, copy)| *copy.mirror == *name).collect();
@@ -132,10 +150,14 @@ pub async fn all_known(client: &Client, deadline: &Deadline) -> Result<Known, St
 }
 
 pub async fn known(client: &Client) -> Result<Known, String> {
-    client.metadata(None).await?; // Loads the leaders, for the offset requests that usually follow.
+    // This also loads the leaders, for the offset requests that usually follow.
+    let topics = client.metadata(None).await?.topics.into_iter();
+    let offline =
+        topics.filter(|topic| !topic.is_internal && topic.partitions.iter().any(|p| p.leader_id < 0));
+    let leaderless = offline.filter_map(|topic| Some(topic.name?.detached())).collect();
     let responses =
         each_broker(client, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await?;
-    let mut known = Known { silent: responses.silent, ..Known::default() };
+    let mut known = Known { silent: responses.silent, leaderless, ..Known::default() };
     for (leader, answer) in responses.received {
         told(&format!("cannot describe the log directories of broker {leader}"), answer.error_code, None)?;
         for look in answer.mirrors {

@@ -130,21 +130,42 @@ pub async fn read(
     sizes
 }
 
-/// Returns the bytes that the followers have copied and the total to copy. A broker that is down has copied nothing.
-pub async fn copied_bytes(
+/// How far followers have copied their leaders.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CopyProgress {
+    pub copied_bytes: u64,
+    pub total_bytes: u64,
+    /// The number of followers that the bytes leave out, because no leader reported a size.
+    pub unknown: usize,
+}
+
+impl CopyProgress {
+    /// A text to append to the bytes. Empty if they are complete.
+    pub fn caveat(&self) -> String {
+        match self.unknown {
+            0 => String::new(),
+            count => format!(", without {count} replica(s) of unknown size"),
+        }
+    }
+}
+
+/// A follower whose broker is down has copied nothing.
+pub async fn copy_progress(
     client: &Client,
     followers: &BTreeSet<(i32, NamedPartition)>,
     leaders: &BTreeMap<NamedPartition, i32>,
-) -> (u64, u64) {
+) -> CopyProgress {
     let led = followers.iter().filter_map(|(_, key)| Some((*leaders.get(key)?, key.clone())));
     let wanted = led.chain(followers.iter().cloned()).collect();
     let sizes = read(client, &wanted).await;
-    let mut sum = (0, 0);
+    let mut sum = CopyProgress::default();
     for follower in followers {
         let leader = leaders.get(&follower.1).and_then(|leader| sizes.get(&(*leader, follower.1.clone())));
         let own = sizes.get(follower).cloned().unwrap_or_default();
         let (copied, total) = leader.map_or((0, 0), |leader| leader.progress_of(&own));
-        sum = (sum.0 + copied, sum.1 + total);
+        sum.copied_bytes += copied;
+        sum.total_bytes += total;
+        sum.unknown += usize::from(leader.is_none());
     }
     sum
 }

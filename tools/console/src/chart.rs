@@ -1,6 +1,7 @@
 //! Line charts, drawn on the server. The labels are HTML, so that they keep their size on a phone, and a table repeats
 //! the values for screen readers.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use crate::prelude::*;
@@ -65,6 +66,8 @@ pub(crate) struct Line {
     pub(crate) newest_first: Vec<f64>,
     /// Continues the line into the future.
     pub(crate) growth_per_hour: Option<f64>,
+    /// Sentences about what the values leave out.
+    pub(crate) gaps: Vec<String>,
 }
 
 impl Line {
@@ -112,6 +115,7 @@ fn peak<'a>(values: impl IntoIterator<Item = &'a f64>) -> f64 {
 
 pub(crate) fn render(title: &str, unit: Unit, lines: &[Line]) -> Markup {
     let span_ms = lines.iter().map(Line::span_ms).max().unwrap_or_default();
+    let gaps: BTreeSet<&String> = lines.iter().flat_map(|line| &line.gaps).collect();
     html! {
         figure.card.chart {
             figcaption { (title) }
@@ -126,6 +130,7 @@ pub(crate) fn render(title: &str, unit: Unit, lines: &[Line]) -> Markup {
                 (plot(unit, lines, span_ms))
                 (table(title, unit, lines, span_ms))
             }
+            @for gap in gaps { p.muted { (gap) } }
         }
     }
 }

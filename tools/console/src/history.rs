@@ -1,10 +1,12 @@
 //! Reads the samples and problems that each broker keeps, and combines them for the whole cluster.
 //!
-//! Samples are matched by their age, so the clocks of the brokers need not agree.
+//! Samples are matched by their age, so the clocks of the brokers need not agree. A broker loses its samples when it
+//! stops, so a combined line names the brokers that it lacks.
 
 use std::collections::BTreeMap;
 
 use admin::Client;
+use futures_util::future::join;
 use protocol::Str;
 use protocol::history::{Measure, ProblemKind};
 use protocol::messages::describe_cluster_request::SeriesQuery;
@@ -12,6 +14,10 @@ use protocol::messages::describe_cluster_response::Problem;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::chart::Line;
+use crate::format;
+
+/// Brokers that start together differ by this many samples.
+const START_SAMPLES_MAX: i64 = 3;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Query {
@@ -40,6 +46,8 @@ pub(crate) struct History {
     by_broker: BTreeMap<i32, DescribeClusterResponse>,
     /// One sentence for each broker whose part is missing.
     pub(crate) missing: Vec<String>,
+    /// The registered brokers that did not report.
+    absent: Vec<i32>,
 }
 
 impl History {
@@ -51,10 +59,30 @@ impl History {
                 Query::Problems => request.include_problems = true,
             }
         }
-        match admin::each_broker(client, &request).await {
-            Ok(all) => History { by_broker: all.received.into_iter().collect(), missing: all.silent },
-            Err(why) => History { missing: vec![why], ..History::default() },
+        let (all, registered) =
+            join(admin::each_broker(client, &request), admin::cluster_state::brokers(client)).await;
+        let mut history = match all {
+            Ok(all) => History {
+                by_broker: all.received.into_iter().collect(),
+                missing: all.silent,
+                absent: Vec::new(),
+            },
+            Err(why) => return History { missing: vec![why], ..History::default() },
+        };
+        // Other brokers take over the partitions and groups of a broker that is down, but not its past.
+        let shows_past = request.series_queries.iter().any(|query| query.name.is_some())
+            && history.by_broker.values().any(|response| !response.series.is_empty());
+        for (id, broker) in
+            registered.inspect_err(|why| history.missing.push(why.clone())).unwrap_or_default()
+        {
+            if !history.has_broker(id) {
+                history.absent.push(id);
+                if broker.is_fenced && shows_past {
+                    history.missing.push(format!("broker {id} is down, so its samples are missing"));
+                }
+            }
         }
+        history
     }
 
     /// The sums of the newest values by name. A missing name means zero.
@@ -75,10 +103,7 @@ impl History {
                 .find(|series| series.measure == measure as i8 && series.name == *name)?;
             let (interval_ms, newest_first) =
                 (response.sample_interval_ms.into(), series.newest_first.clone());
-            Some((
-                *id,
-                Line { label: format!("Broker {id}"), interval_ms, newest_first, growth_per_hour: None },
-            ))
+            Some((*id, Line { label: format!("Broker {id}"), interval_ms, newest_first, ..Line::default() }))
         };
         self.by_broker.iter().filter_map(line).collect()
     }
@@ -90,12 +115,27 @@ impl History {
         let combine = |one: f64, other: f64| if is_latency { one.max(other) } else { one + other };
         let interval_ms = lines.values().map(|line| line.interval_ms).fold(1, i64::max);
         let value = |step| lines.values().filter_map(|line| line.at(step * interval_ms)).reduce(combine);
-        Line {
-            label: label.to_owned(),
-            interval_ms,
-            newest_first: (0..).map_while(value).collect(),
-            growth_per_hour: None,
-        }
+        let newest_first = (0..).map_while(value).collect();
+        let line = Line { label: label.to_owned(), interval_ms, newest_first, ..Line::default() };
+        Line { gaps: self.gaps(&line, &lines), ..line }
+    }
+
+    /// Names the brokers whose samples a combined line lacks.
+    fn gaps(&self, whole: &Line, parts: &BTreeMap<i32, Line>) -> Vec<String> {
+        let is_short = |part: &Line| whole.span_ms() - part.span_ms() > START_SAMPLES_MAX * whole.interval_ms;
+        let short = || parts.iter().filter(|(_, part)| is_short(part));
+        let absent = (!self.absent.is_empty())
+            .then(|| format!("The part of {} is missing.", named(self.absent.iter())));
+        let late = short().map(|(_, part)| part.span_ms()).min().map(|span_ms| {
+            let (age, brokers) = (format::duration(span_ms), named(short().map(|(id, _)| id)));
+            format!("Only the last {age} are complete. The earlier part of {brokers} is missing.")
+        });
+        absent.into_iter().chain(late).collect()
+    }
+
+    /// Whether the values include this broker.
+    pub(crate) fn has_broker(&self, id: i32) -> bool {
+        self.by_broker.contains_key(&id)
     }
 
     /// The problems of each kind, oldest first. If several brokers report one, the earliest report counts.
@@ -113,6 +153,11 @@ impl History {
         }
         by_kind
     }
+}
+
+fn named<'a>(brokers: impl Iterator<Item = &'a i32>) -> String {
+    let ids: Vec<String> = brokers.map(i32::to_string).collect();
+    format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
 }
 
 #[cfg(test)]
@@ -134,8 +179,29 @@ mod tests {
         };
         let by_broker =
             [(1, response(10, &[1.0, 2.0, 3.0, 4.0, 5.0])), (2, response(20, &[10.0, 20.0]))].into();
-        let history = History { by_broker, missing: Vec::new() };
+        let history = History { by_broker, ..History::default() };
         assert_eq!(history.line("", Measure::BytesIn, "").newest_first, [11.0, 23.0, 5.0]);
         assert_eq!(history.line("", Measure::ProduceP99Ms, "").newest_first, [10.0, 20.0, 5.0]);
+        assert!(history.line("", Measure::BytesIn, "").gaps.is_empty());
+    }
+
+    #[test]
+    fn a_line_names_brokers_that_are_down_or_have_restarted() {
+        let response = |samples| DescribeClusterResponse {
+            sample_interval_ms: 10_000,
+            series: vec![Series {
+                measure: Measure::Lag as i8,
+                newest_first: vec![1.0; samples],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let by_broker = [(1, response(100)), (2, response(7))].into();
+        let history = History { by_broker, absent: vec![3, 4], ..History::default() };
+        let restarted = "Only the last 60 s are complete. The earlier part of broker 2 is missing.";
+        assert_eq!(
+            history.line("", Measure::Lag, "").gaps,
+            ["The part of brokers 3, 4 is missing.", restarted]
+        );
     }
 }

@@ -180,6 +180,14 @@ async fn log_dirs(
     } else {
         Output::new(LOG_DIR_COLUMNS)
     };
+    if only.is_empty() {
+        // Older Kafka brokers cannot list fenced brokers.
+        for id in admin::cluster_state::fenced_brokers(client).await.unwrap_or_default() {
+            output.note(format!(
+                "the log directories of broker {id} are missing: it is down or still starting"
+            ));
+        }
+    }
     for broker in brokers {
         let dirs = match log_dirs_of(client, broker).await {
             Ok(dirs) => dirs,
@@ -220,16 +228,17 @@ pub(super) const LOG_DIR_COLUMNS: &[&str] = &[
 /// A row of `LOG_DIR_COLUMNS`.
 pub(super) fn sums(broker: i32, dir: &DescribeLogDirsResult) -> Vec<Value> {
     let error = ErrorCode::from_code(dir.error_code);
+    let is_online = error == ErrorCode::None;
     let all = || dir.topics.iter().flat_map(|t| &t.partitions);
     let known = |bytes: i64| (bytes >= 0).then_some(bytes);
     vec![
         broker.into(),
         dir.log_dir.as_str().into(),
-        all().count().into(),
-        all().map(|p| p.partition_size).sum::<i64>().into(),
+        is_online.then(|| all().count()).into(),
+        is_online.then(|| all().map(|p| p.partition_size).fold(0, i64::saturating_add)).into(),
         known(dir.usable_bytes).into(),
         known(dir.total_bytes).into(),
-        (error != ErrorCode::None).then(|| error.to_string()).into(),
+        (!is_online).then(|| error.to_string()).into(),
         all().filter_map(|p| known(p.dirty_bytes)).reduce(|a, b| a + b).into(),
         log_dirs::state(dir).into(),
     ]

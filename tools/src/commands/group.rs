@@ -26,6 +26,9 @@ pub async fn run(client: Client, command: GroupCommand) -> Result<Output, String
 /// The names of all groups, or of those of one type.
 async fn every_name(client: &Client, only: Option<GroupType>) -> Result<Vec<String>, String> {
     let types: Vec<String> = only.iter().map(|kind| kind.name().to_owned()).collect();
+    if let Some(why) = groups::offline_coordinators(client).await {
+        return Err(format!("{why}; name the groups to continue"));
+    }
     Ok(listed(client, &types, &[]).await?.into_iter().map(|g| g.name).collect())
 }
 
@@ -40,6 +43,7 @@ async fn list(client: &Client, types: &[String], states: &[String]) -> Result<Ou
             g.coordinator.into(),
         ]);
     }
+    output.remarks.notes.extend(groups::offline_coordinators(client).await);
     Ok(output)
 }
 

@@ -172,6 +172,7 @@ async fn list(client: &Client) -> Result<Output, String> {
         "obstacle",
     ]);
     known.silent.iter().for_each(|why| output.failure(why));
+    output.remarks.notes.extend(known.offline().filter(|_| !names.is_empty()));
     for name in names {
         let summary = known.summary(&name, &settings_of(client, &name).await?);
         output.row(vec![
@@ -197,12 +198,14 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
     let looks = known.looks.get(name).map(Vec::as_slice).unwrap_or_default();
     let failure = looks.iter().map(|look| look.failure.as_str()).find(|failure| !failure.is_empty());
     let set = |name: &str| settings.get(name).cloned().flatten().map_or(Value::Null, Value::from);
-    let (mut records_left, mut records_per_second) = (0, 0);
+    let (mut records_left, mut records_per_second) = ((!known.is_partial(name)).then_some(0), 0);
     let mut rows = Vec::new();
     for (key, copy) in known.copies.iter().filter(|(_, copy)| *copy.mirror == *name) {
         let end = after.get(key).copied();
         let lag = end.and_then(|end| copy.lag(end));
-        records_left += lag.unwrap_or(0);
+        if *copy.state != *"returned" {
+            records_left = records_left.zip(lag).map(|(sum, lag)| lag.saturating_add(sum));
+        }
         records_per_second += end.zip(before.get(key)).map_or(0, |(end, before)| (end - before).max(0));
         rows.push(vec![
             key.0.as_str().into(),
@@ -216,9 +219,9 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
         ]);
     }
     let eta_seconds = match (records_left, records_per_second) {
-        (0, _) => Some(0),
-        (_, 0) => None,
-        (left, rate) => Some((left + rate - 1) / rate),
+        (Some(0), _) => Some(0),
+        (None, _) | (_, 0) => None,
+        (Some(left), rate) => Some((left - 1) / rate + 1),
     };
     let facts = vec![
         ("source", set("bootstrap.servers")),
@@ -232,6 +235,7 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
     let columns = ["topic", "partition", "leader", "state", "end", "lag", "behind_seconds", "obstacle"];
     let mut output = Output::about("partitions", facts, &columns);
     known.silent.iter().for_each(|why| output.failure(why));
+    output.remarks.notes.extend(known.offline());
     rows.into_iter().for_each(|row| output.row(row));
     left_out(looks).into_iter().for_each(|note| output.note(note));
     Ok(output)

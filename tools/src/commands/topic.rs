@@ -151,6 +151,7 @@ async fn describe(client: &Client, names: &[String], filter: Filter) -> Result<O
             output.row(row);
         }
     }
+    output.remarks.notes.extend(storage.incomplete(&topics));
     if topics.iter().any(|t| t.is_internal) {
         repair::advise(client, &mut output).await;
     }

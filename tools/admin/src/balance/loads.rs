@@ -25,6 +25,8 @@ pub struct Loads {
     pub partitions: Vec<Partition>,
     /// The size that the copy for a new replica is based on, in the same order.
     pub sources: Vec<ReplicaSize>,
+    /// The number of partitions whose size or traffic no broker reported. The plan treats that load as zero.
+    pub unmeasured: usize,
 }
 
 pub(super) async fn read(client: &Client, state: &ClusterState, leaving: &[i32]) -> Result<Loads, String> {
@@ -57,6 +59,7 @@ pub(super) async fn read(client: &Client, state: &ClusterState, leaving: &[i32])
     let written = written_parts(client, state).await;
     let mut loads = Loads { brokers, ..Loads::default() };
     for p in &state.partitions {
+        loads.unmeasured += usize::from(!sizes.contains_key(&p.key()) || !written.contains_key(&p.key()));
         let bytes = sizes.get(&p.key()).copied().unwrap_or(0);
         let source = tiered.remove(&p.key()).unwrap_or(ReplicaSize { local_bytes: bytes, tier: None });
         let part = written.get(&p.key()).copied().unwrap_or(0.0);
@@ -78,7 +81,7 @@ fn take_room(broker: &mut Broker, dirs: &[DescribeLogDirsResult]) -> bool {
     dirs.iter().filter(works).any(|dir| !dir.is_cordoned && !dir.is_released)
 }
 
-/// The fraction of each log written in the last `TRAFFIC_SECONDS`. Unreachable partitions count as idle.
+/// The fraction of each log written in the last `TRAFFIC_SECONDS`. Omits unreachable partitions.
 async fn written_parts(client: &Client, state: &ClusterState) -> BTreeMap<NamedPartition, f64> {
     let keys: Vec<NamedPartition> =
         state.partitions.iter().filter(|p| p.is_available()).map(|p| p.key()).collect();

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use admin::client::told;
 use admin::cluster_state::{self, BrokerState, ClusterState, Share};
 use admin::{balance, log_dirs};
+use metadata::Endpoint;
 use protocol::messages::DescribeLogDirsRequest;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
@@ -22,6 +23,8 @@ const REFRESHED_PARTITIONS_MAX: usize = 10_000;
 struct Row {
     id: i32,
     broker: BrokerState,
+    /// The listener names and addresses for clients.
+    addresses: Vec<(String, String)>,
     share: Option<Share>,
     /// Empty if they are unknown.
     dirs: Vec<DescribeLogDirsResult>,
@@ -59,9 +62,12 @@ async fn list(visit: Visit) -> Outcome {
     };
     // Plans need the disks, so a user who may not see them gets no buttons.
     let (may_plan, mut dirs) = (dirs.is_some(), dirs.unwrap_or_default());
+    let image = visit.unfiltered_image();
     let row = |(id, broker): (i32, BrokerState)| {
         let share = state.as_ref().map(|state| cluster_state::share(state, id));
-        Row { id, broker, share, dirs: dirs.remove(&id).unwrap_or_default() }
+        let listeners = image.cluster.broker(id).map_or(&[][..], |registered| &registered.listeners);
+        let addresses = client_addresses(listeners, &broker);
+        Row { id, broker, addresses, share, dirs: dirs.remove(&id).unwrap_or_default() }
     };
     let table = table(&visit, brokers.into_iter().map(row).collect(), may_plan);
     let mut page = visit.page("Brokers");
@@ -74,6 +80,18 @@ async fn list(visit: Visit) -> Outcome {
         page = page.refreshing();
     }
     page.body(html! { (job.unwrap_or_default()) (table) (progress) })
+}
+
+/// The console uses the inter-broker listener, so `broker` has that address. Clients use it only if there is no other.
+fn client_addresses(listeners: &[Endpoint], broker: &BrokerState) -> Vec<(String, String)> {
+    let is_internal = |it: &Endpoint| *it.host == *broker.host && i32::from(it.port) == broker.port;
+    let has_others = !listeners.iter().all(is_internal);
+    let address = |it: &Endpoint| match it.host.contains(':') {
+        true => format!("[{}]:{}", it.host, it.port),
+        false => format!("{}:{}", it.host, it.port),
+    };
+    let shown = listeners.iter().filter(|it| !has_others || !is_internal(it));
+    shown.map(|it| (it.name.to_string(), address(it))).collect()
 }
 
 /// The log directories by broker, without their partitions.
@@ -93,7 +111,9 @@ fn table(visit: &Visit, rows: Vec<Row>, may_plan: bool) -> Markup {
     let name = |row: &Row| {
         html! {
             strong { "Broker " (row.id) }
-            div { small { (widgets::name(&row.broker.address())) } }
+            @for (listener, address) in &row.addresses {
+                div { small { (widgets::name(address)) " " span.muted { (widgets::name(listener)) } } }
+            }
         }
     };
     let state = |row: &Row| match row {
@@ -148,4 +168,23 @@ async fn uncordon(visit: Visit) -> Outcome {
     let id = visit.parsed("broker")?.ok_or_else(|| Problem::invalid("The broker id is missing."))?;
     balance::uncordon(visit.client(), id).await?;
     visit.done(visit.url("/brokers"), format!("Broker {id} accepts replicas again."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_inter_broker_address_is_shown_only_if_clients_have_no_other() {
+        let endpoint = |(name, host, port): (&str, &str, u16)| Endpoint {
+            name: name.into(),
+            host: host.into(),
+            port,
+            security_protocol: 0,
+        };
+        let listeners = [("NODES", "a", 9093), ("CLIENTS", "::1", 9092)].map(endpoint);
+        let broker = BrokerState { host: "a".to_owned(), port: 9093, rack: None, is_fenced: false };
+        assert_eq!(client_addresses(&listeners, &broker), [("CLIENTS".to_owned(), "[::1]:9092".to_owned())]);
+        assert_eq!(client_addresses(&listeners[..1], &broker), [("NODES".to_owned(), "a:9093".to_owned())]);
+    }
 }

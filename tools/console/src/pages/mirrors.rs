@@ -29,7 +29,7 @@ fn url(visit: &Visit, view: &str, name: &str) -> Url {
 
 async fn known(visit: &Visit) -> Result<Known, String> {
     let known = mirrors::known(visit.client()).await?;
-    known.silent.iter().for_each(|why| visit.missing("Partitions", why));
+    known.silent.iter().chain(&known.offline()).for_each(|why| visit.missing("Partitions", why));
     Ok(known)
 }
 
@@ -73,6 +73,8 @@ async fn list(visit: Visit) -> Outcome {
 struct Progress {
     summary: Summary,
     copies: Vec<Partition>,
+    /// Whether `copies` lacks partitions.
+    is_partial: bool,
     /// Sentences about what the mirror does not copy.
     left_out: Vec<String>,
 }
@@ -85,15 +87,17 @@ impl Progress {
         let ends = ends.await.unwrap_or_default();
         let summary = known.summary(name, &settings);
         let left_out = known.looks.get(name).map(|looks| mirrors::left_out(looks)).unwrap_or_default();
+        let is_partial = known.is_partial(name);
         let own = known.copies.into_iter().filter(|(_, copy)| *copy.mirror == *name);
         let copies = own.map(|(key, copy)| (key.clone(), (copy, ends.get(&key).copied()))).collect();
-        Ok(Progress { summary, copies, left_out })
+        Ok(Progress { summary, copies, is_partial, left_out })
     }
 
     fn totals(&self) -> Markup {
         let Summary { state, source, topics, partitions, behind_ms, obstacle, .. } = &self.summary;
         let partitions = format!("{} partitions", format::count(*partitions));
-        let left: Option<i64> = self.copies.iter().map(remaining).sum();
+        let sum = |sum: i64, copy: &Partition| Some(sum.saturating_add(remaining(copy)?));
+        let left = self.copies.iter().try_fold(0, sum).filter(|_| !self.is_partial);
         html! {
             @if let Some(why) = obstacle { (widgets::note(Tone::Bad, widgets::sentence(why))) }
             div.stats {

@@ -3,7 +3,7 @@
 mod advice;
 mod findings;
 
-use protocol::history::Measure;
+use protocol::history::{Measure, ProblemKind};
 
 use crate::chart::{self, Line, Unit};
 use crate::history::{History, Query};
@@ -70,11 +70,15 @@ fn charts(history: &History) -> Markup {
     let line = |label, measure| history.line(label, measure, "");
     let traffic = [line("Produced", Measure::BytesIn), line("Consumed", Measure::BytesOut)];
     let latency = [line("Median", Measure::ProduceMedianMs), line("99th percentile", Measure::ProduceP99Ms)];
+    let mut lag = line("Unread messages of all groups", Measure::Lag);
+    if history.problems().contains_key(&ProblemKind::NoLeader) {
+        lag.gaps.push("The lag in partitions without a leader is missing.".to_owned());
+    }
     html! {
         div.charts {
             (chart::render("Traffic", Unit::BytesPerSecond, &traffic))
             (chart::render("Produce latency of the slowest broker", Unit::Milliseconds, &latency))
-            (chart::render("Consumer lag", Unit::Records, &[line("Unread messages of all groups", Measure::Lag)]))
+            (chart::render("Consumer lag", Unit::Records, &[lag]))
             (chart::render("Usage of the fullest disks", Unit::Percent, &fullest_disks(history)))
         }
     }

@@ -41,6 +41,7 @@ async fn show(visit: Visit) -> Outcome {
         visit.part("Blocked partitions", blocked(&visit, &client)),
     );
     failures.iter().for_each(|why| visit.missing("Open transactions", why));
+    visit.check_coordinators("Open transactions", protocol::InternalTopic::TransactionState);
     let oldest_ms = open.iter().flatten().filter_map(|state| age_ms(&visit, state)).max();
     let hanging = blocked
         .as_ref()

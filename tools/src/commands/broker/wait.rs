@@ -88,10 +88,12 @@ impl Behind {
             let followers: BTreeSet<(i32, NamedPartition)> = out.iter().map(|p| (id, p.key())).collect();
             let leaders: BTreeMap<NamedPartition, i32> =
                 out.iter().filter_map(|p| Some((p.key(), p.leader?))).collect();
-            let (has, of) = admin::replica_sizes::copied_bytes(client, &followers, &leaders).await;
-            self.shown = match of - has {
-                0 => String::new(),
-                behind => format!("{} behind", bytes_in_words(behind)),
+            let progress = admin::replica_sizes::copy_progress(client, &followers, &leaders).await;
+            self.shown = match (progress.total_bytes.saturating_sub(progress.copied_bytes), progress.unknown)
+            {
+                (0, 0) => String::new(),
+                (0, _) => "an unknown amount behind".to_owned(),
+                (behind, _) => format!("{} behind{}", bytes_in_words(behind), progress.caveat()),
             };
             self.next = client.host.clock().now() + BYTES_EVERY;
         }

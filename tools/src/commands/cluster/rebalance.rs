@@ -62,6 +62,7 @@ pub(crate) fn show(cluster: &Balance, proposal: &Proposal) -> Output {
             ),
         });
     output.remarks.notes.extend(proposal.cost.savings());
+    output.remarks.notes.extend(cluster.incomplete());
     output
 }
 

@@ -59,6 +59,13 @@ pub(super) async fn run(client: &Client, args: MirrorCreateArgs) -> Result<Outpu
             state(client, &known, &here, &name).await?.into(),
         ]);
     }
+    let unmeasured =
+        wanted.iter().map(|topic| topic.partitions.len()).sum::<usize>().saturating_sub(sizes.len());
+    if unmeasured > 0 {
+        output.note(format!(
+            "the bytes and seconds leave out {unmeasured} partition(s) that are offline in the source"
+        ));
+    }
     let heartbeats = heartbeats(&there, &wanted);
     if !heartbeats.is_empty() {
         output.note(format!(

@@ -244,6 +244,10 @@ async fn show(
         ),
     });
     output.remarks.notes.extend(total.savings());
+    if sizes.len() < changed.len() {
+        let count = changed.len() - sizes.len();
+        output.note(format!("the size of {count} partition(s) is unknown, so more may be copied"));
+    }
     Ok(output)
 }
 

@@ -55,6 +55,9 @@ pub(super) async fn run(client: &Client, history: bool, dry_run: bool) -> Result
             }
         }
     }
+    for (broker, _) in brokers.iter().filter(|(_, broker)| broker.is_fenced) {
+        output.note(format!("the volumes of broker {broker} are missing: it is down or still starting"));
+    }
     if !is_on {
         output.note(
             "storage autoscaling is off: no broker sets weir.storage.autoscaling.command or, on Kubernetes, weir.storage.autoscaling.claim",

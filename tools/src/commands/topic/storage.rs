@@ -51,6 +51,18 @@ impl Storage {
         Storage(led)
     }
 
+    /// A note if the sizes of some partitions are unknown.
+    pub(super) fn incomplete(&self, topics: &[MetadataResponseTopic]) -> Option<String> {
+        let all: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+        let count = all.saturating_sub(self.0.len());
+        (count > 0).then(|| {
+            format!(
+                "the storage of {count} of {all} partitions is unknown: it needs a leader that responds, and the \
+                 Describe permission on the cluster"
+            )
+        })
+    }
+
     /// The value of `dirty_bytes`, followed by those of `TIER_COLUMNS` if the topic is tiered.
     pub(super) fn cells(&self, key: &NamedPartition) -> Vec<Value> {
         let report = self.0.get(key);

@@ -23,7 +23,7 @@ pub(super) async fn progress(
         followers.extend(moving.adding_replicas.iter().map(|id| (*id, key.clone())));
         leaders.extend(state.partition(&key.0, key.1).and_then(|p| Some((key.clone(), p.leader?))));
     }
-    let bytes = async { Ok(admin::replica_sizes::copied_bytes(visit.client(), &followers, &leaders).await) };
+    let bytes = async { Ok(admin::replica_sizes::copy_progress(visit.client(), &followers, &leaders).await) };
     let bytes = visit.part("Copied bytes", bytes).await;
     let table = partition_table(visit, "Moves", running.into_iter().collect())
         .prefix("moves-")
@@ -31,9 +31,10 @@ pub(super) async fn progress(
         .column(Column::new("To brokers", |row: &Row| some_of(&row.1.adding_replicas)));
     let content = html! {
         div.row {
-            @if let Some((copied, total)) = bytes {
+            @if let Some(progress) = bytes {
+                @let (copied, total) = (progress.copied_bytes, progress.total_bytes);
                 (widgets::meter("Copied", copied, total.max(1)))
-                span { (format::bytes(copied)) " of " (format::bytes(total)) " copied" }
+                span { (format::bytes(copied)) " of " (format::bytes(total)) " copied" (progress.caveat()) }
             }
             (form::post(visit.url("/brokers/cancel"), html! { button { "Cancel all moves" } }))
         }

@@ -22,6 +22,9 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         (cluster, proposal)
     });
     let (cluster, proposal) = planning.await.map_err(Problem::unavailable)?;
+    if let Some(why) = cluster.incomplete() {
+        visit.missing("Loads", why);
+    }
     let title = leaving.map_or_else(|| "Rebalance".to_owned(), |id| format!("Drain broker {id}"));
     visit.page(title).crumb("Brokers", visit.url("/brokers")).body(match proposal {
         Ok(proposal) => content(&visit, &cluster, &proposal, leaving.is_some()),

@@ -22,6 +22,7 @@ struct Row {
 }
 
 pub(super) async fn show(visit: Visit) -> Outcome {
+    visit.check_coordinators("Groups", protocol::InternalTopic::ConsumerOffsets);
     // Lag depends on partition leaders. If they are slow, the page still shows the groups.
     let listing = Listing::read(visit.client(), &ListGroupsRequest::default()).await?;
     let with_lag = visit.part("Lag", Listing::read(visit.client(), &lag::request(&[]))).await;

@@ -1,5 +1,7 @@
 //! The list of topics with their sizes and rates.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::join;
 use protocol::Str;
 use protocol::history::Measure;
@@ -26,6 +28,10 @@ struct Row {
     partitions: usize,
     replicas: usize,
     health: Health,
+    /// With -1 for a partition without a leader.
+    leaders: BTreeSet<i32>,
+    /// Whether the figures leave out partitions.
+    is_partial: bool,
     figures: [f64; FIGURES.len()],
 }
 
@@ -39,6 +45,9 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         visit.missing("Sizes and rates", why);
     }
     let (rows, owned) = (rows??, visit.clone());
+    if rows.iter().any(|row| row.health == Health::Offline) {
+        visit.missing("Sizes", "partitions without a leader are not counted");
+    }
     let table = workers::run_urgent(&visit, move || table(&owned, rows, &history)).await?;
     let create = html! { a.button.primary href=(visit.url("/topic/new")) { "Create topic" } };
     visit.page("Topics").actions(create).body(table)
@@ -53,6 +62,8 @@ async fn rows(visit: &Visit) -> Result<Vec<Row>, String> {
         partitions: topic.partitions.len(),
         replicas: topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0),
         health: topic.partitions.iter().map(Health::of).min().unwrap_or(Health::Offline),
+        leaders: topic.partitions.iter().map(|partition| partition.leader_id).collect(),
+        is_partial: false,
         figures: Default::default(),
     };
     let mut rows: Vec<Row> = visit.client().call(&request).await?.topics.into_iter().map(row).collect();
@@ -60,10 +71,19 @@ async fn rows(visit: &Visit) -> Result<Vec<Row>, String> {
     Ok(rows)
 }
 
+fn figure(value: f64, unit: Unit, is_partial: bool) -> Markup {
+    match is_partial {
+        true if value == 0.0 => widgets::unknown(),
+        true => html! { span.nowrap { span.muted { "at least " } (unit.format(value)) } },
+        false => html! { span.muted[value == 0.0] { (unit.format(value)) } },
+    }
+}
+
 fn table(visit: &Visit, mut rows: Vec<Row>, history: &History) -> Markup {
     let latest = FIGURES.map(|(_, measure, _)| history.latest(measure));
     for row in &mut rows {
         row.figures = latest.each_ref().map(|values| values.get(&row.name).copied().unwrap_or(0.0));
+        row.is_partial = !row.leaders.iter().all(|leader| history.has_broker(*leader));
     }
     let url = |row: &Row| visit.url("/topics").segment(&row.name);
     let name = |row: &Row| {
@@ -89,10 +109,7 @@ fn table(visit: &Visit, mut rows: Vec<Row>, history: &History) -> Markup {
                 .sorted(|a, b| a.replicas.cmp(&b.replicas)),
         );
     for (index, (label, _, unit)) in FIGURES.into_iter().enumerate() {
-        let cell = move |row: &Row| {
-            let figure = row.figures[index];
-            html! { span.muted[figure == 0.0] { (unit.format(figure)) } }
-        };
+        let cell = move |row: &Row| figure(row.figures[index], unit, row.is_partial);
         table = table.column(
             Column::number(label, cell).sorted(move |a, b| a.figures[index].total_cmp(&b.figures[index])),
         );

@@ -60,12 +60,15 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     let line = |label, measure| history.line(label, measure, &topic.name);
     let traffic = [line("In", Measure::TopicBytesIn), line("Out", Measure::TopicBytesOut)];
     tabbed_page(&visit, &topic).refreshing().body(html! {
-        (tiers(&sizes))
+        (tiers(&sizes, indexes.len()))
         div.charts {
             (chart::render("Traffic", Unit::BytesPerSecond, &traffic))
             (chart::render("Messages", Unit::RecordsPerSecond, &[line("In", Measure::TopicRecordsIn)]))
         }
         (table(&visit, &topic, rows.collect()))
+        @if sizes.is_empty() {
+            p.muted { "The sizes are unknown. They need a leader, and the right DESCRIBE on the cluster." }
+        }
         p.muted { "Topic id " code { (topic.id.to_string()) } }
     })
 }
@@ -88,9 +91,11 @@ async fn sizes(visit: &Visit, topic: &Topic) -> BTreeMap<i32, ReplicaSize> {
 }
 
 /// Where a tiered topic is stored, and its first error. Empty for other topics.
-fn tiers(sizes: &BTreeMap<i32, ReplicaSize>) -> Markup {
+fn tiers(sizes: &BTreeMap<i32, ReplicaSize>, partition_count: usize) -> Markup {
+    let bound = if sizes.len() < partition_count { "at least " } else { "" };
+    let total = |bytes: u64| format!("{bound}{}", format::bytes(bytes));
     let tiers = || sizes.iter().filter_map(|(index, size)| Some((index, size.tier.as_ref()?)));
-    let sum = |bytes: fn(&Tier) -> u64| format::bytes(tiers().map(|(_, tier)| bytes(tier)).sum::<u64>());
+    let sum = |bytes: fn(&Tier) -> u64| total(tiers().map(|(_, tier)| bytes(tier)).sum());
     let local_bytes: u64 = sizes.values().map(|size| size.local_bytes).sum();
     let errors: Vec<_> = tiers().filter_map(|(index, tier)| Some((index, tier.error.as_ref()?))).collect();
     html! {
@@ -103,7 +108,7 @@ fn tiers(sizes: &BTreeMap<i32, ReplicaSize>) -> Markup {
         @if tiers().next().is_some() {
             div.stats {
                 (widgets::stat("In the object store", sum(|tier| tier.remote_bytes), "shared by all replicas"))
-                (widgets::stat("On disk", format::bytes(local_bytes), "of the leaders"))
+                (widgets::stat("On disk", total(local_bytes), "of the leaders"))
                 (widgets::stat("Not copied yet", sum(|tier| tier.uncopied_bytes), "including active segments"))
             }
         }

@@ -61,10 +61,11 @@ pub(super) async fn until_done(
         let looked = clock.now();
         match look(client, targets, &followers).await {
             Ok((still, _)) if still.is_empty() || !is_in_time => break still,
-            Ok((still, (has, of))) => {
+            Ok((still, bytes)) => {
                 answered = clock.now();
                 let done = targets.len() - still.len();
-                progress.set(has, of, format!("{done} of {} partitions done", targets.len()));
+                let text = format!("{done} of {} partitions done{}", targets.len(), bytes.caveat());
+                progress.set(bytes.copied_bytes, bytes.total_bytes, text);
             }
             Err(why) if !is_in_time || clock.now() - answered > SILENT_MAX => return Err(why),
             // A broker restarts, or another controller takes over.
@@ -97,15 +98,15 @@ async fn look(
     client: &Client,
     targets: &Assignment,
     followers: &BTreeSet<(i32, NamedPartition)>,
-) -> Result<(BTreeSet<NamedPartition>, (u64, u64)), String> {
+) -> Result<(BTreeSet<NamedPartition>, admin::replica_sizes::CopyProgress), String> {
     let ongoing = cluster_state::reassignments(client).await?;
     let keys = targets.iter().map(|(key, _)| key);
     let still: BTreeSet<NamedPartition> = keys.filter(|key| ongoing.contains_key(*key)).cloned().collect();
     if still.is_empty() {
-        return Ok((still, (0, 0)));
+        return Ok((still, Default::default()));
     }
     let leaders = leaders(client, targets).await?;
-    Ok((still, admin::replica_sizes::copied_bytes(client, followers, &leaders).await))
+    Ok((still, admin::replica_sizes::copy_progress(client, followers, &leaders).await))
 }
 
 /// The replicas before the reassignment.
