@@ -73,7 +73,8 @@ impl Known {
     pub fn offline(&self) -> Option<String> {
         let (first, count) = (self.leaderless.first()?, self.leaderless.len());
         Some(format!(
-            "mirrored partitions may be missing, because {count} topic(s) have partitions without a leader, such as {first}"
+            "mirrored partitions may be missing, because {count} topic(s) have partitions without a leader, \
+             such as {first}"
         ))
     }
 

@@ -1,7 +1,7 @@
 //! Compares a new message with those in its topic, and warns if consumers would not treat it as the user expects.
 //!
-//! Clients partition keys differently, so the check searches for the key instead of guessing the partitioner. It reads a
-//! limited amount. For a tombstone, which fails silently, an incomplete search is a warning too.
+//! Clients partition keys differently, so the check searches for the key instead of guessing the partitioner. It reads
+//! a limited amount. For a tombstone, which fails silently, an incomplete search is a warning too.
 
 use std::collections::BTreeMap;
 

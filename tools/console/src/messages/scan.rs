@@ -2,8 +2,8 @@
 //!
 //! The scan keeps only the first rows by rank. If a row is displaced, its partition resumes there on the next page.
 //!
-//! A partition stays in offset order, so a single timestamp must not decide the rank of all messages behind it. A message
-//! was appended after those before it, and therefore counts as at least as new. Times in the future prove nothing.
+//! A partition stays in offset order, so a single timestamp must not decide the rank of all messages behind it. A
+//! message was appended after those before it, so it counts as at least as new. Times in the future prove nothing.
 //!
 //! **Invariant:** every matching message is in the rows, or still unread, or in a batch that `skipped_batches` names.
 

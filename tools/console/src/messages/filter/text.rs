@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn json_is_found_as_stored_as_shown_and_as_meant() {
-        let json = r#"{"name":"M\u00fcller \u5c71\u7530","url":"http:\/\/a\/b", "n" : [1,{}],"in":"{\"\u00e4\":\"C:\\x\"}"}"#;
+        let json = r#"{"name":"M\u00fcller \u5c71\u7530","url":"http:\/\/a\/b", "n" : [1,{}],
+            "in":"{\"\u00e4\":\"C:\\x\"}"}"#;
         for (query, expected) in [
             ("MÜLLER 山田", true),
             (r"M\u00fcller", true),

@@ -51,7 +51,8 @@ pub(super) async fn page(visit: Visit) -> Outcome {
         }
         @if survey.uncommitted > 0 {
             p.note.warning {
-                "The selection has " (format::counted(survey.uncommitted, "message")) " of aborted or open transactions. "
+                "The selection has " (format::counted(survey.uncommitted, "message"))
+                " of aborted or open transactions. "
                 "Copies are committed, so all consumers of the target will process them."
             }
         }

@@ -32,7 +32,7 @@ fn whole_number(text: &str) -> Option<i64> {
     (!text.contains(',') || format::count(number) == text).then_some(number)
 }
 
-/// Parses a timestamp, a time with a UTC offset, or a time as the console shows it. The zone's abbreviation is optional.
+/// Parses a timestamp, a time with a UTC offset, or one as the console shows it. The zone's abbreviation is optional.
 pub(crate) fn parse_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
     // Some zones have an offset such as +03 as their abbreviation.
     if let Ok(time) = text.replace(" +", "+").replace(" -", "-").parse() {
