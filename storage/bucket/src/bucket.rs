@@ -14,6 +14,8 @@ use crate::store::{Condition, Listed, Object, ObjectStore, Parts, StoreError, St
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Listing a large directory takes many requests, and a copy moves a whole segment.
 const LONG_TIMEOUT: Duration = Duration::from_secs(600);
+/// For a store that detects stalls. It ends an operation that makes progress for ever, such as an endless listing.
+const PROGRESSING_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Thousands of partitions need their manifests at once when a broker starts.
 const SMALL_REQUESTS_MAX: usize = 64;
 const DELETED_KEYS_MAX: usize = 1000;
@@ -138,17 +140,29 @@ impl Bucket {
     async fn send<T>(&self, operation: Operation, request: StoreFuture<'_, T>) -> Result<T, StoreError> {
         let (sent, failed) = &self.0.counts[operation as usize];
         sent.fetch_add(1, Ordering::Relaxed);
-        let limit =
-            if matches!(operation, Operation::List | Operation::Copy) { LONG_TIMEOUT } else { TIMEOUT };
-        let result = self.0.clock.timeout(limit, request).await.unwrap_or_else(|_| {
+        let limit = match (operation, self.0.store.detects_stalls()) {
+            // An upload also waits for the memory that other uploads use.
+            (Operation::Upload, true) => None,
+            (_, true) => Some(PROGRESSING_TIMEOUT),
+            (Operation::List | Operation::Copy, false) => Some(LONG_TIMEOUT),
+            (_, false) => Some(TIMEOUT),
+        };
+        let result = match limit {
+            Some(limit) => self.within(limit, request).await,
+            None => request.await,
+        };
+        failed.fetch_add(u64::from(matches!(result, Err(StoreError::Failed(_)))), Ordering::Relaxed);
+        result
+    }
+
+    async fn within<T>(&self, limit: Duration, request: StoreFuture<'_, T>) -> Result<T, StoreError> {
+        self.0.clock.timeout(limit, request).await.unwrap_or_else(|_| {
             Err(StoreError::Failed(format!(
                 "{} did not respond within {} s: check the network and weir.remote.storage.endpoint",
                 self.location(),
                 limit.as_secs()
             )))
-        });
-        failed.fetch_add(u64::from(matches!(result, Err(StoreError::Failed(_)))), Ordering::Relaxed);
-        result
+        })
     }
 }
 

@@ -136,6 +136,8 @@ struct State {
     faults: Faults,
     outage: Option<Outage>,
     outages_of_nodes: BTreeMap<i32, Outage>,
+    /// False except in the test of this property of real stores.
+    detects_stalls: bool,
     counts: BTreeMap<Fault, usize>,
     steps: broadcast::Sender<Step>,
 }
@@ -148,6 +150,7 @@ impl SimStore {
             faults: Faults::default(),
             outage: None,
             outages_of_nodes: BTreeMap::new(),
+            detects_stalls: false,
             counts: Fault::ALL.map(|fault| (fault, 0)).into(),
             steps: broadcast::Sender::new(STEPS_MAX),
         })))

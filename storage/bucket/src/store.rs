@@ -56,6 +56,11 @@ pub trait ObjectStore: Send + Sync {
     /// The location for messages, without credentials.
     fn location(&self) -> String;
 
+    /// Whether the store ends each request that makes no progress. `Bucket` then lets a slow transfer continue.
+    fn detects_stalls(&self) -> bool {
+        false
+    }
+
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Object>;
 
     /// Writes an object atomically and durably.

@@ -4,24 +4,26 @@
 //! therefore passes credentials or calls `Inputs::instance_metadata`, which fails unless the setting allows it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 use protocol::text_file;
 
-use crate::StoreSettings;
-use crate::failure::Explainer;
+use crate::credentials::Lasting;
+use crate::failure::{Explainer, Failure};
 use crate::location::{BucketLocation, Endpoint, Service, is_name};
+use crate::proxy::Proxies;
 use crate::transport::Transport;
 use crate::variables::Variables;
+use crate::{Caller, StoreSettings};
 
-const FILE: &str = "weir.remote.storage.credentials.file";
 const ENDPOINT: &str = "weir.remote.storage.endpoint";
 
-/// Callers repeat failed operations, so the library only bridges a closed connection or a short overload.
+/// The transport repeats requests. The library only resumes a broken download, and repeats a write that met another.
 const RETRY: RetryConfig = RetryConfig {
     backoff: BackoffConfig {
         init_backoff: Duration::from_millis(100),
@@ -32,6 +34,9 @@ const RETRY: RetryConfig = RetryConfig {
     retry_timeout: Duration::from_secs(10),
 };
 
+const ENCRYPTION: &str = "AWS_SERVER_SIDE_ENCRYPTION";
+const KMS_KEY: &str = "AWS_SSE_KMS_KEY_ID";
+const CHECKSUM: &str = "AWS_CHECKSUM_ALGORITHM";
 const AWS_KEYS: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
 
 /// The kinds of credentials for S3, in order of precedence: required variables, optional ones, and a name for messages.
@@ -65,8 +70,31 @@ const AZURE_CREDENTIALS: [(&[&str], &str, &str); 6] = [
 ];
 
 pub(crate) struct Client {
-    pub(crate) store: Arc<dyn ObjectStore>,
+    /// S3 has a second form, which sends checksums.
+    forms: Vec<Arc<dyn ObjectStore>>,
+    uses_second_form: AtomicBool,
     pub(crate) explainer: Explainer,
+}
+
+impl Client {
+    pub(crate) fn store(&self) -> &Arc<dyn ObjectStore> {
+        let uses_second_form = self.uses_second_form.load(Ordering::Relaxed);
+        self.forms.last().filter(|_| uses_second_form).unwrap_or(&self.forms[0])
+    }
+
+    /// The form to try after `store` fails with `error`. Object Lock requires checksums; some stores reject them.
+    pub(crate) fn alternative(
+        &self,
+        store: &Arc<dyn ObjectStore>,
+        error: &object_store::Error,
+    ) -> Option<&Arc<dyn ObjectStore>> {
+        let is_invalid = Failure::of(error).and_then(Failure::code) == Some("InvalidRequest");
+        self.forms.iter().find(|form| is_invalid && !Arc::ptr_eq(form, store))
+    }
+
+    pub(crate) fn prefer(&self, store: &Arc<dyn ObjectStore>) {
+        self.uses_second_form.store(!Arc::ptr_eq(store, &self.forms[0]), Ordering::Relaxed);
+    }
 }
 
 /// Everything that a client is built from, except for the content of the credentials file.
@@ -74,23 +102,37 @@ pub(crate) struct Inputs {
     pub(crate) settings: StoreSettings,
     pub(crate) location: BucketLocation,
     pub(crate) environment: Variables,
+    pub(crate) caller: Caller,
 }
 
-/// A client, its endpoint, and the name of its credentials.
-type Built = (Arc<dyn ObjectStore>, Endpoint, &'static str);
+/// The forms of a client, its endpoint, and the name of its credentials.
+type Built = (Vec<Arc<dyn ObjectStore>>, Endpoint, &'static str);
 
 impl Inputs {
+    /// The setting or option for the credentials file.
+    fn file_setting(&self) -> &'static str {
+        match self.caller {
+            Caller::Broker => "weir.remote.storage.credentials.file",
+            Caller::Command => "--credentials-file",
+        }
+    }
+
+    fn transport(&self, endpoint: &Endpoint, ca_file: Option<&str>) -> Result<Transport, String> {
+        Transport::new(endpoint.clone(), ca_file, Proxies::new(&self.environment))
+    }
+
     /// None if the setting is not set.
     pub(crate) fn read_file(&self) -> Result<Option<String>, String> {
-        let path = &self.settings.credentials_file;
+        let (path, setting) = (&self.settings.credentials_file, self.file_setting());
         if path.is_empty() {
             return Ok(None);
         }
         // The value is not repeated: an operator may have set it to the key itself.
         let bytes = std::fs::read(path).map_err(|e| {
-            format!("cannot read the file in {FILE} ({e}): correct its path or its permissions")
+            format!("cannot read the file in {setting} ({e}): correct its path or its permissions")
         })?;
-        let text = text_file::decode(&bytes).map_err(|e| format!("cannot read the file in {FILE}: {e}"))?;
+        let text =
+            text_file::decode(&bytes).map_err(|e| format!("cannot read the file in {setting}: {e}"))?;
         Ok(Some(text.into_owned()))
     }
 
@@ -98,7 +140,7 @@ impl Inputs {
     pub(crate) fn build(&self, file: Option<&str>) -> Result<Client, String> {
         let profile = self.environment.get("AWS_PROFILE").unwrap_or("default");
         let variables = file.map_or_else(|| self.environment.clone(), |text| Variables::parse(text, profile));
-        let (store, endpoint, credentials) = match self.location.service {
+        let (forms, endpoint, credentials) = match self.location.service {
             Service::S3 => self.s3(&variables)?,
             Service::Google => self.google(file)?,
             Service::Azure => self.azure(&variables)?,
@@ -106,24 +148,31 @@ impl Inputs {
         let explainer = Explainer {
             location: self.location.to_string(),
             endpoint: endpoint.to_string(),
-            credentials: if file.is_some() { FILE } else { credentials },
+            credentials: if file.is_some() { self.file_setting() } else { credentials },
             secrets: variables.secrets(),
         };
-        Ok(Client { store, explainer })
+        Ok(Client { forms, uses_second_form: AtomicBool::new(false), explainer })
     }
 
     /// The last resort. `remedy` names the usual credentials of the service.
     fn instance_metadata(&self, remedy: &str) -> Result<&'static str, String> {
-        let location = &self.location;
-        if !self.settings.credentials_file.is_empty() {
-            Err(format!("the file in {FILE} has no credentials for {location}: it must set {remedy}"))
-        } else if self.settings.uses_instance_metadata {
-            Ok("the role of this machine (weir.remote.storage.instance.metadata.enable)")
-        } else {
-            Err(format!(
-                "there are no credentials for {location}: set {remedy} in the environment, or set {FILE}, or set \
+        let (location, file) = (&self.location, self.file_setting());
+        match (self.settings.uses_instance_metadata, self.caller) {
+            _ if !self.settings.credentials_file.is_empty() => {
+                Err(format!("the file in {file} has no credentials for {location}: it must set {remedy}"))
+            }
+            (true, Caller::Broker) => {
+                Ok("the role of this machine (weir.remote.storage.instance.metadata.enable)")
+            }
+            (true, Caller::Command) => Ok("the role of this machine (--instance-metadata)"),
+            (false, Caller::Broker) => Err(format!(
+                "there are no credentials for {location}: set {remedy} in the environment, or set {file}, or set \
                  weir.remote.storage.instance.metadata.enable=true to use the role of this machine"
-            ))
+            )),
+            (false, Caller::Command) => Err(format!(
+                "there are no credentials for {location}, and this command does not use those of the brokers: set \
+                 {remedy} in its environment, or add {file}, or add --instance-metadata to use the role of this machine"
+            )),
         }
     }
 
@@ -155,6 +204,7 @@ impl Inputs {
         let server =
             if has_bucket_in_host { server.replacen("://", &format!("://{bucket}."), 1) } else { server };
         let endpoint = Endpoint::parse(&server, ENDPOINT)?;
+        let transport = self.transport(&endpoint, environment.get("AWS_CA_BUNDLE"))?;
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(bucket)
             .with_region(region)
@@ -162,7 +212,7 @@ impl Inputs {
             .with_virtual_hosted_style_request(has_bucket_in_host)
             .with_client_options(options())
             .with_retry(RETRY)
-            .with_http_connector(Transport::new(endpoint.clone(), environment.get("AWS_CA_BUNDLE"))?);
+            .with_http_connector(transport.clone());
         if variables.first(&AWS_KEYS).is_some() && !variables.has_all(&AWS_KEYS) {
             return Err(format!(
                 "the credentials for {} are incomplete: set {}",
@@ -173,28 +223,37 @@ impl Inputs {
             Some(kind) => *kind,
             None => (&[][..], &[][..], self.instance_metadata(AWS_CREDENTIALS[0].2)?),
         };
-        let encryption = configured(environment, &["AWS_SERVER_SIDE_ENCRYPTION", "AWS_SSE_KMS_KEY_ID"])?;
+        let encryption = configured(&encryption(variables, environment), &[ENCRYPTION, KMS_KEY])?;
         for (key, value) in [configured(variables, &[required, optional].concat())?, encryption].concat() {
             builder = builder.with_config(key, value);
         }
         let invalid =
             |_| "AWS_SERVER_SIDE_ENCRYPTION is not valid: use AES256, aws:kms or aws:kms:dsse".to_owned();
-        Ok((Arc::new(builder.build().map_err(invalid)?), endpoint, name))
+        let source = Arc::clone(builder.clone().build().map_err(invalid)?.credentials());
+        let builder = builder.with_credentials(Lasting::provider(source, &transport));
+        let with_checksum = |checksum| builder.clone().with_checksum_algorithm(checksum);
+        let builders = match checksum(variables.get(CHECKSUM).or(environment.get(CHECKSUM))) {
+            Some(checksum) => vec![with_checksum(checksum)],
+            None => vec![builder.clone(), with_checksum(Checksum::SHA256)],
+        };
+        let forms = builders.into_iter().map(|it| Ok(Arc::new(it.build()?) as Arc<dyn ObjectStore>));
+        Ok((forms.collect::<object_store::Result<_>>().map_err(invalid)?, endpoint, name))
     }
 
     fn google(&self, file: Option<&str>) -> Result<Built, String> {
         const VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
         let default = || Endpoint::parse("https://storage.googleapis.com", ENDPOINT);
         let endpoint = self.endpoint(&[])?.map_or_else(default, Ok)?;
+        let transport = self.transport(&endpoint, None)?;
         let builder = GoogleCloudStorageBuilder::new()
             .with_bucket_name(&self.location.bucket)
             .with_base_url(&endpoint.to_string())
             .with_client_options(options())
             .with_retry(RETRY)
-            .with_http_connector(Transport::new(endpoint.clone(), None)?);
+            .with_http_connector(transport.clone());
         let key = self.environment.get("GOOGLE_SERVICE_ACCOUNT_KEY");
         let (builder, name) = match (file, key, self.environment.get(VARIABLE)) {
-            (Some(key), ..) => (builder.with_service_account_key(key), FILE),
+            (Some(key), ..) => (builder.with_service_account_key(key), self.file_setting()),
             (None, Some(key), _) => (builder.with_service_account_key(key), "GOOGLE_SERVICE_ACCOUNT_KEY"),
             (None, None, Some(path)) => (builder.with_application_credentials(path), VARIABLE),
             (None, None, None) => (builder, self.instance_metadata(VARIABLE)?),
@@ -202,7 +261,10 @@ impl Inputs {
         // The library's error can quote the key.
         let invalid =
             |_| format!("cannot read a key from {name}: provide the JSON key of a Google service account");
-        Ok((Arc::new(builder.build().map_err(invalid)?), endpoint, name))
+        let source = Arc::clone(builder.clone().build().map_err(invalid)?.credentials());
+        let store =
+            builder.with_credentials(Lasting::provider(source, &transport)).build().map_err(invalid)?;
+        Ok((vec![Arc::new(store)], endpoint, name))
     }
 
     fn azure(&self, variables: &Variables) -> Result<Built, String> {
@@ -229,6 +291,7 @@ impl Inputs {
                 self.instance_metadata(AZURE_CREDENTIALS[0].2)?,
             ),
         };
+        let transport = self.transport(&endpoint, None)?;
         let mut builder = MicrosoftAzureBuilder::new()
             .with_account(account)
             .with_container_name(&self.location.bucket)
@@ -236,13 +299,35 @@ impl Inputs {
             .with_config(AzureConfigKey::CredentialType, kind)
             .with_client_options(options())
             .with_retry(RETRY)
-            .with_http_connector(Transport::new(endpoint.clone(), None)?);
+            .with_http_connector(transport.clone());
         for (key, value) in configured(variables, &[required, &["AZURE_AUTHORITY_HOST"]].concat())? {
             builder = builder.with_config(key, value);
         }
         let invalid = |_| format!("{name} is malformed: copy it again from the storage account");
-        Ok((Arc::new(builder.build().map_err(invalid)?), endpoint, name))
+        let source = Arc::clone(builder.clone().build().map_err(invalid)?.credentials());
+        let store =
+            builder.with_credentials(Lasting::provider(source, &transport)).build().map_err(invalid)?;
+        Ok((vec![Arc::new(store)], endpoint, name))
     }
+}
+
+/// A key without a type of encryption selects `aws:kms`, because the library would ignore the key.
+fn encryption(file: &Variables, environment: &Variables) -> Variables {
+    let [kind, key] = [ENCRYPTION, KMS_KEY].map(|name| file.get(name).or(environment.get(name)));
+    if kind == Some("AES256") && key.is_some() {
+        tracing::warn!(
+            "{KMS_KEY} cannot be used with AES256, so S3 rejects writes: set {ENCRYPTION} to aws:kms"
+        );
+    }
+    let set = [(ENCRYPTION, kind.or(key.map(|_| "aws:kms"))), (KMS_KEY, key)];
+    set.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect()
+}
+
+fn checksum(name: Option<&str>) -> Option<Checksum> {
+    Some(name?.parse().unwrap_or_else(|()| {
+        tracing::warn!("{CHECKSUM} is not supported, so SHA256 is used: set it to SHA256 or CRC64NVME");
+        Checksum::SHA256
+    }))
 }
 
 fn options() -> ClientOptions {

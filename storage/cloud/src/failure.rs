@@ -3,6 +3,7 @@
 //! Responses and URLs can contain keys, tokens and signatures. Only the status, the error code and the region are kept.
 
 use std::error::Error;
+use std::time::Duration;
 
 use bucket::StoreError;
 use hyper::StatusCode;
@@ -12,6 +13,8 @@ use hyper::StatusCode;
 pub(crate) struct Failure {
     /// The host and port of a service that issues credentials. None for the store itself.
     pub(crate) credential_service: Option<String>,
+    /// The address of the proxy that the request used, and its variable.
+    pub(crate) proxy: Option<String>,
     pub(crate) cause: Cause,
 }
 
@@ -19,7 +22,38 @@ pub(crate) struct Failure {
 pub(crate) enum Cause {
     Connection(String),
     Certificate(String),
+    /// No byte was sent or received for this long.
+    Stalled(Duration),
+    /// Azure has accepted a copy, but has not finished it. The text shows its progress.
+    PendingCopy(String),
     Response(Rejection),
+}
+
+impl Cause {
+    /// For an error of the HTTP client.
+    pub(crate) fn of(error: &(dyn Error + 'static)) -> Cause {
+        let text = chain(error).last().map(ToString::to_string).unwrap_or_default();
+        match chain(error).find_map(|error| error.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(_)) => Cause::Certificate(text),
+            Some(rustls::Error::InvalidMessage(_)) => {
+                Cause::Connection("the server does not use TLS".to_owned())
+            }
+            _ => Cause::Connection(text),
+        }
+    }
+}
+
+impl Failure {
+    pub(crate) fn of(error: &object_store::Error) -> Option<&Failure> {
+        chain(error).find_map(|error| error.downcast_ref())
+    }
+
+    pub(crate) fn code(&self) -> Option<&str> {
+        match &self.cause {
+            Cause::Response(rejection) => Some(&rejection.code),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -32,6 +66,14 @@ pub(crate) struct Rejection {
     pub(crate) is_conditional: bool,
     /// Azure has no error code for a wrong clock.
     pub(crate) mentions_date: bool,
+    pub(crate) retry_after: Option<Duration>,
+}
+
+impl Rejection {
+    /// Whether the store is overloaded or failing, so that the same request may succeed later.
+    pub(crate) fn is_temporary(&self) -> bool {
+        matches!(self.status.as_u16(), 408 | 429 | 500 | 502..=504) || TEMPORARY.contains(&self.code.as_str())
+    }
 }
 
 impl std::fmt::Display for Rejection {
@@ -44,6 +86,8 @@ impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.cause {
             Cause::Connection(why) | Cause::Certificate(why) => f.write_str(why),
+            Cause::Stalled(limit) => write!(f, "no progress for {} s", limit.as_secs()),
+            Cause::PendingCopy(_) => f.write_str("the copy is still pending"),
             Cause::Response(rejection) => rejection.fmt(f),
         }
     }
@@ -52,7 +96,7 @@ impl std::fmt::Display for Failure {
 impl Error for Failure {}
 
 /// The error and its sources, outermost first.
-pub(crate) fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     // `io::Error::source` skips the error that it wraps.
     std::iter::successors(Some(error), |&error| match error.downcast_ref::<std::io::Error>() {
         Some(error) => error.get_ref().map(|inner| inner as &(dyn Error + 'static)),
@@ -75,8 +119,16 @@ const TEXT_CHARS_MAX: usize = 200;
 impl Explainer {
     pub(crate) fn explain(&self, key: &str, error: &object_store::Error) -> StoreError {
         use object_store::Error::{AlreadyExists, NotFound, NotModified, Precondition};
-        match (chain(error).find_map(|error| error.downcast_ref::<Failure>()), error) {
-            (Some(failure), _) => StoreError::Failed(self.sentence(key, failure)),
+        match (Failure::of(error), error) {
+            (Some(failure), _) => StoreError::Failed(match &failure.proxy {
+                Some(proxy) => {
+                    format!(
+                        "{}; the request used the proxy {proxy}, see NO_PROXY",
+                        self.sentence(key, failure)
+                    )
+                }
+                None => self.sentence(key, failure),
+            }),
             (None, NotFound { .. }) => StoreError::NotFound(key.to_owned()),
             (None, AlreadyExists { .. } | Precondition { .. } | NotModified { .. }) => {
                 StoreError::Changed(key.to_owned())
@@ -120,6 +172,13 @@ impl Explainer {
                 "the certificate of {endpoint} is not trusted ({why}): correct weir.remote.storage.endpoint, or set \
                  AWS_CA_BUNDLE (S3) or SSL_CERT_FILE to a file with the certificate of its CA"
             ),
+            (None, Cause::Stalled(limit)) => format!(
+                "{location} did not respond within {} s: check the network and weir.remote.storage.endpoint",
+                limit.as_secs()
+            ),
+            (None, Cause::PendingCopy(_)) => {
+                format!("{location} has not finished the copy of {key}: check the store, and try again")
+            }
             (None, Cause::Response(rejection)) => self.rejected(key, rejection),
         }
     }
@@ -145,7 +204,7 @@ impl Explainer {
             )
         } else if status == 401 || WRONG_KEY.contains(&code) {
             format!("{location} rejected the credentials ({rejection}): correct {credentials}")
-        } else if status == 403 {
+        } else if status == 403 || code == "AccessDenied" {
             format!(
                 "{location} denied access ({rejection}): check {credentials}, and allow reading, writing, listing and \
                  deleting objects in weir.remote.storage.url"
@@ -156,7 +215,9 @@ impl Explainer {
             format!(
                 "the object {key} in {location} is shorter than expected: restore it from a backup of the bucket"
             )
-        } else if status >= 500 || status == 429 || status == 408 {
+        } else if status == 407 {
+            format!("the proxy requires authentication ({rejection}): add USER:PASSWORD@ to its URL")
+        } else if status >= 500 || rejection.is_temporary() {
             format!(
                 "{location} is unavailable, full or overloaded ({rejection}): check the store in \
                  weir.remote.storage.url if this continues"
@@ -188,4 +249,6 @@ const WRONG_KEY: [&str; 9] = [
     "InvalidTokenId",
     "SignatureDoesNotMatch",
 ];
+const TEMPORARY: [&str; 6] =
+    ["InternalError", "OperationAborted", "RequestTimeout", "ServerBusy", "ServiceUnavailable", "SlowDown"];
 const UNSUPPORTED: [&str; 3] = ["NotImplemented", "UnsupportedHeader", "ConditionHeadersNotSupported"];

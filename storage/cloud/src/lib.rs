@@ -5,13 +5,20 @@
 // Simulations use another store, so this crate uses the machine directly.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod budget;
 mod client;
+mod connector;
+mod credentials;
 mod directory;
 mod failure;
 mod location;
 mod multipart;
 mod probe;
+mod progress;
+mod proxy;
 mod remote;
+mod responses;
+mod retry;
 mod threads;
 mod transport;
 mod variables;
@@ -21,6 +28,7 @@ use std::sync::Arc;
 use bucket::{Bucket, ObjectStore, StoreError};
 use host::Host;
 
+use crate::budget::Budget;
 use crate::client::Inputs;
 use crate::directory::Directory;
 use crate::location::Location;
@@ -49,9 +57,26 @@ impl std::fmt::Debug for StoreSettings {
     }
 }
 
+/// Who uses the store. It decides which settings the errors name, and how long requests are repeated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Caller {
+    Broker,
+    Command,
+}
+
 /// Checks the settings and reads the credentials. It sends no request and does not access a `file://` directory.
+pub fn open_for_broker(
+    settings: &StoreSettings,
+    upload_memory_bytes: u64,
+    host: &Host,
+) -> Result<Bucket, String> {
+    open_with(settings, Variables::of_process(), Caller::Broker, Budget::new(upload_memory_bytes), host)
+}
+
+/// The same for a command. Errors name its options, and every request outlasts throttling, because a command has no
+/// next round.
 pub fn open(settings: &StoreSettings, host: &Host) -> Result<Bucket, String> {
-    open_with(settings, Variables::of_process(), host)
+    open_with(settings, Variables::of_process(), Caller::Command, Budget::default(), host)
 }
 
 /// Checks what it can without credentials, for a machine that does not have them yet.
@@ -63,12 +88,19 @@ pub fn check_without_credentials(settings: &StoreSettings) -> Result<(), String>
     Ok(())
 }
 
-fn open_with(settings: &StoreSettings, environment: Variables, host: &Host) -> Result<Bucket, String> {
+fn open_with(
+    settings: &StoreSettings,
+    environment: Variables,
+    caller: Caller,
+    budget: Budget,
+    host: &Host,
+) -> Result<Bucket, String> {
     let entropy = host.entropy().clone();
     let store: Arc<dyn ObjectStore> = match Location::parse(&settings.url)? {
         Location::Directory(root) => Arc::new(Directory::new(root, entropy)?),
         Location::Bucket(location) => {
-            Arc::new(Remote::new(Inputs { settings: settings.clone(), location, environment }, entropy)?)
+            let inputs = Inputs { settings: settings.clone(), location, environment, caller };
+            Arc::new(Remote::new(inputs, budget, entropy)?)
         }
     };
     Ok(Bucket::new(store, host.clock().clone()))

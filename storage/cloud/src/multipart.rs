@@ -1,39 +1,54 @@
 //! Uploads a large object in parts. An object that fits into one part takes a single request.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use bucket::{Parts, StoreError, StoreFuture};
+use bucket::{Condition, Parts, StoreError, StoreFuture};
 use bytes::Bytes;
-use object_store::{MultipartUpload, ObjectStoreExt, PutPayload};
+use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 
 use crate::remote::{Remote, Requests};
+use crate::retry::Patience;
 use crate::threads::ended;
 
 /// S3 requires at least 5 MiB, and Cloudflare R2 requires that all parts but the last have the same size.
 pub(crate) const PART_BYTES: usize = 8 << 20;
-/// With the part that is being filled, an upload holds at most 40 MiB.
+/// For one upload. The budget limits the parts of all uploads.
 pub(crate) const SENDING_PARTS_MAX: usize = 4;
 const ABORT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Multipart {
     remote: Remote,
     key: String,
+    _admission: OwnedSemaphorePermit,
+    /// The memory of the next part. None while that is empty.
+    memory: Option<OwnedSemaphorePermit>,
     /// The next part.
     pieces: Vec<Bytes>,
     buffered_bytes: usize,
     /// None until the first part is full, and after the upload is complete.
-    started: Option<(Box<dyn MultipartUpload>, Requests)>,
+    started: Option<Started>,
     sending: JoinSet<Result<(), StoreError>>,
     /// Stays set if a write fails or is cancelled, so that an object with a gap is never completed.
     is_incomplete: bool,
 }
 
+struct Started {
+    upload: Box<dyn MultipartUpload>,
+    /// The form of the client that began the upload.
+    store: Arc<dyn ObjectStore>,
+    requests: Requests,
+}
+
 impl Multipart {
-    pub(crate) fn new(remote: Remote, key: &str) -> Multipart {
+    pub(crate) fn new(remote: Remote, key: &str, admission: OwnedSemaphorePermit) -> Multipart {
         Multipart {
             remote,
             key: key.to_owned(),
+            _admission: admission,
+            memory: None,
             pieces: Vec::new(),
             buffered_bytes: 0,
             started: None,
@@ -58,35 +73,40 @@ impl Multipart {
         if self.started.is_none() {
             let key = self.key.clone();
             let start = |requests: Requests| async move {
-                let upload = requests.client.store.put_multipart(&requests.path(&key)?).await;
-                Ok((upload.map_err(requests.explain(&key))?, requests))
+                let store = Arc::clone(requests.client.store());
+                let upload = store.put_multipart(&requests.path(&key)?).await;
+                Ok(Started { upload: upload.map_err(requests.explain(&key))?, store, requests })
             };
-            self.started = Some(self.remote.run(start).await?);
+            self.started = Some(self.remote.run(Patience::Write, start).await?);
         }
         self.wait_until_sending(SENDING_PARTS_MAX - 1).await?;
-        let part = self.take_part();
-        let (upload, requests) = self.started.as_mut().expect("it was started above");
+        let (part, memory) = (self.take_part(), self.memory.take());
+        let Started { upload, store, requests } = self.started.as_mut().expect("it was started above");
         let (sent, explain) = (upload.put_part(part), requests.explain(&self.key));
-        self.sending.spawn_on(async move { sent.await.map_err(explain) }, self.remote.threads.handle());
+        let (client, store) = (Arc::clone(&requests.client), Arc::clone(store));
+        let send = async move {
+            let result = Patience::Upload.scope(sent).await;
+            drop(memory);
+            // An upload cannot change its form, so only the next one can succeed.
+            if let Some(other) = result.as_ref().err().and_then(|error| client.alternative(&store, error)) {
+                client.prefer(other);
+            }
+            result.map_err(explain)
+        };
+        self.sending.spawn_on(send, self.remote.threads.handle());
         Ok(())
     }
 
     async fn complete(&mut self, requests: Requests) -> Result<(), StoreError> {
         if self.started.is_none() {
-            let (path, part) = (requests.path(&self.key)?, self.take_part());
-            return requests
-                .client
-                .store
-                .put(&path, part)
-                .await
-                .map(drop)
-                .map_err(requests.explain(&self.key));
+            let part = self.take_part();
+            return requests.put(&self.key, part, Condition::Always).await.map(drop);
         }
         if self.buffered_bytes > 0 {
             self.send_part().await?;
         }
         self.wait_until_sending(0).await?;
-        let (upload, _) = self.started.as_mut().expect("it was started");
+        let Started { upload, .. } = self.started.as_mut().expect("it was started");
         upload.complete().await.map_err(requests.explain(&self.key))?;
         self.started = None;
         Ok(())
@@ -103,6 +123,9 @@ impl Parts for Multipart {
                 if self.buffered_bytes == PART_BYTES {
                     self.send_part().await?;
                 }
+                if self.memory.is_none() {
+                    self.memory = Some(self.remote.budget.part().await);
+                }
                 let piece = bytes.split_to(bytes.len().min(PART_BYTES - self.buffered_bytes));
                 self.buffered_bytes += piece.len();
                 self.pieces.push(piece);
@@ -113,7 +136,9 @@ impl Parts for Multipart {
     }
 
     fn finish(mut self: Box<Self>) -> StoreFuture<'static, ()> {
-        self.remote.clone().run(|requests| async move {
+        // An object of one part has no progress to lose.
+        let patience = if self.started.is_some() { Patience::Upload } else { Patience::Write };
+        self.remote.clone().run(patience, |requests| async move {
             if self.is_incomplete {
                 return Err(crate::incomplete(&self.key));
             }
@@ -125,7 +150,7 @@ impl Parts for Multipart {
 impl Drop for Multipart {
     /// The store bills the parts of an upload until it is aborted.
     fn drop(&mut self) {
-        let Some((mut upload, _)) = self.started.take() else { return };
+        let Some(Started { mut upload, .. }) = self.started.take() else { return };
         let mut sending = std::mem::take(&mut self.sending);
         self.remote.threads.handle().spawn(async move {
             sending.shutdown().await;

@@ -10,19 +10,23 @@ use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use host::Entropy;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStoreExt, PutMode, UpdateVersion};
+use object_store::{GetOptions, ObjectStoreExt, PutMode, PutPayload, UpdateVersion};
 
+use crate::budget::Budget;
 use crate::client::{Client, Inputs};
+use crate::failure::{Cause, Failure};
 use crate::multipart::Multipart;
 use crate::probe::{Conditions, probe};
+use crate::retry::Patience;
 use crate::threads::{Threads, ended};
-use crate::{OWN_PREFIX, WHOLE_OBJECT_BYTES_MAX};
+use crate::{Caller, OWN_PREFIX, WHOLE_OBJECT_BYTES_MAX};
 
 /// How often the credentials file is compared with the text that the client was built from.
 const REREAD_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 5 });
 /// The error of a probe answers all conditional writes for this long. Thousands of partitions may be waiting.
 const PROBE_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 1 });
-const PROBE_TIMEOUT: Duration = Duration::from_secs(50);
+const COPY_POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(test) { 1 } else { 1000 });
+const COPY_STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 type Probe = Shared<BoxFuture<'static, Result<Conditions, StoreError>>>;
 
@@ -30,6 +34,7 @@ type Probe = Shared<BoxFuture<'static, Result<Conditions, StoreError>>>;
 pub(crate) struct Remote {
     state: Arc<State>,
     pub(crate) threads: Arc<Threads>,
+    pub(crate) budget: Budget,
 }
 
 struct State {
@@ -54,20 +59,22 @@ pub(crate) struct Requests {
 }
 
 impl Remote {
-    pub(crate) fn new(inputs: Inputs, entropy: Entropy) -> Result<Remote, String> {
+    pub(crate) fn new(inputs: Inputs, budget: Budget, entropy: Entropy) -> Result<Remote, String> {
         let file = inputs.read_file()?;
         let client = Arc::new(inputs.build(file.as_deref())?);
         let current = Mutex::new(Current { client, file, read_at: Instant::now() });
         let state = Arc::new(State { inputs, entropy, current, probe: Mutex::new(None) });
-        Ok(Remote { state, threads: Arc::new(Threads::for_requests()?) })
+        Ok(Remote { state, threads: Arc::new(Threads::for_requests()?), budget })
     }
 
     pub(crate) fn run<T: Send + 'static, F: Future<Output = Result<T, StoreError>> + Send + 'static>(
         &self,
+        patience: Patience,
         request: impl FnOnce(Requests) -> F + Send + 'static,
     ) -> StoreFuture<'static, T> {
-        let Remote { state, threads } = self.clone();
-        Box::pin(async move { threads.run(async move { request(state.requests()).await }).await })
+        let Remote { state, threads, .. } = self.clone();
+        let request = state.patience(patience).scope(async move { request(state.requests()).await });
+        Box::pin(async move { threads.run(request).await })
     }
 
     /// Starts a probe unless one is running or has succeeded. It continues if its callers are cancelled.
@@ -81,14 +88,7 @@ impl Remote {
             let state = Arc::clone(&self.state);
             let task = self.threads.handle().spawn(async move {
                 let key = format!("{OWN_PREFIX}probe-{:016x}", state.entropy.u64());
-                let found = tokio::time::timeout(PROBE_TIMEOUT, probe(&state.requests(), &key)).await;
-                found.unwrap_or_else(|_| {
-                    Err(StoreError::Failed(format!(
-                        "{} did not respond within {} s: check the network and weir.remote.storage.endpoint",
-                        state.inputs.location,
-                        PROBE_TIMEOUT.as_secs()
-                    )))
-                })
+                state.patience(Patience::Write).scope(probe(&state.requests(), &key)).await
             });
             (task.map(|joined| joined.map_err(ended)?).boxed().shared(), Instant::now())
         };
@@ -97,6 +97,13 @@ impl Remote {
 }
 
 impl State {
+    fn patience(&self, of_broker: Patience) -> Patience {
+        match self.inputs.caller {
+            Caller::Broker => of_broker,
+            Caller::Command => of_broker.max(Patience::Command),
+        }
+    }
+
     /// Uses new credentials if the file has changed. If it has become unusable, the previous ones stay in use.
     fn requests(&self) -> Requests {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
@@ -124,53 +131,57 @@ impl ObjectStore for Remote {
         self.state.inputs.location.to_string()
     }
 
+    fn detects_stalls(&self) -> bool {
+        true
+    }
+
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Object> {
         let key = key.to_owned();
-        self.run(|requests| async move { requests.get(&key, range).await })
+        self.run(Patience::Brief, |requests| async move { requests.get(&key, range).await })
     }
 
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes, condition: Condition) -> StoreFuture<'a, Version> {
         let key = key.to_owned();
         Box::pin(async move {
             let conditions = match condition {
-                Condition::Always => Conditions::Enforced,
+                Condition::Always => Conditions::default(),
                 _ => self.conditions().await?,
             };
             let put = move |requests: Requests| async move {
-                if conditions == Conditions::EnforcedIfPresent && matches!(condition, Condition::Unchanged(_))
-                {
-                    requests.get(&key, None).await.map_err(missing_is_changed)?;
+                if conditions.ignores_if_match_if_missing && matches!(condition, Condition::Unchanged(_)) {
+                    requests.check_presence(&key).await.map_err(missing_is_changed)?;
                 }
-                requests.put(&key, bytes, condition).await
+                requests.put(&key, bytes.into(), conditions.adapt(condition)).await
             };
-            self.run(put).await
+            self.run(Patience::Write, put).await
         })
     }
 
     fn begin<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Box<dyn Parts>> {
-        Box::pin(async move { Ok(Box::new(Multipart::new(self.clone(), key)) as Box<dyn Parts>) })
+        Box::pin(async move {
+            let budget = self.budget.clone();
+            let admission = self.threads.run(async move { Ok(budget.admit().await) }).await?;
+            Ok(Box::new(Multipart::new(self.clone(), key, admission)) as Box<dyn Parts>)
+        })
     }
 
     fn copy<'a>(&'a self, from: &'a str, to: &'a str) -> StoreFuture<'a, ()> {
         let (from, to) = (from.to_owned(), to.to_owned());
-        self.run(|requests| async move {
-            let copied = requests.client.store.copy(&requests.path(&from)?, &requests.path(&to)?).await;
-            copied.map_err(requests.explain(&from))
-        })
+        self.run(Patience::Write, |requests| async move { requests.copy(&from, &to).await })
     }
 
     fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
         let keys = keys.to_vec();
-        self.run(|requests| async move { requests.delete(&keys).await })
+        self.run(Patience::Brief, |requests| async move { requests.delete(&keys).await })
     }
 
     fn list<'a>(&'a self, dir: &'a str) -> StoreFuture<'a, Vec<Listed>> {
         let dir = dir.to_owned();
-        self.run(|requests| async move {
+        self.run(Patience::Brief, |requests| async move {
             let path = requests.path(&dir)?;
             let objects: Vec<_> = requests
                 .client
-                .store
+                .store()
                 .list(Some(&path))
                 .try_collect()
                 .await
@@ -187,8 +198,8 @@ impl ObjectStore for Remote {
 
     fn list_dirs<'a>(&'a self, dir: &'a str) -> StoreFuture<'a, Vec<String>> {
         let dir = dir.to_owned();
-        self.run(|requests| async move {
-            let listed = requests.client.store.list_with_delimiter(Some(&requests.path(&dir)?)).await;
+        self.run(Patience::Brief, |requests| async move {
+            let listed = requests.client.store().list_with_delimiter(Some(&requests.path(&dir)?)).await;
             let dirs = listed.map_err(requests.explain(&dir))?.common_prefixes;
             Ok(dirs.iter().filter_map(|dir| dir.filename().map(str::to_owned)).collect())
         })
@@ -216,7 +227,7 @@ impl Requests {
     pub(crate) async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Object, StoreError> {
         let options = GetOptions { range: range.map(Into::into), ..Default::default() };
         let response =
-            self.client.store.get_opts(&self.path(key)?, options).await.map_err(self.explain(key))?;
+            self.client.store().get_opts(&self.path(key)?, options).await.map_err(self.explain(key))?;
         if response.range.end - response.range.start > WHOLE_OBJECT_BYTES_MAX {
             return Err(StoreError::Failed(format!(
                 "the object {key} in {} is larger than expected: restore it from a backup of the bucket",
@@ -228,10 +239,38 @@ impl Requests {
         Ok(Object { bytes: response.bytes().await.map_err(self.explain(key))?, version })
     }
 
+    /// Reads one byte. The response to HEAD would not tell a missing object from a missing bucket.
+    async fn check_presence(&self, key: &str) -> Result<(), StoreError> {
+        match self.client.store().get_range(&self.path(key)?, 0..1).await {
+            // An empty object has no such byte.
+            Err(error) if Failure::of(&error).and_then(Failure::code) == Some("InvalidRange") => Ok(()),
+            read => read.map(drop).map_err(self.explain(key)),
+        }
+    }
+
+    /// Azure may finish a copy after its response. The properties of the target then show the result.
+    async fn copy(&self, from: &str, to: &str) -> Result<(), StoreError> {
+        let (store, target) = (self.client.store(), self.path(to)?);
+        let mut result = store.copy(&self.path(from)?, &target).await;
+        let (mut progress, mut progressed_at) = (String::new(), Instant::now());
+        while let Some(Cause::PendingCopy(now)) =
+            result.as_ref().err().and_then(Failure::of).map(|it| &it.cause)
+        {
+            if *now != progress {
+                (progress, progressed_at) = (now.clone(), Instant::now());
+            } else if progressed_at.elapsed() >= COPY_STALL_TIMEOUT {
+                break;
+            }
+            tokio::time::sleep(COPY_POLL_INTERVAL).await;
+            result = store.head(&target).await.map(drop);
+        }
+        result.map_err(self.explain(from))
+    }
+
     pub(crate) async fn put(
         &self,
         key: &str,
-        bytes: Bytes,
+        payload: PutPayload,
         condition: Condition,
     ) -> Result<Version, StoreError> {
         let mode = match condition {
@@ -241,7 +280,16 @@ impl Requests {
                 PutMode::Update(UpdateVersion { e_tag: it.e_tag, version: it.generation })
             }
         };
-        let written = self.client.store.put_opts(&self.path(key)?, bytes.into(), mode.into()).await;
+        let (path, store) = (self.path(key)?, self.client.store());
+        let mut written = store.put_opts(&path, payload.clone(), mode.clone().into()).await;
+        if let Some(other) = written.as_ref().err().and_then(|error| self.client.alternative(store, error)) {
+            let again = other.put_opts(&path, payload, mode.into()).await;
+            // A failed condition also shows that the store accepts this form.
+            if again.as_ref().err().and_then(Failure::of).is_none() {
+                self.client.prefer(other);
+                written = again;
+            }
+        }
         let written = written.map_err(self.explain(key)).map_err(missing_is_changed)?;
         Ok(Version { e_tag: written.e_tag, generation: written.version })
     }
@@ -249,7 +297,7 @@ impl Requests {
     pub(crate) async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
         let paths = keys.iter().map(|key| self.path(key)).collect::<Result<Vec<_>, _>>()?;
         let paths = futures_util::stream::iter(paths.into_iter().map(Ok).collect::<Vec<_>>());
-        let mut results = self.client.store.delete_stream(paths.boxed());
+        let mut results = self.client.store().delete_stream(paths.boxed());
         while let Some(result) = results.next().await {
             match result.map_err(self.explain("")) {
                 Ok(_) | Err(StoreError::NotFound(_)) => {}

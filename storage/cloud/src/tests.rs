@@ -3,7 +3,10 @@
 mod credentials;
 mod directory;
 mod mock;
+mod proxies;
 mod remote;
+mod rules;
+mod throttling;
 
 use bucket::{Condition, Listed};
 use bytes::Bytes;
@@ -24,8 +27,12 @@ fn settings(url: &str, port: u16) -> StoreSettings {
 }
 
 fn open_in(settings: &StoreSettings, environment: &[(&str, &str)]) -> Result<Bucket, String> {
+    open_as(Caller::Broker, settings, environment)
+}
+
+fn open_as(caller: Caller, settings: &StoreSettings, environment: &[(&str, &str)]) -> Result<Bucket, String> {
     let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    open_with(settings, environment.collect(), &host::real::host())
+    open_with(settings, environment.collect(), caller, Budget::default(), &host::real::host())
 }
 
 /// The mock has the bucket `logs`.
@@ -75,6 +82,12 @@ async fn failures(bucket: &Bucket) -> Vec<String> {
 /// Bytes whose period divides no part.
 fn pattern(length: usize) -> Bytes {
     Bytes::from((0..251).collect::<Vec<u8>>().repeat(length / 251 + 1)).slice(..length)
+}
+
+async fn upload(bucket: &Bucket, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+    let mut upload = bucket.upload(key).await?;
+    upload.write(bytes).await?;
+    upload.finish().await
 }
 
 async fn check_conditions(bucket: &Bucket) {

@@ -10,7 +10,8 @@ impl Variables {
     pub(crate) fn of_process() -> Variables {
         let all = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        all.filter(|(name, _)| ["AWS_", "AZURE_", "GOOGLE_"].iter().any(|it| name.starts_with(it))).collect()
+        let is_of_cloud = |name: &str| ["AWS_", "AZURE_", "GOOGLE_"].iter().any(|it| name.starts_with(it));
+        all.filter(|(name, _)| is_of_cloud(name) || name.to_uppercase().ends_with("_PROXY")).collect()
     }
 
     /// Reads `NAME=value` lines in any case, with or without `export` and quotes. In a file with sections, as the AWS

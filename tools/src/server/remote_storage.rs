@@ -28,6 +28,11 @@ fn settings(configs: &Configs) -> Option<StoreSettings> {
     (configs.bool(SWITCH) && !settings.url.is_empty()).then_some(settings)
 }
 
+fn open_store(settings: &StoreSettings, configs: &Configs, host: &Host) -> Result<Bucket, String> {
+    let memory_bytes = configs.long("weir.remote.upload.memory.bytes");
+    cloud::open_for_broker(settings, u64::try_from(memory_bytes).unwrap_or(0), host)
+}
+
 /// Notes about a broker's settings that are ignored.
 pub(super) fn advice(configs: &Configs) -> Vec<String> {
     let mut notes = Vec::new();
@@ -53,7 +58,7 @@ pub(super) fn check(
         return Ok(configs.bool(SWITCH).then(|| NO_URL.to_owned()));
     };
     cloud::check_without_credentials(&settings)?;
-    match cloud::open(&settings, host) {
+    match open_store(&settings, configs, host) {
         Ok(_) => Ok(None),
         Err(why) if may_lack_credentials => Ok(Some(format!("the object store was not checked: {why}"))),
         Err(why) => Err(why),
@@ -68,7 +73,7 @@ pub(super) fn open(host: &Host, configs: &Configs) -> Result<Option<Bucket>, Fai
         }
         return Ok(None);
     };
-    let bucket = cloud::open(&settings, host)?;
+    let bucket = open_store(&settings, configs, host)?;
     let tried = bucket.clone();
     host.spawn_isolated("object store check", async move {
         match tried.list_dirs("").await {

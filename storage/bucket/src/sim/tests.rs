@@ -118,3 +118,13 @@ fn a_request_to_a_silent_store_times_out_and_names_the_setting() {
         assert_eq!(bucket.get("a").await.unwrap().unwrap().bytes, ONE);
     });
 }
+
+#[test]
+fn a_slow_upload_continues_in_a_store_that_detects_stalls() {
+    simulate(|store, bucket, _| async move {
+        store.set_faults(Faults { delay_min: HOUR, delay_max: HOUR, ..Faults::default() });
+        assert!(bucket.upload("a").await.is_err());
+        store.state().detects_stalls = true;
+        bucket.upload("a").await.unwrap().finish().await.unwrap();
+    });
+}

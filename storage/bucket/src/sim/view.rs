@@ -131,6 +131,10 @@ impl ObjectStore for View {
         "sim://bucket".to_owned()
     }
 
+    fn detects_stalls(&self) -> bool {
+        self.store.state().detects_stalls
+    }
+
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Object> {
         Box::pin(async move {
             let plan = self.plan(Operation::Get, key, &[Fault::Partial]);

@@ -19,8 +19,8 @@ async fn sent(bucket: &Bucket, mock: &Mock, name: &str) -> String {
 }
 
 /// Puts TLS in front of a mock. Returns the URL and the file with the self-signed certificate.
-async fn behind_tls(mock: &Mock, dir: &Path) -> (String, String) {
-    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+pub(super) async fn behind_tls(mock: &Mock, dir: &Path) -> (String, String) {
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1", "store.invalid"].map(str::to_owned)).unwrap();
     let key = own.signing_key.serialize_der().try_into().unwrap();
     let config = rustls::ServerConfig::builder().with_no_client_auth();
     let config = config.with_single_cert(vec![own.cert.der().clone()], key).unwrap();
@@ -156,6 +156,52 @@ async fn a_pod_identity_comes_from_its_agent() {
         r#"{"AccessKeyId":"id","SecretAccessKey":"s","Token":"pod","Expiration":"2999-01-01T00:00:00Z"}"#;
     agent.intercept(move |it| (header(it, "authorization")? == SECRET).then(|| respond(200, &[], issued)));
     assert_eq!(sent(&bucket, &mock, "x-amz-security-token").await, "pod");
+}
+
+#[tokio::test]
+async fn credentials_stay_in_use_until_they_expire_while_their_service_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    for (seconds_left, is_valid) in [(240, true), (-1, false)] {
+        let (mock, agent) = (Mock::start(Service::S3).await, Mock::start(Service::S3).await);
+        let (url, token) =
+            (format!("http://127.0.0.1:{}/v1", agent.port), write(dir.path(), "token", SECRET));
+        let environment = [
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI", url.as_str()),
+            ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token),
+        ];
+        let issue = |token: &str| {
+            let expiry = time::OffsetDateTime::now_utc() + time::Duration::seconds(seconds_left);
+            let expiry = expiry.format(&time::format_description::well_known::Rfc3339).unwrap();
+            let issued = format!(
+                r#"{{"AccessKeyId":"a","SecretAccessKey":"s","Token":"{token}","Expiration":"{expiry}"}}"#
+            );
+            agent.intercept(move |_| Some(respond(200, &[], issued.clone())));
+        };
+        let bucket = open_in(&settings("s3://logs", mock.port), &environment).unwrap();
+        issue("first");
+        assert_eq!(sent(&bucket, &mock, "x-amz-security-token").await, "first");
+        agent.intercept(|_| Some(error(503, "ServiceUnavailable")));
+        if !is_valid {
+            assert!(failure(bucket.get("a").await).starts_with("cannot get credentials"));
+            continue;
+        }
+        // One renewal has four attempts.
+        while agent.state().requests.len() < 10 {
+            assert_eq!(sent(&bucket, &mock, "x-amz-security-token").await, "first");
+        }
+        issue("second");
+        let renewed = async { while sent(&bucket, &mock, "x-amz-security-token").await != "second" {} };
+        tokio::time::timeout(std::time::Duration::from_secs(30), renewed).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_command_names_its_own_options() {
+    let why = open_as(Caller::Command, &settings("s3://logs", 1), &[]).unwrap_err();
+    assert!(why.contains("--credentials-file") && why.contains("--instance-metadata"), "{why}");
+    let with_file = StoreSettings { credentials_file: "/missing".to_owned(), ..settings("s3://logs", 1) };
+    let unreadable = open_as(Caller::Command, &with_file, &[]).unwrap_err();
+    assert!(unreadable.contains("--credentials-file") && !(why + &unreadable).contains("weir.remote"));
 }
 
 #[tokio::test]

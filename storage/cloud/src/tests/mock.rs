@@ -135,9 +135,9 @@ impl State {
         let source = source.iter().find_map(|name| header(request, name)).map(decode);
         match (request.method.as_str(), source) {
             ("GET", _) if key.is_empty() => self.list(is_azure, request),
-            ("GET", _) => self.objects.get(key).map_or_else(missing, |object| read(request, object)),
+            ("GET" | "HEAD", _) => self.objects.get(key).map_or_else(missing, |object| read(request, object)),
             ("PUT", Some(source)) => match self.objects.get(source.split_once("logs/").unwrap().1) {
-                Some((bytes, _)) => self.store(key, bytes.clone(), ""),
+                Some((bytes, _)) => self.store(key, bytes.clone(), "<CopyObjectResult/>"),
                 None => missing(),
             },
             ("PUT", None) => self.put(service, request, key, body),

@@ -1,0 +1,100 @@
+//! Decides whether and when a failed request is sent again.
+
+use std::time::Duration;
+
+use crate::failure::Cause;
+
+/// Every temporary failure gets this many retries.
+const RETRIES_MIN: u32 = 3;
+const BACKOFF_FIRST: Duration = Duration::from_millis(if cfg!(test) { 1 } else { 100 });
+/// Above a second, because some stores allow one write per second and key.
+const BACKOFF_MAX: Duration = Duration::from_millis(if cfg!(test) { 30 } else { 3000 });
+
+tokio::task_local! {
+    /// The library has no way to pass a value from each operation to the transport.
+    static PATIENCE: Patience;
+}
+
+/// How long the requests of an operation are repeated, from the shortest to the longest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Patience {
+    /// A client is waiting, or the next round repeats the operation at no cost.
+    Brief,
+    /// A small write. It may be the last step of an upload.
+    Write,
+    Command,
+    /// A failure discards the parts that were sent.
+    Upload,
+}
+
+impl Patience {
+    pub(crate) fn scope<F: Future>(self, operation: F) -> impl Future<Output = F::Output> {
+        PATIENCE.scope(self, operation)
+    }
+
+    pub(crate) fn current() -> Patience {
+        PATIENCE.try_with(|it| *it).unwrap_or(Patience::Brief)
+    }
+
+    /// The pause before the next attempt, or None to give up. `failing_for` counts from the first failure, and
+    /// `jitter` is a random value.
+    pub(crate) fn pause(
+        self,
+        cause: &Cause,
+        retries: u32,
+        failing_for: Duration,
+        jitter: u8,
+    ) -> Option<Duration> {
+        let is_upload = self == Patience::Upload;
+        let (is_lasting, retry_after) = match cause {
+            Cause::Response(it) if it.is_temporary() => (self != Patience::Brief, it.retry_after),
+            // An unknown error within a response 200.
+            Cause::Response(it) if it.status.is_success() && !it.code.is_empty() => (false, None),
+            Cause::Connection(_) => (is_upload, None),
+            Cause::Stalled(_) if is_upload => (true, None),
+            _ => return None,
+        };
+        let backoff = BACKOFF_FIRST.saturating_mul(3_u32.saturating_pow(retries)).min(BACKOFF_MAX);
+        let backoff = backoff - backoff / 512 * u32::from(jitter);
+        let pause = backoff.max(retry_after.unwrap_or_default());
+        let limit = Duration::from_secs(match self {
+            Patience::Brief => 10,
+            Patience::Write => 30,
+            Patience::Command | Patience::Upload => 120,
+        });
+        ((is_lasting || retries < RETRIES_MIN) && failing_for.saturating_add(pause) <= limit).then_some(pause)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::failure::Rejection;
+
+    fn response(status: u16, retry_after: Option<Duration>) -> Cause {
+        Cause::Response(Rejection { status: status.try_into().unwrap(), retry_after, ..Default::default() })
+    }
+
+    #[test]
+    fn retries_end_at_the_limit_of_the_operation() {
+        let (throttled, broken) = (response(503, None), Cause::Connection(String::new()));
+        for (patience, cause, seconds) in [
+            (Patience::Write, &throttled, 30),
+            (Patience::Command, &throttled, 120),
+            (Patience::Upload, &broken, 120),
+        ] {
+            let pause_after = |seconds| patience.pause(cause, u32::MAX, Duration::from_secs(seconds), 255);
+            assert!(pause_after(seconds - 1).is_some() && pause_after(seconds).is_none(), "{patience:?}");
+        }
+        assert_eq!(Patience::Command.pause(&broken, RETRIES_MIN, Duration::ZERO, 0), None);
+        assert_eq!(Patience::Upload.pause(&response(403, None), 0, Duration::ZERO, 0), None);
+    }
+
+    #[test]
+    fn no_retry_comes_before_the_time_that_the_store_names() {
+        let pause =
+            |wanted| Patience::Upload.pause(&response(429, Some(wanted)), 0, Duration::from_secs(1), 0);
+        assert_eq!(pause(Duration::from_secs(7)), Some(Duration::from_secs(7)));
+        assert_eq!(pause(Duration::MAX), None);
+    }
+}
