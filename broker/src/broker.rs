@@ -93,6 +93,7 @@ pub struct Broker {
     addresses: Vec<SocketAddr>,
     pub http: Option<HttpPort>,
     pub(crate) console_users: ConsoleUsers,
+    pub(crate) local_configs: security::LocalConfigs,
     lifecycle: Arc<Lifecycle>,
     tasks: Mutex<Vec<Task<()>>>,
 }

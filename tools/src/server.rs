@@ -26,10 +26,12 @@ use crate::cli::ServerArgs;
 use crate::settings::Settings;
 
 use audit::AuditSettings;
+pub(crate) use log::log_to_stderr;
 
 mod audit;
 mod former_dirs;
 mod kubernetes;
+mod log;
 mod remote_storage;
 pub(crate) mod state_topics;
 mod volume_claim;
@@ -78,19 +80,6 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
     });
     runtime.shutdown_timeout(Duration::from_secs(2));
     ended.unwrap_or_else(|_| Err("the server's task panicked".to_owned()))
-}
-
-/// `WEIR_LOG` filters as `RUST_LOG` does elsewhere; the default is info.
-pub(crate) fn log_to_stderr() {
-    let filter = tracing_subscriber::EnvFilter::try_from_env("WEIR_LOG");
-    let filter = filter.unwrap_or_else(|_| "info,openraft=error,object_store=error".into());
-    let colours = std::io::IsTerminal::is_terminal(&std::io::stderr());
-    let started = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        .with_ansi(colours)
-        .try_init();
-    drop(started); // A second server in one process keeps the first one's log.
 }
 
 /// The validated configuration of a node, built before any file is changed.
@@ -161,6 +150,7 @@ impl Plan {
             controller::decide::check_local_retention(&properties.collect())?;
         }
         name_ignored(settings, &configs);
+        config::unread_settings(&values).iter().for_each(|note| write_note(&settings.with_place(note)));
         let roles = items(&configs, "process.roles");
         if let Some(role) = roles.iter().find(|r| !["broker", "controller"].contains(&r.as_str())) {
             return Err(format!("process.roles: unknown role {role:?}; expected broker, controller or both"));

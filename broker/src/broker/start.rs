@@ -123,6 +123,7 @@ impl Broker {
             addresses: bound.iter().map(Bound::local_addr).collect(),
             http: http.map(http::Bound::port),
             console_users: ConsoleUsers::new(&logs, &link, security),
+            local_configs: security.local_configs(),
             lifecycle: Arc::new(Lifecycle::new(Arc::clone(&link), Arc::clone(&logs.metadata))),
             verifier: Verifier::new(&logs, Arc::clone(&transactions), to_brokers.clone()),
             link_security: to_brokers,

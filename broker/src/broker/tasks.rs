@@ -105,7 +105,12 @@ impl Broker {
     ) {
         self.spawn("serve", serve(Arc::clone(self), bound, security.refresher()));
         let refresher = security.refresher();
-        self.spawn("security settings", self.follow_configs(move |_| refresher.request()));
+        let unread = security::UnreadSettings::new(self.config.node_id, self.config.properties());
+        let apply = move |image: &Image| {
+            refresher.request();
+            unread.log(&image.configs);
+        };
+        self.spawn("security settings", self.follow_configs(apply));
         self.spawn("security", security.keep());
         let config = Arc::clone(&self.config);
         let set_limits =

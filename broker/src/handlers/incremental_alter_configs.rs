@@ -28,8 +28,7 @@ fn take_local(
     cx: &Context,
     request: &mut IncrementalAlterConfigsRequest,
 ) -> Option<LocalPart<IncrementalAlterConfigsRequest>> {
-    let mut responses =
-        broker.console_users.local_configs.take_incremental(cx, &broker.metadata.current(), request);
+    let mut responses = broker.local_configs.take_incremental(cx, &broker.metadata.current(), request);
     if let Some((resources, why)) =
         cordoned_dirs::take_refused(&broker.config, &mut request.resources, id, new_cordons)
     {

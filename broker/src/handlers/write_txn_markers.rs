@@ -12,7 +12,7 @@ use protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
 use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
-use security::is_from_broker;
+use security::{is_from_broker, is_from_registered_broker};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
@@ -25,7 +25,8 @@ pub async fn handle(
     request: WriteTxnMarkersRequest,
 ) -> Reply<WriteTxnMarkersResponse> {
     // In this order, neither a broker nor an administrator leaves a denial in the audit log.
-    let (is_broker, may) = (is_from_broker(&cx), |operation| cx.allowed(operation, Resource::CLUSTER));
+    let is_broker = is_from_registered_broker(&cx, &broker.metadata.current()) || is_from_broker(&cx);
+    let may = |operation| cx.allowed(operation, Resource::CLUSTER);
     let is_allowed = is_broker || may(Operation::Alter) || may(Operation::ClusterAction);
     if is_broker {
         // Exempts the connection from request quotas. It carries the requests of all producers.

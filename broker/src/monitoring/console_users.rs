@@ -21,8 +21,6 @@ const LOCAL_SESSIONS_MAX: usize = 256;
 pub(crate) struct ConsoleUsers {
     host: Host,
     authenticator: Authenticator,
-    /// Tries changes of the listeners that the authenticator uses.
-    pub(crate) local_configs: security::LocalConfigs,
     metadata: Arc<MetadataCache>,
     link: Arc<ControllerLink>,
     audit_log: Option<Arc<AuditLog>>,
@@ -43,7 +41,6 @@ impl ConsoleUsers {
                     .collect(),
                 for_brokers: security.of_listener(&config.inter_broker_listener),
             },
-            local_configs: security.local_configs(),
             metadata: Arc::clone(&logs.metadata),
             link: Arc::clone(link),
             audit_log: config.audit_log.clone(),

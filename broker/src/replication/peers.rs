@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use metadata::Image;
-use protocol::{Request, Str, bounds};
+use protocol::{ApiKey, Request, Str, Uuid, bounds};
 use tokio::sync::Semaphore;
 use wire::client::{CallError, ClientSecurity, Node, NodeOptions, Target};
 
@@ -26,6 +26,8 @@ pub(crate) enum PeerError {
 
 struct Peer {
     address: String,
+    /// This broker's incarnation id, if the connections carry transaction markers.
+    proof: Option<Uuid>,
     /// Requests wait for a permit before their time-out starts.
     connections: Vec<Arc<(Node, Semaphore)>>,
 }
@@ -47,7 +49,7 @@ impl Peers {
 
     /// Sends a request to a broker. Fails when the controller fences that broker, which is earlier than the time-out.
     pub(crate) async fn call<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, PeerError> {
-        let connection = self.connection(id).ok_or(PeerError::Offline(id))?;
+        let connection = self.connection(id, R::KEY).ok_or(PeerError::Offline(id))?;
         let (node, permits) = &*connection;
         let call = async {
             let _permit = permits.acquire().await;
@@ -67,19 +69,25 @@ impl Peers {
         }
     }
 
-    fn connection(&self, id: i32) -> Option<Arc<(Node, Semaphore)>> {
+    fn connection(&self, id: i32, key: ApiKey) -> Option<Arc<(Node, Semaphore)>> {
         let image = self.logs.metadata.applied();
         let broker = image.cluster.broker(id).filter(|broker| !broker.fenced)?;
         let endpoint = broker.listener(&self.logs.config.inter_broker_listener)?;
         let address = format!("{}:{}", endpoint.host, endpoint.port);
         let mut by_id = self.by_id.lock().expect("no code that holds this lock panics");
-        if by_id.get(&id).is_none_or(|peer| peer.address != address) {
+        let own = image.cluster.broker(self.logs.config.node_id).filter(|_| key == ApiKey::WriteTxnMarkers);
+        let proof = own.map(|own| own.incarnation_id);
+        if by_id.get(&id).is_none_or(|peer| peer.address != address || peer.proof != proof) {
+            let mut options = self.options.clone();
+            if let Some(incarnation_id) = proof {
+                options.connection.client_id = Some(security::marker_client_id(incarnation_id));
+            }
             let connection = |_| {
-                let node = Node::new(&self.logs.host, Target::address(&address), self.options.clone());
+                let node = Node::new(&self.logs.host, Target::address(&address), options.clone());
                 Arc::new((node, Semaphore::new(self.options.connection.in_flight_max)))
             };
             let connections = (0..CONNECTIONS_PER_BROKER).map(connection).collect();
-            by_id.insert(id, Peer { address, connections });
+            by_id.insert(id, Peer { address, proof, connections });
         }
         // Each request in progress holds a reference to its connection.
         by_id[&id].connections.iter().min_by_key(|connection| Arc::strong_count(connection)).cloned()

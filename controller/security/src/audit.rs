@@ -257,7 +257,7 @@ impl Auditor for AuditLog {
 
     fn answered(&self, context: &Context, body: Bytes, errors: &ErrorTally) {
         // The markers of coordinators are not logged, because every transaction has some.
-        if context.key == ApiKey::WriteTxnMarkers && crate::is_from_broker(context) {
+        if context.key == ApiKey::WriteTxnMarkers && context.peer().is_broker() {
             return;
         }
         let errors = errors.others.iter();

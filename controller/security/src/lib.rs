@@ -25,8 +25,8 @@ mod unread_settings;
 
 use std::sync::Arc;
 
-use metadata::{Acls, Configs, DelegationTokens, ScramCredentials};
-use protocol::{ErrorCode, Str};
+use metadata::{Acls, Configs, DelegationTokens, Image, ScramCredentials};
+use protocol::{ErrorCode, Str, Uuid};
 use wire::BoxFuture;
 use wire::client::ClientSecurity;
 use wire::{Context, Operation, Resource};
@@ -77,6 +77,25 @@ pub const COORDINATOR_CLIENT_ID: &str = "weir-transactions";
 pub fn is_from_broker(context: &Context) -> bool {
     context.client_id.as_deref() == Some(COORDINATOR_CLIENT_ID)
         && context.allowed(Operation::ClusterAction, Resource::CLUSTER)
+}
+
+/// The client id with which a broker sends transaction markers. Clients cannot guess it: only the metadata log has the
+/// random incarnation id of a broker.
+pub fn marker_client_id(incarnation_id: Uuid) -> Str {
+    Str::from(format!("{COORDINATOR_CLIENT_ID}-{incarnation_id}"))
+}
+
+/// Whether a connection belongs to a registered broker, which is proved once by [`marker_client_id`].
+pub fn is_from_registered_broker(context: &Context, image: &Image) -> bool {
+    let claimed = context.client_id.as_deref().filter(|id| id.starts_with(COORDINATOR_CLIENT_ID));
+    let is_registered =
+        |id| image.cluster.brokers().any(|it| is_same_secret(id, &marker_client_id(it.incarnation_id)));
+    let is_broker = (context.peer().is_broker() || claimed.is_some_and(is_registered))
+        && context.allowed(Operation::ClusterAction, Resource::CLUSTER);
+    if is_broker {
+        context.tell_broker();
+    }
+    is_broker
 }
 
 /// Compares secrets in constant time.

@@ -63,6 +63,42 @@ fn a_key_store_is_tried_before_it_is_accepted() {
         is_refused(&set(listener, other.join("node-1.pem")), "other nodes could not connect");
     }
     assert_eq!(set("nodes", cluster.dir.join("node-1.pem")).code, 0);
+    assert_eq!(set("nodez", cluster.dir.join("node-1.pem")).code, 0);
+    until("the setting is named", || {
+        cluster.nodes[0].log().contains("nodez.ssl.keystore.location is ignored")
+    });
+}
+
+#[test]
+fn the_log_level_changes_while_the_node_runs() {
+    let node = Node::start(&[]);
+    let set = |id: &str, level: &str| {
+        let configs = json!([{"name": "root", "configOperation": 0, "value": level}]);
+        let body = json!({"resources": [{"resourceType": 8, "resourceName": id, "configs": configs}]});
+        ask(&node, "", (ApiKey::IncrementalAlterConfigs, 1), &body)["responses"][0]["errorCode"].clone()
+    };
+    assert_eq!([set("2", "WARN"), set("1", "LOUD")], [42, 40]);
+    assert!(!node.log().contains("changed the log levels"));
+    assert_eq!(set("1", "WARN"), 0);
+    let resource = json!({"resourceType": 8, "resourceName": "1", "configurationKeys": ["root"]});
+    let described = ask(&node, "", (ApiKey::DescribeConfigs, 4), &json!({"resources": [resource]}));
+    assert_eq!(described["results"][0]["configs"][0]["value"], "WARN");
+    assert_eq!(set("1", "INFO"), 0);
+    // The line has the level INFO, so only the second change wrote it.
+    assert_eq!(node.log().matches("changed the log levels").count(), 1);
+}
+
+#[test]
+fn markers_of_a_client_are_audited_whatever_its_client_id() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("audit.log");
+    let mut node = Node::start(&[&format!("weir.audit.file={}", path.display())]);
+    let ids = ["weir-transactions", "weir-transactions-AAAAAAAAAAAAAAAAAAAAAA"];
+    for id in ids {
+        ask(&node, id, (ApiKey::WriteTxnMarkers, 1), &json!({"markers": []}));
+    }
+    assert_eq!(node.stop(), Some(0));
+    assert_eq!(std::fs::read_to_string(path).unwrap().matches("WriteTxnMarkers").count(), ids.len());
 }
 
 #[test]
