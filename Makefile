@@ -5,7 +5,7 @@ SEEDS ?= 5000
 SECONDS_PER_TARGET ?= 60
 PREFIX ?= /usr/local
 
-.PHONY: help run build deps test-deps test verify chart k8s fix settings sim properties transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench hot-functions bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-groups bench-streams bench-tiered bench-console clean-data
+.PHONY: help run build deps test-deps test verify chart k8s fix settings sim properties extremes transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench hot-functions bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-groups bench-streams bench-tiered bench-console clean-data
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 21
@@ -55,6 +55,9 @@ sim: deps ## run the simulations with SEEDS=5000 seeds, or replay SEED=n
 properties: deps ## run the property tests with CASES=20000 random cases each, or replay SEED=n
 	@seed=$(or $(SEED),$$(date +%s)); echo "SEED=$$seed"; OPTIMIZE_TESTS=true PROPTEST_DISABLE_FAILURE_PERSISTENCE=1 PROPTEST_CASES=$(or $(CASES),20000) PROPTEST_RNG_SEED=$$seed \
 	  cargo test --release --locked --target-dir target/properties --no-fail-fast -p coordinator -p metadata -p protocol --lib --test batch
+
+extremes: build ## store extreme values through all requests and settings with SEEDS=50, or replay SEED=n
+	WEIR_SIM_SEED=$(SEED) WEIR_SIM_SEEDS=$(if $(filter file,$(origin SEEDS)),50,$(SEEDS)) cargo test --release --locked --workspace --test extreme_values
 
 transaction-search: deps ## search the transaction coordinator exhaustively, with a crash and a duplicate request
 	OPTIMIZE_TESTS=true cargo test --release --locked --workspace --lib combined_faults -- --ignored --nocapture
