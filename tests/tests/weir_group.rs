@@ -201,6 +201,40 @@ fn a_streams_group_shows_its_tasks_processors_and_lag() {
 }
 
 #[test]
+fn a_reset_of_all_topics_leaves_the_repartition_topics_of_a_streams_group() {
+    let node = Node::start(SETTINGS);
+    let cli = Cli(node.bootstrap());
+    join_streams_group(&cli, &node);
+    cli.produce("app-by-word", 0..10);
+    let leave = json!({"groupId": "app", "memberId": "m", "memberEpoch": -1});
+    ask_until(&node, ApiKey::StreamsGroupHeartbeat, &leave, "/errorCode", 0);
+    cli.run("group reset-offsets app --topic words --topic app-by-word --to-latest --execute").out();
+    let told = cli.run("group reset-offsets app --all-topics --to-earliest --execute");
+    assert!(told.err.contains("are not reset (app-by-word)"), "{}", told.err);
+    assert_eq!(
+        cli.rows("group describe app", &["topic", "current_offset"]),
+        json!([["app-by-word", 5], ["app-by-word", 5], ["words", 0], ["words", 0]])
+    );
+}
+
+#[test]
+fn the_state_of_a_streams_group_names_its_missing_source_topic() {
+    let node = Node::start(SETTINGS);
+    let cli = Cli(node.bootstrap());
+    cli.assert_fails("group describe app", "does not exist");
+    let join = json!({
+        "groupId": "app", "memberId": "m", "processId": "p", "rebalanceTimeoutMs": 600_000,
+        "topology": {"subtopologies": [{"subtopologyId": "0", "sourceTopics": ["words"]}]},
+        "activeTasks": [], "standbyTasks": [], "warmupTasks": [],
+    });
+    ask_until(&node, ApiKey::StreamsGroupHeartbeat, &join, "/errorCode", 0);
+    assert_eq!(
+        cli.rows("group describe app --state", &["state", "reason"]),
+        json!([["NotReady", "source topics do not exist: words"]])
+    );
+}
+
+#[test]
 fn commands_work_against_kafka() {
     if !runtimes::have("kafka") {
         return;

@@ -86,7 +86,7 @@ pub struct ResetArgs {
     /// A topic, optionally with partitions, e.g. orders:0,2; may be repeated
     #[arg(short, long = "topic", group = "what", value_name = "TOPIC[:P,P]")]
     pub topics: Vec<String>,
-    /// All topics for which the group has committed offsets
+    /// All topics for which the group has committed offsets, except the repartition topics of Kafka Streams
     #[arg(long, group = "what", conflicts_with = "topics")]
     pub all_topics: bool,
     /// Reset to the earliest offset

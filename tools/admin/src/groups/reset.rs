@@ -49,25 +49,53 @@ impl Move {
     }
 }
 
-/// `topics` are `orders` or `orders:0,2`. Without topics, the plan covers all partitions that have an offset.
+/// `topics` are `orders` or `orders:0,2`. Without topics, the plan covers all partitions that have an offset, except
+/// those of repartition topics.
 pub async fn plan(
     client: &Client,
     group: &Described,
     topics: &[String],
     place: Place,
 ) -> Result<Moves, String> {
+    Ok(plan_with_omitted(client, group, topics, place).await?.0)
+}
+
+/// Also returns the repartition topics that the plan omits.
+pub async fn plan_with_omitted(
+    client: &Client,
+    group: &Described,
+    topics: &[String],
+    place: Place,
+) -> Result<(Moves, BTreeSet<Str>), String> {
     refuse_members(group)?;
     let mut remarks = Remarks::default();
     let positions = positions::read(client, group, &mut remarks).await?;
     if let Some(why) = remarks.failures.pop() {
         return Err(why);
     }
-    let wanted = if topics.is_empty() {
-        positions.keys().cloned().collect()
+    let (omitted, wanted): (Vec<NamedPartition>, Vec<NamedPartition>) = if topics.is_empty() {
+        positions.keys().cloned().partition(|(topic, _)| is_repartition_topic(group, topic))
     } else {
-        partitions(client, topics).await?
+        (Vec::new(), partitions(client, topics).await?)
     };
-    moves(client, place, &wanted, &positions).await
+    let moves = moves(client, place, &wanted, &positions).await?;
+    Ok((moves, omitted.into_iter().map(|(topic, _)| topic).collect()))
+}
+
+/// Kafka Streams fills these topics again from its sources, so their old records would count twice. The group of an
+/// application with the classic protocol has no topology, and only the names show them.
+fn is_repartition_topic(group: &Described, topic: &Str) -> bool {
+    const ENDINGS: [&str; 3] =
+        ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+    let mut parts = group.topology.iter().flat_map(|topology| &topology.subtopologies);
+    if let Some(reader) = parts.find(|part| part.input_topics.contains(topic)) {
+        return reader.repartition_topics.contains(topic);
+    }
+    let rest =
+        topic.strip_prefix(group.name.as_str()).and_then(|rest| rest.strip_prefix('-')).unwrap_or_default();
+    // The topics of a foreign-key join without a name have a number before `-topic`.
+    let is_of_join = rest.starts_with("KTABLE-FK-JOIN-SUBSCRIPTION-") && rest.ends_with("-topic");
+    group.kind != GroupType::Share && (is_of_join || ENDINGS.iter().any(|ending| rest.ends_with(ending)))
 }
 
 pub async fn apply(client: &Client, group: &Described, new: Offsets) -> Result<(), String> {
@@ -150,6 +178,20 @@ async fn moves(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_names_show_the_repartition_topics_of_a_classic_group() {
+        let group = Described { name: "app".to_owned(), ..Described::default() };
+        for (topic, expected) in [
+            ("app-counts-repartition", true),
+            ("app-join-subscription-response-topic", true),
+            ("app-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000006-topic", true),
+            ("app-orders", false),
+            ("apple-counts-repartition", false),
+        ] {
+            assert_eq!(is_repartition_topic(&group, &topic.into()), expected, "{topic}");
+        }
+    }
 
     #[test]
     fn only_offsets_in_the_log_count_as_repeated_or_skipped() {

@@ -3,16 +3,21 @@
 //! Every client reports the topics of each subtopology. Clients from Kafka 4.4 also describe its processors. Without
 //! that description, a subtopology is shown as one source, one processor and at most one sink.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::Str;
 use protocol::messages::streams_group_describe_response::{
     self as response, DescribedGroup, TopologyDescriptionNode,
 };
+use protocol::{ErrorCode, Str};
+
+use crate::client::{Client, told};
 
 /// The note for a topology without `has_processors`.
 pub const ONLY_TOPICS: &str = "processors and output topics are not shown, because no member has described them; \
     Kafka Streams does so from version 4.4";
+
+/// The reason for the state `NotReady` if the topics do not show it.
+pub const SEE_LOG: &str = "unknown; the application logs it as the status of its group";
 
 pub struct Topology {
     pub epoch: i32,
@@ -26,6 +31,8 @@ pub struct Subtopology {
     pub id: Str,
     /// Source topics and repartition topics.
     pub input_topics: Vec<Str>,
+    /// Those of the inputs that the application writes itself.
+    pub repartition_topics: Vec<Str>,
     pub changelog_topics: Vec<Str>,
     pub nodes: Vec<Node>,
 }
@@ -84,9 +91,68 @@ impl Topology {
     }
 }
 
+impl Topology {
+    /// Why a group in the state `NotReady` has no tasks. The coordinator tells only the members, so this compares the
+    /// topology with the topics.
+    pub async fn obstacle(&self, client: &Client) -> Result<String, String> {
+        let names =
+            self.subtopologies.iter().flat_map(|part| part.input_topics.iter().chain(&part.changelog_topics));
+        let names: BTreeSet<String> = names.map(Str::to_string).collect();
+        let mut counts = BTreeMap::new();
+        for topic in client.metadata(Some(&Vec::from_iter(names))).await?.topics {
+            if topic.error_code != ErrorCode::UnknownTopicOrPartition.code() {
+                let name = topic.name.unwrap_or_default();
+                told(&format!("topic {name}"), topic.error_code, None)?;
+                counts.insert(name, topic.partitions.len());
+            }
+        }
+        Ok(self.obstacle_with(&counts))
+    }
+
+    /// `counts` has the number of partitions of each topic that exists.
+    fn obstacle_with(&self, counts: &BTreeMap<Str, usize>) -> String {
+        let (mut sources, mut internal, mut reasons) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        for part in &self.subtopologies {
+            let own = || part.repartition_topics.iter().chain(&part.changelog_topics);
+            internal.extend(own().filter(|name| !counts.contains_key(*name)).map(Str::as_str));
+            let is_missing =
+                |name: &&Str| !counts.contains_key(*name) && !part.repartition_topics.contains(name);
+            sources.extend(part.input_topics.iter().filter(is_missing).map(Str::as_str));
+            reasons.extend(part.mismatch(counts));
+        }
+        if !sources.is_empty() {
+            return format!("source topics do not exist: {}", Vec::from_iter(sources).join(", "));
+        }
+        if !internal.is_empty() {
+            reasons
+                .push(format!("internal topics do not exist yet: {}", Vec::from_iter(internal).join(", ")));
+        }
+        if reasons.is_empty() { SEE_LOG.to_owned() } else { reasons.join("; ") }
+    }
+}
+
+impl Subtopology {
+    fn mismatch(&self, counts: &BTreeMap<Str, usize>) -> Option<String> {
+        let inputs: BTreeMap<usize, &Str> =
+            self.input_topics.iter().filter_map(|name| Some((*counts.get(name)?, name))).collect();
+        let (tasks, largest) = inputs.last_key_value()?;
+        let mut changelogs = self.changelog_topics.iter().filter_map(|name| Some((name, counts.get(name)?)));
+        if let Some((name, count)) = changelogs.find(|(_, count)| *count != tasks) {
+            return Some(format!(
+                "changelog topic {name} has {count} partitions, but its input {largest} has {tasks}"
+            ));
+        }
+        // The response does not say which inputs are joined.
+        let sizes: Vec<String> = inputs.iter().map(|(count, name)| format!("{name} has {count}")).collect();
+        (sizes.len() > 1)
+            .then(|| format!("a join would need equal numbers of partitions: {}", sizes.join(", ")))
+    }
+}
+
 fn outline(part: &response::Subtopology) -> Subtopology {
-    let repartitioned = part.repartition_source_topics.iter().map(|topic| &topic.name);
-    let input_topics: Vec<Str> = part.source_topics.iter().chain(repartitioned).cloned().collect();
+    let repartition_topics: Vec<Str> =
+        part.repartition_source_topics.iter().map(|it| it.name.clone()).collect();
+    let input_topics: Vec<Str> = part.source_topics.iter().chain(&repartition_topics).cloned().collect();
     let node = |kind: NodeType, topics: &[Str], next: Option<NodeType>| Node {
         name: Str::from_static(kind.name()),
         kind,
@@ -101,7 +167,7 @@ fn outline(part: &response::Subtopology) -> Subtopology {
     ];
     nodes.extend(sink.map(|sink| node(sink, &part.repartition_sink_topics, None)));
     let changelog_topics = part.state_changelog_topics.iter().map(|topic| topic.name.clone()).collect();
-    Subtopology { id: part.subtopology_id.clone(), input_topics, changelog_topics, nodes }
+    Subtopology { id: part.subtopology_id.clone(), input_topics, repartition_topics, changelog_topics, nodes }
 }
 
 fn node(described: &TopologyDescriptionNode) -> Node {
@@ -115,5 +181,31 @@ fn node(described: &TopologyDescriptionNode) -> Node {
         topics: described.source_topics.iter().chain(&described.sink_topic).cloned().collect(),
         stores: described.stores.clone(),
         successors: described.successors.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_topics_show_why_a_group_is_not_ready() {
+        let part = Subtopology {
+            input_topics: vec!["in".into(), "keyed".into()],
+            repartition_topics: vec!["keyed".into()],
+            changelog_topics: vec!["log".into()],
+            ..Subtopology::default()
+        };
+        let topology = Topology { epoch: 0, has_processors: false, subtopologies: vec![part] };
+        let with = |counts: &[usize]| {
+            topology.obstacle_with(
+                &["in", "keyed", "log"].map(Str::from).into_iter().zip(counts.to_vec()).collect(),
+            )
+        };
+        assert_eq!(with(&[]), "source topics do not exist: in");
+        assert_eq!(with(&[2]), "internal topics do not exist yet: keyed, log");
+        assert_eq!(with(&[3, 3, 2]), "changelog topic log has 2 partitions, but its input keyed has 3");
+        assert_eq!(with(&[3, 2, 3]), "a join would need equal numbers of partitions: keyed has 2, in has 3");
+        assert_eq!(with(&[2, 2, 2]), SEE_LOG);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::btree_map::Entry;
 
 use admin::client::Client;
 use admin::groups::describe::{Described, existing};
-use admin::groups::topology::ONLY_TOPICS;
+use admin::groups::topology::{ONLY_TOPICS, SEE_LOG};
 use admin::groups::{GroupType, in_flight, lag, positions};
 use protocol::Str;
 use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
@@ -36,7 +36,7 @@ pub(super) async fn run(client: &Client, args: GroupDescribeArgs) -> Result<Outp
     }
     let mut output = match args {
         GroupDescribeArgs { members: true, .. } => members(&groups),
-        GroupDescribeArgs { state: true, .. } => states(&groups),
+        GroupDescribeArgs { state: true, .. } => states(client, &groups).await,
         GroupDescribeArgs { topology: true, .. } => topologies(&groups),
         GroupDescribeArgs { in_flight: true, .. } => records_in_flight(client, &groups).await?,
         _ => offsets(client, &names, &groups).await?,
@@ -148,13 +148,31 @@ fn members(groups: &[Described]) -> Output {
     output
 }
 
-/// State, coordinator and epochs.
-fn states(groups: &[Described]) -> Output {
-    let columns =
-        ["group", "type", "coordinator", "assignor", "state", "group_epoch", "assignment_epoch", "members"];
+/// State, coordinator and epochs. The column `reason` appears only with a streams group.
+async fn states(client: &Client, groups: &[Described]) -> Output {
+    let mut columns = vec![
+        "group",
+        "type",
+        "coordinator",
+        "assignor",
+        "state",
+        "group_epoch",
+        "assignment_epoch",
+        "members",
+    ];
+    if groups.iter().any(|group| group.kind == GroupType::Streams) {
+        columns.push("reason");
+    }
     let mut output = Output::new(&columns);
     for group in groups {
-        output.row(vec![
+        let reason = match &group.topology {
+            _ if group.state != "NotReady" => None,
+            Some(topology) => {
+                Some(topology.obstacle(client).await.unwrap_or_else(|why| format!("unknown: {why}")))
+            }
+            None => Some(SEE_LOG.to_owned()),
+        };
+        let mut row: Vec<Value> = vec![
             group.name.as_str().into(),
             group.kind.name().into(),
             group.coordinator.into(),
@@ -163,7 +181,10 @@ fn states(groups: &[Described]) -> Output {
             group.group_epoch.into(),
             group.assignment_epoch.into(),
             group.members.len().into(),
-        ]);
+            reason.into(),
+        ];
+        row.truncate(columns.len());
+        output.row(row);
     }
     output
 }

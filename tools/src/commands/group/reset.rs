@@ -33,7 +33,7 @@ pub(super) async fn run(client: &Client, args: ResetArgs) -> Result<Output, Stri
     let clock = client.host.clock();
     let mut progress = Progress::new(clock, "groups", Some(names.len() as u64));
     for name in &names {
-        let moved = one_group(client, name, place, &args).await;
+        let moved = one_group(client, name, place, &args, &mut output).await;
         progress.add(1);
         match moved {
             Ok(moved) => {
@@ -57,7 +57,13 @@ pub(super) async fn run(client: &Client, args: ResetArgs) -> Result<Output, Stri
     Ok(output)
 }
 
-async fn one_group(client: &Client, name: &str, place: Place, args: &ResetArgs) -> Result<Moves, String> {
+async fn one_group(
+    client: &Client,
+    name: &str,
+    place: Place,
+    args: &ResetArgs,
+    output: &mut Output,
+) -> Result<Moves, String> {
     // A group that does not exist is accepted, so that offsets can be set before its first member joins.
     let kind = if args.share { GroupType::Share } else { GroupType::Classic };
     let new_group = || Described { name: name.to_owned(), kind, ..Described::default() };
@@ -65,7 +71,15 @@ async fn one_group(client: &Client, name: &str, place: Place, args: &ResetArgs) 
     if args.share && group.kind != kind {
         return Err(format!("group {name} is a {} group; omit --share", group.kind.name()));
     }
-    let moves = reset::plan(client, &group, &args.topics, place).await?;
+    let (moves, omitted) = reset::plan_with_omitted(client, &group, &args.topics, place).await?;
+    if !omitted.is_empty() {
+        let names: Vec<&str> = omitted.iter().map(|name| name.as_str()).collect();
+        output.note(format!(
+            "group {name}: the repartition topics of Kafka Streams are not reset ({}); --topic selects one. The stores \
+             keep their content",
+            names.join(", ")
+        ));
+    }
     if args.execute {
         let new = moves.iter().map(|(partition, moved)| (partition.clone(), moved.new)).collect();
         reset::apply(client, &group, new).await?;

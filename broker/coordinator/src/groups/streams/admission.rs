@@ -20,13 +20,17 @@ impl StreamsGroup {
             self.check_owned(&topology, assignment, beat)?;
             return Ok(topology);
         };
+        let kept = self.topology.as_ref().filter(|stored| stored.epoch > sent.epoch || *stored == sent);
+        // A new topology replaces the static members that have stopped.
+        if kept.is_none() && self.away.0.len() == self.members.len() {
+            return Ok(Arc::clone(sent));
+        }
         self.check_room(&beat.request, size_max)?;
-        match &self.topology {
-            Some(stored) if stored.epoch > sent.epoch || stored == sent => Ok(Arc::clone(stored)),
-            Some(_) if !self.is_empty() => Err(Refusal::invalid(
+        match (kept, &self.topology) {
+            (None, Some(_)) => Err(Refusal::invalid(
                 "The topology differs from that of the group. Stop all instances before you change the topology.",
             )),
-            _ => Ok(Arc::clone(sent)),
+            _ => Ok(Arc::clone(kept.unwrap_or(sent))),
         }
     }
 

@@ -76,6 +76,10 @@ impl StreamsGroup {
     ) -> bool {
         let id = &beat.request.member_id;
         if !self.topology.as_ref().is_some_and(|stored| Arc::ptr_eq(stored, topology)) {
+            // Their tasks belong to the former topology.
+            for (_, stopped) in self.away.0.clone() {
+                self.fence(turn, &stopped);
+            }
             self.write(turn, Key::Topology, Some(topology_value(topology, None)));
         }
         if self.is_empty() && settings.initial_delay_ms > 0 {

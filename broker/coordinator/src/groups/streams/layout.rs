@@ -40,6 +40,7 @@ impl Layout {
         }
         let required = topology.repartition_counts(|name| partition_count(topics, name).unwrap_or(0));
         let mut counts = Counts { topics, required: required.map_err(mismatch)? };
+        counts.keep_existing(topology);
         for subtopology in &topology.subtopologies {
             subtopology.copartition_groups.iter().try_for_each(|group| counts.align(subtopology, group))?;
         }
@@ -86,6 +87,17 @@ impl<'a> Counts<'a> {
         partition_count(self.topics, name).or_else(|| self.required.get(name).copied()).unwrap_or(0)
     }
 
+    /// A repartition topic works with any size, unless the topology or a join fixes it. Kafka creates other sizes than
+    /// Weir does, and a change of the size would move keys away from their stores.
+    fn keep_existing(&mut self, topology: &'a Topology) {
+        let (fixed, flexible): (Vec<&TopicInfo>, Vec<&TopicInfo>) =
+            topology.repartition_topics().partition(|topic| topic.partitions > 0);
+        let topics = self.topics;
+        let existing =
+            flexible.into_iter().filter_map(|it| Some((&it.name, partition_count(topics, &it.name)?)));
+        self.required.extend(existing.chain(fixed.into_iter().map(|it| (&it.name, it.partitions))));
+    }
+
     /// Gives the topics of a join one number of partitions. Only repartition topics without a fixed number can adapt.
     fn align(&mut self, subtopology: &'a Subtopology, group: &CopartitionGroup) -> Result<(), Status> {
         let sources = group.source_topics.iter().filter_map(|i| subtopology.source_topics.get(*i as usize));
@@ -99,7 +111,8 @@ impl<'a> Counts<'a> {
                 summary(given.iter().map(|(count, name)| format!("{name} has {count}"))).unwrap_or_default();
             return Err(mismatch(format!("Joined topics need equal numbers of partitions: {found}.")));
         }
-        let largest = flexible.iter().map(|topic| self.of(&topic.name)).max();
+        let existing = flexible.iter().filter_map(|topic| partition_count(self.topics, &topic.name)).max();
+        let largest = existing.or_else(|| flexible.iter().map(|topic| self.of(&topic.name)).max());
         if let Some(count) = given.into_keys().next().or(largest) {
             self.required.extend(flexible.into_iter().map(|topic| (&topic.name, count)));
         }

@@ -85,7 +85,7 @@ impl Topology {
         self.subtopologies.iter().flat_map(|subtopology| &subtopology.source_topics)
     }
 
-    fn repartition_topics(&self) -> impl Iterator<Item = &TopicInfo> {
+    pub(super) fn repartition_topics(&self) -> impl Iterator<Item = &TopicInfo> {
         self.subtopologies.iter().flat_map(|subtopology| &subtopology.repartition_source_topics)
     }
 

@@ -59,7 +59,7 @@ fn a_group_has_tasks_only_while_its_topics_are_right() {
         app.settle(std::slice::from_mut(&mut a));
         assert_eq!(a.tasks.len(), 2 * partitions as usize);
     }
-    app.set_topics(&[("lines", 4), ("words", 2), ("log", 2)]);
+    app.set_topics(&[("lines", 4), ("words", 4), ("log", 2)]);
     assert_eq!(statuses(&a.beat(&mut app)), MISMATCH);
     assert!(a.tasks.is_empty());
 }
@@ -81,6 +81,63 @@ fn copartitioning_adapts_only_repartition_topics_without_a_fixed_count() {
     topology[1] = joined(subtopology("1", &[], &["x", "y"], &[]));
     topology.push(subtopology("2", &["two"], &[], &["y"]));
     assert_eq!(missing(&join_new(topology)), [("x", 5), ("y", 5)]);
+}
+
+#[test]
+fn an_existing_repartition_topic_keeps_its_size_unless_a_join_or_the_topology_fixes_it() {
+    let outcome = |topology: &[Subtopology], existing: &[(&str, i32)]| {
+        let mut app = App::new(1);
+        app.set_topics(&[&[("two", 2), ("five", 5)], existing].concat());
+        join(&mut app, "a", 0, topology.to_vec())
+    };
+    let task_counts = |outcome: Outcome| -> Vec<usize> {
+        outcome.unwrap().response.active_tasks.unwrap().iter().map(|it| it.partitions.len()).collect()
+    };
+    // A table is joined with a stream that has new keys, and the result is grouped. Kafka creates `x` and `y` with 2.
+    let mut topology = vec![
+        joined(subtopology("0", &["two"], &["x"], &["y"])),
+        subtopology("1", &["five"], &[], &["x"]),
+        Subtopology { state_changelog_topics: vec![internal("log")], ..subtopology("2", &[], &["y"], &[]) },
+    ];
+    assert_eq!(task_counts(outcome(&topology, &[("x", 2), ("y", 2), ("log", 2)])), [2, 5, 2]);
+    assert_eq!(missing(&outcome(&topology, &[("x", 2), ("y", 9)])), [("log", 9)]);
+    assert_eq!(statuses(&outcome(&topology, &[("x", 5), ("y", 2), ("log", 2)])), MISMATCH);
+    topology[2].repartition_source_topics[0].partitions = 3;
+    assert_eq!(statuses(&outcome(&topology, &[("x", 2), ("y", 2), ("log", 2)])), MISMATCH);
+
+    let both_rekeyed =
+        [subtopology("0", &["five"], &[], &["x", "y"]), joined(subtopology("1", &[], &["x", "y"], &[]))];
+    assert_eq!(missing(&outcome(&both_rekeyed, &[("x", 2)])), [("y", 2)]);
+    assert_eq!(statuses(&outcome(&both_rekeyed, &[("x", 2), ("y", 3)])), MISMATCH);
+}
+
+#[test]
+fn a_larger_source_leaves_the_keys_behind_a_repartition_topic_with_their_stores() {
+    let mut app = App::new(2);
+    let mut threads = app.start(["a"]);
+    app.set_topics(&[("lines", 3), ("words", 2), ("log", 2)]);
+    app.settle(&mut threads);
+    assert_eq!(threads[0].counts(), [3 + 2, 0, 0]);
+}
+
+#[test]
+fn static_members_that_have_stopped_do_not_prevent_a_new_topology() {
+    let mut app = App::new(2);
+    let mut threads =
+        ["a", "b"].map(|id| StreamThread { instance: Some(id.into()), ..StreamThread::new(id) });
+    app.settle(&mut threads);
+    let restart = |app: &mut App| {
+        let subtopologies = vec![subtopology("0", &["lines"], &[], &[])];
+        let topology = Some(Topology { subtopologies, ..Default::default() });
+        app.send(Request { topology, instance_id: Some("a".into()), ..StreamThread::new("a2").request() })
+    };
+    threads[0].leave(&mut app, -2).unwrap();
+    assert_eq!(restart(&mut app).unwrap_err(), ErrorCode::InvalidRequest);
+    threads[1].leave(&mut app, -2).unwrap();
+    let tasks = restart(&mut app).unwrap().response.active_tasks.unwrap();
+    assert_eq!((tasks.len(), &tasks[0].partitions[..]), (1, &[0, 1][..]));
+    app.0.fail_over();
+    assert_eq!(app.describe().members.len(), 1);
 }
 
 #[test]
