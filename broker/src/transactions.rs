@@ -12,6 +12,7 @@ mod coordinator;
 pub(crate) mod hanging;
 mod marker_sender;
 mod marker_writer;
+mod offset_commits;
 mod verifier;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use protocol::{ErrorCode, Str};
 
 pub(crate) use self::coordinator::{Addition, TransactionCoordinator, Transactions};
 pub(crate) use marker_writer::MarkerWriter;
+pub(crate) use offset_commits::may_hang;
 pub(crate) use verifier::Verifier;
 
 /// Groups values by topic name, as requests and responses do.

@@ -9,7 +9,7 @@ use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
 use crate::coordinators::locate;
-use crate::transactions::{Addition, for_client};
+use crate::transactions::{Addition, for_client, may_hang};
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -41,5 +41,14 @@ pub async fn handle(
         partitions,
         Addition::ByClient,
     );
-    Reply::later(async move { response(errors.await[0]) })
+    // Without verification, the coordinator does not learn whether the offsets arrive.
+    let is_watched = cx.software().is_some_and(|it| may_hang(&it.name, &it.version))
+        && broker.verifier.is_required(producer, false);
+    Reply::later(async move {
+        let error = errors.await[0];
+        if is_watched && error == ErrorCode::None {
+            broker.transactions.kind().offset_commits.watch(cx, &request.transactional_id, index);
+        }
+        response(error)
+    })
 }

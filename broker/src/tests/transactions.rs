@@ -10,8 +10,9 @@ use protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use protocol::messages::{
-    EndTxnRequest, FetchResponse, FindCoordinatorRequest, InitProducerIdRequest, ListOffsetsRequest,
-    PartitionChangeRecord, ProduceResponse, TxnOffsetCommitRequest,
+    AddOffsetsToTxnRequest, ApiVersionsRequest, EndTxnRequest, FetchResponse, FindCoordinatorRequest,
+    InitProducerIdRequest, ListOffsetsRequest, PartitionChangeRecord, ProduceResponse,
+    TxnOffsetCommitRequest,
 };
 use protocol::{Decoder, Message};
 use storage::Origin;
@@ -386,6 +387,10 @@ fn an_old_transaction_gets_a_series_and_one_warning() {
 
 /// Commits the epoch as the offset of group `g`, in a transaction of version 2.
 async fn commit_in_transaction(rig: &Rig, producer_id: i64, producer_epoch: i16) {
+    commit_with_version(rig, 5, producer_id, producer_epoch).await;
+}
+
+async fn commit_with_version(rig: &Rig, version: i16, producer_id: i64, producer_epoch: i16) {
     let partitions = vec![TxnOffsetCommitRequestPartition {
         committed_offset: producer_epoch.into(),
         ..Default::default()
@@ -398,7 +403,7 @@ async fn commit_in_transaction(rig: &Rig, producer_id: i64, producer_epoch: i16)
         topics: vec![TxnOffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }],
         ..Default::default()
     };
-    assert_eq!(rig.call(5, &request).await.topics[0].partitions[0].error_code, 0);
+    assert_eq!(rig.call(version, &request).await.topics[0].partitions[0].error_code, 0);
 }
 
 async fn end(rig: &Rig, producer_id: i64, producer_epoch: i16, committed: bool) {
@@ -442,4 +447,60 @@ fn coordinators_reload_transactions_from_compacted_logs() {
         end(&rig, id, 20, true).await;
         assert_eq!(value(&rig.broker, offset).await, Some(20.0));
     });
+}
+
+#[test]
+fn a_transaction_ends_although_an_administrator_has_written_a_high_coordinator_epoch() {
+    with_broker(COORDINATOR, async |rig: Rig| {
+        rig.topic("t", &[1], &[]).await;
+        let id = init(&rig).await;
+        append(&rig, [end_transaction_batch(false, ProducerId(id), 0, 1000, TIME_MS)]).await;
+        assert_eq!(produce(&rig, 12, &[("t", data(id, 0))]).await, [ErrorCode::None]);
+        end(&rig, id, 0, true).await;
+        rig.sleep(1).await;
+        assert_eq!(summary(&rig.fetch(&committed(0)).await), (3, 3, vec![]));
+        assert_eq!(init(&rig).await, id, "the id can be used again");
+    });
+}
+
+#[test]
+fn only_a_librdkafka_producer_whose_offsets_do_not_arrive_is_disconnected() {
+    for (version, sends_offsets, aborts, is_closed) in [
+        ("2.12.2", false, false, true),
+        ("2.12.2", true, false, false),
+        ("2.12.2", false, true, false),
+        ("2.8.2", false, false, false),
+    ] {
+        with_broker(COORDINATOR, async move |rig: Rig| {
+            rig.topic("t", &[1], &[]).await;
+            rig.call(1, &FindCoordinatorRequest { key: "g".into(), ..Default::default() }).await;
+            let (producer_id, connection) = (init(&rig).await, rig.connect().await);
+            rig.sleep(1).await;
+            let software = ApiVersionsRequest {
+                client_software_name: "librdkafka".into(),
+                client_software_version: version.into(),
+                ..Default::default()
+            };
+            connection.call(3, &software).await.unwrap();
+            let (transactional_id, group_id) = (Str::from("tx"), Str::from("g"));
+            let add =
+                AddOffsetsToTxnRequest { transactional_id, producer_id, group_id, ..Default::default() };
+            assert_eq!(connection.call(0, &add).await.unwrap().error_code, 0);
+            if sends_offsets {
+                commit_with_version(&rig, 3, producer_id, 0).await;
+                assert_eq!(connection.call(0, &add).await.unwrap().error_code, 0);
+            }
+            if aborts {
+                end(&rig, producer_id, 0, false).await;
+            }
+            rig.sleep(1).await;
+            assert!(!connection.is_closed());
+            rig.sleep(30).await;
+            assert_eq!(connection.is_closed(), is_closed, "{version} {sends_offsets} {aborts}");
+            if !aborts {
+                commit_with_version(&rig, 3, producer_id, 0).await;
+                end(&rig, producer_id, 0, true).await;
+            }
+        });
+    }
 }

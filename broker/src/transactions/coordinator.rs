@@ -15,6 +15,7 @@ use wire::client::ClientSecurity;
 
 use super::MarkerWriter;
 use super::marker_sender::MarkerSender;
+use super::offset_commits::OffsetCommits;
 use crate::cluster::metadata_cache::MetadataCache;
 use crate::cluster::producer_ids::ProducerIds;
 use crate::coordinators::{Coordinator, Kind, ShardSettings, response_of};
@@ -29,6 +30,7 @@ pub(crate) type TransactionCoordinator = Coordinator<Transactions>;
 pub(crate) struct Transactions {
     metadata: Arc<MetadataCache>,
     markers: MarkerSender,
+    pub(crate) offset_commits: OffsetCommits,
     pub(super) metrics: Arc<TransactionMetrics>,
 }
 
@@ -40,6 +42,7 @@ impl Transactions {
     ) -> Transactions {
         Transactions {
             metadata: Arc::clone(&writer.logs.metadata),
+            offset_commits: OffsetCommits::new(writer.logs.host.clone()),
             markers: MarkerSender::new(writer, security, Arc::clone(&metrics)),
             metrics,
         }
@@ -48,7 +51,8 @@ impl Transactions {
 
 impl Kind for Transactions {
     type Machine = TransactionShard;
-    type Outcome = ();
+    /// The partitions that rejected the epoch of this coordinator.
+    type Outcome = Vec<TopicPartition>;
 
     const NAME: &'static str = "transaction coordinator";
 
@@ -74,7 +78,8 @@ impl Kind for Transactions {
         tracing::debug!(partition, ids = machine.transaction_count(), ?duration, "transactions loaded");
     }
 
-    async fn act(&self, markers: &Markers, epoch: i32) {
+    async fn act(&self, markers: &Markers, epoch: i32) -> Vec<TopicPartition> {
+        self.offset_commits.forget(&markers.transactional_id);
         if markers.is_timed_out {
             let (transactional_id, producer_id) = (&*markers.transactional_id, markers.producer.id);
             tracing::info!(
@@ -83,15 +88,18 @@ impl Kind for Transactions {
                 "aborting a transaction that exceeded its transaction.timeout.ms"
             );
         }
-        self.markers.send(markers, epoch).await;
+        self.markers.send(markers, epoch).await
     }
 
     fn acted(
         Markers { transactional_id, producer, .. }: Markers,
-        (): (),
+        partitions: Vec<TopicPartition>,
         ticket: Ticket<()>,
     ) -> TransactionOperation {
-        TransactionOperation::MarkersWritten { transactional_id, producer, ticket }
+        match partitions.is_empty() {
+            true => TransactionOperation::MarkersWritten { transactional_id, producer, ticket },
+            false => TransactionOperation::MarkersFenced { transactional_id, producer, partitions, ticket },
+        }
     }
 }
 
@@ -127,6 +135,7 @@ impl TransactionCoordinator {
         let (transactional_id, count) = (id.clone(), partitions.len());
         let key = if id.is_empty() { Err(ErrorCode::InvalidRequest) } else { Ok(id) };
         if addition == Addition::VerifyOnly {
+            self.kind().offset_commits.verified(id, &partitions);
             let verify =
                 |ticket| TransactionOperation::Verify { transactional_id, producer, partitions, ticket };
             let pending = key.and_then(|key| self.submit(key, verify));

@@ -188,7 +188,7 @@ impl Check<'_> {
 }
 
 /// Whether a late transaction is committed, aborted, or left to its coordinator (None). A coordinator that has decided
-/// may be unable to deliver its marker, because an administrator has written one with a later coordinator epoch.
+/// may be unable to deliver its marker, for example because it cannot reach this broker.
 fn decide(states: &States, producer_id: i64, partition: &TopicPartition) -> Option<bool> {
     match states.get(&producer_id).into_iter().flatten().find_map(|state| Ending::of(state, partition)) {
         Some(Ending::Commit) => Some(true),

@@ -37,6 +37,7 @@ pub(super) struct MarkerSender {
     local_appends: Semaphore,
     slow_retries: Semaphore,
     last_warning: Mutex<Instant>,
+    last_override_warning: Mutex<Option<Instant>>,
 }
 
 impl MarkerSender {
@@ -53,16 +54,24 @@ impl MarkerSender {
             local_appends,
             slow_retries: Semaphore::new(SLOW_RETRIES_MAX),
             last_warning: Mutex::default(),
+            last_override_warning: Mutex::default(),
         }
     }
 
-    /// Returns when all markers are committed. Cancellation is safe: partitions accept a repeated marker.
-    pub(super) async fn send(&self, markers: &Markers, coordinator_epoch: i32) {
+    /// Returns when all markers are committed, except in the returned partitions. These know a later coordinator epoch.
+    ///
+    /// Cancellation is safe: partitions accept a repeated marker.
+    pub(super) async fn send(&self, markers: &Markers, coordinator_epoch: i32) -> Vec<TopicPartition> {
         let Markers { producer, is_commit, transaction_version, .. } = *markers;
-        let marker = Marker { producer, is_commit, coordinator_epoch, transaction_version, only_for: None };
+        let mut marker =
+            Marker { producer, is_commit, coordinator_epoch, transaction_version, only_for: None };
+        if markers.overrides_coordinator_epoch {
+            marker.coordinator_epoch = i32::MAX;
+            self.warn_of_override(markers);
+        }
         let clock = self.writer.logs.host.clock();
         let (start, mut wait) = (clock.now(), RETRY_WAIT_MIN);
-        let mut missing = markers.partitions.clone();
+        let (mut missing, mut fenced) = (markers.partitions.clone(), Vec::new());
         loop {
             let by_leader = self.by_leader(std::mem::take(&mut missing));
             let _held =
@@ -71,16 +80,37 @@ impl MarkerSender {
                 by_leader.iter().map(|(leader, partitions)| self.send_to(*leader, marker, partitions));
             let errors = join_all(attempts).await.into_iter().flatten();
             for (partition, error) in by_leader.into_values().flatten().zip(errors) {
-                if self.needs_retry(markers, &partition, error, start) {
+                if error == ErrorCode::TransactionCoordinatorFenced {
+                    fenced.push(partition);
+                } else if self.needs_retry(markers, &partition, error, start) {
                     missing.push(partition);
                 }
             }
             if missing.is_empty() {
-                return;
+                fenced.sort_unstable();
+                return fenced;
             }
+            // This coordinator may get a successor while it waits.
+            marker.coordinator_epoch = coordinator_epoch;
             let _permit = if wait == RETRY_WAIT_MAX { self.slow_retries.acquire().await.ok() } else { None };
             clock.sleep(wait).await;
             wait = (wait * 2).min(RETRY_WAIT_MAX);
+        }
+    }
+
+    fn warn_of_override(&self, markers: &Markers) {
+        let now = self.writer.logs.host.clock().now();
+        let mut last = self.last_override_warning.lock().expect("no code that holds this lock panics");
+        if let Some((topic, partition)) = markers.partitions.first()
+            && last.is_none_or(|last| now >= last + WARNING_INTERVAL)
+        {
+            *last = Some(now);
+            tracing::warn!(
+                transactional_id = &*markers.transactional_id,
+                %topic,
+                partition,
+                "overriding a coordinator epoch that is too high in a partition; a new transactional id avoids the delay"
+            );
         }
     }
 
@@ -144,7 +174,6 @@ impl MarkerSender {
                 tracing::warn!(transactional_id, %topic, partition, "a partition rejected a transaction marker because it knows a later producer epoch");
                 false
             }
-            // This includes TRANSACTION_COORDINATOR_FENCED: the shard closes when it learns of its successor.
             _ => {
                 let now = self.writer.logs.host.clock().now();
                 let mut last_warning = self.last_warning.lock().expect("no code that holds this lock panics");

@@ -226,6 +226,13 @@ impl Context {
         self.shared.mute_until(self.shared.now_ms().saturating_add(duration.as_millis() as u64));
     }
 
+    /// Closes the connection after its pending responses. Does nothing for a forwarded request.
+    pub fn disconnect(&self) {
+        if self.forwarded_for.is_none() {
+            self.shared.drain();
+        }
+    }
+
     /// Completes when the connection has ended.
     pub fn closed(&self) -> impl Future<Output = ()> + Send + 'static {
         let shared = Arc::clone(&self.shared);

@@ -9,7 +9,7 @@ use protocol::{ErrorCode, Str};
 use crate::TopicPartition;
 use crate::machine::{Producer, Ticket};
 
-/// Asks the runtime to write a marker to each partition, and then to submit `MarkersWritten` exactly once.
+/// Asks the runtime to write a marker to each partition, and then to submit one `MarkersWritten` or `MarkersFenced`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Markers {
     pub transactional_id: Str,
@@ -19,6 +19,8 @@ pub struct Markers {
     pub transaction_version: i16,
     /// For the log: the transaction has just exceeded its time-out. False after a load.
     pub is_timed_out: bool,
+    /// The partitions have rejected the epoch of this coordinator, although it has no successor. See `MarkersFenced`.
+    pub overrides_coordinator_epoch: bool,
     /// Sorted and not empty.
     pub partitions: Vec<TopicPartition>,
 }
@@ -75,6 +77,13 @@ pub enum TransactionOperation {
     MarkersWritten {
         transactional_id: Str,
         producer: Producer,
+        ticket: Ticket<()>,
+    },
+    /// These partitions know a later coordinator epoch, and all others have the marker.
+    MarkersFenced {
+        transactional_id: Str,
+        producer: Producer,
+        partitions: Vec<TopicPartition>,
         ticket: Ticket<()>,
     },
     Describe(Str, Ticket<describe_transactions_response::TransactionState>),

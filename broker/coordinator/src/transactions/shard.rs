@@ -106,7 +106,7 @@ impl TransactionShard {
     }
 
     fn run(&mut self, operation: TransactionOperation, turn: &mut Turn<'_>) {
-        use TransactionOperation::{Add, Describe, End, Init, List, MarkersWritten, Verify};
+        use TransactionOperation::{Add, Describe, End, Init, List, MarkersFenced, MarkersWritten, Verify};
         match operation {
             Init { transactional_id, timeout_ms, expected, spare_id, ticket } => {
                 let response = self.init(&transactional_id, timeout_ms, expected, spare_id, turn);
@@ -126,6 +126,10 @@ impl TransactionShard {
             }
             MarkersWritten { transactional_id, producer, ticket } => {
                 self.markers_written(&transactional_id, producer, turn);
+                turn.effects.respond(ticket, ());
+            }
+            MarkersFenced { transactional_id, producer, partitions, ticket } => {
+                self.markers_fenced(&transactional_id, producer, partitions, turn);
                 turn.effects.respond(ticket, ());
             }
             Describe(id, ticket) => turn.effects.respond(ticket, self.describe(id)),
@@ -234,6 +238,23 @@ impl TransactionShard {
         }
     }
 
+    /// Writes the decision again. A replaced coordinator cannot commit that record, so the new markers are sent only if
+    /// the later epoch is not that of a successor.
+    fn markers_fenced(
+        &self,
+        id: &Str,
+        producer: Producer,
+        partitions: Vec<TopicPartition>,
+        turn: &mut Turn<'_>,
+    ) {
+        let Some(current) = self.transactions.get(id) else { return };
+        if current.state.is_prepared() && current.producer == producer {
+            turn.effects.entries.push(records::entry(id, current, self.feature_level));
+            let markers = markers(id.clone(), current, partitions);
+            turn.effects.actions.push(Markers { overrides_coordinator_epoch: true, ..markers });
+        }
+    }
+
     fn check_size(&self, id: &Str, next: &Transaction) -> Result<(), ErrorCode> {
         if records::fits(id, next, self.config.entry_bytes_max) {
             Ok(())
@@ -263,14 +284,19 @@ impl TransactionShard {
             self.store(&id, prepared.complete(turn.now.wall_ms), turn);
             return;
         }
-        turn.effects.actions.push(Markers {
-            transactional_id: id,
-            producer: prepared.producer,
-            is_commit: prepared.state == State::PrepareCommit,
-            transaction_version: prepared.version(),
-            is_timed_out: false,
-            partitions: prepared.partitions.clone(),
-        });
+        turn.effects.actions.push(markers(id, prepared, prepared.partitions.clone()));
+    }
+}
+
+fn markers(transactional_id: Str, prepared: &Transaction, partitions: Vec<TopicPartition>) -> Markers {
+    Markers {
+        transactional_id,
+        producer: prepared.producer,
+        is_commit: prepared.state == State::PrepareCommit,
+        transaction_version: prepared.version(),
+        is_timed_out: false,
+        overrides_coordinator_epoch: false,
+        partitions,
     }
 }
 

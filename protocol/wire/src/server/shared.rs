@@ -167,7 +167,7 @@ impl Shared {
     }
 
     /// Closes the connection after its pending responses.
-    pub(super) fn drain(&self) {
+    pub(crate) fn drain(&self) {
         self.is_draining.store(true, Ordering::SeqCst);
         self.signal.notify_one();
     }

@@ -207,3 +207,23 @@ fn list_applies_all_filters() {
     assert_eq!([9, 10].map(|duration_ms| list(&["Ongoing", "Dead"], &[], duration_ms)), ["t", ""]);
     assert_eq!(["Dead", "Empty", "empty"].map(crate::is_transaction_state), [true, true, false]);
 }
+
+#[test]
+fn fenced_markers_override_the_epoch_only_together_with_a_new_record() {
+    let mut bench = Bench::in_state(2, State::PrepareCommit, 0);
+    let (first, written) = (bench.markers.pop().unwrap(), bench.log.len());
+    let fence = |bench: &mut Bench, producer| {
+        let partitions = partitions(&[0]);
+        bench.ask(|transactional_id, ticket| TransactionOperation::MarkersFenced {
+            transactional_id,
+            producer,
+            partitions,
+            ticket,
+        });
+    };
+    fence(&mut bench, ROLLED);
+    assert_eq!((bench.markers.len(), bench.log.len()), (0, written));
+    fence(&mut bench, first.producer);
+    assert_eq!(bench.markers, [Markers { overrides_coordinator_epoch: true, ..first }]);
+    assert_eq!((bench.log.len(), bench.current().state), (written + 1, State::PrepareCommit));
+}
