@@ -170,6 +170,20 @@ impl File {
         Ok(())
     }
 
+    /// Like `read_exact_at`, but reads from the disk and leaves the page cache as it is. On a file system without direct
+    /// I/O, it reads through the cache and drops those pages afterwards.
+    pub fn read_uncached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
+        let FileKind::Real(fd) = &self.0 else { return self.read_exact_at(buffer, position) };
+        if read_direct(fd, buffer, position).is_some() {
+            return Ok(());
+        }
+        self.read_exact_at(buffer, position)?;
+        let length = std::num::NonZeroU64::new(buffer.len() as u64);
+        // This is only advice.
+        let _ = length.map(|_| rustix::fs::fadvise(fd, position, length, rustix::fs::Advice::DontNeed));
+        Ok(())
+    }
+
     pub fn read_to_end(&self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; self.len()? as usize];
         self.read_exact_at(&mut bytes, 0)?;
@@ -260,4 +274,24 @@ impl File {
             _ => false,
         }
     }
+}
+
+/// Reads with `O_DIRECT` through a second descriptor. Returns None after any error.
+fn read_direct(fd: &std::os::fd::OwnedFd, buffer: &mut [u8], position: u64) -> Option<()> {
+    use std::os::fd::AsRawFd;
+
+    use rustix::fs::{Mode, OFlags};
+
+    /// Direct I/O requires that the address, position and length are multiples of the block size.
+    const BLOCK_BYTES: usize = 4096;
+    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    let direct = rustix::fs::open(format!("/proc/self/fd/{}", fd.as_raw_fd()), flags, Mode::empty()).ok()?;
+    let skipped = (position % BLOCK_BYTES as u64) as usize;
+    let length = (skipped + buffer.len()).next_multiple_of(BLOCK_BYTES);
+    let mut memory = vec![0_u8; length + BLOCK_BYTES];
+    let start = memory.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+    let blocks = &mut memory[start..start + length];
+    let count = rustix::io::pread(&direct, &mut *blocks, position - skipped as u64).ok()?;
+    buffer.copy_from_slice(blocks[..count].get(skipped..skipped + buffer.len())?);
+    Some(())
 }

@@ -99,7 +99,7 @@ pub(crate) struct Plan {
     /// The batch that ends here is kept, at least as an empty batch. Later batches could still be lost, and a new
     /// replica would then need it to reach the log end.
     pub(crate) last_kept_end: Option<i64>,
-    /// The log's truncation count. Another truncation invalidates the plan.
+    /// The number of truncations and repairs of the log. Another one invalidates the plan.
     pub(crate) cuts: u64,
     pub(crate) now_ms: i64,
 }

@@ -27,6 +27,11 @@ pub(crate) struct LeaderEpochs {
     dirty: bool,
 }
 
+/// The epoch of an offset in a list of epochs and their start offsets.
+pub(crate) fn epoch_in(entries: &[(i32, i64)], offset: i64) -> Option<i32> {
+    entries[..entries.partition_point(|(_, start)| *start <= offset)].last().map(|(epoch, _)| *epoch)
+}
+
 impl LeaderEpochs {
     pub(crate) fn load(fs: &Fs, path: &Path) -> io::Result<LeaderEpochs> {
         let parse =
@@ -46,7 +51,7 @@ impl LeaderEpochs {
             return Ok(());
         }
         for segment in segments.iter_mut().take_while(|segment| segment.base_offset < end) {
-            segment.scan(fs, 0, |located| {
+            segment.scan(fs, segment.base_offset, |located| {
                 let (epoch, start) = (located.header.leader_epoch.0, located.header.base_offset.0);
                 if start < end {
                     self.assign(epoch, start);
@@ -96,7 +101,7 @@ impl LeaderEpochs {
 
     /// The epoch of an offset.
     pub(crate) fn epoch_of(&self, offset: i64) -> Option<i32> {
-        self.entries.iter().rev().find(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
+        epoch_in(&self.entries, offset)
     }
 
     /// Returns the largest epoch up to `epoch`, and its end offset. Returns None if `epoch` is negative or above the

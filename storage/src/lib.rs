@@ -7,8 +7,10 @@
 
 mod append_times;
 mod batch_file;
+mod checker;
 mod checkpoint;
 mod cleaner;
+mod damage;
 mod index_file;
 mod leader_epochs;
 mod log;
@@ -28,10 +30,11 @@ mod verification;
 pub use append_times::{AppendMark, AppendTime};
 pub use batch_file::BatchFile;
 pub use cleaner::{CleanedSegment, Cleaning, CleaningRules, CleaningStats, CleaningStep};
+pub use damage::Damage;
 pub use log::{
-    AppendError, Appended, BatchList, Cleanable, CleaningLags, ClosedSegment, Flush, FoundTimestamp,
-    LeaderBatch, ListedBatch, Log, LogConfig, LogFiles, OpenError, Origin, Read, ReadError, ReadLimits,
-    Remainder, RemotePart, Retention, Slice, first_record,
+    AppendError, Appended, BatchList, Check, CheckPoint, Checked, Cleanable, CleaningLags, ClosedSegment,
+    Depth, Flush, FoundTimestamp, IntactRange, LeaderBatch, ListedBatch, Log, LogConfig, LogFiles, OpenError,
+    Origin, Patch, Read, ReadError, ReadLimits, Remainder, RemotePart, Retention, Slice, first_record,
 };
 pub use log_dirs::{CheckpointKind, CleanShutdown, FoundLogs, LogCheckpoint, LogDir, LogDirError};
 pub use meta_properties::MetaProperties;

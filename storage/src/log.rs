@@ -14,13 +14,16 @@
 //! last records since. The log end is the offset after the last batch.
 
 mod append;
+mod check;
 mod clean;
 mod find;
 mod flush;
 mod list;
 mod open;
+mod patch;
 mod read;
 mod recover;
+mod repair;
 mod retention;
 mod tiered;
 mod transactions;
@@ -47,12 +50,14 @@ use unflushed::Unflushed;
 
 pub(crate) use append::marker_of;
 pub use append::{AppendError, Appended, LeaderBatch, Origin};
+pub use check::{Check, CheckPoint, Checked, Depth, IntactRange};
 pub use clean::{Cleanable, CleaningLags};
 pub use find::{FoundTimestamp, first_record};
 pub use flush::Flush;
 pub(crate) use list::list_from;
 pub use list::{BatchList, ListedBatch};
 pub use open::{LogFiles, OpenError};
+pub use patch::Patch;
 pub use read::{Read, ReadError, ReadLimits, Slice};
 pub use retention::Retention;
 pub use tiered::{ClosedSegment, Remainder, RemotePart};
@@ -127,6 +132,11 @@ pub struct Log {
     names_synced: u64,
     /// Counts truncations. A flush that began before a truncation does not cover data written after it.
     cuts: u64,
+    /// Count repairs of damage, and segments that compaction has replaced.
+    repairs: u64,
+    swaps: u64,
+    /// The producer state was rebuilt without the batches of a damaged range.
+    lacks_producer_batches: bool,
     /// The offset up to which the log is compacted, or 0.
     cleaned_to: i64,
     unflushed: Unflushed,
@@ -242,7 +252,7 @@ impl Log {
     /// Takes over from a log with the same records in another log dir.
     pub fn succeed(&mut self, former: &Log) {
         // Invalidate flushes and cleanings that began on the former log.
-        self.cuts = former.cuts + 1;
+        (self.cuts, self.repairs, self.swaps) = (former.cuts + 1, former.repairs, former.swaps);
         self.cleaned_to = former.cleaned_to;
         let latest = self.leader_epochs.latest().unwrap_or(-1);
         for (epoch, start) in former.leader_epochs.entries().iter().filter(|(epoch, _)| *epoch > latest) {
@@ -461,9 +471,11 @@ impl Log {
             snapshot.sync()?;
         }
         fs.sync_dir(&self.dir)?;
-        for offset in producer_snapshot::list(&fs.list(&self.dir)?).into_iter().filter(|o| *o < base_offset) {
+        let names = fs.list(&self.dir)?;
+        for offset in producer_snapshot::list(&names).into_iter().filter(|o| *o < base_offset) {
             fs.remove_file(&producer_snapshot::path(&self.dir, offset))?;
         }
+        repair::remove_saved_below(fs, &self.dir, &names, base_offset)?;
         let gone = self.segments.drain(..keep_from).collect();
         self.deleted.extend(Segment::mark_deleted(fs, &self.dir, gone)?);
         self.names_changed += 1;

@@ -84,27 +84,43 @@ impl OffsetIndex {
 
     /// The position from which a scan finds the batch that holds `offset`.
     pub(crate) fn lookup(&mut self, fs: &Fs, offset: i64) -> io::Result<u64> {
-        if offset <= self.base_offset {
-            return Ok(0);
+        Ok(self.entry_for(fs, offset)?.map_or(0, |(_, position)| position))
+    }
+
+    /// The last entry at or before `offset`: the last offset of a batch, and its position.
+    pub(crate) fn entry_for(&mut self, fs: &Fs, offset: i64) -> io::Result<Option<(i64, u64)>> {
+        let base_offset = self.base_offset;
+        if offset <= base_offset {
+            return Ok(None);
         }
-        let relative = u32::try_from(offset - self.base_offset).unwrap_or(u32::MAX);
+        let absolute =
+            |(o, position): (u32, u32)| (base_offset.saturating_add(o.into()), u64::from(position));
+        let relative = u32::try_from(offset - base_offset).unwrap_or(u32::MAX);
         match self.last {
-            Some((o, position)) if o <= relative => return Ok(u64::from(position)),
-            None if self.checked => return Ok(0),
+            Some(last) if last.0 <= relative => return Ok(Some(absolute(last))),
+            None if self.checked => return Ok(None),
             _ => {}
         }
-        let (mut low, mut high, mut found) = (0, self.entries.count(fs)?, 0);
+        let (mut low, mut high, mut found) = (0, self.entries.count(fs)?, None);
         while low < high {
             let middle = low + (high - low) / 2;
-            let (o, position) = self.decode_entry(fs, middle)?;
-            if o <= relative {
-                found = u64::from(position);
-                low = middle + 1;
-            } else {
-                high = middle;
+            match self.decode_entry(fs, middle)? {
+                entry if entry.0 <= relative => (found, low) = (Some(absolute(entry)), middle + 1),
+                _ => high = middle,
             }
         }
         Ok(found)
+    }
+
+    /// Durably removes all entries, and returns them.
+    pub(crate) fn take_all(&mut self, fs: &Fs) -> io::Result<Vec<(i64, u64)>> {
+        let bytes = self.entries.all(fs)?;
+        self.clear(fs)?;
+        self.whole(fs)?.sync()?;
+        let entries = bytes.chunks_exact(ENTRY_BYTES).map(decode);
+        Ok(entries
+            .map(|(o, position)| (self.base_offset.saturating_add(o.into()), position.into()))
+            .collect())
     }
 
     /// The last indexed batch position at or before `position`.

@@ -1,7 +1,7 @@
 //! Scans the batches of a `.log` file, either headers only or whole batches.
 //!
-//! Invariant: the scan stops without an error at the first incomplete batch. The caller decides whether that is the end
-//! of the log or corruption.
+//! Invariant: the scan stops without an error at the first unreadable header or incomplete batch. A caller that expected
+//! more must not take that for a gap: `checker` finds out what is damaged.
 
 use std::io;
 
@@ -14,7 +14,7 @@ pub(crate) const SCAN_BYTES: usize = 64 << 10;
 /// The size of the first read of a look-up: about one index interval.
 pub(crate) const LOOKUP_BYTES: usize = 8 << 10;
 /// The read size for whole batches. It fits into a core's cache.
-const READ_BYTES: u64 = 256 << 10;
+pub(crate) const READ_BYTES: u64 = 256 << 10;
 
 /// A batch's header and position.
 #[derive(Clone, Copy, Debug)]
@@ -74,12 +74,14 @@ pub(crate) struct BatchReader {
     buffer: Vec<u8>,
     start: u64,
     filled: usize,
-    length: u64,
+    pub(crate) length: u64,
+    /// Reads bypass the page cache.
+    pub(crate) is_uncached: bool,
 }
 
 impl BatchReader {
     pub(crate) fn new(file: File, length: u64) -> BatchReader {
-        BatchReader { file, buffer: Vec::new(), start: 0, filled: 0, length }
+        BatchReader { file, buffer: Vec::new(), start: 0, filled: 0, length, is_uncached: false }
     }
 
     /// Reads only the header at a position. Returns None if it is incomplete.
@@ -96,7 +98,7 @@ impl BatchReader {
     }
 
     /// Returns `count` bytes at `position`. If they are not buffered, fills the buffer with at least `read_bytes`.
-    fn bytes(&mut self, position: u64, count: u64, read_bytes: u64) -> io::Result<Option<&[u8]>> {
+    pub(crate) fn bytes(&mut self, position: u64, count: u64, read_bytes: u64) -> io::Result<Option<&[u8]>> {
         // A corrupt length must not cause a read beyond the file.
         if position + count > self.length {
             return Ok(None);
@@ -120,7 +122,11 @@ impl BatchReader {
         }
         // Leave the buffer empty if the read fails.
         (self.start, self.filled) = (position, 0);
-        self.file.read_exact_at(&mut self.buffer[kept..count], position + kept as u64)?;
+        let (rest, position) = (&mut self.buffer[kept..count], position + kept as u64);
+        match self.is_uncached {
+            true => self.file.read_uncached_at(rest, position)?,
+            false => self.file.read_exact_at(rest, position)?,
+        }
         self.filled = count;
         Ok(())
     }

@@ -7,9 +7,14 @@
 //! Only the last segment of a log is written. Files are opened on demand and closed when idle, so thousands of idle
 //! partitions hold almost no descriptors.
 //!
-//! Invariant: `size_bytes` counts only complete batches. Opening the log truncates any partial batch that a crash left.
+//! Invariant: `size_bytes` counts only complete batches and damaged ranges. Opening the log truncates any partial batch
+//! that a crash left.
+
+mod replace;
+mod search;
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,8 +22,11 @@ use bytes::Bytes;
 use host::{File, Fs, OpenMode, lasting};
 use protocol::batch::{BatchHeader, HEADER_BYTES, NO_TIMESTAMP};
 
+pub(crate) use self::search::Found;
+use crate::checker::Step;
+use crate::damage::Damage;
 use crate::offset_index::OffsetIndex;
-use crate::scan::{self, LOOKUP_BYTES, Located, SCAN_BYTES};
+use crate::scan::{self, Located};
 use crate::time_index::TimeIndex;
 use crate::txn_index::TxnIndex;
 
@@ -33,6 +41,9 @@ const AHEAD_BYTES_MAX: u64 = 8 << 20;
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base_offset: i64,
+    /// No batch ends after this offset: the base offset of the next segment, or the log end. The log sets it
+    /// when it adds an existing file.
+    pub(crate) end_offset: i64,
     dir: Arc<Path>,
     log: Option<File>,
     pub(crate) size_bytes: u64,
@@ -54,11 +65,21 @@ pub(crate) struct Segment {
     is_longer: bool,
     /// The end of the range that `allocate_ahead` has covered.
     allocated_bytes: u64,
+    /// `segment.bytes` at the last append.
+    pub(crate) bytes_max: u64,
     /// Whether the warning about future timestamps was logged for this segment.
     pub(crate) told_of_future: bool,
     /// The offset and position after the batch that was listed last. Share groups make many small consecutive reads,
     /// which then need no index search.
     pub(crate) listed_end: Option<(i64, u64)>,
+    /// The bytes that were checked for the last listing.
+    pub(crate) listed: Range<u64>,
+    /// The size of the file when the log was opened.
+    pub(crate) inherited_bytes: u64,
+    /// The latest run of bytes whose headers were checked.
+    pub(crate) walked: Range<u64>,
+    /// The damage that was found since the log was opened, in the order of the file.
+    pub(crate) damage: Vec<Damage>,
 }
 
 /// Which of a segment's files exist.
@@ -92,6 +113,7 @@ impl Segment {
     pub(crate) fn new(dir: &Arc<Path>, base_offset: i64, existing: Existing) -> Segment {
         Segment {
             base_offset,
+            end_offset: i64::MAX,
             dir: Arc::clone(dir),
             log: None,
             size_bytes: 0,
@@ -106,21 +128,26 @@ impl Segment {
             written_since_ms: None,
             is_longer: false,
             allocated_bytes: 0,
+            bytes_max: SEGMENT_BYTES_MAX,
             told_of_future: false,
             listed_end: None,
+            listed: 0..0,
+            inherited_bytes: 0,
+            walked: 0..0,
+            damage: Vec::new(),
         }
     }
 
     /// Creates the file of a new segment.
     pub(crate) fn create(fs: &Fs, dir: &Arc<Path>, base_offset: i64) -> io::Result<Segment> {
         let mut segment = Segment::new(dir, base_offset, Existing::default());
-        segment.timestamps_known = true;
+        (segment.end_offset, segment.timestamps_known) = (base_offset, true);
         // A file may remain from before a restart, but a new segment must be empty.
         segment.log_file(fs)?.set_len(0)?;
         Ok(segment)
     }
 
-    fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         self.dir.join(file_name(self.base_offset, "log"))
     }
 
@@ -138,22 +165,28 @@ impl Segment {
         Ok(())
     }
 
-    /// Truncates a preallocated file to its data.
+    /// Truncates a preallocated file to its data, and frees the space that was allocated ahead of the writes.
     pub(crate) fn trim(&mut self, fs: &Fs) -> io::Result<()> {
-        if self.is_longer {
-            let end = self.size_bytes;
-            self.log_file(fs)?.set_len(end)?;
-            self.is_longer = false;
+        let end = self.size_bytes;
+        // The size decides, because an earlier process may have allocated the space.
+        if self.is_longer || end / AHEAD_DIVISOR >= AHEAD_BYTES_MIN {
+            let file = self.log_file(fs)?;
+            let modified_ms = file.modified_ms()?;
+            file.set_len(end)?;
+            keep_modified(file, modified_ms);
+            (self.is_longer, self.allocated_bytes) = (false, 0);
         }
         Ok(())
     }
 
-    /// Allocates disk space for a write that ends at `end`, and for the next ones.
+    /// Allocates disk space for a write that ends at `end`, and for the next ones. Freeing space is slow, so it
+    /// allocates nothing beyond `bytes_max`.
     fn allocate_ahead(&mut self, fs: &Fs, end: u64) -> io::Result<()> {
         let (from, ahead) = (self.size_bytes, (end / AHEAD_DIVISOR).min(AHEAD_BYTES_MAX));
         if end > self.allocated_bytes && ahead >= AHEAD_BYTES_MIN {
-            self.log_file(fs)?.allocate(from, end + ahead - from);
-            self.allocated_bytes = end + ahead;
+            let until = (end + ahead).min(self.bytes_max).max(end);
+            self.log_file(fs)?.allocate(from, until - from);
+            self.allocated_bytes = until;
         }
         Ok(())
     }
@@ -161,7 +194,8 @@ impl Segment {
     /// Appends batches with one write. Call `note` afterwards to index them.
     pub(crate) fn write(&mut self, fs: &Fs, parts: &[&[u8]]) -> io::Result<()> {
         let position = self.size_bytes;
-        self.allocate_ahead(fs, position + parts.iter().map(|part| part.len() as u64).sum::<u64>())?;
+        let end = position + parts.iter().map(|part| part.len() as u64).sum::<u64>();
+        self.allocate_ahead(fs, end)?;
         let file = self.log_file(fs)?;
         match file.write_all_vectored_at(parts, position) {
             // Remove a partial write. Its bytes after the next append could be mistaken for records.
@@ -194,51 +228,8 @@ impl Segment {
         }
         self.bytes_since_index_entry += header.size_bytes() as u64;
         self.size_bytes += header.size_bytes() as u64;
+        self.end_offset = header.next_offset().0;
         Ok(())
-    }
-
-    /// The first batch whose last offset is not below `offset`.
-    pub(crate) fn locate(&mut self, fs: &Fs, offset: i64) -> io::Result<Option<Located>> {
-        if let Some((_, position)) = self.listed_end.filter(|(end, _)| *end == offset) {
-            return self.batch_at(fs, position);
-        }
-        self.offset_index.check(fs, self.size_bytes)?;
-        let from = self.offset_index.lookup(fs, offset)?;
-        self.first(fs, from, |located| located.header.last_offset().0 >= offset)
-    }
-
-    /// The first batch that ends at or after `from` and has a timestamp of at least `timestamp`.
-    pub(crate) fn locate_timestamp(
-        &mut self,
-        fs: &Fs,
-        timestamp: i64,
-        from: i64,
-    ) -> io::Result<Option<Located>> {
-        self.time_index.check(fs)?;
-        self.offset_index.check(fs, self.size_bytes)?;
-        let start = self.time_index.lookup(fs, timestamp)?.max(from);
-        let position = self.offset_index.lookup(fs, start)?;
-        self.first(fs, position, |located| {
-            let header = &located.header;
-            header.max_timestamp >= timestamp && header.last_offset().0 >= from && header.record_count > 0
-        })
-    }
-
-    fn first(
-        &mut self,
-        fs: &Fs,
-        from: u64,
-        mut fits: impl FnMut(&Located) -> bool,
-    ) -> io::Result<Option<Located>> {
-        let end = self.size_bytes;
-        let mut found = None;
-        scan::headers(self.log_file(fs)?, from, end, LOOKUP_BYTES, |located| {
-            if fits(&located) {
-                found = Some(located);
-            }
-            found.is_none()
-        })?;
-        Ok(found)
     }
 
     /// The batch that begins at a position.
@@ -256,29 +247,19 @@ impl Segment {
         scan::batch(self.log_file(fs)?, located)
     }
 
-    /// Every batch's header from `position` on, until `visit` returns false.
-    pub(crate) fn scan(
-        &mut self,
-        fs: &Fs,
-        position: u64,
-        visit: impl FnMut(Located) -> bool,
-    ) -> io::Result<()> {
-        let end = self.size_bytes;
-        scan::headers(self.log_file(fs)?, position, end, SCAN_BYTES, visit)
-    }
-
-    /// Durably truncates the segment and its indexes at a position. Returns the next offset.
+    /// Durably truncates the segment and its indexes at a position. The remaining batches end at or below `end_offset`.
+    /// Returns the next offset.
     ///
     /// A power failure must not restore removed records among their replacements.
-    pub(crate) fn truncate(&mut self, fs: &Fs, position: u64) -> io::Result<i64> {
+    pub(crate) fn truncate(&mut self, fs: &Fs, position: u64, end_offset: i64) -> io::Result<i64> {
         self.log_file(fs)?.set_len(position)?;
-        (self.size_bytes, self.listed_end, self.allocated_bytes) = (position, None, 0);
-        let last_entry = self.offset_index.keep_sound(fs, i64::MAX, position)?;
-        let mut next = self.base_offset;
-        self.scan(fs, last_entry.map_or(0, |(_, position)| position), |located| {
-            next = located.header.next_offset().0;
-            true
-        })?;
+        (self.size_bytes, self.end_offset, self.allocated_bytes) = (position, end_offset, 0);
+        self.forget_positions();
+        self.damage.retain(|damage| damage.positions.end <= position);
+        self.offset_index.keep_sound(fs, i64::MAX, position)?;
+        let start = self.anchor(fs, i64::MAX)?;
+        let next = self.walk(fs, start, &[], |_| true)?.next_offset;
+        self.end_offset = next;
         self.time_index.keep_sound(fs, next)?;
         self.txn_index.truncate(fs, next)?;
         self.bytes_since_index_entry = 0;
@@ -289,6 +270,12 @@ impl Segment {
         Ok(next)
     }
 
+    /// Drops what is cached about byte ranges of the file.
+    fn forget_positions(&mut self) {
+        (self.listed_end, self.listed, self.walked) = (None, 0..0, 0..0);
+        self.inherited_bytes = self.inherited_bytes.min(self.size_bytes);
+    }
+
     /// The largest timestamp and the last offset of its batch; None if no batch has a timestamp.
     pub(crate) fn max_timestamp(&mut self, fs: &Fs) -> io::Result<Option<(i64, i64)>> {
         self.load_timestamps(fs)?;
@@ -297,10 +284,11 @@ impl Segment {
 
     /// Like `max_timestamp`, for the batches that end at or after `offset`.
     pub(crate) fn max_timestamp_from(&mut self, fs: &Fs, offset: i64) -> io::Result<Option<(i64, i64)>> {
-        let Some(first) = self.locate(fs, offset)? else { return Ok(None) };
         let mut max: Option<(i64, i64)> = None;
-        self.scan(fs, first.position, |located| {
-            max = later(max, &located.header);
+        self.scan(fs, offset, |located| {
+            if located.header.last_offset().0 >= offset {
+                max = later(max, &located.header);
+            }
             true
         })?;
         Ok(max)
@@ -320,22 +308,36 @@ impl Segment {
         self.offset_index.check(fs, self.size_bytes)?;
         // The entry is only a hint, because a power failure may have left it partly written.
         let mut max: Option<(i64, i64)> = None;
-        let from = match self.time_index.last() {
-            Some((_, offset)) => self.offset_index.lookup(fs, offset)?,
-            None => 0,
-        };
+        let hint = self.time_index.last();
+        let from = hint.map_or(self.base_offset, |(_, offset)| offset);
         let first = self.batch_at(fs, 0)?.map(|l| l.header.max_timestamp);
         self.scan(fs, from, |located| {
             max = later(max, &located.header);
             true
         })?;
+        if hint.is_some_and(|(indexed, _)| max.is_none_or(|(found, _)| found != indexed)) {
+            // A damaged timestamp must not decide about retention.
+            max = None;
+            let start = self.anchor(fs, from)?;
+            self.walk(fs, start, &[], |step| {
+                if let Step::Batch(located) = step {
+                    max = later(max, &located.header);
+                }
+                true
+            })?;
+        }
+        if hint.is_some_and(|(_, offset)| self.damage_at(offset).is_some()) {
+            max = max.max(hint);
+        }
         (self.max_timestamp, self.first_timestamp, self.timestamps_known) = (max, first, true);
         Ok(())
     }
 
     /// Resets the in-memory state to `position` at the start of a recovery.
-    pub(crate) fn restart_at(&mut self, fs: &Fs, position: u64) -> io::Result<()> {
-        (self.size_bytes, self.listed_end) = (position, None);
+    pub(crate) fn restart_at(&mut self, fs: &Fs, position: u64, offset: i64) -> io::Result<()> {
+        (self.size_bytes, self.end_offset) = (position, offset);
+        self.forget_positions();
+        self.damage.retain(|damage| damage.positions.end <= position);
         self.bytes_since_index_entry = 0;
         (self.max_timestamp, self.first_timestamp, self.timestamps_known) = (None, None, false);
         self.load_timestamps(fs)
@@ -460,6 +462,12 @@ impl Segment {
     pub(crate) fn index_is_full(&mut self, fs: &Fs, bytes_max: u64) -> io::Result<bool> {
         Ok(self.offset_index.is_full(fs, bytes_max)? || self.time_index.is_full(fs, bytes_max)?)
     }
+}
+
+/// Restores the modification time, by which records without timestamps expire. Only the owner of a file may set it.
+/// After a failure, they expire later.
+pub(crate) fn keep_modified(file: &File, modified_ms: i64) {
+    let _ = file.set_modified_ms(modified_ms);
 }
 
 /// Limits the search for an unused name, because on a failing disk every name appears to exist.

@@ -1,12 +1,14 @@
 //! Iterates over the batches of the segments that are being cleaned.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
 use host::{Fs, OpenMode};
 use protocol::batch::{BatchHeader, HEADER_BYTES, crc_of};
 
+use crate::damage::Damage;
 use crate::scan::{BatchReader, LOOKUP_BYTES};
 use crate::segment::file_name;
 
@@ -25,6 +27,8 @@ pub(super) struct Sources {
     all: Vec<Source>,
     at: usize,
     position: u64,
+    /// The offsets of the previous batch of this source.
+    previous: Option<Range<i64>>,
     reader: Option<BatchReader>,
     read_bytes: u64,
     modified_ms: i64,
@@ -44,6 +48,7 @@ impl Sources {
             all,
             at: first,
             position: 0,
+            previous: None,
             reader: None,
             read_bytes: 0,
             modified_ms: 0,
@@ -80,16 +85,32 @@ impl Sources {
         }
         if self.reader.is_none() {
             let file = fs.open(&self.dir.join(file_name(source.base_offset, "log")), OpenMode::Read)?;
+            self.previous = None;
             self.modified_ms = file.modified_ms()?;
             self.reader = Some(BatchReader::new(file, source.size_bytes));
         }
         let position = self.position;
+        let (suspect, next) =
+            self.previous.clone().map_or((source.base_offset, source.base_offset), |p| (p.start, p.end));
+        // The extent is an estimate. The log finds the exact one when it checks these offsets.
         let damaged = || {
-            let name = file_name(source.base_offset, "log");
-            io::Error::new(io::ErrorKind::InvalidData, format!("{name} is damaged at position {position}"))
+            let file = self.dir.join(file_name(source.base_offset, "log"));
+            io::Error::from(Damage {
+                file,
+                offsets: suspect..source.end,
+                positions: position..source.size_bytes,
+            })
         };
         let reader = self.reader.as_mut().expect("opened just now");
-        if let Some(header) = reader.header(position)?.filter(is_over) {
+        // The CRC does not cover the base offset and the length.
+        let is_in_order = |header: &BatchHeader| {
+            header.base_offset.0 >= next
+                && header.next_offset().0 <= source.end
+                && position + header.size_bytes() as u64 <= source.size_bytes
+        };
+        let header = reader.header(position)?.filter(is_in_order).ok_or_else(damaged)?;
+        self.previous = Some(next..header.next_offset().0);
+        if is_over(&header) {
             self.position += header.size_bytes() as u64;
             self.read_bytes += (header.size_bytes() as u64).min(LOOKUP_BYTES as u64);
             return Ok(Item::Batch(header, None));

@@ -278,6 +278,7 @@ impl Log {
     /// Prepares the active segment for its first write since the log was opened.
     fn begin_segment(&mut self, fs: &Fs, now_ms: i64, config: &LogConfig) -> io::Result<()> {
         let active = self.active();
+        active.bytes_max = config.segment_bytes;
         // A clock that was set back must not give the segment a negative age.
         if active.written_since_ms.is_some_and(|since_ms| since_ms <= now_ms) {
             return Ok(());
@@ -312,6 +313,7 @@ impl Log {
             return Ok(());
         }
         self.log_end_offset = first.base_offset.0;
+        self.active().end_offset = first.base_offset.0;
         self.roll_at_end(fs).map_err(lasting)?;
         self.delete_segments_below(fs, first.base_offset.0).map_err(lasting)
     }

@@ -154,7 +154,7 @@ impl Log {
             first_dirty: found.first_dirty.0,
             aborted,
             producers: producers.collect(),
-            cuts: self.cuts,
+            cuts: self.cuts + self.repairs,
             now_ms,
         };
         Ok(Cleaning::new(plan, rules))
@@ -188,7 +188,10 @@ impl Log {
             let first = log.segment_of(base_offset);
             let present = log.segments[first..].iter().map(|segment| segment.base_offset);
             let is_there = present.take(cleaned.sources.len()).eq(cleaned.sources.iter().copied());
-            if !is_there || first + cleaned.sources.len() >= log.segments.len() || log.cuts != cleaned.cuts {
+            if !is_there
+                || first + cleaned.sources.len() >= log.segments.len()
+                || log.cuts + log.repairs != cleaned.cuts
+            {
                 fs.remove_dir_all(&cleaning_dir(&log.dir))?;
                 return Ok(false);
             }
@@ -208,6 +211,8 @@ impl Log {
                 Existing::of(base_offset, |name| existing.contains(name)),
             );
             segment.size_bytes = cleaned.size_bytes;
+            segment.end_offset = log.end_of_segment(first + cleaned.sources.len() - 1);
+            log.swaps += 1;
             segment.mark_durable(cleaned.size_bytes);
             let gone = log.segments.splice(first..first + cleaned.sources.len(), [segment]).collect();
             let deleted = Segment::mark_deleted(fs, &log.dir, gone)?;

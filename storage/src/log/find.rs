@@ -31,8 +31,11 @@ impl Log {
     ) -> io::Result<Option<FoundTimestamp>> {
         let start = self.local_log_start_offset;
         for at in 0..self.segments.len() {
+            let is_active = at + 1 == self.segments.len();
             let segment = &mut self.segments[at];
-            if segment.max_timestamp(fs)?.is_none_or(|(t, _)| t < timestamp) {
+            if segment.max_timestamp(fs)?.is_none_or(|(t, _)| t < timestamp)
+                && !segment.may_hide_timestamps(is_active)
+            {
                 continue;
             }
             let mut from = start;
@@ -83,6 +86,8 @@ impl Log {
         record_bytes_max: usize,
         fits: impl Fn(i64, i64) -> bool,
     ) -> io::Result<Option<FoundTimestamp>> {
+        self.segments[at]
+            .require_intact(fs, located.header.last_offset().0..located.header.next_offset().0)?;
         let bytes = self.segments[at].read_batch(fs, located)?;
         let found = Batch::read(&bytes).and_then(|batch| first_record(&batch, record_bytes_max, fits));
         found.map_err(|error| match error {

@@ -129,6 +129,15 @@ impl Log {
         })
     }
 
+    /// Records on disk which closed segments are durable, so that recovery does not take damage in them for the effect
+    /// of a power failure. Call it after `finish_flush`; otherwise the next flush does it.
+    ///
+    /// # Errors
+    /// When removing a marker fails. The log is then offline.
+    pub fn confirm_flush(&mut self, fs: &Fs) -> io::Result<()> {
+        self.guarded(|log| log.unflushed.forget_below(fs, &log.dir, log.recovery_point))
+    }
+
     /// Advances the recovery point after a successful sync.
     ///
     /// # Errors

@@ -1,4 +1,6 @@
-//! Lists the batches of an offset range without loading their records. Share groups choose among them.
+//! Lists the batches of an offset range. Share groups choose among them.
+//!
+//! The listed batches are checked, because a share consumer rejects a damaged batch and never asks for it again.
 
 use std::ops::Range;
 
@@ -32,7 +34,8 @@ impl Log {
     /// Lists the batches that overlap `offsets`, up to the limits or the end of a segment.
     ///
     /// # Errors
-    /// `OutOfRange` if the range starts outside of the local log.
+    /// `OutOfRange` if the range starts outside of the local log. `Io` with a [`crate::Damage`] if it starts in a
+    /// damaged batch. A list ends before any other.
     pub fn list_batches(
         &mut self,
         fs: &Fs,
@@ -44,18 +47,27 @@ impl Log {
         if !(start..=end).contains(&from.0) {
             return Err(ReadError::OutOfRange { offset: from.0, start, end });
         }
-        let Some((at, first)) = self.first_batch_from(fs, from)? else {
-            return Ok(BatchList { file: None, batches: Vec::new(), end: limits.upper.max(from) });
-        };
-        let file = self.segments[at].log_file(fs)?.clone();
-        let appended_ms =
-            |header: &BatchHeader| self.append_times.at(header.base_offset).of(header.max_timestamp);
-        let list = list_from((&file, self.segments[at].size_bytes), first, offsets, limits, appended_ms)?;
-        if let Some(ListedBatch { header, position, .. }) = list.batches.last() {
-            self.segments[at].listed_end =
-                Some((header.next_offset().0, position + header.size_bytes() as u64));
+        loop {
+            let Some((at, first)) = self.first_batch_from(fs, from)? else {
+                return Ok(BatchList { file: None, batches: Vec::new(), end: limits.upper.max(from) });
+            };
+            let segment = &mut self.segments[at];
+            let (file, size_bytes) = (segment.log_file(fs)?.clone(), segment.intact_until(first.position));
+            let appended_ms =
+                |header: &BatchHeader| self.append_times.at(header.base_offset).of(header.max_timestamp);
+            let list = list_from((&file, size_bytes), first, offsets.clone(), limits, appended_ms)?;
+            let last = list
+                .batches
+                .last()
+                .map(|last| (last.header.next_offset().0, last.position + last.header.size_bytes() as u64));
+            let (next_offset, end) = last.unwrap_or((from.0, first.position));
+            // A gap after the last batch depends on the header of the next one.
+            let end = end + u64::from(list.end.0 > next_offset);
+            if segment.check_listed(fs, &first, end, self.leader_epochs.entries())? {
+                segment.listed_end = last;
+                return Ok(list);
+            }
         }
-        Ok(list)
     }
 }
 

@@ -18,6 +18,7 @@ use super::truncate::{self, Doubt};
 use super::unflushed::Unflushed;
 use super::{Log, LogConfig, tiered};
 use crate::append_times::AppendTimes;
+use crate::checker::Step;
 use crate::leader_epochs::LeaderEpochs;
 use crate::partition_metadata;
 use crate::producer_snapshot;
@@ -81,16 +82,23 @@ impl Log {
         if is_new {
             fs.create_dir_all(&files.dir).map_err(fail)?;
         }
-        let found = partition_metadata::read(fs, &files.dir).map_err(fail)?;
+        let stored = partition_metadata::read(fs, &files.dir).map_err(fail)?;
+        let found = match stored {
+            None if !is_new => partition_metadata::read_mark(fs, &files.dir).map_err(fail)?,
+            stored => stored,
+        };
         if let (Some(found), Some(expected)) = (found, files.topic_id)
             && found != expected
         {
             return Err(OpenError::OtherTopic { dir: files.dir.clone(), found, expected });
         }
+        if let (None, Some(topic_id)) = (found, files.topic_id) {
+            partition_metadata::mark(fs, &files.dir, topic_id).map_err(fail)?;
+        }
         let mut log = Self::open_files(fs, files, config, now_ms).map_err(fail)?;
         log.names_changed += u64::from(is_new);
         log.topic_id = found;
-        if let (None, Some(topic_id)) = (found, files.topic_id) {
+        if let (None, Some(topic_id)) = (stored, found.or(files.topic_id)) {
             partition_metadata::write(fs, &files.dir, topic_id).map_err(fail)?;
             log.topic_id = Some(topic_id);
             log.names_changed += 1;
@@ -119,12 +127,10 @@ impl Log {
         let recovery_point = doubt.map_or(files.recovery_point, |doubt| files.recovery_point.min(doubt.from));
         leader_epochs.find_lost(fs, &mut segments, recovery_point)?;
         let lost_aborts_from = Segment::find_damaged_txn_indexes(fs, &mut segments)?;
-        let recovery = if is_clean {
-            recover::load_active(fs, &mut segments, &mut leader_epochs, config)?
-        } else {
-            let place = recover::Place { dir: &dir, recovery_point, unflushed: &unflushed };
-            recover::recover(fs, place, &mut segments, &mut leader_epochs, config)?
-        };
+        let durable_end = durable_end(files, recovery_point, &names, &segments, &unflushed);
+        let place = recover::Place { dir: &dir, recovery_point, durable_end, unflushed: &unflushed };
+        let recover = if is_clean { recover::load_active } else { recover::recover };
+        let recovery = recover(fs, place, &mut segments, &mut leader_epochs, config)?;
         if !is_clean {
             truncate::finish_cut(fs, &dir, segments.last_mut().expect("a log has a segment"), doubt)?;
         }
@@ -154,6 +160,9 @@ impl Log {
             names_changed: u64::from(is_new || !is_clean),
             names_synced: 0,
             cuts: 0,
+            repairs: 0,
+            swaps: 0,
+            lacks_producer_batches: false,
             cleaned_to: files.cleaned_to.min(log_end_offset),
             unflushed,
             doubt,
@@ -202,13 +211,14 @@ impl Log {
             fs.remove_file(&producer_snapshot::path(&self.dir, offset))?;
             self.names_changed += 1;
         }
-        self.bytes_since_snapshot = 0;
+        (self.bytes_since_snapshot, self.lacks_producer_batches) = (0, false);
         if from < self.log_end_offset {
             for at in self.segment_of(from)..self.segments.len() {
                 let segment = &mut self.segments[at];
-                let position = segment.locate(fs, from)?.map_or(segment.size_bytes, |l| l.position);
+                let position = segment.position_of(fs, from)?;
                 self.bytes_since_snapshot += segment.size_bytes - position;
-                let aborted = replay_segment(fs, segment, position, &mut self.producers)?;
+                let aborted = replay_segment(fs, segment, from, &mut self.producers)?;
+                self.lacks_producer_batches |= segment.damage.iter().any(|damage| damage.offsets.end > from);
                 self.note_found_again(fs, at, &aborted)?;
             }
         }
@@ -230,8 +240,16 @@ impl Log {
         if aborted.is_empty() {
             return Ok(());
         }
-        let known: BTreeSet<i64> = segment.txn_index.entries(fs)?.iter().map(|t| t.last_offset).collect();
-        for aborted in aborted.iter().filter(|aborted| !known.contains(&aborted.last_offset)) {
+        let mut entries = segment.txn_index.entries(fs)?;
+        let known: BTreeSet<i64> = entries.iter().map(|t| t.last_offset).collect();
+        let missing = || aborted.iter().filter(|aborted| !known.contains(&aborted.last_offset));
+        if missing().any(|aborted| known.last().is_some_and(|last| *last > aborted.last_offset)) {
+            // The marker was damaged when the index was rebuilt.
+            entries.extend(missing());
+            entries.sort_by_key(|aborted| aborted.last_offset);
+            return segment.txn_index.replace(fs, &entries);
+        }
+        for aborted in missing() {
             let is_new = segment.txn_index.append(fs, *aborted)?;
             segment.mark_dirty();
             self.names_changed += u64::from(is_new);
@@ -240,16 +258,20 @@ impl Log {
     }
 }
 
-/// Applies a segment's batches from `position` on to a producer state. Returns the aborted transactions.
+/// Applies a segment's intact batches from the offset `from` on to a producer state. Returns the aborted transactions.
 pub(super) fn replay_segment(
     fs: &Fs,
     segment: &mut Segment,
-    position: u64,
+    from: i64,
     producers: &mut ProducerState,
 ) -> io::Result<Vec<AbortedTransaction>> {
     let mut batches: Vec<(BatchHeader, u64)> = Vec::new();
-    segment.scan(fs, position, |located| {
-        if located.header.has_producer_id() {
+    let start = segment.anchor(fs, from)?;
+    segment.walk(fs, start, &[], |step| {
+        if let Step::Batch(located) = step
+            && located.header.has_producer_id()
+            && located.header.last_offset().0 >= from
+        {
             batches.push((located.header, located.position));
         }
         true
@@ -268,6 +290,25 @@ pub(super) fn replay_segment(
     Ok(aborted)
 }
 
+/// The offset below which all batches were durable, so that an invalid one is damage and not the effect of a crash. The
+/// checkpoint may be old or lost, so the files are consulted too.
+fn durable_end(
+    files: &LogFiles,
+    recovery_point: i64,
+    names: &[String],
+    segments: &[Segment],
+    unflushed: &Unflushed,
+) -> i64 {
+    let bases = segments.iter().map(|segment| segment.base_offset);
+    let flushed =
+        bases.take_while(|base| *base == segments[0].base_offset || !unflushed.contains(*base)).last();
+    // Closing a log writes a snapshot at its end.
+    let closed = producer_snapshot::list(names).pop().filter(|_| files.clean);
+    let end = flushed.max(closed).map_or(recovery_point, |end| end.max(recovery_point));
+    // A recovery point at the log start does not mean that anything was flushed.
+    if end > files.log_start_offset { end } else { 0 }
+}
+
 /// Loads the existing segments. `names` is the sorted listing of the log's directory.
 fn load_segments(fs: &Fs, dir: &Arc<Path>, names: &[String]) -> io::Result<Vec<Segment>> {
     for name in names.iter().filter(|name| name.ends_with(".tmp")) {
@@ -280,13 +321,17 @@ fn load_segments(fs: &Fs, dir: &Arc<Path>, names: &[String]) -> io::Result<Vec<S
     for orphan in names.iter().filter(|name| is_orphan(name)) {
         fs.remove_file(&dir.join(orphan))?;
     }
-    let mut segments = Vec::with_capacity(1);
+    let mut segments: Vec<Segment> = Vec::with_capacity(1);
     for base in names.iter().filter_map(|n| n.strip_suffix(".log")?.parse::<i64>().ok()) {
         let mut segment =
             Segment::new(dir, base, Existing::of(base, |name| names.binary_search(name).is_ok()));
         segment.size_bytes = segment.log_file(fs)?.len()?;
         segment.mark_durable(segment.size_bytes);
         segment.release();
+        segment.inherited_bytes = segment.size_bytes;
+        if let Some(previous) = segments.last_mut() {
+            previous.end_offset = base;
+        }
         segments.push(segment);
     }
     Ok(segments)

@@ -72,7 +72,8 @@ impl Log {
     /// The batches from `from` on, as a region of a file.
     ///
     /// # Errors
-    /// `OutOfRange` below the log start and beyond the log end.
+    /// `OutOfRange` below the log start and beyond the log end. `Io` with a [`crate::Damage`] if the batch at `from` is
+    /// known to be damaged or its header is unreadable. A region ends before known damage.
     pub fn read(&mut self, fs: &Fs, from: Offset, limits: ReadLimits) -> Result<Read, ReadError> {
         if from.0 < self.log_start_offset || from.0 > self.log_end_offset {
             let (start, end) = (self.log_start_offset, self.log_end_offset);
@@ -120,20 +121,26 @@ impl Log {
             whole_until = batch.end();
             true
         })?;
-        region.length = whole_until - begin;
+        // If even the first header is unreadable, the reader must get it and fail.
+        if whole_until > begin {
+            region.length = whole_until - begin;
+        }
         Ok(slice)
     }
 
     /// The batch that holds `offset`, or the next one, in a segment.
     fn locate(&mut self, fs: &Fs, at: usize, offset: i64) -> io::Result<Option<Located>> {
         match self.recent_batch(offset).filter(|_| at + 1 == self.segments.len()) {
-            Some(batch) => self.segments[at].batch_at(fs, batch.position),
+            Some(batch) => self.segments[at].locate_near(fs, offset, Some(batch.position)),
             None => self.segments[at].locate(fs, offset),
         }
     }
 
     /// The batch that contains `offset`, if it is among the newest of the active segment.
     fn recent_batch(&self, offset: i64) -> Option<BatchPlace> {
+        if self.segments.last().is_some_and(|active| active.damage_at(offset).is_some()) {
+            return None;
+        }
         self.tail
             .iter()
             .rev()
@@ -157,9 +164,10 @@ impl Log {
             // Exclude the batch that contains the upper bound, and all later ones.
             match self.recent_batch(limits.upper.0) {
                 Some(batch) => batch.position,
-                None => self.segments[at].locate(fs, limits.upper.0)?.map_or(size, |l| l.position),
+                None => self.segments[at].position_of(fs, limits.upper.0)?,
             }
         };
+        let end = end.min(self.segments[at].intact_until(first.position));
         let available = end.saturating_sub(first.position);
         let whole_first = first.size_bytes;
         let most = if limits.at_least_one { limits.bytes_max.max(whole_first) } else { limits.bytes_max };

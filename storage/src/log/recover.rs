@@ -5,7 +5,8 @@
 //!                                 '- from the last index entry below the recovery point
 //!
 //! The log ends before the first invalid batch, or before the first gap that a power failure left between two segments
-//! (`unflushed`). All later data is removed.
+//! (`unflushed`). All later data is removed. An invalid batch that is known to have been durable is damage instead: it
+//! stays for a repair, and so do the batches after it.
 //!
 //! Data after the recovery point is read from the disk, not from the page cache. A sync that failed before the restart
 //! leaves unwritten pages that are marked clean. Recovery would accept them, the next sync would succeed, and the next
@@ -22,12 +23,12 @@ use std::io;
 use std::path::Path;
 
 use host::{Fs, OpenMode};
-use protocol::batch::{HEADER_BYTES, crc_of};
 
 use super::LogConfig;
 use super::unflushed::Unflushed;
+use crate::checker::{Checker, Cursor, Step};
 use crate::leader_epochs::LeaderEpochs;
-use crate::scan::BatchReader;
+use crate::scan::{self, Located, READ_BYTES, SCAN_BYTES};
 use crate::segment::Segment;
 
 /// The result of a recovery.
@@ -47,6 +48,8 @@ pub(super) struct Recovery {
 pub(super) struct Place<'a> {
     pub(super) dir: &'a Path,
     pub(super) recovery_point: i64,
+    /// The batches below this offset were durable.
+    pub(super) durable_end: i64,
     pub(super) unflushed: &'a Unflushed,
 }
 
@@ -60,7 +63,7 @@ pub(super) fn recover(
 ) -> io::Result<Recovery> {
     // Start at the segment of the last record below the recovery point. Indexes that an earlier recovery rebuilt may
     // not be durable, even if the recovery point is at the end of the segment.
-    let Place { dir, recovery_point, unflushed } = place;
+    let Place { dir, recovery_point, durable_end, unflushed } = place;
     let first = segments.partition_point(|s| s.base_offset < recovery_point).saturating_sub(1);
     let base_offset = segments[first].base_offset;
     let mut found =
@@ -74,11 +77,15 @@ pub(super) fn recover(
         }
         distrust_indexes(fs, segment)?;
         let from = if at == first { recovery_point } else { segment.base_offset };
-        let part = recover_segment(fs, segment, from, epochs, config)?;
+        let part = recover_segment(fs, segment, (from, durable_end), epochs, config)?;
         found.log_end_offset = part.log_end_offset;
         found.checked_bytes += part.checked_bytes;
         found.is_cut = part.is_cut;
         found.from = if at == first { part.from } else { found.from };
+    }
+    let mut end_offset = found.log_end_offset;
+    for segment in segments.iter_mut().rev() {
+        segment.end_offset = std::mem::replace(&mut end_offset, segment.base_offset);
     }
     Ok(found)
 }
@@ -109,29 +116,15 @@ fn distrust_indexes(fs: &Fs, segment: &mut Segment) -> io::Result<()> {
 fn recover_segment(
     fs: &Fs,
     segment: &mut Segment,
-    from: i64,
+    (from, flushed_end): (i64, i64),
     epochs: &mut LeaderEpochs,
     config: &LogConfig,
 ) -> io::Result<Recovery> {
     let length = segment.size_bytes;
-    let (position, mut next) = believed(fs, segment, from)?;
-    let believed_end = next;
-    epochs.truncate_from_end(next);
-    let file = segment.log_file(fs)?.clone();
-    file.drop_cache(position)?;
-    let mut reader = BatchReader::new(file, length);
-    segment.restart_at(fs, position)?;
-    while let Some((header, bytes)) = reader.batch(segment.size_bytes)? {
-        let sound = header.base_offset.0 >= next
-            && header.last_offset_delta >= 0
-            && header.crc == crc_of(&header, &bytes[HEADER_BYTES..]);
-        if !sound {
-            break;
-        }
-        epochs.assign(header.leader_epoch.0, header.base_offset.0);
-        next = header.next_offset().0;
-        segment.note(fs, &header, config.index_interval_bytes)?;
-    }
+    let (position, believed_end) = believed(fs, segment, from)?;
+    let is_whole =
+        read_batches(fs, segment, Cursor::new(position, believed_end), flushed_end, epochs, config)?;
+    let next = segment.end_offset;
     // Keep entries below the recovery point. Rebuilt entries would not be durable until the next flush.
     let durable_end = believed_end.max(from).min(next);
     segment.txn_index.truncate(fs, durable_end)?;
@@ -142,15 +135,64 @@ fn recover_segment(
             cut_bytes = length - end,
             "truncated the incomplete end of a segment"
         );
-        segment.truncate(fs, end)?;
+        segment.truncate(fs, end, next)?;
     }
     segment.mark_dirty();
     Ok(Recovery {
         from: durable_end,
         log_end_offset: next,
         checked_bytes: end - position,
-        is_cut: end < length,
+        is_cut: end < length || !is_whole,
     })
+}
+
+/// Makes the segment end after its last valid batch from `start` on. Damage below `flushed_end` does not end it. Returns
+/// false if it ends with damage that reaches beyond `flushed_end`.
+fn read_batches(
+    fs: &Fs,
+    segment: &mut Segment,
+    start: Cursor,
+    flushed_end: i64,
+    epochs: &mut LeaderEpochs,
+    config: &LogConfig,
+) -> io::Result<bool> {
+    let stored_epochs = epochs.entries().to_vec();
+    epochs.truncate_from_end(start.next_offset);
+    let mut extent = segment.extent(fs)?;
+    extent.file.drop_cache(start.position)?;
+    extent.known.clear();
+    segment.restart_at(fs, start.position, start.next_offset)?;
+    let mut checker = Checker::new(&extent, &stored_epochs, start, READ_BYTES)?;
+    checker.last_batch_end = Some(flushed_end).filter(|_| extent.end_offset == i64::MAX);
+    loop {
+        let step = if segment.end_offset < flushed_end {
+            checker.step()?
+        } else {
+            // The epochs of batches that were not flushed may be missing from the file.
+            (checker.epochs, checker.last_batch_end) = (&[], None);
+            checker.intact()?.map(Step::Batch)
+        };
+        match step {
+            None => return Ok(true),
+            Some(Step::Batch(Located { header, .. })) => {
+                epochs.assign(header.leader_epoch.0, header.base_offset.0);
+                segment.note(fs, &header, config.index_interval_bytes)?;
+            }
+            Some(Step::Damage(mut damage)) => {
+                let is_whole = damage.offsets.end <= flushed_end;
+                damage.offsets.end = damage.offsets.end.min(flushed_end);
+                for (epoch, start) in stored_epochs.iter().filter(|(_, start)| damage.offsets.contains(start))
+                {
+                    epochs.assign(*epoch, *start);
+                }
+                (segment.size_bytes, segment.end_offset) = (damage.positions.end, damage.offsets.end);
+                segment.note_damage(damage);
+                if !is_whole {
+                    return Ok(false);
+                }
+            }
+        }
+    }
 }
 
 /// Finds where recovery can start: at the batch of the last index entry below `from`, if that entry is valid. Returns
@@ -170,25 +212,29 @@ fn believed(fs: &Fs, segment: &mut Segment, from: i64) -> io::Result<(u64, i64)>
 }
 
 /// After a clean shutdown, checks only the end of the last segment. Rebuilds its indexes if they do not match.
+#[allow(clippy::ptr_arg)] // It has the signature of `recover`.
 pub(super) fn load_active(
     fs: &Fs,
-    segments: &mut [Segment],
+    place: Place<'_>,
+    segments: &mut Vec<Segment>,
     epochs: &mut LeaderEpochs,
     config: &LogConfig,
 ) -> io::Result<Recovery> {
     let segment = segments.last_mut().expect("a log has a segment");
-    let length = segment.size_bytes;
+    let (length, base_offset) = (segment.size_bytes, segment.base_offset);
     let sound = segment.offset_index.check(fs, length)? && segment.time_index.check(fs)?;
     let from = segment.offset_index.lookup(fs, i64::MAX)?;
-    let (mut next, mut end) = (segment.base_offset, from);
-    segment.scan(fs, from, |located| {
+    let (mut next, mut end) = (base_offset, from);
+    scan::headers(segment.log_file(fs)?, from, length, SCAN_BYTES, |located| {
         (next, end) = (located.header.next_offset().0, located.end());
         true
     })?;
-    if !sound || end != length {
-        let base_offset = segment.base_offset;
-        return recover_segment(fs, segment, base_offset, epochs, config);
+    if !sound || end != length || place.durable_end > base_offset && next != place.durable_end {
+        // The producer snapshot and the aborted transactions stay valid if only batches are damaged.
+        let from = if sound { place.durable_end.max(base_offset) } else { base_offset };
+        return recover_segment(fs, segment, (from, place.durable_end), epochs, config);
     }
+    segment.end_offset = next;
     segment.load_timestamps(fs)?;
     Ok(Recovery { from: i64::MAX, log_end_offset: next, checked_bytes: 0, is_cut: false })
 }

@@ -17,7 +17,7 @@ use protocol::ids::Offset;
 use super::{Log, RemotePart};
 use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
-use crate::segment::Segment;
+use crate::segment::{Found, Segment};
 
 /// The marker file of a truncation that is in progress or may be newer than the checkpoint.
 fn mark(dir: &Path) -> PathBuf {
@@ -69,7 +69,7 @@ impl Log {
     ///     before   [0 ... 1199] [1200 ... 2376] [2377 ... 2910]
     ///     to 1500  [0 ... 1199] [1200 . 1499]
     ///
-    /// A batch that contains `end` is removed entirely, so the new log end may be below `end`.
+    /// A batch or damaged range that contains `end` is removed entirely, so the new log end may be below `end`.
     ///
     /// # Errors
     /// When writing or syncing fails. The log is then offline.
@@ -101,8 +101,12 @@ impl Log {
             fs.sync_dir(&self.dir)?;
         }
         let active = self.active();
-        let position = active.locate(fs, end)?.map_or(active.size_bytes, |cut| cut.position);
-        self.log_end_offset = active.truncate(fs, position)?;
+        let (position, kept_end) = match active.find(fs, end)? {
+            Found::Batch(cut) => (cut.position, cut.header.base_offset.0),
+            Found::Damage(cut) => (cut.positions.start, cut.offsets.start),
+            Found::End => (active.size_bytes, active.end_offset),
+        };
+        self.log_end_offset = active.truncate(fs, position, kept_end)?;
         if self.log_end_offset < self.log_start_offset {
             // The removed batch contained the log start, so no readable record remains.
             return self.restart(fs, self.log_start_offset);

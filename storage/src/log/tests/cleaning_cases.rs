@@ -12,7 +12,7 @@ fn keyed(key: &str, tag: u64) -> Bytes {
 }
 
 /// Cleans all finished segments, and returns how many records without a key were there.
-fn clean(log: &mut Log, fs: &Fs, config: &LogConfig) -> io::Result<u64> {
+pub(super) fn clean(log: &mut Log, fs: &Fs, config: &LogConfig) -> io::Result<u64> {
     log.flush(fs)?;
     log.set_high_watermark(log.log_end_offset());
     clean_stable(log, fs, config, false)

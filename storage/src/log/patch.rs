@@ -1,0 +1,232 @@
+//! Collects the replacement of one damaged range from other copies of the log.
+//!
+//! ```text
+//!   damaged      |100 ............................... 130|
+//!   replica 2    |100 ... 110|   damaged too  |120 .. 130|
+//!   replica 3                |110 ........ 120|
+//! ```
+//! **Invariant:** a batch is accepted only if its CRC is valid and it has the leader epoch that this log lists for its
+//! offsets. An offset and an epoch identify a record, so a replica that has diverged contributes nothing.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+
+use bytes::Bytes;
+use protocol::batch::{Attributes, Batch, BatchHeader, HEADER_BYTES, NO_SEQUENCE, NO_TIMESTAMP, batches};
+use protocol::ids::{LeaderEpoch, Offset, ProducerId};
+
+use super::IntactRange;
+use crate::checker::{Checker, Cursor, Extent, has_listed_epoch};
+use crate::damage::Damage;
+use crate::leader_epochs::epoch_in;
+use crate::scan::READ_BYTES;
+use crate::txn_index::AbortedTransaction;
+
+/// A patch stops growing at this size. The next one continues.
+const PATCH_BYTES_MAX: u64 = 64 << 20;
+/// Discarded offsets get an empty batch each, so that every replica's log end is a batch boundary. Beyond this number,
+/// they share batches.
+const EMPTY_BATCHES_MAX: i64 = 100_000;
+
+/// The batches that replace a damaged range.
+#[derive(Clone, Debug)]
+pub struct Patch {
+    pub(super) damage: Damage,
+    pub(super) extent: Extent,
+    pub(super) version: u64,
+    pub(super) epochs: Vec<(i32, i64)>,
+    /// Offsets below the log start need no replacement.
+    pub(super) first_offset: i64,
+    /// This log's aborted transactions among the damaged offsets.
+    pub(super) aborted: Vec<AbortedTransaction>,
+    /// By the first offset that each covers.
+    pub(super) pieces: BTreeMap<i64, Piece>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Piece {
+    end_offset: i64,
+    /// Each with whether compaction has removed its aborted transaction from this log.
+    batches: Vec<(Batch, bool)>,
+}
+
+fn is_aborted(aborted: &[AbortedTransaction], header: &BatchHeader) -> bool {
+    let holds = |t: &AbortedTransaction| {
+        t.producer_id == header.producer_id.0
+            && (t.first_offset..t.last_offset).contains(&header.base_offset.0)
+    };
+    header.is_transactional() && !header.is_control() && aborted.iter().any(holds)
+}
+
+impl Patch {
+    /// The offsets that have no replacement yet.
+    pub fn missing(&self) -> Vec<Range<i64>> {
+        let starts =
+            std::iter::once(self.first_offset).chain(self.pieces.values().map(|piece| piece.end_offset));
+        let ends = self.pieces.keys().copied().chain([self.damage.offsets.end]);
+        starts.zip(ends).map(|(start, end)| start..end).filter(|range| !range.is_empty()).collect()
+    }
+
+    /// Whether applying the patch would change the log.
+    pub fn is_useful(&self) -> bool {
+        !self.pieces.is_empty() || self.missing().is_empty()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.size_bytes() >= PATCH_BYTES_MAX
+    }
+
+    /// Whether the patch is complete and has the size of the damaged bytes.
+    pub fn is_exact(&self) -> bool {
+        self.missing().is_empty()
+            && self.size_bytes() == self.damage.positions.end - self.damage.positions.start
+    }
+
+    fn size_bytes(&self) -> u64 {
+        self.headers().map(|header| header.size_bytes() as u64).sum()
+    }
+
+    pub(super) fn headers(&self) -> impl Iterator<Item = BatchHeader> {
+        self.pieces.values().flat_map(|piece| &piece.batches).map(|(batch, _)| batch.header)
+    }
+
+    /// Takes the batches from this log's own file if they are intact except for their leader epochs, which the log
+    /// lists. The page cache may also hold a good copy of what the disk has damaged. Call it inside a disk job.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn take_own(&mut self) -> io::Result<()> {
+        let Damage { positions, offsets, .. } = self.damage.clone();
+        let extent = Extent {
+            size_bytes: positions.end,
+            end_offset: offsets.end,
+            known: Vec::new(),
+            ..self.extent.clone()
+        };
+        let mut checker =
+            Checker::new(&extent, &[], Cursor::new(positions.start, offsets.start), READ_BYTES)?;
+        let mut batches = Vec::new();
+        while checker.at.position - positions.start < PATCH_BYTES_MAX
+            && let Some(located) = checker.intact()?
+        {
+            let mut header = located.header;
+            if !has_listed_epoch(&self.epochs, &header) {
+                header.leader_epoch = LeaderEpoch(epoch_in(&self.epochs, header.base_offset.0).unwrap_or(-1));
+            }
+            let batch = Batch {
+                header,
+                payload: Bytes::copy_from_slice(&checker.bytes_of(&located)?[HEADER_BYTES..]),
+            };
+            if batch.check_crc().is_err() {
+                return Ok(());
+            }
+            batches.push((batch, false));
+        }
+        if checker.at.position == positions.end {
+            self.pieces = BTreeMap::from([(self.first_offset, Piece { end_offset: offsets.end, batches })]);
+        }
+        Ok(())
+    }
+
+    /// Takes what is missing from another copy. With `allows_gaps`, it also believes that offsets have no records.
+    pub fn take(&mut self, range: &IntactRange, allows_gaps: bool) {
+        for missing in self.missing() {
+            let (start, end) = (missing.start.max(range.offsets.start), missing.end.min(range.offsets.end));
+            let believes_gap = |until: i64| allows_gaps && until <= range.committed_end;
+            // The log start may be inside a batch.
+            let lowest = if start == self.first_offset { self.damage.offsets.start } else { start };
+            let (mut piece, mut gap_end) = (Piece { end_offset: start, batches: Vec::new() }, end);
+            for batch in batches(range.batches.clone()) {
+                let Ok(batch) = batch else { return };
+                let (header, next) = (&batch.header, batch.header.next_offset().0);
+                let base = header.base_offset.0;
+                if next <= start {
+                    continue;
+                }
+                let is_next = base == piece.end_offset
+                    || piece.batches.is_empty() && (lowest..start).contains(&base)
+                    || base > piece.end_offset && believes_gap(base);
+                let is_valid = header.last_offset_delta >= 0 && has_listed_epoch(&self.epochs, header);
+                let is_wanted = base < end && next <= missing.end && (allows_gaps || header.record_count > 0);
+                if !is_next || !is_valid || !is_wanted || batch.check_crc().is_err() {
+                    gap_end = if base >= end { end } else { piece.end_offset };
+                    break;
+                }
+                let is_removed = is_aborted(&range.aborted, header) && !is_aborted(&self.aborted, header);
+                piece.end_offset = next;
+                piece.batches.push((batch, is_removed));
+            }
+            if believes_gap(gap_end) {
+                piece.end_offset = piece.end_offset.max(gap_end);
+            }
+            if piece.end_offset > start {
+                self.pieces.insert(start, piece);
+            }
+        }
+    }
+
+    /// Replaces the missing offsets within a range by empty batches. Returns those offsets.
+    pub fn discard(&mut self, within: &Range<i64>) -> Vec<Range<i64>> {
+        // Part of a damaged range may be part of a batch, which could not be repaired later.
+        let mut discarded = self.missing();
+        discarded.retain(|missing| within.start <= missing.start && missing.end <= within.end);
+        for offsets in &discarded {
+            let (mut base, mut batches) = (offsets.start, Vec::new());
+            let span = (offsets.end - offsets.start) / EMPTY_BATCHES_MAX + 1;
+            while base < offsets.end {
+                let next_epoch = self.epochs.iter().map(|(_, start)| *start).find(|start| *start > base);
+                let end = base.saturating_add(span).min(offsets.end).min(next_epoch.unwrap_or(i64::MAX));
+                batches.push((empty_batch(base..end, epoch_in(&self.epochs, base).unwrap_or(-1)), false));
+                base = end;
+            }
+            self.pieces.insert(offsets.start, Piece { end_offset: offsets.end, batches });
+        }
+        discarded
+    }
+
+    /// The new bytes, and the damage that remains among them. Missing offsets become an unreadable header, so that they
+    /// do not look like a gap.
+    pub(super) fn encode(&self) -> (Vec<u8>, Vec<Damage>) {
+        let (mut bytes, mut rest, is_exact) = (Vec::new(), Vec::new(), self.is_exact());
+        let mut missing = self.missing().into_iter().peekable();
+        let end = Piece { end_offset: i64::MAX, batches: Vec::new() };
+        for (start, piece) in self.pieces.iter().chain([(&i64::MAX, &end)]) {
+            if let Some(offsets) = missing.next_if(|missing| missing.start < *start) {
+                let position = self.damage.positions.start + bytes.len() as u64;
+                let positions = position..position + HEADER_BYTES as u64;
+                rest.push(Damage { file: self.damage.file.clone(), positions, offsets });
+                bytes.extend_from_slice(&[0; HEADER_BYTES]);
+            }
+            for (batch, is_removed) in &piece.batches {
+                // Without its entry in the index, an aborted batch would count as committed.
+                if *is_removed && !is_exact {
+                    bytes.extend_from_slice(&batch.header.emptied().to_bytes());
+                } else {
+                    bytes.extend_from_slice(&batch.header.to_bytes());
+                    bytes.extend_from_slice(&batch.payload);
+                }
+            }
+        }
+        (bytes, rest)
+    }
+}
+
+/// A batch without records, like those that compaction leaves.
+fn empty_batch(offsets: Range<i64>, leader_epoch: i32) -> Batch {
+    let header = BatchHeader {
+        base_offset: Offset(offsets.start),
+        length: 0,
+        leader_epoch: LeaderEpoch(leader_epoch),
+        crc: 0,
+        attributes: Attributes::default(),
+        last_offset_delta: i32::try_from(offsets.end - offsets.start - 1).unwrap_or(i32::MAX),
+        base_timestamp: NO_TIMESTAMP,
+        max_timestamp: NO_TIMESTAMP,
+        producer_id: ProducerId::NONE,
+        producer_epoch: -1,
+        base_sequence: NO_SEQUENCE,
+        record_count: 0,
+    };
+    Batch { header: header.emptied(), payload: Bytes::new() }
+}

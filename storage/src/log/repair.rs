@@ -1,0 +1,189 @@
+//! Writes a [`Patch`] to the log.
+//!
+//! ```text
+//!   begin_repair       with the log     an empty patch, which the caller fills
+//!   repair_in_place    with the log     overwrites the damaged bytes, if the patch has their size. Otherwise:
+//!   Patch::rewrite     without it       copies the segment with the patch to <segment>.log.tmp
+//!   finish_rewrite     with the log     renames the copy
+//! ```
+//! The size differs if replicas are compacted differently, or if offsets are missing or discarded. The damaged bytes are
+//! then saved in `<first offset>.damaged`, until retention deletes their segment.
+//!
+//! **Invariant:** a repair changes no offset, no leader epoch and no intact batch, also if a crash interrupts it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use host::{File, Fs, OpenMode, lasting};
+use protocol::ids::Offset;
+
+use super::{Log, Patch};
+use crate::damage::Damage;
+use crate::segment::{SEGMENT_BYTES_MAX, file_name, keep_modified};
+
+const SAVED_SUFFIX: &str = "damaged";
+const COPY_BYTES: u64 = 1 << 20;
+
+/// Removes the saved damaged bytes of deleted segments.
+pub(super) fn remove_saved_below(fs: &Fs, dir: &Path, names: &[String], offset: i64) -> io::Result<()> {
+    let is_below = |name: &&String| {
+        name.split_once('.').is_some_and(|(first, suffix)| {
+            suffix == SAVED_SUFFIX && first.parse().is_ok_and(|first: i64| first < offset)
+        })
+    };
+    names.iter().filter(is_below).try_for_each(|name| fs.remove_file(&dir.join(name)))
+}
+
+/// Copies a range of one file to a position of another.
+fn copy(from: &File, positions: Range<u64>, to: &File, at: u64) -> io::Result<()> {
+    let mut buffer = Vec::new();
+    for position in positions.clone().step_by(COPY_BYTES as usize) {
+        buffer.resize((positions.end - position).min(COPY_BYTES) as usize, 0);
+        from.read_exact_at(&mut buffer, position)?;
+        to.write_all_at(&buffer, at + position - positions.start)?;
+    }
+    Ok(())
+}
+
+impl Patch {
+    /// Opening the log removes this file.
+    fn copy_path(&self) -> PathBuf {
+        self.damage.file.with_extension("log.tmp")
+    }
+
+    /// Writes a durable copy of the segment with the patch. Call it inside a disk job.
+    ///
+    /// # Errors
+    /// When reading or writing fails, for example on a full disk. The log is unchanged.
+    pub fn rewrite(&self, fs: &Fs) -> io::Result<()> {
+        self.save_damaged_bytes(fs).and_then(|()| self.write_copy(fs)).inspect_err(|_| {
+            let _ = fs.remove_file(&self.copy_path());
+        })
+    }
+
+    fn save_damaged_bytes(&self, fs: &Fs) -> io::Result<()> {
+        let (source, Damage { file, positions, offsets }) = (&self.extent.file, &self.damage);
+        let saved =
+            fs.open(&file.with_file_name(file_name(offsets.start, SAVED_SUFFIX)), OpenMode::Create)?;
+        // An earlier repair may have saved a larger range that began at the same offset.
+        if saved.len()? < positions.end - positions.start {
+            copy(source, positions.start..positions.end.min(source.len()?), &saved, 0)?;
+        }
+        saved.sync()
+    }
+
+    fn write_copy(&self, fs: &Fs) -> io::Result<()> {
+        let (source, Range { start, end }) = (&self.extent.file, self.damage.positions.clone());
+        let (bytes, _) = self.encode();
+        if self.extent.size_bytes - (end - start) + bytes.len() as u64 > SEGMENT_BYTES_MAX {
+            return Err(io::Error::other("the repaired segment would be larger than 2 GiB"));
+        }
+        let target = fs.open(&self.copy_path(), OpenMode::Create)?;
+        target.set_len(0)?;
+        copy(source, 0..start, &target, 0)?;
+        target.write_all_at(&bytes, start)?;
+        copy(source, end..self.extent.size_bytes, &target, start + bytes.len() as u64)?;
+        keep_modified(&target, source.modified_ms()?);
+        target.sync()
+    }
+}
+
+impl Log {
+    /// Begins the repair of the known damage that ends after `offset`. Returns None if there is none.
+    ///
+    /// # Errors
+    /// When reading fails, or the log is offline.
+    pub fn begin_repair(&mut self, fs: &Fs, offset: i64) -> io::Result<Option<(Damage, Patch)>> {
+        self.check_failed()?;
+        let offset = offset.max(self.local_log_start_offset);
+        let found = self.segments.iter().enumerate().find_map(|(at, segment)| {
+            segment
+                .damage
+                .iter()
+                .find(|damage| damage.offsets.end > offset)
+                .map(|damage| (at, damage.clone()))
+        });
+        let Some((at, damage)) = found else { return Ok(None) };
+        let Range { start, end } = damage.offsets;
+        let patch = Patch {
+            extent: self.segments[at].extent(fs)?,
+            version: self.version(),
+            epochs: self.leader_epochs.entries().to_vec(),
+            first_offset: start.max(self.local_log_start_offset),
+            aborted: self.aborted_transactions(fs, Offset(start), Offset(end))?,
+            pieces: BTreeMap::new(),
+            damage: damage.clone(),
+        };
+        Ok(Some((damage, patch)))
+    }
+
+    /// The segment of a patch, unless the files have changed since its start.
+    fn patched_segment(&self, patch: &Patch) -> Option<usize> {
+        let at = self.segment_of(patch.extent.base_offset);
+        (patch.version == self.version() && self.segments[at].damage.contains(&patch.damage)).then_some(at)
+    }
+
+    /// Overwrites the damaged bytes with an exact patch. Returns false if the files have changed since its start.
+    ///
+    /// # Errors
+    /// When writing fails. The log is then offline.
+    ///
+    /// # Panics
+    /// When the patch is not exact.
+    pub fn repair_in_place(&mut self, fs: &Fs, patch: &Patch) -> io::Result<bool> {
+        assert!(patch.is_exact(), "only the damaged bytes are overwritten");
+        let Some(at) = self.patched_segment(patch) else { return Ok(false) };
+        self.guarded(|log| {
+            log.segments[at].overwrite(fs, &patch.damage, &patch.encode().0)?;
+            log.after_repair(fs, at, patch).map_err(lasting)
+        })?;
+        Ok(true)
+    }
+
+    /// Closes the segment of a patch for [`Patch::rewrite`]. Returns false if the files have changed since its start.
+    ///
+    /// # Errors
+    /// When writing fails. The log is then offline.
+    pub fn begin_rewrite(&mut self, fs: &Fs, patch: &mut Patch) -> io::Result<bool> {
+        let Some(at) = self.patched_segment(patch) else { return Ok(false) };
+        if at + 1 == self.segments.len() {
+            self.roll(fs)?;
+        }
+        patch.extent = self.segments[at].extent(fs)?;
+        Ok(true)
+    }
+
+    /// Swaps in the rewritten segment. Returns false if the files have changed since the start of the patch.
+    ///
+    /// # Errors
+    /// When renaming fails. The log is then offline.
+    pub fn finish_rewrite(&mut self, fs: &Fs, patch: &Patch) -> io::Result<bool> {
+        let Some(at) = self.patched_segment(patch) else {
+            // The directory may be gone.
+            let _ = fs.remove_file(&patch.copy_path());
+            return Ok(false);
+        };
+        self.guarded(|log| {
+            let (bytes, rest) = patch.encode();
+            let replaced = (&patch.damage, bytes.len() as u64);
+            log.segments[at].replace_file(fs, &patch.copy_path(), replaced, rest).map_err(lasting)?;
+            // The other replica may have had records that compaction has removed here.
+            log.cleaned_to = log.cleaned_to.min(patch.extent.base_offset);
+            log.after_repair(fs, at, patch).map_err(lasting)
+        })?;
+        Ok(true)
+    }
+
+    fn after_repair(&mut self, fs: &Fs, at: usize, patch: &Patch) -> io::Result<()> {
+        self.repairs += 1;
+        self.segments[at].note_repaired(fs, patch.headers())?;
+        if self.lacks_producer_batches && patch.headers().any(|header| header.has_producer_id()) {
+            let first = self.damage().first().map_or(i64::MAX, |damage| damage.offsets.start);
+            self.verifications.clear();
+            self.rebuild_producers(fs, first.min(patch.damage.offsets.start))?;
+        }
+        Ok(())
+    }
+}
