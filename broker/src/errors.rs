@@ -82,6 +82,7 @@ impl Coded for ReadError {
             ReadError::MovedToBucket => ErrorCode::OffsetMovedToTieredStorage,
             // As in Kafka. Consumers retry.
             ReadError::Remote(_) => ErrorCode::UnknownServerError,
+            ReadError::Io(error) if storage::Damage::of(error).is_some() => ErrorCode::CorruptMessage,
             ReadError::Io(_) | ReadError::Disk(_) => ErrorCode::KafkaStorageError,
         }
     }
@@ -92,6 +93,7 @@ impl Coded for OffsetError {
         match self {
             OffsetError::Leader(error) => error.code(),
             OffsetError::NotAvailable => ErrorCode::OffsetNotAvailable,
+            OffsetError::Io(error) if storage::Damage::of(error).is_some() => ErrorCode::CorruptMessage,
             OffsetError::Io(error) => match error.get_ref().and_then(|cause| cause.downcast_ref()) {
                 Some(BatchError::RecordTooLarge { .. }) => ErrorCode::InvalidRecord,
                 _ => ErrorCode::KafkaStorageError,

@@ -1,4 +1,4 @@
-//! Background tasks that maintain logs and disks: retention, compaction, checkpoints, moves, volume growth.
+//! Background tasks that maintain logs and disks: retention, compaction, checkpoints, moves, repairs, volume growth.
 
 pub(crate) mod checkpoints;
 pub(crate) mod expected_time;
@@ -6,7 +6,9 @@ pub mod log_cleaner;
 pub mod log_dir_moves;
 pub(crate) mod producer_expiry;
 pub(crate) mod released_dirs;
+pub(crate) mod repair;
 pub(crate) mod retention;
+pub(crate) mod scrub;
 pub(crate) mod space_check;
 pub(crate) mod storage_autoscaling;
 pub(crate) mod timed_flushes;

@@ -17,6 +17,7 @@ mod admin;
 mod append;
 mod checkpoint;
 mod cleaning;
+mod damage;
 mod failure;
 mod flushing;
 mod follower;
@@ -26,6 +27,7 @@ mod listing;
 mod measure;
 mod mirrored;
 mod offset_lookup;
+mod patches;
 mod read;
 pub mod read_set;
 mod relocation;
@@ -55,12 +57,14 @@ use crate::settings::broken::Broken;
 pub use admin::{DeleteRecordsError, ReplayError};
 pub use append::{AppendError, AppendRequest, CommitWait};
 pub use cleaning::{Cleaned, CleaningPace};
+pub use damage::{CHECK_STEP_BYTES, DamageByDir, Suspect};
 pub use follower::{FollowError, Position, Replicated};
 pub use followers::FollowerFetch;
 pub use isr::{IsrChange, IsrOutcome};
 pub use measure::{LogMeasure, Measure, Rest, Unread};
 pub use mirrored::{ForwardedProduce, MirrorError, MirrorPosition, MirroredRecords};
 pub use offset_lookup::{OffsetError, OffsetFound, OffsetQuery};
+pub use patches::PatchError;
 pub use read::{Fetched, LeaderError, ReadError, ReadRequest, Tier};
 pub use relocation::{LogCopy, Relocated, RelocationError};
 pub use role::{Registration, Role};
@@ -77,6 +81,7 @@ pub struct PartitionContext {
     pub log_start_due: Arc<Notify>,
     /// Notified when the topic sets `flush.ms`.
     pub timed_flush_due: Arc<Notify>,
+    pub damage: Arc<DamageByDir>,
     /// None if the broker has no bucket.
     pub remote: Option<Arc<RemoteStore>>,
     pub broken: Broken,
@@ -132,6 +137,7 @@ struct State {
     durability: flushing::Durability,
     checkpoint: checkpoint::Checkpoint,
     cleanup: cleaning::Cleanup,
+    damages: damage::Damages,
     copy: mirrored::CopyFlow,
     tiers: tiers::Tiers,
     waiters: Waiters,
@@ -188,6 +194,7 @@ impl Partition {
             durability: flushing::Durability::new(&log, now),
             checkpoint: checkpoint::Checkpoint::new(&log),
             cleanup: cleaning::Cleanup::new(&mut log),
+            damages: damage::Damages::default(),
             copy: mirrored::CopyFlow::default(),
             tiers: tiers::Tiers::new(&log),
             waiters: Waiters::default(),
@@ -209,6 +216,7 @@ impl Partition {
             tiering_due,
             role_changed,
         }
+        .with_damage_noted()
     }
 
     pub fn place(&self) -> Arc<Place> {

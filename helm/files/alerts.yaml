@@ -99,6 +99,27 @@ groups:
             broker list`. Start them, or check that they can reach the controllers. To remove a broker permanently, run
             `weir broker unregister ID`.
 
+      - alert: DiskDamagesRecords
+        expr: weir_log_dir_damage_found_total{job="weir"} > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The log directory {{ $labels.logDirectory }} on {{ $labels.instance }} has damaged records.
+          description: >-
+            The broker repairs them from another replica or the bucket. Check the disk, and look for more damage with
+            `weir partition verify`. The alert ends when the node restarts.
+
+      - alert: DamagedRecordsNotRepaired
+        expr: weir_log_dir_damaged_ranges{job="weir"} > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Records in {{ $labels.logDirectory }} on {{ $labels.instance }} are damaged and not repaired.
+          description: >-
+            Consumers stop at them. `weir partition verify` lists the offsets. Start any stopped replica, or give the
+            offsets up with `weir partition discard-damaged`.
+
       - alert: LogDirectoryFailed
         expr: kafka_log_logmanager_logdirectoryoffline{job="weir"} == 1
         labels:

@@ -107,6 +107,29 @@ OWN_FIELDS = {
             ],
         ),
     ],
+    # The actions are in src/stored_batches.rs.
+    "DescribeProducersRequest": [
+        ("BatchAction", "int8", "0+", "0"),
+        ("TopicId", "uuid", "0+", None),
+        ("FromOffset", "int64", "0+", "-1"),
+        ("ToOffset", "int64", "0+", "-1"),
+    ],
+    "PartitionResponse of DescribeProducersResponse": [
+        ("FromOffset", "int64", "0+", "-1"),
+        ("ToOffset", "int64", "0+", "-1"),
+        ("LogEndOffset", "int64", "0+", "-1"),
+        ("HighWatermark", "int64", "0+", "-1"),
+        ("CheckedBytes", "int64", "0+", "0"),
+        ("Batches", "bytes", "0+", None),
+        ("AbortedOffsets", "[]int64", "0+", None),
+        (
+            "Damage",
+            "[]DamagedRange",
+            "0+",
+            None,
+            ["FirstOffset int64 0+", "LastOffset int64 0+", "File string 0+", "State string 0+"],
+        ),
+    ],
     "DescribeShareGroupOffsetsRequest": [("InFlight", "bool", "0+", "false")],
     "DescribeShareGroupOffsetsResponsePartition": [
         (

@@ -23,6 +23,7 @@ pub mod properties;
 pub mod record_frame;
 pub mod schema;
 pub mod scram;
+pub mod stored_batches;
 mod text;
 pub mod text_file;
 pub mod uuid;

@@ -36,7 +36,8 @@ pub use mirror::{
     MirrorRunArgs, MirrorVerifyArgs,
 };
 pub use partition::{
-    ElectArgs, ElectionType, MovePace, PartitionArgs, PartitionCommand, PartitionListArgs, ReassignArgs,
+    DiscardDamagedArgs, ElectArgs, ElectionType, MovePace, PartitionArgs, PartitionCommand,
+    PartitionListArgs, PartitionVerifyArgs, ReassignArgs,
 };
 pub use quota::{QuotaArgs, QuotaCommand, QuotaEntity};
 pub use restore::{BucketArgs, ClusterRestoreArgs, TopicRestoreArgs};

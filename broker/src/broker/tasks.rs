@@ -16,6 +16,7 @@ use crate::backups::{self, BackupContext};
 use crate::clients::listeners;
 use crate::cluster::{advertised, controller_link};
 use crate::maintenance::log_dir_moves::{self, MoveContext};
+use crate::maintenance::repair::Repairer;
 use crate::maintenance::{
     checkpoints, expected_time, log_cleaner, producer_expiry, released_dirs, retention, space_check,
     storage_autoscaling, timed_flushes,
@@ -150,6 +151,10 @@ impl Broker {
         self.keep_running("share state pruning", async |b| pruning::run(&b.share_state.coordinator).await);
         self.keep_running("log cleaner", async |b| {
             log_cleaner::run(&b.logs, &b.log_cleaner, &b.log_dir_moves).await;
+        });
+        self.keep_running("scrub", async |b| crate::maintenance::scrub::run(&b.logs).await);
+        self.keep_running("repairs", async |b| {
+            Repairer::new(&b.logs, &b.log_cleaner, b.link_security.clone()).run().await;
         });
         self.keep_running("storage autoscaling", async |b| {
             storage_autoscaling::run(&b.logs, &b.storage_autoscaling).await;

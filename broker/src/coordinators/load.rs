@@ -28,7 +28,7 @@ impl LoadError {
     pub(super) fn is_failure(&self) -> bool {
         match self {
             LoadError::Read(ReplayError::Io(error) | ReplayError::Read(storage::ReadError::Io(error))) => {
-                !host::is_passing(error)
+                !host::is_passing(error) && storage::Damage::of(error).is_none()
             }
             _ => false,
         }
@@ -47,9 +47,9 @@ pub(super) async fn replay_log(
     loop {
         let bytes = partition.replay_from(position, buffer_bytes).await?;
         let before = position;
+        // The last batch may be incomplete. The next read returns all of it.
         for batch in batches(bytes) {
-            // The last batch may be incomplete. The next read returns all of it.
-            let Ok(batch) = batch else { break };
+            let batch = batch?;
             if batch.header.last_offset() >= position {
                 replay.batch(&batch)?;
             }

@@ -18,6 +18,9 @@ pub async fn handle(
     cx: Context,
     request: DescribeProducersRequest,
 ) -> Reply<DescribeProducersResponse> {
+    if request.batch_action != 0 {
+        return Reply::later(async move { super::stored_batches::handle(&broker, &cx, &request).await });
+    }
     let image = broker.metadata.current();
     let mut response = DescribeProducersResponse::default();
     for topic in &request.topics {

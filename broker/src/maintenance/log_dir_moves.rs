@@ -190,7 +190,9 @@ async fn move_replica(context: &MoveContext<'_>, partition: &Arc<Partition>, to:
         Err(error) if error.is_of_target() => {
             context.logs.log_dirs.set_offline(to.files.path(), &error.to_string())
         }
-        Err(RelocationError::Source(error)) if !host::is_passing(&error) => {
+        Err(RelocationError::Source(error))
+            if !host::is_passing(&error) && !partition.report_damage(&error) =>
+        {
             context.logs.log_dirs.set_offline(from.files.path(), &error.to_string());
         }
         Err(error) => {

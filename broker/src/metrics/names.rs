@@ -5,12 +5,14 @@
 //! a `_count` plus a gauge per quantile. Topic and group metrics use kafka_exporter's names. Weir's own metrics start
 //! with `weir_`.
 
+mod damage;
 mod groups;
 mod share_state;
 mod shares;
 mod tiering;
 mod transactions;
 
+pub(crate) use damage::*;
 pub(crate) use groups::*;
 pub(crate) use share_state::*;
 pub(crate) use shares::*;

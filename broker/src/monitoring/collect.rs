@@ -6,6 +6,7 @@
 mod cleaner;
 mod clients;
 mod cluster;
+mod damage;
 mod groups;
 mod mirrors;
 mod msk;
@@ -92,6 +93,7 @@ pub(crate) async fn write(host: &Host, sources: &Sources, mut pages: Pages) -> R
         node::write(broker, pages);
         cleaner::write(broker, pages);
         volumes::write(broker, pages);
+        damage::write(broker, pages);
         mirrors::write(broker, pages);
         broker.metrics.write(pages).await?;
         write_fetch_sessions(&broker.fetch_sessions, pages);

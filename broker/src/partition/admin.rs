@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use host::{DiskGone, FileRegion, Fs};
 use protocol::ids::Offset;
-use storage::{Producer, Read, ReadLimits};
+use storage::{Depth, Producer, Read, ReadLimits};
 use tiered::RemoteError;
 
 use super::role::expected_epoch;
@@ -40,7 +40,7 @@ pub enum ReplayError {
 
 impl Partition {
     /// Reads batches from an offset up to the log end, committed or not, for a coordinator that loads its state. The
-    /// last batch may be incomplete. The result is empty at the log end.
+    /// last batch may be incomplete. The result is empty at the log end. Damage is an error.
     ///
     /// The batches are located in the queue of the log directory but read outside it, so a load does not block appends.
     pub async fn replay_from(self: &Arc<Self>, from: Offset, bytes_max: u64) -> Result<Bytes, ReplayError> {
@@ -65,11 +65,23 @@ impl Partition {
                 let mut log = partition.log();
                 let remote = (from.max(log.log_start_offset()), log.local_log_start_offset());
                 let limits = ReadLimits { upper: log.log_end_offset(), bytes_max, at_least_one: true };
-                log.read(fs, remote.0, limits).map(|read| (read, remote, limits))
+                let read = partition.read_slice(fs, &mut log, remote.0, limits)?;
+                let check = match &read {
+                    Read::Local(slice) => log.begin_slice_check(fs, slice, Some(Depth::Records))?,
+                    Read::Remote => None,
+                };
+                Ok::<_, storage::ReadError>((read, check, remote, limits))
             });
-            match read.await?? {
-                (Read::Local(slice), ..) => return Ok(slice.region),
-                (Read::Remote, remote, limits) => {
+            match read.await? {
+                Err(storage::ReadError::Io(error)) if self.is_repaired(&error).await => {}
+                Err(error) => return Err(error.into()),
+                Ok((Read::Local(_), None, ..)) => return Ok(None),
+                Ok((Read::Local(slice), Some(check), ..)) => {
+                    if self.passes(check).await? {
+                        return Ok(slice.region);
+                    }
+                }
+                Ok((Read::Remote, _, remote, limits)) => {
                     match Box::pin(tiered::wait_for(|| self.read_remote(remote, limits))).await? {
                         Some(slice) => return Ok(slice.region),
                         None => from = remote.1,
@@ -137,6 +149,7 @@ impl Partition {
                 None => 0,
             };
             partition.state().observe(&mut log);
+            partition.note_damage(&log);
             if is_idle && log.recovery_point() < log.log_end_offset() {
                 // Flush first, and close the files next time. The kernel reports a failed page write only through open
                 // files. Without one it may drop the page and the error, and a later sync succeeds.

@@ -97,7 +97,10 @@ impl Partition {
             match step {
                 // Retention deleted a segment.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Cleaned::Overtaken),
-                Err(error) => return Err(error),
+                Err(error) => {
+                    self.report_damage(&error);
+                    return Err(error);
+                }
                 Ok(CleaningStep::Again) => {}
                 Ok(CleaningStep::Cleaned(segment)) => {
                     let partition = Arc::clone(self);

@@ -85,11 +85,11 @@ impl Partition {
             result = disk.read_slow(move |fs| names.sync_names(fs)).await.map_err(gone)?;
         }
         let partition = Arc::clone(self);
-        let finished = self.run(move |_| {
+        let finished = self.run(move |fs| {
             let mut log = partition.log();
             log.finish_flush(&flush, result)?;
             partition.state().observe(&mut log);
-            Ok(())
+            log.confirm_flush(fs)
         });
         let finished = finished.await.map_err(gone)?;
         self.metrics.flushed(began);

@@ -311,6 +311,7 @@ mod tests {
             lag_max: Duration::from_secs(30),
             log_start_due: Arc::default(),
             timed_flush_due: Arc::default(),
+            damage: Arc::default(),
             remote: None,
             broken: Default::default(),
         };

@@ -79,8 +79,19 @@ impl Partition {
         record_bytes_max: usize,
     ) -> Result<Option<OffsetFound>, OffsetError> {
         let partition = Arc::clone(self);
-        let find = move |fs: &Fs| partition.find_in_log(fs, query, leader_epoch, isolation, record_bytes_max);
-        let LocalResult { mut found, remote } = self.disk().read(find).await??;
+        let find = move |fs: &Fs| {
+            let found = partition.find_in_log(fs, query, leader_epoch, isolation, record_bytes_max);
+            if matches!(found, Err(OffsetError::Io(_))) {
+                partition.note_damage(&partition.log());
+            }
+            found
+        };
+        let LocalResult { mut found, remote } = loop {
+            match self.disk().read(find.clone()).await? {
+                Err(OffsetError::Io(error)) if self.is_repaired(&error).await => {}
+                found => break found?,
+            }
+        };
         let by_time = match query {
             OffsetQuery::At(timestamp) => TimeQuery::First(timestamp),
             OffsetQuery::MaxTimestamp => TimeQuery::Largest(found.map_or(0, |local| local.timestamp)),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use host::{DiskGone, FileRegion, Fs};
 use protocol::ids::Offset;
 use protocol::{Chunk, Records, Region, bounds};
-use storage::{AbortedTransaction, AppendMark, Read, ReadLimits};
+use storage::{AbortedTransaction, AppendMark, Check, Depth, Log, Read, ReadLimits};
 use tiered::{Download, Lookup, RemoteError};
 
 use super::followers::Follower;
@@ -100,6 +100,8 @@ pub enum Tier {
 /// The result of a read from the local log.
 enum LocalRead {
     Done(Fetched),
+    /// The headers of the records must be checked first.
+    Unchecked(Box<(Fetched, Check)>),
     /// The offset is below the local log start.
     Below(Offset, Offsets, ReadLimits),
 }
@@ -153,9 +155,18 @@ impl Partition {
         }
         let mut from = request.offset;
         loop {
-            let (local_start, offsets, limits) = match self.read_local(request, from).await? {
-                LocalRead::Done(fetched) => return Ok(fetched),
-                LocalRead::Below(local_start, offsets, limits) => (local_start, offsets, limits),
+            let (local_start, offsets, limits) = match self.read_local(request, from).await {
+                Ok(LocalRead::Done(fetched)) => return Ok(fetched),
+                Ok(LocalRead::Below(local_start, offsets, limits)) => (local_start, offsets, limits),
+                Ok(LocalRead::Unchecked(unchecked)) => {
+                    let (fetched, check) = *unchecked;
+                    if Box::pin(self.passes(check)).await? {
+                        return Ok(fetched);
+                    }
+                    continue;
+                }
+                Err(ReadError::Io(error)) if Box::pin(self.is_repaired(&error)).await => continue,
+                Err(error) => return Err(error),
             };
             let (slice, tier) = match Box::pin(self.read_remote((from, local_start), limits)).await? {
                 Lookup::Ready(Some(slice)) => (slice, Tier::Remote),
@@ -243,7 +254,7 @@ impl Partition {
             bytes_max: request.bytes_max,
             at_least_one: request.at_least_one,
         };
-        let slice = match log.read(fs, from, limits)? {
+        let slice = match self.read_slice(fs, &mut log, from, limits)? {
             Read::Local(slice) if request.whole_batches => log.without_partial_batch(fs, slice)?,
             Read::Local(slice) => slice,
             Read::Remote if request.follower.is_some() => return Err(ReadError::MovedToBucket),
@@ -255,9 +266,30 @@ impl Partition {
         if request.follower.is_some() && slice.region.is_some() {
             fetched.append_marks = log.append_marks(request.offset, bounds::APPEND_MARKS_MAX);
         }
+        // A follower cannot check offsets and epochs, and would store wrong ones. Uncommitted records are still cached.
+        let catches_up = request.follower.is_some() && from < offsets.high_watermark;
+        let check = log.begin_slice_check(fs, &slice, catches_up.then_some(Depth::Headers))?;
         drop(log);
         fetched.records = records_of(slice.region);
-        Ok(LocalRead::Done(fetched))
+        Ok(match check {
+            Some(check) => LocalRead::Unchecked(Box::new((fetched, check))),
+            None => LocalRead::Done(fetched),
+        })
+    }
+
+    /// `Log::read`, which also reports the damage that it meets.
+    pub(super) fn read_slice(
+        &self,
+        fs: &Fs,
+        log: &mut Log,
+        from: Offset,
+        limits: ReadLimits,
+    ) -> Result<Read, storage::ReadError> {
+        log.read(fs, from, limits).inspect_err(|error| {
+            if matches!(error, storage::ReadError::Io(_)) {
+                self.note_damage(log);
+            }
+        })
     }
 }
 

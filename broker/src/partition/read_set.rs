@@ -199,6 +199,14 @@ impl<R: Reader> ReadSet<R> {
         all.filter_map(|(entry, outcome)| Some((entry.partition.as_ref().ok()?, outcome.bytes)))
     }
 
+    /// The partitions that returned records, with their size.
+    pub fn with_records(&self) -> impl Iterator<Item = (&R::Request, &Arc<Partition>, u64)> {
+        let all = self.entries.iter().zip(&self.outcomes).filter(|(_, outcome)| outcome.bytes > 0);
+        all.filter_map(|(entry, outcome)| {
+            Some((&entry.request, entry.partition.as_ref().ok()?, outcome.bytes))
+        })
+    }
+
     pub fn isolation(&self) -> Isolation {
         self.isolation
     }

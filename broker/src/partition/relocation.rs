@@ -17,7 +17,9 @@ use bytes::Bytes;
 use host::{DiskGone, FileRegion, Fs};
 use protocol::Uuid;
 use protocol::ids::Offset;
-use storage::{AppendError, Log, LogFiles, MoveMark, OpenError, Read, ReadError, ReadLimits, RemotePart};
+use storage::{
+    AppendError, Check, Depth, Log, LogFiles, MoveMark, OpenError, Read, ReadError, ReadLimits, RemotePart,
+};
 
 use super::follower::begin_within_batch;
 use super::{Partition, Place};
@@ -62,7 +64,8 @@ enum Missing {
     All(Offset),
     /// The next records of the copy are only in tiered storage.
     Remote(Box<RemotePart>),
-    Records(FileRegion),
+    /// With the check that they must pass.
+    Records(FileRegion, Option<Box<Check>>),
 }
 
 /// How the last step ended.
@@ -113,7 +116,14 @@ impl LogCopy {
         }
         let limits = ReadLimits { upper: end, bytes_max, at_least_one: true };
         match log.read(fs, own_end, limits) {
-            Ok(Read::Local(slice)) => Ok(slice.region.map_or(Missing::Nothing, Missing::Records)),
+            Ok(Read::Local(slice)) => {
+                let check = log
+                    .begin_slice_check(fs, &slice, Some(Depth::Records))
+                    .map_err(RelocationError::Source)?;
+                Ok(slice
+                    .region
+                    .map_or(Missing::Nothing, |region| Missing::Records(region, check.map(Box::new))))
+            }
             Ok(Read::Remote) => {
                 Ok(Missing::Remote(Box::new(log.remote_part(fs).map_err(RelocationError::Source)?)))
             }
@@ -141,7 +151,7 @@ impl LogCopy {
                 self.log.truncate_to(fs, own.min(end)).map_err(io)?;
                 Ok(0)
             }
-            Missing::Records(region) => {
+            Missing::Records(region, _) => {
                 let mut bytes = vec![0; region.length as usize];
                 region.file.read_exact_at(&mut bytes, region.position).map_err(RelocationError::Source)?;
                 let records = Bytes::from(bytes);
@@ -187,14 +197,8 @@ impl Partition {
         copy: LogCopy,
         now_ms: i64,
     ) -> Result<(LogCopy, u64), RelocationError> {
-        let partition = Arc::clone(self);
-        let (from, to) = (self.disk(), copy.to.disk.clone());
-        let (mut copy, missing) = from
-            .read(move |fs| {
-                let missing = copy.missing(fs, &mut partition.log(), STEP_BYTES);
-                missing.map(|missing| (copy, missing))
-            })
-            .await??;
+        let to = copy.to.disk.clone();
+        let (mut copy, missing) = self.find_missing(copy).await?;
         let taken = to.run_in_background(move |fs| {
             let has_parted = matches!(missing, Missing::All(_) | Missing::Remote(_) | Missing::Parted(..));
             let bytes = copy.take(fs, missing, now_ms)?;
@@ -202,6 +206,33 @@ impl Partition {
             Ok((copy, bytes.max(u64::from(has_parted))))
         });
         taken.await?
+    }
+
+    /// The next difference between the log and its copy. Fails at damage that is not repaired soon.
+    async fn find_missing(
+        self: &Arc<Self>,
+        mut copy: LogCopy,
+    ) -> Result<(LogCopy, Missing), RelocationError> {
+        loop {
+            let partition = Arc::clone(self);
+            let find = move |fs: &Fs| {
+                let mut log = partition.log();
+                let missing =
+                    copy.missing(fs, &mut log, STEP_BYTES).inspect_err(|_| partition.note_damage(&log));
+                (copy, missing)
+            };
+            let missing;
+            (copy, missing) = self.disk().read(find).await?;
+            match missing {
+                Err(RelocationError::Source(error)) if self.is_repaired(&error).await => {}
+                Ok(Missing::Records(region, Some(check))) => {
+                    if self.passes(*check).await.map_err(RelocationError::Source)? {
+                        return Ok((copy, Missing::Records(region, None)));
+                    }
+                }
+                missing => return Ok((copy, missing?)),
+            }
+        }
     }
 
     /// Copies the rest and replaces the log with the copy. This blocks the queue of the log directory.
@@ -242,8 +273,11 @@ impl Partition {
         loop {
             match copy.missing(fs, &mut log, LAST_BYTES_MAX)? {
                 Missing::Nothing => break,
-                missing @ Missing::Records(_) if copied < LAST_BYTES_MAX => {
-                    copied += copy.take(fs, missing, now_ms)?;
+                Missing::Records(region, check) if copied < LAST_BYTES_MAX => {
+                    if check.is_some_and(|check| check.run().has_found_damage()) {
+                        return Ok(Relocated::Behind(Box::new(copy)));
+                    }
+                    copied += copy.take(fs, Missing::Records(region, None), now_ms)?;
                 }
                 _ => return Ok(Relocated::Behind(Box::new(copy))),
             }

@@ -49,6 +49,7 @@ pub struct Replicas {
     pub(crate) log_start_due: Arc<Notify>,
     /// Notified when a topic sets `flush.ms`.
     pub(crate) timed_flush_due: Arc<Notify>,
+    pub(crate) damage: Arc<crate::partition::DamageByDir>,
     metrics: Arc<Metrics>,
     partitions: RwLock<Map<PartitionId, Arc<Partition>>>,
 }
@@ -97,6 +98,7 @@ impl Replicas {
             broken,
             log_start_due: Arc::default(),
             timed_flush_due: Arc::default(),
+            damage: Arc::default(),
             metrics,
             partitions,
         }
@@ -290,6 +292,7 @@ impl Replicas {
             lag_max: self.lag_max(),
             log_start_due: Arc::clone(&self.log_start_due),
             timed_flush_due: Arc::clone(&self.timed_flush_due),
+            damage: Arc::clone(&self.damage),
             remote: self.remote.clone(),
             broken: self.broken,
         };

@@ -23,6 +23,33 @@ pub enum PartitionCommand {
     Elect(ElectArgs),
     /// Move replicas to other brokers (a dry run without --execute)
     Reassign(ReassignArgs),
+    /// Check the stored records of every replica, and repair damaged ones
+    Verify(PartitionVerifyArgs),
+    /// Give up damaged records that have no intact copy (a dry run without --execute)
+    DiscardDamaged(DiscardDamagedArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct PartitionVerifyArgs {
+    /// Topics, optionally with partitions, e.g. orders:0,2. Default: all
+    #[arg(value_name = "TOPIC[:P,P]")]
+    pub topics: Vec<String>,
+    /// Only the replicas on these brokers. Default: all
+    #[arg(short = 'B', long, value_name = "ID,ID", value_delimiter = ',')]
+    pub brokers: Vec<i32>,
+}
+
+#[derive(Debug, Args)]
+pub struct DiscardDamagedArgs {
+    /// Topics, optionally with partitions, e.g. orders:0,2
+    #[arg(value_name = "TOPIC[:P,P]", required = true)]
+    pub topics: Vec<String>,
+    /// Replace the damaged records with empty batches. This cannot be undone
+    #[arg(long)]
+    pub execute: bool,
+    /// Discard even if a replica or the bucket is unavailable and may have an intact copy
+    #[arg(long, requires = "execute")]
+    pub force: bool,
 }
 
 #[derive(Debug, Args)]

@@ -1,4 +1,4 @@
-//! `weir partition`: list, elect, reassign.
+//! `weir partition`: list, elect, reassign, verify, discard-damaged.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +13,7 @@ use crate::cli::{ElectArgs, ElectionType, PartitionCommand, PartitionListArgs};
 use crate::output::Output;
 
 pub(crate) mod reassign;
+mod verify;
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, patience: Patience, command: PartitionCommand) -> Result<Output, String> {
@@ -20,6 +21,8 @@ pub async fn run(client: Client, patience: Patience, command: PartitionCommand) 
         PartitionCommand::List(args) => list(&client, &args).await,
         PartitionCommand::Elect(args) => elect(&client, &args).await,
         PartitionCommand::Reassign(args) => reassign::run(&client, patience, &args).await,
+        PartitionCommand::Verify(args) => verify::verify(&client, &args).await,
+        PartitionCommand::DiscardDamaged(args) => verify::discard(&client, &args).await,
     }
 }
 

@@ -23,6 +23,9 @@ impl Fetch {
     /// Builds the response. An incremental session omits the partitions that have not changed.
     pub(super) fn response(self, set: ReadSet<Fetch>) -> FetchResponse {
         let wait = self.charge(&set);
+        for (asked, partition, bytes) in set.with_records() {
+            partition.note_fetch(self.cx.connection_id(), asked.fetch_offset, bytes);
+        }
         let is_idle = |(asked, partition, seen): &(&PartitionRequest, &Arc<Partition>, &Offsets)| {
             asked.fetch_offset >= seen.readable_end(set.isolation()).0 && !self.has_topic_quota(partition)
         };

@@ -1,0 +1,154 @@
+//! Checks stored batches in the background: all of them once in `weir.log.scrub.interval.ms`, and those that a reader
+//! fetches repeatedly.
+//!
+//! Each replica has a fixed moment in the interval, by the wall clock. A restart therefore does not begin the work again,
+//! and nothing needs to be stored.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use metadata::Image;
+use protocol::config::Value;
+use protocol::ids::PartitionId;
+use storage::{CheckPoint, Depth};
+
+use crate::partition::{CHECK_STEP_BYTES, Partition, Suspect};
+use crate::replication::local_logs::LocalLogs;
+
+const RATE: &str = "weir.log.scrub.bytes.per.second";
+const INTERVAL: &str = "weir.log.scrub.interval.ms";
+const LOOK_EVERY_MS_MAX: u64 = 60_000;
+/// A step counts as at least this many bytes.
+const STEP_BYTES_MIN: u64 = 64 << 10;
+/// Limits the checks that clients can cause in one log dir.
+const SUSPECT_BYTES_PER_SECOND: u64 = 16 << 20;
+
+/// Runs until the broker stops. Log dirs do not wait for each other.
+pub(crate) async fn run(logs: &LocalLogs) {
+    let dirs = logs.log_dirs.all().map(|dir| dir.files.path());
+    join_all(dirs.map(|dir| join(scrub(logs, dir), check_suspects(logs, dir)))).await;
+}
+
+fn setting(logs: &LocalLogs, image: &Image, name: &str) -> u64 {
+    match logs.configs(image).value(name) {
+        Value::Long(value) => u64::try_from(value).unwrap_or(0),
+        _ => 0,
+    }
+}
+
+/// Sleeps, but only until a setting gets another value.
+async fn sleep_while(logs: &LocalLogs, duration: Duration, name: &str, value: u64) {
+    let clock = logs.host.clock();
+    logs.metadata.wait_for(clock, clock.now() + duration, |image| setting(logs, image, name) != value).await;
+}
+
+fn time_for(bytes: u64, bytes_per_second: u64) -> Duration {
+    Duration::from_secs_f64(bytes.max(STEP_BYTES_MIN) as f64 / bytes_per_second as f64)
+}
+
+/// Whether the moment of a replica lies between two times. The replicas of a partition have different moments.
+fn is_due(id: PartitionId, node_id: i32, (from_ms, to_ms): (i64, i64), interval_ms: u64) -> bool {
+    let key = id.topic_id.0 as u64
+        ^ u64::from(id.partition.unsigned_abs())
+        ^ u64::from(node_id.unsigned_abs()) << 32;
+    let moment = (u128::from(key.wrapping_mul(0x9e37_79b9_7f4a_7c15)) * u128::from(interval_ms)) >> 64;
+    let period = |ms: i64| (i128::from(ms) - moment as i128).div_euclid(i128::from(interval_ms.max(1)));
+    period(from_ms) < period(to_ms)
+}
+
+async fn scrub(logs: &LocalLogs, log_dir: &Path) {
+    let clock = logs.host.clock();
+    let mut now_ms = clock.wall_ms();
+    loop {
+        let interval_ms = setting(logs, &logs.metadata.applied(), INTERVAL);
+        let pause = Duration::from_millis((interval_ms / 4).clamp(1, LOOK_EVERY_MS_MAX));
+        sleep_while(logs, pause, INTERVAL, interval_ms).await;
+        let passed = (std::mem::replace(&mut now_ms, clock.wall_ms()), now_ms);
+        let mut due = logs.replicas.all();
+        due.retain(|partition| is_due(partition.id, logs.config.node_id, passed, interval_ms));
+        // A deleted replica must not keep its files open while it waits.
+        let due: Vec<PartitionId> =
+            due.into_iter().filter(|p| p.place().log_dir == log_dir).map(|p| p.id).collect();
+        for id in due {
+            if let Some(partition) = logs.replicas.find(id) {
+                scrub_log(logs, &partition).await;
+            }
+        }
+    }
+}
+
+async fn scrub_log(logs: &LocalLogs, partition: &Arc<Partition>) {
+    let offsets = partition.offsets();
+    let mut point = CheckPoint::at(offsets.log_start.0);
+    while point.offset < offsets.log_end.0 {
+        let rate = setting(logs, &logs.metadata.applied(), RATE);
+        if rate == 0 {
+            return;
+        }
+        let bytes = (rate / 4).clamp(STEP_BYTES_MIN, CHECK_STEP_BYTES);
+        let Some((next, bytes)) = check(logs, partition, point, bytes, Depth::Disk).await else { return };
+        partition.dir_damage().scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
+        point = next;
+        sleep_while(logs, time_for(bytes, rate), RATE, rate).await;
+    }
+}
+
+async fn check_suspects(logs: &LocalLogs, log_dir: &Path) {
+    let dir = logs.replicas.damage.of(log_dir);
+    loop {
+        let Suspect { id, offset, bytes } = dir.next_suspect().await;
+        let Some(partition) = logs.replicas.find(id) else { continue };
+        let checked = check(logs, &partition, CheckPoint::at(offset), bytes, Depth::Records).await;
+        drop(partition);
+        let bytes = checked.map_or(0, |(_, bytes)| bytes);
+        logs.host.clock().sleep(time_for(bytes, SUSPECT_BYTES_PER_SECOND)).await;
+    }
+}
+
+/// Returns where the check ended and the bytes that it read. None if it cannot continue.
+async fn check(
+    logs: &LocalLogs,
+    partition: &Arc<Partition>,
+    from: CheckPoint,
+    bytes: u64,
+    depth: Depth,
+) -> Option<(CheckPoint, u64)> {
+    let place = partition.place();
+    if partition.is_retired() || logs.log_dirs.is_offline(&place.log_dir) {
+        return None;
+    }
+    match partition.check(from, bytes, depth).await {
+        Ok(step) => step.map(|step| (step.next, step.bytes)),
+        Err(_) if partition.is_retired() => None,
+        // No client needs these bytes now, so the error does not take the log dir offline.
+        Err(error) => {
+            let (topic, index, log_dir) = (&partition.topic, partition.id.partition, place.log_dir.display());
+            tracing::warn!(%topic, partition = index, offset = from.offset, %log_dir, %error, "cannot check stored records");
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn each_replica_is_due_once_in_an_interval_and_they_are_spread_over_it() {
+        let mut by_step = [0; 10];
+        for partition in 0..1000 {
+            let id = PartitionId { topic_id: Uuid(7), partition };
+            let steps = (0..10).filter(|step| is_due(id, 1, (step * 100 + 33, step * 100 + 133), 1000));
+            let steps: Vec<i64> = steps.collect();
+            assert_eq!(steps.len(), 1);
+            by_step[steps[0] as usize] += 1;
+            assert!(is_due(id, 1, (0, i64::MAX), i64::MAX.unsigned_abs()));
+        }
+        assert!(by_step.iter().all(|count| (80..120).contains(count)), "{by_step:?}");
+    }
+}

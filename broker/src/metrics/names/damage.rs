@@ -1,0 +1,14 @@
+//! Names of the metrics of damaged records.
+
+use super::{Name, counter, gauge};
+
+pub(crate) const DAMAGED_RANGES: Name = gauge(
+    "weir_log_dir_damaged_ranges",
+    "Ranges of offsets that are known to be damaged and are not repaired.",
+);
+pub(crate) const DAMAGE_FOUND: Name =
+    counter("weir_log_dir_damage_found_total", "Damaged ranges of offsets that were found.");
+pub(crate) const DAMAGE_REPAIRED: Name =
+    counter("weir_log_dir_damage_repaired_total", "Damaged ranges of offsets that were repaired completely.");
+pub(crate) const SCRUBBED_BYTES: Name =
+    counter("weir_log_dir_scrubbed_bytes_total", "Bytes that the background scrub has checked.");

@@ -1,0 +1,29 @@
+//! Metrics of damaged records, by log dir.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::BrokerSources;
+use crate::metrics::exposition::Pages;
+use crate::metrics::names;
+
+pub(super) fn write(sources: &BrokerSources, pages: &mut Pages) {
+    let replicas = &sources.logs.replicas;
+    let mut damaged = replicas.all();
+    damaged.retain(|partition| !partition.damage().is_empty());
+    let values = |path: &std::path::Path| {
+        let here = damaged.iter().filter(|partition| partition.place().log_dir == path);
+        let (ranges, dir) =
+            (here.map(|partition| partition.damage().len() as u64).sum(), replicas.damage.of(path));
+        [ranges, dir.found.load(Relaxed), dir.repaired.load(Relaxed), dir.scrubbed_bytes.load(Relaxed)]
+    };
+    let dirs: Vec<_> =
+        sources.logs.log_dirs.all().map(|dir| (dir.files.path(), values(dir.files.path()))).collect();
+    let families =
+        [&names::DAMAGED_RANGES, &names::DAMAGE_FOUND, &names::DAMAGE_REPAIRED, &names::SCRUBBED_BYTES];
+    for (at, name) in families.into_iter().enumerate() {
+        pages.family(name);
+        for (path, values) in &dirs {
+            pages.sample(&[("logDirectory", &path.to_string_lossy())], values[at] as f64);
+        }
+    }
+}
