@@ -17,24 +17,29 @@
 //!
 //! Syncs that wait for the same file share one fdatasync (group commit).
 //!
+//! While a disk is stalled, `read` and `run_in` fail instead of waiting. All other jobs wait for the disk.
+//!
 //! In a simulation, every job starts after a seeded delay, may stall, and never runs on a crashed node.
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use crate::real::disk::RealDisk;
 use crate::sim::SimDisk;
+use crate::stall::Stall;
 use crate::{File, Fs, Lane};
 
-/// The node is gone or stopping: the job was not run.
+/// The job has written nothing, because the node is gone or stopping, or the disk is stalled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the disk is unavailable")]
 pub struct DiskGone;
 
-/// Whether an error is transient and not a disk failure: a lack of file descriptors or memory, or an interrupting
-/// signal. The operation did not happen and may be retried.
+/// Whether an error is transient and not a disk failure: a lack of file descriptors or memory, an interrupting
+/// signal, or [`DiskGone`]. The operation did not happen and may be retried.
 pub fn is_passing(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EINTR))
+        || error.get_ref().is_some_and(|cause| cause.is::<DiskGone>())
 }
 
 /// Makes a transient error permanent, for an operation that cannot be retried.
@@ -57,6 +62,32 @@ pub(crate) enum DiskKind {
 }
 
 impl Disk {
+    fn stall(&self) -> &Stall {
+        match &self.0 {
+            DiskKind::Real(disk) => disk.stall(),
+            DiskKind::Sim(disk) => disk.stall(),
+        }
+    }
+
+    /// From now on, the disk is stalled while one file operation has taken longer than `timeout`.
+    pub fn set_stall_timeout(&self, timeout: Duration) {
+        self.stall().set_timeout(timeout);
+    }
+
+    pub fn is_stalled(&self) -> bool {
+        self.stall().is_stalled()
+    }
+
+    /// Waits until a stall has begun (true) or ended (false). Cancellation is safe.
+    pub async fn until_stalled(&self, is_stalled: bool) {
+        self.stall().until(is_stalled).await;
+    }
+
+    /// Polls `work` at least once, and drops it when the disk is stalled. A job that it has submitted runs later.
+    pub async fn unless_stalled<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        self.stall().unless(work).await.ok()
+    }
+
     /// Runs a short job that may write. A dropped future may or may not have run its job, but never half of it.
     pub async fn run<T: Send + 'static>(
         &self,
@@ -87,7 +118,7 @@ impl Disk {
     ) -> Result<T, DiskGone> {
         match &self.0 {
             DiskKind::Real(disk) => disk.run_in(lane, job).await,
-            DiskKind::Sim(disk) => disk.run(job).await,
+            DiskKind::Sim(disk) => Box::pin(disk.stall().write(job, |job| disk.run(job))).await,
         }
     }
 
@@ -136,7 +167,7 @@ impl Disk {
     ) -> Result<T, DiskGone> {
         match &self.0 {
             DiskKind::Real(disk) => disk.read(job).await,
-            DiskKind::Sim(disk) => disk.read(job).await,
+            DiskKind::Sim(disk) => Box::pin(disk.stall().read(disk.read(job))).await,
         }
     }
 

@@ -206,7 +206,7 @@ impl File {
     /// unwritten pages.
     pub fn sync(&self) -> io::Result<()> {
         match &self.0 {
-            FileKind::Real(fd) => rustix::fs::fdatasync(fd).map_err(|errno| crate::lasting(errno.into())),
+            FileKind::Real(fd) => real::fs::sync(fd),
             FileKind::Sim(f) => f.sync(),
         }
     }

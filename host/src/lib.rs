@@ -16,6 +16,7 @@ mod net;
 pub mod real;
 pub mod sim;
 mod spawn;
+mod stall;
 mod time_bounds;
 mod usage;
 

@@ -4,8 +4,10 @@
 pub(crate) mod disk;
 pub(crate) mod fs;
 pub(crate) mod net;
+mod runtime;
 mod usage;
 mod wake_chain;
+pub(crate) mod watchdog;
 
 use std::io;
 use std::pin::Pin;
@@ -14,21 +16,24 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::ClockId;
 
-use self::wake_chain::Chained;
+use self::runtime::SpareThread;
+use self::wake_chain::{Chained, Tasks};
+use self::watchdog::Watchdog;
 use crate::clock::ClockSource;
 use crate::spawn::{Ends, Panic, Spawner, Stop, message};
 use crate::{Clock, Entropy, Host, Inner, Instant, Net};
 
 pub use net::{accept_tls, connect_tls};
+pub use runtime::Runtime;
 
 /// Creates a host for the real machine. Call it inside the tokio runtime that will run its tasks.
 pub fn host() -> Host {
-    host_that(OnPanic::GoesOn)
+    host_that(OnPanic::GoesOn, None)
 }
 
 /// Creates a host that exits the process if a critical task panics.
 pub fn host_of_process() -> Host {
-    host_that(OnPanic::Exits)
+    host_that(OnPanic::Exits, None)
 }
 
 /// The action when a critical task or a disk job panics.
@@ -55,7 +60,10 @@ impl OnPanic {
 /// Rust's standard exit code for a panic.
 const EXIT_AFTER_PANIC: i32 = 101;
 
-fn host_that(on_panic: OnPanic) -> Host {
+fn host_that(on_panic: OnPanic, spare: Option<Arc<SpareThread>>) -> Host {
+    let (runtime, tasks) = (tokio::runtime::Handle::current(), Arc::new(Tasks::default()));
+    let meter = usage::Proc { runtime: runtime.clone(), spare_threads: usize::from(spare.is_some()) };
+    let watchdog = watchdog(runtime.clone(), Arc::clone(&tasks), spare);
     let entropy = Entropy::kernel();
     let hash_seed = entropy.u64();
     Host {
@@ -63,13 +71,28 @@ fn host_that(on_panic: OnPanic) -> Host {
             clock: Clock::new(Arc::new(RealClock::new())),
             net: Net::new(Arc::new(net::RealNet::default())),
             entropy,
-            spawner: Box::new(Tokio { runtime: tokio::runtime::Handle::current(), on_panic }),
-            disks: Box::new(disk::RealDisks::new(on_panic)),
-            meter: Box::new(usage::Proc { runtime: tokio::runtime::Handle::current() }),
+            spawner: Box::new(Tokio { runtime, tasks, on_panic }),
+            disks: Box::new(disk::RealDisks::new(on_panic, watchdog)),
+            meter: Box::new(meter),
             hash_seed,
             missing_tasks: Default::default(),
         }),
     }
+}
+
+fn watchdog(
+    runtime: tokio::runtime::Handle,
+    tasks: Arc<Tasks>,
+    spare: Option<Arc<SpareThread>>,
+) -> Arc<Watchdog> {
+    let inline_jobs_max = spare.as_ref().map_or(usize::MAX, |spare| spare.beside);
+    let rescue = move |blocked_threads: usize| {
+        spare.iter().filter(|spare| blocked_threads >= spare.beside).for_each(|spare| spare.release());
+        // This wakes an idle thread, which then watches the sockets and timers.
+        runtime.spawn(async {});
+        tasks.wake_all();
+    };
+    Watchdog::new(inline_jobs_max, Box::new(rescue))
 }
 
 /// Raises the open file limit to the allowed maximum, for segments and connections. Returns the limit.
@@ -92,16 +115,29 @@ pub fn release_free_memory() {
     }
 }
 
-/// Waits for SIGINT or SIGTERM and returns its name.
+/// Waits for SIGINT, SIGTERM or SIGHUP and returns its name. SIGHUP stays ignored if the process was started with `nohup`.
 pub async fn until_stopped() -> io::Result<&'static str> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut hangup = if is_ignored(libc::SIGHUP) { None } else { Some(signal(SignalKind::hangup())?) };
     // Cancellation is safe: a received signal stays in its stream.
     tokio::select! {
         biased;
         _ = terminate.recv() => Ok("SIGTERM"),
         _ = interrupt.recv() => Ok("SIGINT"),
+        Some(()) = async { hangup.as_mut()?.recv().await } => Ok("SIGHUP"),
+    }
+}
+
+#[allow(unsafe_code)]
+fn is_ignored(signal: libc::c_int) -> bool {
+    // SAFETY: zeros are a valid `sigaction`. Without a new action, the kernel only writes the current one to it. Tested
+    // by `rust_ignores_sigpipe_but_not_sigterm`.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(signal, std::ptr::null(), &raw mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
     }
 }
 
@@ -168,12 +204,14 @@ impl ClockSource for RealClock {
 
 struct Tokio {
     runtime: tokio::runtime::Handle,
+    tasks: Arc<Tasks>,
     on_panic: OnPanic,
 }
 
 impl Spawner for Tokio {
     fn spawn(&self, _name: &'static str, future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Stop {
-        let abort = self.runtime.spawn(Chained::new(future)).abort_handle();
+        let abort = self.runtime.spawn(Chained::new(future).listed_in(&self.tasks)).abort_handle();
+        wake_chain::note_next_task();
         Arc::new(move || abort.abort())
     }
 
@@ -192,6 +230,11 @@ impl Spawner for Tokio {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn rust_ignores_sigpipe_but_not_sigterm() {
+        assert!(super::is_ignored(libc::SIGPIPE) && !super::is_ignored(libc::SIGTERM));
+    }
+
     #[test]
     fn releasing_free_memory_keeps_the_blocks_between() {
         let mut blocks: Vec<Vec<u8>> = (0..=255).map(|byte| vec![byte; 20_000]).collect();

@@ -98,3 +98,23 @@ fn the_last_node_of_a_cluster_closes_its_logs_before_a_container_would_be_killed
         assert!(node.data().join(".kafka_cleanshutdown").exists(), "the logs were closed:\n{}", node.log());
     }
 }
+
+#[test]
+fn sighup_starts_a_controlled_shutdown() {
+    let mut node = Node::start(&[]);
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
+    // Under `nohup`, the node inherits that SIGHUP is ignored.
+    let is_ignored = u64::from_str_radix(ignored.trim(), 16).unwrap() & 1 == 1;
+    tests::process::signal(node.pid(), "-HUP");
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !is_ignored && node.is_running() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    assert_eq!(
+        (node.is_running(), node.log().contains("stopped")),
+        (is_ignored, !is_ignored),
+        "{}",
+        node.log()
+    );
+}

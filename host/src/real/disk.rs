@@ -3,6 +3,7 @@
 //! If the queue is idle, the caller runs a short job itself: a write to the page cache takes microseconds, less than a
 //! hand-over to another thread. If a job is already running, new jobs are queued, and the directory's thread runs them
 //! in order until the queue is empty. After a job that blocked, no jobs run inline for a while (`inline_policy`).
+//! The `watchdog` handles a job that does not return.
 //!
 //!     idle --run--> caller runs it --no new jobs--> idle
 //!                                  --jobs queued--> thread drains --empty--> idle
@@ -37,7 +38,9 @@ use self::low_priority::Background;
 use crate::disk::{DiskKind, Disks};
 use crate::fs::FsKind;
 use crate::real::OnPanic;
+use crate::real::watchdog::{RunningJob, Watchdog, WatchedDisk};
 use crate::spawn::Ends;
+use crate::stall::Stall;
 use crate::{Disk, DiskGone, File, Fs};
 
 const FS: Fs = Fs(FsKind::Real);
@@ -69,6 +72,7 @@ struct Shared {
     /// Writes go to the page cache, so they may be fast while reads are slow.
     inline_writes: InlinePolicy,
     inline_reads: InlinePolicy,
+    watched: Arc<WatchedDisk>,
     on_panic: OnPanic,
 }
 
@@ -114,11 +118,31 @@ impl std::fmt::Debug for RealDisk {
 }
 
 impl RealDisk {
-    pub(crate) fn new(on_panic: OnPanic) -> RealDisk {
-        RealDisk::syncing_with(Flushes::new(File::sync), on_panic)
+    fn watched_by(watchdog: &Arc<Watchdog>, on_panic: OnPanic) -> RealDisk {
+        let watched = watchdog.add_disk();
+        let of_syncs = Arc::clone(&watched);
+        let flushes = Flushes::new(move |file| {
+            let _running = of_syncs.begin();
+            file.sync()
+        });
+        RealDisk::of(flushes, watched, on_panic)
     }
 
+    #[cfg(test)]
+    fn new(on_panic: OnPanic) -> RealDisk {
+        RealDisk::watched_by(&Watchdog::off(), on_panic)
+    }
+
+    #[cfg(test)]
     fn syncing_with(flushes: Arc<Flushes>, on_panic: OnPanic) -> RealDisk {
+        RealDisk::of(flushes, Watchdog::off().add_disk(), on_panic)
+    }
+
+    pub(crate) fn stall(&self) -> &Stall {
+        &self.handle.shared.watched.stall
+    }
+
+    fn of(flushes: Arc<Flushes>, watched: Arc<WatchedDisk>, on_panic: OnPanic) -> RealDisk {
         let shared = Shared {
             state: Mutex::default(),
             wake: Condvar::new(),
@@ -127,6 +151,7 @@ impl RealDisk {
             background: Background::default(),
             inline_writes: InlinePolicy::new(),
             inline_reads: InlinePolicy::new(),
+            watched,
             on_panic,
         };
         RealDisk { handle: Arc::new(Handle { shared: Arc::new(shared) }) }
@@ -140,7 +165,8 @@ impl RealDisk {
         let job = shared.gate.exclusive(job);
         // This block releases the lock. Holding it across an await would make the future not `Send`.
         let turn = {
-            let inline = shared.inline_writes.begin();
+            let inline =
+                shared.inline_writes.begin().and_then(|it| Some((it, shared.watched.begin_inline()?)));
             let mut state = shared.lock();
             match inline.filter(|_| !state.busy) {
                 Some(inline) => {
@@ -150,12 +176,12 @@ impl RealDisk {
                 None => Err(self.queue(state, job)),
             }
         };
-        let (job, inline) = match turn {
+        let (job, (inline, _running)) = match turn {
             Ok(turn) => turn,
             Err(result) => return result.await.map_err(|_| DiskGone),
         };
         // No await follows, so the job runs to completion. The queue is released even if it panics.
-        let _turn = Turn { shared, inline };
+        let _turn = Turn { shared, inline, _running };
         Ok(guarded(shared.on_panic, || job(&FS)))
     }
 
@@ -174,12 +200,14 @@ impl RealDisk {
         let shared = &*self.handle.shared;
         if let Some(_entered) = shared.gate.enter(lane)
             && let Some(inline) = shared.inline_writes.begin()
+            && let Some(_running) = shared.watched.begin_inline()
         {
             let result = guarded(shared.on_panic, || job(&FS));
             shared.inline_writes.end(&inline);
             return Ok(result);
         }
-        self.run_queued(job).await
+        // The box keeps the futures of callers small.
+        Box::pin(self.stall().write(job, |job| self.run_queued(job))).await
     }
 
     pub(crate) async fn run_slow_in<T: Send + 'static>(
@@ -204,7 +232,12 @@ impl RealDisk {
         items: Vec<I>,
         job: impl Fn(&Fs, I) -> T + Send + Sync + 'static,
     ) -> Result<Vec<T>, DiskGone> {
-        self.run_slow(move |fs| side_by_side::run(threads, items, |item| job(fs, item))).await
+        let watched = Arc::clone(&self.handle.shared.watched);
+        let one = move |fs: &Fs, item| {
+            let _running = watched.begin();
+            job(fs, item)
+        };
+        self.run_slow(move |fs| side_by_side::run(threads, items, |item| one(fs, item))).await
     }
 
     pub(crate) async fn sync(&self, file: File) -> Result<io::Result<()>, DiskGone> {
@@ -226,18 +259,26 @@ impl RealDisk {
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
         let shared = &self.handle.shared;
-        let Some(inline) = shared.inline_reads.begin() else { return self.read_slow(job).await };
-        let result = guarded(shared.on_panic, || job(&FS));
-        shared.inline_reads.end(&inline);
-        Ok(result)
+        if let Some(inline) = shared.inline_reads.begin()
+            && let Some(_running) = shared.watched.begin_inline()
+        {
+            let result = guarded(shared.on_panic, || job(&FS));
+            shared.inline_reads.end(&inline);
+            return Ok(result);
+        }
+        Box::pin(self.stall().read(self.read_slow(job))).await
     }
 
     pub(crate) async fn read_slow<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
-        let on_panic = self.handle.shared.on_panic;
-        tokio::task::spawn_blocking(move || guarded(on_panic, || job(&FS))).await.map_err(|_| DiskGone)
+        let shared = Arc::clone(&self.handle.shared);
+        let run = move || {
+            let _running = shared.watched.begin();
+            guarded(shared.on_panic, || job(&FS))
+        };
+        tokio::task::spawn_blocking(run).await.map_err(|_| DiskGone)
     }
 
     pub(crate) async fn run_in_background<T: Send + 'static>(
@@ -245,6 +286,7 @@ impl RealDisk {
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
         let shared = Arc::clone(&self.handle.shared);
+        // The job runs on a thread of its own, which is not watched: it may be starved in the middle of an operation.
         self.read_slow(move |fs| shared.background.run(|| job(fs))).await
     }
 
@@ -290,6 +332,7 @@ fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) {
 struct Turn<'a> {
     shared: &'a Shared,
     inline: InlineJob,
+    _running: RunningJob<'a>,
 }
 
 impl Drop for Turn<'_> {
@@ -314,9 +357,10 @@ fn drain(shared: &Shared) {
             shared.release_syncs(&mut state);
             if let Some(Queued::Job(job)) = state.queue.pop_front() {
                 drop(state);
+                let running = shared.watched.begin();
                 // A panic fails only the job's caller, by dropping the sender. The queue continues.
                 let outcome = catch_unwind(AssertUnwindSafe(|| guarded(shared.on_panic, || job(&FS))));
-                drop(outcome);
+                drop((outcome, running));
                 state = shared.lock();
             } else {
                 state.thread_owns = false;
@@ -333,19 +377,20 @@ fn drain(shared: &Shared) {
 /// One queue per directory.
 pub(crate) struct RealDisks {
     queues: Mutex<BTreeMap<PathBuf, RealDisk>>,
+    watchdog: Arc<Watchdog>,
     on_panic: OnPanic,
 }
 
 impl RealDisks {
-    pub(crate) fn new(on_panic: OnPanic) -> RealDisks {
-        RealDisks { queues: Mutex::default(), on_panic }
+    pub(crate) fn new(on_panic: OnPanic, watchdog: Arc<Watchdog>) -> RealDisks {
+        RealDisks { queues: Mutex::default(), watchdog, on_panic }
     }
 }
 
 impl Disks for RealDisks {
     fn disk(&self, dir: &Path) -> Disk {
         let mut queues = self.queues.lock().expect("the lock is never poisoned");
-        let new = || RealDisk::new(self.on_panic);
+        let new = || RealDisk::watched_by(&self.watchdog, self.on_panic);
         Disk(DiskKind::Real(queues.entry(dir.to_owned()).or_insert_with(new).clone()))
     }
 }

@@ -10,6 +10,7 @@ use rustix::fs::{FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 
 use crate::fs::FileKind;
+use crate::real::watchdog::{long_operation, operation};
 use crate::{File, OpenMode};
 
 pub(crate) fn open(path: &Path, mode: OpenMode) -> io::Result<File> {
@@ -19,20 +20,20 @@ pub(crate) fn open(path: &Path, mode: OpenMode) -> io::Result<File> {
         OpenMode::Create => OFlags::RDWR | OFlags::CREATE,
         OpenMode::CreateNew => OFlags::RDWR | OFlags::CREATE | OFlags::EXCL,
     };
-    let fd = rustix::fs::open(path, flags | OFlags::CLOEXEC, Mode::from_raw_mode(0o644))?;
+    let fd = operation(|| rustix::fs::open(path, flags | OFlags::CLOEXEC, Mode::from_raw_mode(0o644)))?;
     Ok(File(FileKind::Real(Arc::new(fd))))
 }
 
 pub(crate) fn create_dir_all(path: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(path)
+    operation(|| std::fs::create_dir_all(path))
 }
 
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    std::fs::rename(from, to)
+    long_operation(|| std::fs::rename(from, to))
 }
 
 pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
-    std::fs::remove_file(path)
+    long_operation(|| std::fs::remove_file(path))
 }
 
 pub(crate) fn remove_dir_all(path: &Path) -> io::Result<()> {
@@ -41,7 +42,7 @@ pub(crate) fn remove_dir_all(path: &Path) -> io::Result<()> {
 
 pub(crate) fn list(path: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
-    for entry in std::fs::read_dir(path)? {
+    for entry in operation(|| std::fs::read_dir(path))? {
         names.push(entry?.file_name().to_string_lossy().into_owned());
     }
     names.sort();
@@ -51,16 +52,20 @@ pub(crate) fn list(path: &Path) -> io::Result<Vec<String>> {
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let dir = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-    Ok(rustix::fs::fsync(dir)?)
+    Ok(long_operation(|| rustix::fs::fsync(dir))?)
+}
+
+pub(crate) fn sync(fd: &OwnedFd) -> io::Result<()> {
+    long_operation(|| rustix::fs::fdatasync(fd)).map_err(|errno| crate::lasting(errno.into()))
 }
 
 pub(crate) fn room_bytes(path: &Path) -> io::Result<(u64, u64)> {
-    let stat = rustix::fs::statvfs(path)?;
+    let stat = operation(|| rustix::fs::statvfs(path))?;
     Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
 }
 
 pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {
-    let stat = rustix::fs::statvfs(path)?;
+    let stat = operation(|| rustix::fs::statvfs(path))?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
@@ -110,7 +115,7 @@ pub(crate) fn set_modified_ms(fd: &OwnedFd, time_ms: i64) -> io::Result<()> {
 
 pub(crate) fn read_at(fd: &OwnedFd, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     loop {
-        match rustix::io::pread(fd, &mut *buffer, position) {
+        match operation(|| rustix::io::pread(fd, &mut *buffer, position)) {
             Err(rustix::io::Errno::INTR) => {}
             result => return Ok(result?),
         }
@@ -123,7 +128,7 @@ pub(crate) fn write_all_vectored_at(fd: &OwnedFd, parts: &[&[u8]], mut position:
     let mut rest = slices.as_mut_slice();
     while !rest.is_empty() {
         let most = rest.len().min(1024); // IOV_MAX
-        let written = match rustix::io::pwritev(fd, &rest[..most], position) {
+        let written = match operation(|| rustix::io::pwritev(fd, &rest[..most], position)) {
             Err(rustix::io::Errno::INTR) => continue,
             result => result?,
         };
@@ -140,9 +145,9 @@ pub(crate) fn write_all_vectored_at(fd: &OwnedFd, parts: &[&[u8]], mut position:
 /// For a full segment, that blocks the caller for a tenth of a second.
 pub(crate) fn set_len(fd: &OwnedFd, length: u64) -> io::Result<()> {
     if length > 0 {
-        rustix::fs::ftruncate(fd, length)?;
+        long_operation(|| rustix::fs::ftruncate(fd, length))?;
     } else if rustix::fs::fstat(fd)?.st_size > 0 {
-        rustix::fs::ftruncate(fd, 0)?;
+        long_operation(|| rustix::fs::ftruncate(fd, 0))?;
         // Close it once while it is empty. Without /proc, only the delay remains.
         drop(std::fs::File::open(format!("/proc/self/fd/{}", fd.as_raw_fd())));
     }
@@ -155,12 +160,13 @@ pub(crate) fn allocate(fd: &OwnedFd, position: u64, length: u64) {
     const EXT4: rustix::fs::FsWord = 0xEF53;
     // The last free space of a disk is left to writes.
     const FREE_BYTES_MIN: u64 = 1 << 30;
-    let is_useful = rustix::fs::fstatfs(fd).is_ok_and(|disk| {
+    let is_useful = operation(|| rustix::fs::fstatfs(fd)).is_ok_and(|disk| {
         disk.f_type == EXT4 && disk.f_bavail.saturating_mul(disk.f_bsize.unsigned_abs()) >= FREE_BYTES_MIN
     });
     if is_useful {
         // After a failure, the write allocates its own space or reports the error.
-        let _ = rustix::fs::fallocate(fd, rustix::fs::FallocateFlags::KEEP_SIZE, position, length);
+        let _ =
+            operation(|| rustix::fs::fallocate(fd, rustix::fs::FallocateFlags::KEEP_SIZE, position, length));
     }
 }
 

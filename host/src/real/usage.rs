@@ -11,6 +11,8 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 pub(super) struct Proc {
     pub(super) runtime: tokio::runtime::Handle,
+    /// Threads of the runtime that take no tasks.
+    pub(super) spare_threads: usize,
 }
 
 impl Meter for Proc {
@@ -42,7 +44,7 @@ impl Meter for Proc {
         let metrics = self.runtime.metrics();
         let threads = metrics.num_workers();
         let time = (0..threads).map(|worker| metrics.worker_total_busy_duration(worker)).sum();
-        Some(Busy { time, threads })
+        Some(Busy { time, threads: threads - self.spare_threads })
     }
 }
 

@@ -10,7 +10,7 @@
 use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 
 use tokio::runtime::{Handle, Id};
@@ -23,6 +23,31 @@ const WAITING_MAX: usize = 3;
 thread_local! {
     /// The task that this thread polls, or that it passed to tokio last.
     static HEAD: Cell<Option<Arc<Link>>> = const { Cell::new(None) };
+    /// Whether tokio may keep a task for this thread to run next. No other thread can take that task.
+    static HAS_NEXT_TASK: Cell<bool> = const { Cell::new(false) };
+}
+
+/// All tasks of a host that have been polled.
+#[derive(Default)]
+pub(super) struct Tasks(Mutex<Vec<Weak<Link>>>);
+
+impl Tasks {
+    fn add(&self, task: &Arc<Link>) {
+        let mut tasks = self.0.lock().expect("no code that holds this lock panics");
+        if tasks.len() == tasks.capacity() {
+            tasks.retain(|task| task.strong_count() > 0);
+            // Leave room, so that the next scan is paid for by as many additions.
+            let live = tasks.len();
+            tasks.reserve(live);
+        }
+        tasks.push(Arc::downgrade(task));
+    }
+
+    /// Passes every task to tokio, including those that wait for a blocked thread. Futures tolerate needless polls.
+    pub(super) fn wake_all(&self) {
+        let tasks = self.0.lock().expect("no code that holds this lock panics").clone();
+        tasks.iter().filter_map(Weak::upgrade).for_each(|task| task.tokio_waker.wake_by_ref());
+    }
 }
 
 /// The future of a task, which is polled with a waker that forms chains.
@@ -30,6 +55,7 @@ pub(super) struct Chained {
     future: BoxedTask,
     /// None until the first poll provides tokio's waker.
     link: Option<(Arc<Link>, Waker)>,
+    list: Option<Arc<Tasks>>,
 }
 
 /// A task as a member of chains.
@@ -66,7 +92,12 @@ struct Thread(usize);
 
 impl Chained {
     pub(super) fn new(future: BoxedTask) -> Chained {
-        Chained { future, link: None }
+        Chained { future, link: None, list: None }
+    }
+
+    pub(super) fn listed_in(mut self, tasks: &Arc<Tasks>) -> Chained {
+        self.list = Some(Arc::clone(tasks));
+        self
     }
 }
 
@@ -74,7 +105,7 @@ impl Future for Chained {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let Chained { future, link } = &mut *self;
+        let Chained { future, link, list } = &mut *self;
         let (link, waker) = link.get_or_insert_with(|| {
             let link = Arc::new(Link {
                 runtime: Handle::current().id(),
@@ -82,12 +113,14 @@ impl Future for Chained {
                 is_woken: AtomicBool::new(false),
                 chain: Mutex::new(Chain { state: State::Idle, waiting: Waiting::default() }),
             });
+            list.iter().for_each(|list| list.add(&link));
             (Arc::clone(&link), Waker::from(link))
         });
         // A swap, so that this poll sees the writes of a waker that found the flag set.
         link.is_woken.swap(false, Ordering::AcqRel);
         link.chain().state = State::Open(this_thread());
-        replace_head(Some(Arc::clone(link)));
+        let passed_last = replace_head(Some(Arc::clone(link)));
+        HAS_NEXT_TASK.set(passed_last.is_some_and(|task| !Arc::ptr_eq(&task, link)));
         let polled = future.as_mut().poll(&mut Context::from_waker(waker));
         link.pass_on(State::Idle);
         polled
@@ -128,6 +161,7 @@ impl Link {
         }
         drop(chain);
         self.tokio_waker.wake_by_ref();
+        note_next_task();
         replace_head(Some(self));
     }
 
@@ -163,6 +197,20 @@ fn replace_head(head: Option<Arc<Link>>) -> Option<Arc<Link>> {
 
 fn this_thread() -> Thread {
     Thread(HEAD.try_with(|head| std::ptr::from_ref(head).addr()).unwrap_or(0))
+}
+
+/// Records that this thread has passed a task to tokio.
+pub(super) fn note_next_task() {
+    HAS_NEXT_TASK.set(true);
+}
+
+/// Lets other threads take the task that tokio keeps for this thread. Called before an operation that may block.
+pub(super) fn share_next_task() {
+    if HAS_NEXT_TASK.replace(false)
+        && let Ok(runtime) = Handle::try_current()
+    {
+        runtime.spawn(async {});
+    }
 }
 
 /// Lets other threads run the tasks that wait for this thread. A task calls it before long work.

@@ -13,6 +13,7 @@ use super::files::{SharedDisk, SimFs};
 use super::world::Nodes;
 use crate::disk::{DiskKind, Disks};
 use crate::fs::FsKind;
+use crate::stall::Stall;
 use crate::{Disk, DiskGone, File, Fs};
 
 /// Fault injection for a node's disk. The default has no faults and unlimited space.
@@ -23,6 +24,8 @@ pub struct DiskFaults {
     /// The rate of jobs that are delayed by `stall`.
     pub stalls_per_million: u64,
     pub stall: Duration,
+    /// No job of this directory runs while it is set.
+    pub hung_dir: Option<PathBuf>,
     /// The rate of operations that fail with EIO.
     pub write_errors_per_million: u64,
     pub read_errors_per_million: u64,
@@ -40,6 +43,7 @@ impl Default for DiskFaults {
             delay_max: Duration::from_micros(200),
             stalls_per_million: 0,
             stall: Duration::from_millis(500),
+            hung_dir: None,
             write_errors_per_million: 0,
             read_errors_per_million: 0,
             sync_errors_per_million: 0,
@@ -48,6 +52,9 @@ impl Default for DiskFaults {
         }
     }
 }
+
+/// How often a job checks whether its directory still hangs.
+const HUNG_RETRY_WAIT: Duration = Duration::from_millis(100);
 
 type Job = Box<dyn FnOnce(&Fs) + Send>;
 
@@ -64,20 +71,28 @@ struct Queue {
     has_failed: bool,
 }
 
+#[derive(Default)]
+struct Directory {
+    path: PathBuf,
+    queue: Mutex<Queue>,
+    stall: Stall,
+}
+
 /// Shared by all queues of one incarnation of a node.
 pub(crate) struct SimDisks {
     pub(crate) executor: Arc<Executor>,
     pub(crate) life: Life,
     pub(crate) disk: SharedDisk,
     pub(crate) nodes: Nodes,
-    queues: Mutex<BTreeMap<PathBuf, Arc<Mutex<Queue>>>>,
+    queues: Mutex<BTreeMap<PathBuf, Arc<Directory>>>,
 }
 
 impl Disks for Arc<SimDisks> {
     fn disk(&self, dir: &Path) -> Disk {
         let mut queues = self.queues.lock().expect("the lock is never poisoned");
-        let queue = Arc::clone(queues.entry(dir.to_owned()).or_default());
-        Disk(DiskKind::Sim(SimDisk { node: Arc::clone(self), queue }))
+        let new = || Arc::new(Directory { path: dir.to_owned(), ..Directory::default() });
+        let dir = Arc::clone(queues.entry(dir.to_owned()).or_insert_with(new));
+        Disk(DiskKind::Sim(SimDisk { node: Arc::clone(self), dir }))
     }
 }
 
@@ -85,7 +100,7 @@ impl Disks for Arc<SimDisks> {
 #[derive(Clone)]
 pub(crate) struct SimDisk {
     node: Arc<SimDisks>,
-    queue: Arc<Mutex<Queue>>,
+    dir: Arc<Directory>,
 }
 
 impl std::fmt::Debug for SimDisk {
@@ -95,6 +110,28 @@ impl std::fmt::Debug for SimDisk {
 }
 
 impl SimDisk {
+    pub(crate) fn stall(&self) -> &Stall {
+        &self.dir.stall
+    }
+
+    /// Calls `act` after `delay`, or later if the directory hangs. The job has already hung for `hung`.
+    fn after(&self, delay: Duration, hung: Duration, act: Box<dyn FnOnce() + Send>) {
+        let this = self.clone();
+        self.node.executor.after(delay, Some(self.node.life), move || {
+            let disk = this.node.disk.lock().expect("the lock is never poisoned");
+            let hangs = disk.faults.hung_dir.as_ref() == Some(&this.dir.path);
+            drop(disk);
+            if !hangs {
+                this.stall().observe(Duration::ZERO);
+                return act();
+            }
+            if !this.stall().is_stalled() {
+                this.stall().observe(hung);
+            }
+            this.after(HUNG_RETRY_WAIT, hung + HUNG_RETRY_WAIT, act);
+        });
+    }
+
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
@@ -117,16 +154,17 @@ impl SimDisk {
         let (sender, result) = oneshot::channel();
         let node = Arc::clone(&self.node);
         // If the node crashes first, the event and its sender are dropped.
-        self.node.executor.after(self.node.delay(), Some(node.life), move || {
+        let run = move || {
             drop(sender.send(job(&node.fs())));
             node.crash_if_due();
-        });
+        };
+        self.after(self.node.delay(), Duration::ZERO, Box::new(run));
         result.await.map_err(|_| DiskGone)
     }
 
     fn push(&self, queued: Queued) {
         if self.node.executor.is_alive(self.node.life) {
-            self.queue.lock().expect("the lock is never poisoned").jobs.push_back(queued);
+            self.dir.queue.lock().expect("the lock is never poisoned").jobs.push_back(queued);
             self.start_next();
         }
     }
@@ -134,19 +172,19 @@ impl SimDisk {
     /// Schedules the oldest job, unless one is under way.
     fn start_next(&self) {
         {
-            let mut queue = self.queue.lock().expect("the lock is never poisoned");
+            let mut queue = self.dir.queue.lock().expect("the lock is never poisoned");
             if queue.busy || queue.jobs.is_empty() {
                 return;
             }
             queue.busy = true;
         }
         let this = self.clone();
-        self.node.executor.after(self.node.delay(), Some(self.node.life), move || this.run_first());
+        self.after(self.node.delay(), Duration::ZERO, Box::new(move || this.run_first()));
     }
 
     fn run_first(&self) {
         let first = {
-            let mut queue = self.queue.lock().expect("the lock is never poisoned");
+            let mut queue = self.dir.queue.lock().expect("the lock is never poisoned");
             queue.busy = false;
             queue.jobs.pop_front()
         };
@@ -154,7 +192,7 @@ impl SimDisk {
             Some(Queued::Job(job)) => job(&self.node.fs()),
             Some(Queued::Sync(file, sender)) => {
                 // A sync covers only earlier writes. Later jobs may run before its result arrives.
-                let mut queue = self.queue.lock().expect("the lock is never poisoned");
+                let mut queue = self.dir.queue.lock().expect("the lock is never poisoned");
                 let result = if queue.has_failed {
                     Err(io::Error::other("an earlier sync failed"))
                 } else {

@@ -24,6 +24,7 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use crate::fs::FileKind;
+use crate::real::watchdog;
 use crate::{Chunk, FileRegion};
 
 /// The number of bytes probed and sent per step.
@@ -104,7 +105,7 @@ pub(super) async fn send(tcp: &TcpStream, region: &mut FileRegion) -> io::Result
 
 fn send_once(tcp: &TcpStream, fd: &OwnedFd, mut position: u64, most: usize) -> io::Result<usize> {
     loop {
-        match rustix::fs::sendfile(tcp, fd, Some(&mut position), most) {
+        match watchdog::outside_of_job(|| rustix::fs::sendfile(tcp, fd, Some(&mut position), most)) {
             Err(Errno::INTR) => {}
             result => return Ok(result?),
         }
