@@ -3,7 +3,8 @@
 mod error;
 mod share_calls;
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use coordinator::{
@@ -38,6 +39,8 @@ pub struct Groups {
     serves_streams: bool,
     metadata: Arc<MetadataCache>,
     share_calls: ShareCalls,
+    /// The features whose absence was logged.
+    logged_as_disabled: Mutex<BTreeSet<&'static str>>,
 }
 
 impl Groups {
@@ -50,6 +53,7 @@ impl Groups {
             serves_streams: serves("streams"),
             metadata: Arc::clone(&logs.metadata),
             share_calls: ShareCalls { host: logs.host.clone(), client: Arc::clone(share_state) },
+            logged_as_disabled: Mutex::default(),
         }
     }
 }
@@ -118,6 +122,30 @@ impl GroupCoordinator {
     fn check_feature(&self, feature: &str, is_configured: bool) -> Result<(), ErrorCode> {
         let level = self.kind().metadata.current().features.level(feature);
         if is_configured && level > 0 { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }
+    }
+
+    /// The error for a member whose type of group may be disabled. It then names the remedy, which is also logged once.
+    pub(crate) fn explain_refusal(&self, feature: &'static str, code: ErrorCode) -> GroupError {
+        if code != ErrorCode::UnsupportedVersion {
+            return code.into();
+        }
+        let protocol =
+            if feature == GROUP_VERSION { "consumer" } else { feature.trim_end_matches(".version") };
+        let why = match self.kind().metadata.current().features.level(feature) {
+            0 => {
+                let level = metadata::features::find(feature).map_or(1, |known| known.default_level);
+                format!(
+                    "the feature {feature} is 0; enable it with `weir cluster features set {feature}={level}`"
+                )
+            }
+            _ => "it is not in group.coordinator.rebalance.protocols on the broker".to_owned(),
+        };
+        let message = format!("the {protocol} group protocol is disabled: {why}");
+        if self.kind().logged_as_disabled.lock().expect("no code that holds this lock panics").insert(feature)
+        {
+            tracing::warn!("rejected a group member because {message}");
+        }
+        GroupError { error_code: code.code(), error_message: Some(message.into()) }
     }
 
     /// The first checks of a request for a share group: the feature, and the client's permission on the group.

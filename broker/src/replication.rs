@@ -9,3 +9,4 @@ pub(crate) mod peers;
 pub mod replica_fetchers;
 pub mod replicas;
 pub mod replication_quotas;
+pub(crate) mod stalls;

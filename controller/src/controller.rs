@@ -167,7 +167,7 @@ impl Controller {
         let store = open_store(host, &config.metadata_dir, kv).await?;
         let publisher = Arc::new(Publisher::default());
         let mut security = node_security(host, &config, &publisher, &first_records);
-        let access = PeerAccess { host: host.clone(), security: own_link(&mut security, &config)? };
+        let access = PeerAccess::new(host, own_link(&mut security, &config)?, &publisher.activity);
         let machine = StateMachine::open(host, store.clone(), publisher.clone()).map_err(StartError::Log)?;
         let addresses = Arc::new(Addresses::new(voters.clone()));
         let (for_network, of_cluster) = (addresses.clone(), cluster_id.clone());
@@ -266,6 +266,7 @@ impl Controller {
             observers: nodes.saturating_sub(voters),
             image: committed.image,
             last_epoch: committed.epoch,
+            activity: self.node.publisher.activity.read(self.node.host.clock().now()),
             timed_out_heartbeats: self.node.timed_out_heartbeats.load(Ordering::Relaxed),
         }
     }

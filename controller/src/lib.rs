@@ -8,6 +8,7 @@
 //! **Invariant:** an acknowledged change is synced to a majority of the logs and is never undone. At most one
 //! controller is active in an epoch, and its decisions see all previously committed records.
 
+pub mod activity;
 mod authorization;
 mod balancing;
 mod cluster_quotas;

@@ -8,6 +8,7 @@
 //! another request.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +16,8 @@ use host::{Host, Instant};
 use protocol::messages::EnvelopeRequest;
 use protocol::{ErrorCode, Request, Str, bounds};
 use wire::client::{ClientSecurity, Connection, ConnectionOptions};
+
+use crate::activity::Activity;
 
 const VERSION: i16 = 0;
 
@@ -24,6 +27,13 @@ pub struct PeerAccess {
     pub host: Host,
     /// None: connections are not authenticated.
     pub security: Option<ClientSecurity>,
+    pub activity: Arc<Activity>,
+}
+
+impl PeerAccess {
+    pub fn new(host: &Host, security: Option<ClientSecurity>, activity: &Arc<Activity>) -> PeerAccess {
+        PeerAccess { host: host.clone(), security, activity: Arc::clone(activity) }
+    }
 }
 
 /// A client for one address that connects on demand.
@@ -66,16 +76,20 @@ impl Peer {
             Some(line) => line,
             None => self.connect().await?,
         };
+        self.access.activity.count_request(request.len());
         let envelope = EnvelopeRequest { request_data: request, ..EnvelopeRequest::default() };
         let answer = line.connection.call(VERSION, &envelope).await.map_err(io::Error::other)?;
         match (ErrorCode::from_code(answer.error_code), answer.response_data) {
-            (ErrorCode::None, Some(data)) => Ok((line, data)),
+            (ErrorCode::None, Some(data)) => {
+                self.access.activity.count_response(data.len());
+                Ok((line, data))
+            }
             (code, _) => Err(io::Error::other(format!("the other controller returned {code}"))),
         }
     }
 
     async fn connect(&self) -> io::Result<Line> {
-        let PeerAccess { host, security } = &self.access;
+        let PeerAccess { host, security, .. } = &self.access;
         let options = ConnectionOptions {
             client_id: Some(Str::from_static("controller")),
             response_bytes_max: bounds::CONTROLLER_RAFT_FRAME_BYTES_MAX,

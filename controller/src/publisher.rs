@@ -12,12 +12,14 @@
 //! batches end at the same offset.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use metadata::Image;
 use protocol::bounds;
 use tokio::sync::watch;
+
+use crate::activity::Activity;
 
 /// The latest committed state.
 #[derive(Clone, Debug, Default)]
@@ -55,6 +57,7 @@ pub enum Read {
 pub struct Publisher {
     log: Mutex<Log>,
     committed: watch::Sender<Committed>,
+    pub activity: Arc<Activity>,
 }
 
 #[derive(Default)]
@@ -78,7 +81,11 @@ struct Published {
 
 impl Default for Publisher {
     fn default() -> Self {
-        Publisher { log: Mutex::new(Log::default()), committed: watch::Sender::new(Committed::default()) }
+        Publisher {
+            log: Mutex::default(),
+            committed: watch::Sender::new(Committed::default()),
+            activity: Arc::default(),
+        }
     }
 }
 
@@ -101,6 +108,7 @@ impl Publisher {
             let mut log = self.log();
             let (base_offset, end_offset) = (log.end_offset, committed.image.end_offset);
             assert!(end_offset > base_offset, "an entry with batches has records");
+            self.activity.count_records(end_offset.abs_diff(base_offset));
             log.epochs.entry(committed.epoch).or_insert(base_offset);
             log.bytes += batches.len();
             let index = committed.applied.unwrap_or(0);

@@ -469,6 +469,7 @@ impl State {
                 self.host.attempt("decision", || (operation.decide)(&context, &mut Random(&mut number)));
             match decided {
                 Some(decided) => {
+                    self.publisher.activity.count_elections(&decided.records);
                     draft.add(&decided.records);
                     answers.push(decided.answer);
                 }
@@ -543,6 +544,8 @@ impl State {
         let completions = self.completions.clone();
         let (handed_over, next_turn) = oneshot::channel();
         let turn = std::mem::replace(&mut self.turn, next_turn);
+        let (activity, clock) = (Arc::clone(&self.publisher.activity), self.host.clock().clone());
+        let began = clock.now();
         self.host.spawn("controller proposal", async move {
             // Tasks run in any order, and a proposal that overtakes another is rejected for its base offset.
             let _ = turn.await;
@@ -561,6 +564,7 @@ impl State {
                     None
                 }
             };
+            end_offset.iter().for_each(|_| activity.count_commit(clock.now() - began));
             // The writer is gone when the controller stops.
             let _ = completions.send((number, end_offset)).await;
         });

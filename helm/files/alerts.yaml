@@ -120,6 +120,27 @@ groups:
             Consumers stop at them. `weir partition verify` lists the offsets. Start any stopped replica, or give the
             offsets up with `weir partition discard-damaged`.
 
+      - alert: LogDirectoryStalled
+        expr: max_over_time(weir_log_dir_stalled{job="weir"}[5m]) == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of {{ $labels.logDirectory }} on {{ $labels.instance }} has stopped responding.
+          description: >-
+            Other in-sync replicas lead its partitions; partitions without one are unavailable. Check the disk or the
+            mount. The replicas catch up when it responds again.
+
+      - alert: RetentionPaused
+        expr: weir_retention_paused{job="weir"} == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Retention is paused on {{ $labels.instance }} ({{ $labels.reason }}).
+          description: >-
+            The broker has a new disk, and the other brokers have not confirmed its clock. Start the brokers that are
+            down or run `weir broker unregister ID`, and check the time synchronization.
+
       - alert: LogDirectoryFailed
         expr: kafka_log_logmanager_logdirectoryoffline{job="weir"} == 1
         labels:

@@ -25,7 +25,10 @@ import zipfile
 
 # By message or struct: name, type, versions, default, and the fields of a struct that is only Weir's.
 OWN_FIELDS = {
-    "PartitionData of AlterPartitionRequest": [("MinLeaderEpoch", "int32", "2+", "-1")],
+    "PartitionData of AlterPartitionRequest": [
+        ("MinLeaderEpoch", "int32", "2+", "-1"),
+        ("LeavesIsr", "bool", "2+", "false"),
+    ],
     "CreateAclsRequest": [("Mirror", "string", "2+", None)],
     "BrokerHeartbeatRequest": [
         ("QuotaUses", "[]QuotaUse", "0+", None, ["Account string 0+", "Limit int64 0+", "Wanted int64 0+"]),

@@ -56,6 +56,7 @@ const BROKER_SETTINGS: &[(&str, &str)] = &[
     ("log.cleaner.min.cleanable.ratio", "0.01"),
     ("broker.heartbeat.interval.ms", "300"),
     ("replica.lag.time.max.ms", "2000"),
+    ("weir.log.dir.stall.timeout.ms", "800"),
     ("replica.fetch.backoff.ms", "200"),
     ("replica.socket.timeout.ms", "2000"),
     ("min.insync.replicas", "2"),

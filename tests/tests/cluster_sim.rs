@@ -4,6 +4,9 @@
 //! `WEIR_SIM_SEEDS` sets the number of seeds (default 200; `make sim` runs 5,000).
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stdout, clippy::unwrap_used)]
 
+#[path = "cluster_sim/stalled_disks.rs"]
+mod stalled_disks;
+
 use std::collections::BTreeMap;
 
 use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, run};

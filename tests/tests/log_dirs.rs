@@ -178,3 +178,24 @@ fn a_directory_is_emptied_and_another_disk_put_in_its_place_while_the_node_runs(
     node.launch();
     assert_eq!((place(&node), records(&node)), (from, 300));
 }
+
+#[test]
+fn relative_log_directories_are_described_and_accepted_as_absolute_paths() {
+    let root = tempfile::tempdir().unwrap();
+    let here = std::env::current_dir().unwrap();
+    let up: std::path::PathBuf = here.components().skip(1).map(|_| "..").collect();
+    let relative = ["a", "b"].map(|name| up.join(root.path().strip_prefix("/").unwrap()).join(name));
+    let absolute = relative.each_ref().map(|dir| here.join(dir).display().to_string());
+    let node = Node::start(&[&format!("log.dirs={},{}", relative[0].display(), relative[1].display())]);
+    stdout(&node.weir(&["topic", "create", "t", "-p", "1"]));
+    stdout(&node.weir(&["produce", "t", "-v", "x"]));
+    let from = absolute.iter().position(|dir| *dir == place(&node)).expect("the path is absolute");
+    let file = node.dir.path().join("plan.json");
+    for (to, path) in [(1 - from, absolute[1 - from].as_str()), (from, relative[from].to_str().unwrap())] {
+        plan(&file, path);
+        let reassign = ["partition", "reassign", "--file", file.to_str().unwrap()];
+        stdout(&node.weir(&[&reassign[..], &["--execute"]].concat()));
+        stdout(&node.weir(&[&reassign[..], &["--verify", "--wait"]].concat()));
+        assert_eq!(place(&node), absolute[to]);
+    }
+}

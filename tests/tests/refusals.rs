@@ -330,3 +330,16 @@ fn a_security_setting_that_cannot_be_honoured_stops_the_start_and_others_without
     let said = String::from_utf8_lossy(&others.stderr).into_owned();
     assert!(others.status.success() && said.contains("no effect yet: num.io.threads"), "{said}");
 }
+
+#[test]
+fn a_member_of_a_disabled_type_of_group_and_the_log_name_the_feature() {
+    let node = Node::start(&[]);
+    assert!(node.weir(&["produce", "jobs", "-v", "one"]).status.success());
+    assert!(node.weir(&["cluster", "features", "set", "share.version=0", "--downgrade"]).status.success());
+    // The broker has the new level when it has a topic that was created later.
+    assert!(node.weir(&["produce", "later", "-v", "one"]).status.success());
+    let mut consume = Command::new(weir_binary());
+    consume.args(["consume", "jobs", "--share", "workers", "-b", &node.bootstrap()]);
+    let (told, remedy) = (refused(consume), "`weir cluster features set share.version=2`");
+    assert!(told.contains(remedy) && node.log().contains(remedy), "{told}\n{}", node.log());
+}

@@ -25,7 +25,7 @@ use crate::mirrors::{self, MirrorContext};
 use crate::monitoring::audit_topic::{self, AuditContext};
 use crate::monitoring::collect::{BrokerSources, Sources};
 use crate::monitoring::{http, internal_topics, open_transactions, overridden_settings};
-use crate::replication::isr_changes;
+use crate::replication::{isr_changes, stalls};
 use crate::share_state::pruning;
 use crate::tiering;
 use crate::transactions::hanging;
@@ -76,7 +76,10 @@ impl Broker {
                 share_coordinator.update_shards(&before, &image, &changes);
             }
         };
-        self.spawn("metadata follower", controller_link::follow(link.clone(), metadata.clone(), apply));
+        let replicas = Arc::clone(&self.replicas);
+        let postponed = move || replicas.postponed.take_due();
+        let follower = controller_link::follow(link.clone(), metadata.clone(), apply, postponed);
+        self.spawn("metadata follower", follower);
         let registration_timeout_ms = self.config.server.int("initial.broker.registration.timeout.ms");
         let heartbeats = controller_link::beat(
             Arc::clone(link),
@@ -128,6 +131,10 @@ impl Broker {
         self.spawn("isr changes", Arc::clone(changes).run(host.clone(), Arc::clone(&self.link)));
         let shrink = isr_changes::shrink(host.clone(), replicas.clone(), changes.clone(), replicas.lag_max());
         self.spawn("isr shrink", shrink);
+        self.keep_running("stalled log dirs", async |b| {
+            b.ready().await;
+            stalls::run(&b.logs, &b.link).await;
+        });
         self.keep_running("replication quotas", |b| {
             let (quotas, config) = (Arc::clone(&b.replication_quotas), Arc::clone(&b.config));
             b.follow_configs(move |image| quotas.set_limits(image, &config.server, config.node_id))

@@ -17,6 +17,7 @@
 mod follower;
 mod heartbeat;
 mod registration;
+pub(crate) mod retention_pause;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

@@ -219,6 +219,8 @@ impl LogDirs {
         let online = || self.dirs.iter().filter(|dir| dir.is_usable());
         let requested = self.requested.take(topic, id.partition);
         let free: Vec<&Arc<Dir>> = online().filter(|dir| !dir.is_cordoned()).collect();
+        let responsive: Vec<&Arc<Dir>> = free.iter().copied().filter(|dir| !dir.disk.is_stalled()).collect();
+        let free = if responsive.is_empty() { free } else { responsive };
         // If all dirs are cordoned, the controller made the assignment before it knew.
         let free = if free.is_empty() { online().collect() } else { free };
         let named = online().find(|dir| Some(dir.files.directory_id()) == requested);
@@ -263,6 +265,11 @@ impl LogDirs {
         self.dirs.iter().find(|dir| dir.files.path() == path)
     }
 
+    /// The dir that a client names, by its path in `log.dirs` or its absolute path.
+    pub fn named(&self, path: &Path) -> Option<&Arc<Dir>> {
+        self.dirs.iter().find(|dir| cordoned_dirs::is_same_dir(dir.files.path(), path))
+    }
+
     /// Takes a failed dir offline. No operation on it is retried.
     pub fn set_offline(&self, path: &Path, reason: &str) {
         if let Some(dir) = self.dir(path)
@@ -277,13 +284,16 @@ impl LogDirs {
         self.dirs.iter().any(|dir| dir.is_offline() && dir.files.path() == path)
     }
 
-    /// Why writes to a dir are rejected; None if it is online and has space.
+    /// Why writes to a dir are rejected; None if it is online, responds and has space.
     pub fn write_refusal(&self, path: &Path) -> Option<String> {
         if self.is_offline(path) {
             return Some(format!("the log dir {} has failed: another broker will lead", path.display()));
         }
-        let mut short = self.dirs.iter().filter(|dir| dir.room.is_short());
-        let dir = short.find(|dir| dir.files.path() == path)?;
+        let mut refusing = self.dirs.iter().filter(|dir| dir.room.is_short() || dir.disk.is_stalled());
+        let dir = refusing.find(|dir| dir.files.path() == path)?;
+        if !dir.room.is_short() {
+            return Some(format!("the log dir {} is stalled: its disk does not respond", path.display()));
+        }
         let free = dir.room.free_bytes();
         Some(format!(
             "the log dir {} has only {free} bytes left: delete records or add disk space",
@@ -333,8 +343,8 @@ impl LogDirs {
         let in_order = |dir: &&Arc<Dir>| dir.is_usable() && (were_opened || dir.files.was_clean());
         for dir in self.dirs.iter().filter(in_order) {
             let job_dir = Arc::clone(dir);
-            let closed = dir.disk.run_slow(move |fs| job_dir.files.close(fs, shutdown)).await;
-            if let Ok(Err(error)) = closed {
+            let closed = dir.disk.run_slow(move |fs| job_dir.files.close(fs, shutdown));
+            if let Some(Ok(Err(error))) = dir.unless_stalled(closed).await {
                 tracing::warn!(dir = %dir.files.path().display(), %error, "log dir was not closed cleanly");
             }
         }
@@ -351,6 +361,11 @@ impl Dir {
     pub async fn room_bytes(&self) -> Option<(u64, u64)> {
         let path = self.files.path().to_owned();
         self.disk.read(move |fs| fs.room_bytes(&path)).await.ok()?.ok()
+    }
+
+    /// Runs `work`, or drops it if the disk is stalled. A job that it has submitted by then runs later.
+    pub async fn unless_stalled<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        if self.disk.is_stalled() { None } else { self.disk.unless_stalled(work).await }
     }
 
     /// Neither offline nor released.

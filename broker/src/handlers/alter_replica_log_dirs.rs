@@ -68,7 +68,7 @@ fn alter(
     (topic, partition): (&Str, i32),
     path: &Path,
 ) -> Result<(), ErrorCode> {
-    let dir = broker.log_dirs.dir(path).ok_or(ErrorCode::LogDirNotFound)?;
+    let dir = broker.log_dirs.named(path).ok_or(ErrorCode::LogDirNotFound)?;
     if dir.is_offline() {
         return Err(ErrorCode::KafkaStorageError);
     }
@@ -78,10 +78,11 @@ fn alter(
     let id = image.topics.id(topic).map(|topic_id| PartitionId { topic_id, partition });
     let Some(replica) = id.and_then(|id| broker.replicas.find(id)) else {
         broker.log_dirs.requested.remember(topic, partition, dir.files.directory_id());
-        return Err(ErrorCode::ReplicaNotAvailable);
+        let exists = id.is_some_and(|id| image.topics.partition(id.topic_id, partition).is_some());
+        return Err(if exists { ErrorCode::ReplicaNotAvailable } else { ErrorCode::UnknownTopicOrPartition });
     };
     let place = replica.place();
-    if place.log_dir == path {
+    if place.log_dir == dir.files.path() {
         broker.log_dir_moves.cancel(replica.id);
         return Ok(());
     }

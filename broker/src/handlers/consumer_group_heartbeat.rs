@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use coordinator::{ClientRights, ConsumerHeartbeat, GroupOperation, check_consumer_heartbeat};
+use metadata::features::GROUP_VERSION;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::{Context, Operation, Reply, Resource};
@@ -18,7 +19,7 @@ pub async fn handle(
 ) -> Reply<ConsumerGroupHeartbeatResponse> {
     let group = request.group_id.clone();
     if let Err(error) = broker.groups.check_serves_consumers() {
-        return Reply::Now(refused(error));
+        return Reply::Now(refused(broker.groups.explain_refusal(GROUP_VERSION, error)));
     }
     if !cx.allowed(Operation::Read, Resource::group(&group)) {
         return Reply::Now(refused(ErrorCode::GroupAuthorizationFailed));

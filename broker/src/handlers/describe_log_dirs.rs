@@ -14,6 +14,7 @@ use crate::broker::Broker;
 use crate::disks::log_dirs::Dir;
 use crate::maintenance::storage_autoscaling::{GrowthDecision, GrowthPolicy, GrowthRecord};
 use crate::partition::Partition;
+use crate::settings::cordoned_dirs::absolute;
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -29,7 +30,7 @@ pub async fn handle(
         response.results.push(describe(&broker, &request, dir).await);
     }
     let unusable = broker.log_dirs.unusable().iter().map(|path| DescribeLogDirsResult {
-        log_dir: Str::from(path.to_string_lossy().into_owned()),
+        log_dir: Str::from(absolute(path).to_string_lossy().into_owned()),
         error_code: ErrorCode::KafkaStorageError.code(),
         ..Default::default()
     });
@@ -40,7 +41,7 @@ pub async fn handle(
 
 async fn describe(broker: &Broker, request: &DescribeLogDirsRequest, dir: &Dir) -> DescribeLogDirsResult {
     let mut result = DescribeLogDirsResult {
-        log_dir: Str::from(dir.files.path().to_string_lossy().into_owned()),
+        log_dir: Str::from(absolute(dir.files.path()).to_string_lossy().into_owned()),
         is_cordoned: dir.is_cordoned(),
         is_released: dir.is_released(),
         ..Default::default()

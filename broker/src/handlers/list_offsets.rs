@@ -32,12 +32,16 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
+/// The replica id of a diagnostic tool, which any replica serves.
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
 /// The look-up for one partition.
 struct Lookup {
     partition: Arc<Partition>,
     asked: ListOffsetsPartition,
     query: OffsetQuery,
     isolation: Isolation,
+    leader_only: bool,
 }
 
 /// A look-up that may wait for tiered storage, with the indexes of its topic and partition in the response.
@@ -171,9 +175,10 @@ impl Lookup {
         asked: &ListOffsetsPartition,
     ) -> Result<Lookup, ErrorCode> {
         let query = query(version, asked.timestamp).ok_or(ErrorCode::UnsupportedVersion)?;
+        let leader_only = request.replica_id != DEBUGGING_REPLICA_ID;
         let isolation = match request.isolation_level {
-            // A follower requests the log end offset.
-            _ if request.replica_id >= 0 => Isolation::LogEnd,
+            // Followers and diagnostic tools request the log end offset.
+            _ if request.replica_id >= 0 || !leader_only => Isolation::LogEnd,
             0 => Isolation::ReadUncommitted,
             _ => Isolation::ReadCommitted,
         };
@@ -181,14 +186,15 @@ impl Lookup {
         known.partition(asked.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let id = PartitionId { topic_id: known.id, partition: asked.partition_index };
         let partition = broker.replicas.find(id).ok_or(ErrorCode::NotLeaderOrFollower)?;
-        Ok(Lookup { partition, asked: asked.clone(), query, isolation })
+        Ok(Lookup { partition, asked: asked.clone(), query, isolation, leader_only })
     }
 
     async fn run(self, broker: &Broker, version: i16) -> ListOffsetsPartitionResponse {
-        let Lookup { partition, asked, query, isolation } = &self;
+        let Lookup { partition, asked, query, isolation, leader_only } = &self;
         let settings = broker.logs.settings(partition, &broker.metadata.current());
         let record_bytes_max = settings.decompressed_record_bytes_max;
-        match partition.find_offset(*query, asked.current_leader_epoch, *isolation, record_bytes_max).await {
+        let role = (asked.current_leader_epoch, *leader_only);
+        match partition.find_offset_in_replica(*query, role, *isolation, record_bytes_max).await {
             Ok(None) => nothing(asked.partition_index),
             Ok(Some(found)) => {
                 let mut response = ListOffsetsPartitionResponse {

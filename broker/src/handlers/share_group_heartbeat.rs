@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use coordinator::{ShareHeartbeat, ShareOperation, check_share_heartbeat};
+use metadata::features::SHARE_VERSION;
 use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
@@ -38,7 +39,8 @@ pub async fn handle(
 }
 
 fn check(broker: &Broker, cx: &Context, request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError> {
-    broker.groups.check_share_access(cx, Operation::Read, &request.group_id)?;
+    let access = broker.groups.check_share_access(cx, Operation::Read, &request.group_id);
+    access.map_err(|code| broker.groups.explain_refusal(SHARE_VERSION, code))?;
     let mut topics = request.subscribed_topic_names.iter().flatten();
     if topics.any(|name| !cx.allowed(Operation::Describe, Resource::topic(name))) {
         return Err(ErrorCode::TopicAuthorizationFailed.into());

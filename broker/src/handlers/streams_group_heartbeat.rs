@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::{StreamsHeartbeat, StreamsOperation, StreamsResponse, check_streams_topics};
+use metadata::features::STREAMS_VERSION;
 use protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
@@ -41,7 +42,8 @@ fn check(
     cx: &Context,
     request: StreamsGroupHeartbeatRequest,
 ) -> Result<StreamsHeartbeat, GroupError> {
-    broker.groups.check_streams_access(cx, Operation::Read, &request.group_id)?;
+    let access = broker.groups.check_streams_access(cx, Operation::Read, &request.group_id);
+    access.map_err(|code| broker.groups.explain_refusal(STREAMS_VERSION, code))?;
     if check_streams_topics(&request)?
         .iter()
         .any(|name| !cx.allowed(Operation::Describe, Resource::topic(name)))

@@ -59,7 +59,7 @@ async fn write(logs: &LocalLogs, kind: CheckpointKind, last: &mut BTreeMap<Check
     if kind == CheckpointKind::RecoveryPoint {
         let finished = stream::iter(logs.replicas.all());
         let flushes = finished.for_each_concurrent(bounds::FLUSHES_MAX, |partition| async move {
-            if let Err(error) = partition.flush_finished().await {
+            if let Some(Err(error)) = partition.unless_stalled(partition.flush_finished()).await {
                 partition.operation_failed(&logs.log_dirs, &error);
             }
         });

@@ -74,7 +74,7 @@ async fn write(clock: &Clock, log_dirs: &LogDirs) -> bool {
             let _writing = job_dir.checkpoints.lock();
             if job_dir.is_released() { Ok(()) } else { replace(fs, job_dir.files.path(), &text) }
         });
-        if let Ok(Err(error)) = written.await {
+        if let Some(Ok(Err(error))) = dir.unless_stalled(written).await {
             tracing::debug!(dir = %dir.files.path().display(), %error, "cannot write the expected-time file");
         }
     }

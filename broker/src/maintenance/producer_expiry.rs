@@ -14,7 +14,7 @@ pub(crate) async fn run(logs: &LocalLogs) {
         let image = logs.metadata.current();
         for partition in logs.replicas.all() {
             let settings = logs.settings(&partition, &image);
-            // This fails only if the disk is gone, and then there is no producer state to expire.
+            // This fails only if the disk is gone or stalled.
             let _ = partition.expire_producers(settings).await;
         }
     }

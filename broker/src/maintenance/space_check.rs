@@ -39,5 +39,12 @@ async fn look(logs: &LocalLogs, dir: &Arc<Dir>) -> Option<u64> {
         _ => 0,
     };
     // A file system that reports no size is assumed to have space.
-    Some(dir.room.see(dir.room_bytes().await?, reserve_bytes))
+    Some(dir.room.see(measure(logs, dir).await?, reserve_bytes))
+}
+
+/// Uses a task of its own, which a disk that hangs can block without delaying the checks of other disks.
+async fn measure(logs: &LocalLogs, dir: &Arc<Dir>) -> Option<(u64, u64)> {
+    let of_task = Arc::clone(dir);
+    let measured = logs.host.spawn("free space", async move { of_task.room_bytes().await });
+    dir.disk.unless_stalled(measured).await?.ok()?
 }

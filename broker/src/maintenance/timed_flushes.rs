@@ -54,7 +54,7 @@ async fn flush_by_time(logs: &LocalLogs) {
 async fn flush(logs: &LocalLogs, due: impl Iterator<Item = Arc<Partition>>) {
     let flushes = stream::iter(due).for_each_concurrent(bounds::FLUSHES_MAX, |partition| async move {
         let end = partition.offsets().log_end;
-        if let Err(error) = partition.flush_to(end, true).await {
+        if let Some(Err(error)) = partition.unless_stalled(partition.flush_to(end, true)).await {
             partition.operation_failed(&logs.log_dirs, &error);
         }
     });

@@ -9,6 +9,7 @@ mod damage;
 mod groups;
 mod share_state;
 mod shares;
+mod strimzi;
 mod tiering;
 mod transactions;
 
@@ -16,6 +17,7 @@ pub(crate) use damage::*;
 pub(crate) use groups::*;
 pub(crate) use share_state::*;
 pub(crate) use shares::*;
+pub(crate) use strimzi::*;
 pub(crate) use tiering::*;
 pub(crate) use transactions::*;
 
@@ -344,6 +346,8 @@ pub(crate) const PROCESS_MAX_FDS: Name = gauge("process_max_fds", "Maximum open 
 pub(crate) const PROCESS_START: Name =
     gauge("process_start_time_seconds", "Process start time, in seconds since 1970.");
 
+pub(crate) const RETENTION_PAUSED: Name =
+    gauge("weir_retention_paused", "1 while no records expire because the time is not confirmed.");
 /// 0 while the wall clock shows the expected time.
 pub(crate) const CLOCK_AHEAD: Name =
     gauge("weir_clock_ahead_seconds", "Seconds that the wall clock is ahead of the expected time.");
@@ -479,6 +483,8 @@ pub(crate) const RAFT_OBSERVERS: [Name; 2] = raft(
 
 // --- volumes, by `logDirectory`
 
+pub(crate) const LOG_DIR_STALLED: Name =
+    gauge("weir_log_dir_stalled", "1 while the disk of a log dir does not respond.");
 pub(crate) const LOG_DIR_SIZE: Name =
     gauge("weir_log_dir_size_bytes", "The size of the file system of a log dir.");
 pub(crate) const LOG_DIR_FREE: Name =

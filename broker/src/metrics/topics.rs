@@ -25,6 +25,16 @@ const BY_TOPIC: [(&Name, Selector); 16] = [
     (&names::TOPIC_NO_KEY, |topic| &topic.no_key),
 ];
 
+const OF_METRICS_REPORTER: [(&Name, Selector); 7] = [
+    (&names::REPORTER_MESSAGES_IN, |topic| &topic.messages_in),
+    (&names::REPORTER_BYTES_IN, |topic| &topic.bytes_in),
+    (&names::REPORTER_BYTES_OUT, |topic| &topic.bytes_out),
+    (&names::REPORTER_PRODUCE_REQUESTS, |topic| &topic.produce_requests),
+    (&names::REPORTER_FAILED_PRODUCE_REQUESTS, |topic| &topic.failed_produce_requests),
+    (&names::REPORTER_FETCH_REQUESTS, |topic| &topic.fetch_requests),
+    (&names::REPORTER_FAILED_FETCH_REQUESTS, |topic| &topic.failed_fetch_requests),
+];
+
 const OVER_ALL: [(&Name, Selector); 2] = [
     (&names::TOPIC_REPLICATION_BYTES_IN, |topic| &topic.replication_bytes_in),
     (&names::TOPIC_REPLICATION_BYTES_OUT, |topic| &topic.replication_bytes_out),
@@ -36,7 +46,7 @@ pub(crate) async fn write(metrics: &Metrics, pages: &mut Pages) -> Result<(), Re
         let live: u64 = topics.iter().map(|topic| of(topic).get()).sum();
         (live + of(&metrics.shared.retired).get()) as f64
     };
-    for (name, of) in BY_TOPIC {
+    for (name, of) in BY_TOPIC.into_iter().chain(OF_METRICS_REPORTER) {
         pages.single(name, over_all(of));
         for topic in &topics {
             let count = of(topic).get();

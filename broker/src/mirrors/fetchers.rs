@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use metadata::configs::ResourceType;
 use metadata::mirrors::TOPIC_SOURCE_ID;
 use metadata::{ConfigResource, Image};
 use protocol::ids::{Offset, PartitionId};
@@ -136,6 +137,11 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
             continue;
         };
         match fetch::fetch(line, &due).await {
+            // This task is about to be aborted, but `weir mirror pause` may already have returned.
+            Ok(_) if is_paused(&copying) => {
+                line.session.restart();
+                clock.sleep(bounds::MIRROR_RETRY_WAIT_MIN).await;
+            }
             Ok(answers) => {
                 note_answers(&copying, &due, &answers, &mut starts);
                 let work =
@@ -160,6 +166,13 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
             }
         }
     }
+}
+
+/// Whether the newest metadata pauses the mirror.
+fn is_paused(copying: &Copying) -> bool {
+    let resource = ConfigResource { kind: ResourceType::MIRROR, name: copying.mirror.name.clone() };
+    let image = copying.context.metadata.current();
+    image.configs.value(&resource, "paused").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// Records the status of the partitions in the response, and of those that it omits.

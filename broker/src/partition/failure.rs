@@ -1,9 +1,20 @@
-//! Takes a log directory offline after an I/O error of one of its logs.
+//! Handles a disk that fails or hangs. An I/O error of one log takes its log directory offline.
 
 use super::Partition;
 use crate::disks::log_dirs::LogDirs;
 
 impl Partition {
+    /// Whether the disk of the log hangs.
+    pub fn is_stalled(&self) -> bool {
+        self.place().disk.is_stalled()
+    }
+
+    /// Runs `work` on the log, or drops it if the disk is stalled. The caller can then continue with other logs.
+    pub async fn unless_stalled<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let disk = self.disk();
+        if disk.is_stalled() { None } else { disk.unless_stalled(work).await }
+    }
+
     /// Reports a failed operation on the log. A transient error (too many open files) fails only that operation.
     pub fn operation_failed(&self, log_dirs: &LogDirs, error: &std::io::Error) {
         if !host::is_passing(error) && !self.report_damage(error) {

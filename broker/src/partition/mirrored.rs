@@ -210,8 +210,13 @@ impl Partition {
             (records.len() as u64, whole().map(|batch| batch.header.record_count.max(0) as u64).sum());
         // The topic may have had local records before it became a copy. A local epoch must not precede older epochs.
         log.forget_empty_epochs();
+        let log_start = log.log_start_offset();
         begin_within_batch(fs, &mut log, &records)?;
         let appended = log.append_as_mirror(fs, records, now_ms, &settings.log)?;
+        // The source has deleted the records of the first batch that precede its log start offset.
+        if log_start <= log.log_end_offset() {
+            log.advance_log_start(fs, log_start)?;
+        }
         let mut state = self.state();
         if let Some(appended) = &appended {
             self.count_append(&mut state, appended, count, bytes);

@@ -9,7 +9,7 @@ use storage::FoundTimestamp;
 use tiered::{FindError, TimeQuery};
 
 use super::role::expected_epoch;
-use super::{LeaderError, Partition};
+use super::{LeaderError, Partition, Role};
 use crate::partition::waiters::Isolation;
 
 /// The offset that a ListOffsets request asks for.
@@ -78,9 +78,20 @@ impl Partition {
         isolation: Isolation,
         record_bytes_max: usize,
     ) -> Result<Option<OffsetFound>, OffsetError> {
+        self.find_offset_in_replica(query, (leader_epoch, true), isolation, record_bytes_max).await
+    }
+
+    /// Like `find_offset`. Unless `leader_only` is set, a follower returns its own offsets.
+    pub async fn find_offset_in_replica(
+        self: &Arc<Self>,
+        query: OffsetQuery,
+        (leader_epoch, leader_only): (i32, bool),
+        isolation: Isolation,
+        record_bytes_max: usize,
+    ) -> Result<Option<OffsetFound>, OffsetError> {
         let partition = Arc::clone(self);
         let find = move |fs: &Fs| {
-            let found = partition.find_in_log(fs, query, leader_epoch, isolation, record_bytes_max);
+            let found = partition.find_in_log(fs, query, (leader_epoch, leader_only), isolation, record_bytes_max);
             if matches!(found, Err(OffsetError::Io(_))) {
                 partition.note_damage(&partition.log());
             }
@@ -108,14 +119,17 @@ impl Partition {
         &self,
         fs: &Fs,
         query: OffsetQuery,
-        leader_epoch: i32,
+        (leader_epoch, leader_only): (i32, bool),
         isolation: Isolation,
         record_bytes_max: usize,
     ) -> Result<LocalResult, OffsetError> {
         let mut log = self.log();
         let (current_epoch, readable_end, is_tiered) = {
             let state = self.state();
-            state.check_leader(expected_epoch(leader_epoch))?;
+            match state.check_leader(expected_epoch(leader_epoch)) {
+                Err(LeaderError::NotLeader) if !leader_only && state.membership.role == Role::Follower => {}
+                checked => checked?,
+            }
             let is_known = isolation == Isolation::LogEnd
                 || state.offsets.high_watermark >= state.replication.epoch_start;
             if query == OffsetQuery::Latest && !is_known {

@@ -143,10 +143,6 @@ impl Partition {
                 let _ = log.begin_leader_epoch(fs, registered.leader_epoch);
             }
             state.replication.epoch_start = log.log_end_offset();
-            if state.durability.counts_flushed && log.recovery_point() < log.log_end_offset() {
-                // Existing records must be flushed to be committed, and the next append may not come for a long time.
-                let _ = log.flush(fs);
-            }
             // Positions that followers reported in an earlier epoch may refer to truncated records.
             let now = state.context.clock.now();
             state.replication.followers.begin(others, &registered.isr, now);
@@ -165,7 +161,29 @@ impl Partition {
             state.waiters.lose();
             self.log_start_moved.notify_waiters();
         }
+        if begins && state.durability.counts_flushed && log.recovery_point() < log.log_end_offset() {
+            // Existing records must be flushed to be committed, and the next append may not come for a long time. A
+            // disk that hangs must not block the readers of the state.
+            drop(state);
+            let _ = log.flush(fs);
+            state = self.state();
+        }
         state.observe(&mut log);
+    }
+
+    /// Ends the current role if the metadata has another leader epoch. Needs no disk job, so it works while the disk is
+    /// stalled. The replica serves no requests until this or newer metadata is applied.
+    pub fn suspend(&self, registration: &Registration) {
+        let (registered, mut state) = (&registration.registered, self.state());
+        if registered.leader_epoch <= state.membership.leader_epoch {
+            return;
+        }
+        state.membership.role = Role::None;
+        // Older metadata may still be in the queue of the disk, and must not bring the role back.
+        state.membership.partition_epoch = state.membership.partition_epoch.max(registered.partition_epoch);
+        state.membership.pending = None;
+        state.waiters.lose();
+        self.announce_role();
     }
 
     /// Removes the replica from service. Wakes all waiters, and rejects later appends and reads.

@@ -135,13 +135,25 @@ impl ReplicaFetchers {
     fn assign(&self, fetchers: &mut Fetchers, key: Key, partition: Arc<Partition>, leader_epoch: i32) {
         let running = fetchers.running.entry(key).or_insert_with(|| {
             let fetcher = Arc::new(Fetcher::default());
-            let (context, of_task) = (Arc::clone(&self.context), Arc::clone(&fetcher));
-            let run = move || run::run(Arc::clone(&context), Arc::clone(&of_task), key.0);
-            FetcherTask { fetcher, task: self.context.host.spawn_restarting("replica fetcher", run) }
+            FetcherTask { task: self.spawn(&fetcher, key.0), fetcher }
         });
         let id = partition.id;
         running.fetcher.add(partition, leader_epoch);
         fetchers.assigned.insert(id, key);
+    }
+
+    fn spawn(&self, fetcher: &Arc<Fetcher>, leader: i32) -> Task<()> {
+        let (context, fetcher) = (Arc::clone(&self.context), Arc::clone(fetcher));
+        let run = move || run::run(Arc::clone(&context), Arc::clone(&fetcher), leader);
+        self.context.host.spawn_restarting("replica fetcher", run)
+    }
+
+    /// Replaces the tasks of all fetchers. A task that a disk blocks ends when the disk responds.
+    pub fn restart(&self) {
+        for (key, running) in &mut self.lock().running {
+            running.task.abort();
+            running.task = self.spawn(&running.fetcher, key.0);
+        }
     }
 
     /// Selects one of the leader's fetchers for a partition.
@@ -166,6 +178,8 @@ impl Fetchers {
         self.assigned.remove(&id);
         if let Some(running) = self.running.get(&key) {
             running.fetcher.remove(id);
+            // The leader may have resigned because its disk hangs, and then never answers the running fetch.
+            running.fetcher.changed.notify_one();
         }
     }
 }

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ use crate::metrics::Metrics;
 use crate::partition::{CachedSettings, Partition, PartitionContext, Place, Registration};
 use crate::replication::deleted_files;
 use crate::replication::replica_fetchers::{Leader, ReplicaFetchers};
+use crate::replication::stalls::Postponed;
 use crate::settings::broken::Broken;
 use crate::settings::config::BrokerConfig;
 use crate::settings::cordoned_dirs;
@@ -40,7 +42,10 @@ pub struct Replicas {
     node_id: i32,
     server: Arc<Configs>,
     log_dirs: Arc<LogDirs>,
-    fetchers: ReplicaFetchers,
+    pub(super) fetchers: ReplicaFetchers,
+    pub(crate) postponed: Postponed,
+    /// A checkpoint file may still name a removed log.
+    has_stale_checkpoints: AtomicBool,
     pub(crate) directory_assignments: Arc<DirectoryAssignments>,
     /// None if the broker has no bucket.
     pub(crate) remote: Option<Arc<RemoteStore>>,
@@ -93,6 +98,8 @@ impl Replicas {
             server,
             log_dirs,
             fetchers,
+            postponed: Postponed::default(),
+            has_stale_checkpoints: AtomicBool::new(false),
             directory_assignments,
             remote,
             broken,
@@ -175,10 +182,11 @@ impl Replicas {
             following.extend(partitions.iter().map(|(partition, r)| (Arc::clone(partition), self.leader(r))));
             self.update(&path, partitions).await;
         }
-        if self.count() < count {
+        if self.count() < count || self.has_stale_checkpoints.load(Ordering::SeqCst) {
             // Do this before the name is reused. Otherwise, after a crash, the new log would inherit the old log's
             // start offset and recovery point.
-            self.write_checkpoints(&CheckpointKind::ALL).await;
+            let are_written = self.write_checkpoints(&CheckpointKind::ALL).await;
+            self.has_stale_checkpoints.store(!are_written, Ordering::SeqCst);
         }
         for (_, (dir, openings)) in new {
             self.open(dir, openings, &mut following).await;
@@ -256,9 +264,16 @@ impl Replicas {
 
     async fn update(&self, path: &Path, partitions: Vec<(Arc<Partition>, Registration)>) {
         let Some(dir) = self.log_dirs.dir(path) else { return };
-        // This fails only when the node is stopping.
-        let _ =
-            dir.disk.run(move |fs| partitions.iter().for_each(|(partition, r)| partition.apply(fs, r))).await;
+        let partitions = Arc::new(partitions);
+        let of_job = Arc::clone(&partitions);
+        // Not on this thread, where a disk that hangs would block all later metadata.
+        let job =
+            dir.disk.run_slow(move |fs| of_job.iter().for_each(|(partition, r)| partition.apply(fs, r)));
+        // The job fails only when the node is stopping.
+        if dir.unless_stalled(job).await.is_none() {
+            partitions.iter().for_each(|(partition, registration)| partition.suspend(registration));
+            self.postponed.add(dir, partitions.iter().map(|(partition, _)| partition.id));
+        }
     }
 
     /// Retries while there are too many open files, because nothing else would open these logs later.
@@ -313,7 +328,11 @@ impl Replicas {
             Ok::<_, OpenError>(Ok(Arc::new(partition)))
         });
         let mut later = Vec::new();
-        let Ok(opened) = job.await else { return later };
+        let Some(opened) = dir.unless_stalled(job).await else {
+            self.postponed.add(dir, replicas.iter().map(|(id, _)| *id));
+            return later;
+        };
+        let Ok(opened) = opened else { return later };
         for (partition, (id, leader)) in opened.into_iter().zip(replicas) {
             match partition {
                 Ok(Err(opening)) => later.push(opening),
@@ -344,34 +363,13 @@ impl Replicas {
             let Some(partition) = removed else { continue };
             partition.retire();
             self.fetchers.follow(vec![(Arc::clone(&partition), None)]);
-            self.delete_log(&partition, self.delete_delay(image)).await;
-        }
-    }
-
-    /// Deletes the log of a retired partition. A running move may still change its log dir once.
-    async fn delete_log(&self, partition: &Arc<Partition>, delay: Duration) {
-        loop {
-            let place = partition.place();
-            let Some(dir) = self.log_dirs.dir(&place.log_dir).cloned() else { return };
-            let unique = Uuid::from_random(|| self.host.entropy().u128());
-            let (job_dir, retired) = (Arc::clone(&dir), Arc::clone(partition));
-            let marked = dir.disk.run(move |fs| {
-                // Appends that were queued before have run; later ones find a partition without a role.
-                let _log = retired.log();
-                let is_here = Arc::ptr_eq(&retired.place(), &place);
-                let mark = || job_dir.files.mark_deleted(fs, &retired.topic, retired.id.partition, unique);
-                is_here.then(mark).transpose()
-            });
-            match marked.await {
-                Ok(Ok(None)) => continue,
-                Ok(Ok(Some(log))) => deleted_files::remove_log_later(&self.host, &dir, log, delay),
-                Ok(Err(error)) => {
-                    let (topic, partition) = (&partition.topic, partition.id.partition);
-                    tracing::warn!(%topic, partition, %error, "cannot delete log");
-                }
-                Err(_) => {}
+            let (disk, delay) = (partition.disk(), self.delete_delay(image));
+            let mut deletion =
+                Box::pin(delete_log(self.host.clone(), Arc::clone(&self.log_dirs), partition, delay));
+            if disk.unless_stalled(&mut deletion).await.is_none() {
+                // Its job is queued, so it precedes that of a new log with the same name.
+                self.host.spawn("delete log", deletion);
             }
-            return;
         }
     }
 
@@ -401,10 +399,11 @@ impl Replicas {
                 }
                 Ok::<_, std::io::Error>(())
             };
-            match dir.disk.run_beside(write).await {
-                Ok(Err(error)) if host::is_passing(&error) => are_written = false,
-                Ok(Err(error)) => self.log_dirs.set_offline(dir.files.path(), &error.to_string()),
-                Ok(Ok(())) | Err(_) => {}
+            match dir.unless_stalled(dir.disk.run_beside(write)).await {
+                None => are_written = false,
+                Some(Ok(Err(error))) if host::is_passing(&error) => are_written = false,
+                Some(Ok(Err(error))) => self.log_dirs.set_offline(dir.files.path(), &error.to_string()),
+                Some(Ok(Ok(())) | Err(_)) => {}
             }
         }
         are_written
@@ -443,11 +442,43 @@ impl Replicas {
         }
         for (path, partitions) in dirs {
             let Some(dir) = self.log_dirs.dir(&path).filter(|dir| !dir.is_offline()) else { continue };
-            let closed = dir.disk.run_each(self.recovery_threads(), partitions, |fs, p| p.close(fs)).await;
+            let closed = dir.disk.run_each(self.recovery_threads(), partitions, |fs, p| p.close(fs));
+            let Some(closed) = dir.unless_stalled(closed).await else {
+                self.log_dirs
+                    .set_offline(&path, "it is stalled at shutdown; the next start will recover its logs");
+                continue;
+            };
             if let Some(error) = closed.into_iter().flatten().find_map(Result::err) {
                 self.log_dirs.set_offline(&path, &error.to_string());
             }
         }
+    }
+}
+
+/// Deletes the log of a retired partition. A running move may still change its log dir once.
+async fn delete_log(host: Host, log_dirs: Arc<LogDirs>, partition: Arc<Partition>, delay: Duration) {
+    loop {
+        let place = partition.place();
+        let Some(dir) = log_dirs.dir(&place.log_dir).cloned() else { return };
+        let unique = Uuid::from_random(|| host.entropy().u128());
+        let (job_dir, retired) = (Arc::clone(&dir), Arc::clone(&partition));
+        let marked = dir.disk.run_slow(move |fs| {
+            // Appends that were queued before have run; later ones find a partition without a role.
+            let _log = retired.log();
+            let is_here = Arc::ptr_eq(&retired.place(), &place);
+            let mark = || job_dir.files.mark_deleted(fs, &retired.topic, retired.id.partition, unique);
+            is_here.then(mark).transpose()
+        });
+        match marked.await {
+            Ok(Ok(None)) => continue,
+            Ok(Ok(Some(log))) => deleted_files::remove_log_later(&host, &dir, log, delay),
+            Ok(Err(error)) => {
+                let (topic, partition) = (&partition.topic, partition.id.partition);
+                tracing::warn!(%topic, partition, %error, "cannot delete log");
+            }
+            Err(_) => {}
+        }
+        return;
     }
 }
 

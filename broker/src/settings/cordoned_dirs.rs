@@ -3,7 +3,7 @@
 //! `disks/log_dirs.rs` places new logs elsewhere. Heartbeats report the dirs to the controller, which assigns no new
 //! replicas to a broker whose dirs are all cordoned. Existing replicas stay in use and can be moved to another dir.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use metadata::Image;
 use metadata::config_layers::ConfigLayers;
@@ -16,6 +16,16 @@ use crate::settings::config::BrokerConfig;
 pub(crate) const SETTING: &str = "cordoned.log.dirs";
 const ALL: &str = "*";
 
+/// The path of a log dir as clients see it.
+pub(crate) fn absolute(dir: &Path) -> PathBuf {
+    std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned())
+}
+
+/// Whether `name` is the path of `dir` in `log.dirs`, or its absolute path.
+pub(crate) fn is_same_dir(dir: &Path, name: &Path) -> bool {
+    dir == name || absolute(dir) == absolute(name)
+}
+
 /// Validates a list, which must contain only log dirs of this broker, or only `*`.
 pub(crate) fn mistake<P: AsRef<Path>>(entries: &[String], log_dirs: &[P]) -> Option<String> {
     if is_all(entries) {
@@ -24,7 +34,7 @@ pub(crate) fn mistake<P: AsRef<Path>>(entries: &[String], log_dirs: &[P]) -> Opt
     if entries.iter().any(|entry| entry == ALL) {
         return Some(format!("{SETTING}: {ALL} means all log dirs and must be the only entry"));
     }
-    let is_known = |entry: &str| log_dirs.iter().any(|dir| dir.as_ref() == Path::new(entry));
+    let is_known = |entry: &str| log_dirs.iter().any(|dir| is_same_dir(dir.as_ref(), Path::new(entry)));
     let strangers: Vec<&str> = entries.iter().map(String::as_str).filter(|entry| !is_known(entry)).collect();
     (!strangers.is_empty())
         .then(|| format!("{SETTING} lists directories that are not in log.dirs: {}", strangers.join(", ")))
@@ -46,7 +56,7 @@ pub(crate) fn entries(image: &Image, server: &Configs, node_id: i32) -> Vec<Stri
 }
 
 pub(crate) fn is_cordoned(entries: &[String], dir: &Path) -> bool {
-    is_all(entries) || entries.iter().any(|entry| Path::new(entry) == dir)
+    is_all(entries) || entries.iter().any(|entry| is_same_dir(dir, Path::new(entry)))
 }
 
 /// Removes and rejects the parts of a request that would cordon nonexistent log dirs. Only the broker knows its dirs,

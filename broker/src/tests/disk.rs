@@ -133,7 +133,7 @@ fn a_replica_that_is_to_come_is_made_in_the_log_dir_that_was_asked_for() {
     with_broker(&[("log.dirs", "/data,/other")], async |rig: Rig| {
         assert_eq!(ask_for_dir(&rig, "/nowhere", 0).await, ErrorCode::LogDirNotFound);
         for index in 0..4 {
-            assert_eq!(ask_for_dir(&rig, "/other", index).await, ErrorCode::ReplicaNotAvailable);
+            assert_eq!(ask_for_dir(&rig, "/other", index).await, ErrorCode::UnknownTopicOrPartition);
         }
         rig.controller.create_topic("t", 4, &[1], &[]);
         rig.sleep(2).await;
@@ -352,5 +352,14 @@ fn limits_on_connections_change_while_it_runs() {
         assert!(rig.try_call(9, &request).await.is_ok());
         rig.set_of_all_brokers("max.connections.per.ip.overrides", "localhost:1,10.0.0.1:1");
         assert!(first.call(9, &request).await.is_ok(), "a lower limit closes nothing");
+    });
+}
+
+#[test]
+fn a_log_dir_is_remembered_for_a_partition_that_is_on_other_brokers() {
+    with_broker(&[("log.dirs", "/data,/other")], async |rig: Rig| {
+        rig.controller.create_topic("t", 1, &[2], &[]);
+        rig.sleep(2).await;
+        assert_eq!(ask_for_dir(&rig, "/other", 0).await, ErrorCode::ReplicaNotAvailable);
     });
 }

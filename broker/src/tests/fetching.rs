@@ -160,3 +160,18 @@ fn a_fetch_under_a_registration_that_nobody_knows_does_not_shut_out_the_follower
         }
     });
 }
+
+#[test]
+fn a_follower_returns_its_offsets_only_to_a_diagnostic_tool() {
+    with_broker(&[], async |rig: Rig| {
+        rig.topic("f", &[2, 1], &[]).await;
+        for (replica_id, expected) in [(-1, (ErrorCode::NotLeaderOrFollower, -1)), (-2, (ErrorCode::None, 0))]
+        {
+            let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
+            let topics = vec![ListOffsetsTopic { name: Str::from("f"), partitions, ..Default::default() }];
+            let request = ListOffsetsRequest { replica_id, topics, ..Default::default() };
+            let found = rig.call(7, &request).await.topics.remove(0).partitions.remove(0);
+            assert_eq!((code(found.error_code), found.offset), expected);
+        }
+    });
+}

@@ -31,7 +31,7 @@ pub use features::{Features, MetadataVersion};
 pub use image::Image;
 pub use mirrors::Mirror;
 pub use partition::{LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, Partition};
-pub use quorum_status::QuorumStatus;
+pub use quorum_status::{QuorumActivity, QuorumStatus};
 pub use quotas::ClientQuotas;
 pub use record::Record;
 pub use topics::{Topic, Topics};

@@ -24,4 +24,20 @@ pub struct QuorumStatus {
     pub last_epoch: i32,
     /// The number of times that this node fenced a broker for missing heartbeats.
     pub timed_out_heartbeats: u64,
+    pub activity: QuorumActivity,
+}
+
+/// What a controller has done since it started, or recently.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct QuorumActivity {
+    /// Its Raft requests to other controllers, and their responses.
+    pub requests: u64,
+    pub request_bytes: u64,
+    pub responses: u64,
+    pub response_bytes: u64,
+    pub unclean_elections: u64,
+    /// Recently committed records.
+    pub records_per_second: f64,
+    /// The average time from its recent proposals to their commit. None if it made none.
+    pub commit_latency_ms: Option<f64>,
 }

@@ -1,4 +1,4 @@
-//! AlterPartition: a partition leader changes the ISR.
+//! AlterPartition: a partition leader changes the ISR, or a replica whose disk hangs leaves it.
 
 use metadata::{Image, LeaderRecoveryState, NO_LEADER_CHANGE, Partition, Record, Topic};
 use protocol::messages::alter_partition_request::{BrokerState, PartitionData};
@@ -65,6 +65,9 @@ fn alter_one(
     version: i16,
 ) -> Result<(Option<Record>, response::PartitionData), ErrorCode> {
     let partition = topic.partition(data.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if data.leaves_isr {
+        return leave_isr(context, topic, partition, broker, data);
+    }
     let isr: Vec<BrokerState> = if version >= WITH_EPOCHS_FROM {
         data.new_isr_with_epochs.clone()
     } else {
@@ -90,6 +93,37 @@ fn alter_one(
     }
     change.isr = isr.iter().map(|member| member.broker_id).collect();
     change.recovery = recovery;
+    let record = change.record();
+    let after = record.as_ref().map_or_else(|| Partition::clone(partition), |change| partition.merge(change));
+    Ok((record.map(Record::from), answered(data.partition_index, &after)))
+}
+
+/// Removes the sender from the ISR, if another member can lead. That member becomes the leader if the sender was.
+fn leave_isr(
+    context: &Context<'_>,
+    topic: &Topic,
+    partition: &Partition,
+    broker: i32,
+    data: &PartitionData,
+) -> Result<(Option<Record>, response::PartitionData), ErrorCode> {
+    if data.partition_epoch > partition.partition_epoch {
+        return Err(ErrorCode::NotController);
+    }
+    // The replica may have recovered and joined again since it sent the request.
+    if data.partition_epoch < partition.partition_epoch {
+        return Err(ErrorCode::InvalidUpdateVersion);
+    }
+    let can_lead = |id: &i32| {
+        *id != broker
+            && is_eligible(context.image, partition, &BrokerState { broker_id: *id, broker_epoch: -1 })
+    };
+    if !partition.isr.iter().any(can_lead) {
+        return Err(ErrorCode::EligibleLeadersNotAvailable);
+    }
+    let is_live = |id| context.image.cluster.is_active(id);
+    let mut change =
+        Rules::of(context, topic).change(context, (topic.id, data.partition_index, partition), &is_live);
+    change.isr.retain(|id| *id != broker);
     let record = change.record();
     let after = record.as_ref().map_or_else(|| Partition::clone(partition), |change| partition.merge(change));
     Ok((record.map(Record::from), answered(data.partition_index, &after)))

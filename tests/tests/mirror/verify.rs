@@ -45,3 +45,24 @@ fn a_byte_that_turned_over_is_found_and_named() {
     assert!(told.code != 0, "{}", told.out);
     assert!(told.err.contains("at offset 0") && told.err.contains("does not match the data"), "{}", told.err);
 }
+
+#[test]
+fn a_copy_starts_inside_of_a_batch_like_its_source_and_verify_reports_deleted_records() {
+    let (source, copy) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (source.bootstrap(), copy.bootstrap());
+    weir(&there, &["topic", "create", "orders"]).out();
+    produce(&there, 100);
+    weir(&there, &["topic", "delete-records", "orders", "--before", "77"]).out();
+    let from = source_file(source.dir.path(), &there);
+    weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "orders"]).out();
+    until("everything is copied", || is_copied(&here, "m", 1));
+    assert_eq!(weir(&here, &["consume", "orders", "--from", "earliest", "-e"]).out().lines().count(), 23);
+    weir(&here, &["mirror", "verify", "m", "--from", &from]).out();
+
+    weir(&here, &["mirror", "pause", "m"]).out();
+    weir(&there, &["topic", "delete-records", "orders", "--before", "80"]).out();
+    produce(&there, 5);
+    let told = weir(&here, &["mirror", "verify", "m", "--from", &from]);
+    assert!(told.code != 0 && told.err.contains("the source has deleted up to 80"), "{}", told.err);
+    assert_eq!(weir(&here, &["consume", "orders", "--from", "earliest", "-e"]).out().lines().count(), 23);
+}

@@ -24,6 +24,7 @@ mod aborting_producer;
 mod access;
 mod carry;
 mod keys;
+mod pause;
 mod plan;
 mod progress_file;
 mod rollback;
@@ -40,7 +41,11 @@ pub async fn run(client: Client, patience: Patience, command: MirrorCommand) -> 
         MirrorCommand::Create(args) => create(&client, patience, args).await,
         MirrorCommand::List => list(&client).await,
         MirrorCommand::Describe { name } => describe(&client, &name).await,
-        MirrorCommand::Pause { name } => set_paused(&client, name, true).await,
+        MirrorCommand::Pause { name } => {
+            let output = set_paused(&client, name.clone(), true).await?;
+            pause::wait(&client, patience, &name).await?;
+            Ok(output)
+        }
         MirrorCommand::Resume { name } => set_paused(&client, name, false).await,
         MirrorCommand::Delete { name } => {
             settings_of(&client, &name).await?;

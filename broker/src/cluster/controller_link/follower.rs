@@ -18,6 +18,7 @@ use host::Instant;
 use metadata::{Changes, Delta, Image, Record};
 use protocol::batch::batches;
 use protocol::bounds;
+use protocol::ids::PartitionId;
 use protocol::messages::VotersRecord;
 use protocol::messages::voters_record::Endpoint;
 use wire::client::{CallError, MetadataFetched, MetadataLog, MetadataLogError};
@@ -74,11 +75,12 @@ struct Position {
 /// Follows the metadata log until it is dropped. Cancellation is safe between images. Otherwise the replicas may have
 /// applied part of an image, which happens only when the broker stops.
 /// `apply` receives the previous image, the new one and their difference. The new image counts as applied when it
-/// returns.
+/// returns. `postponed` returns partitions that `apply` could not handle earlier. They count as changed again.
 pub async fn follow<F: Future<Output = ()>>(
     link: Arc<ControllerLink>,
     metadata: Arc<MetadataCache>,
     apply: impl Fn(Arc<Image>, Arc<Image>, Changes) -> F,
+    postponed: impl Fn() -> Vec<PartitionId>,
 ) {
     let mut position = Position { image: Image::default(), epoch: -1, changes: Changes::default() };
     let (mut told, mut loss) = (String::new(), Loss::default());
@@ -87,6 +89,9 @@ pub async fn follow<F: Future<Output = ()>>(
         match step(&link, id, &mut position).await {
             Ok(()) => {
                 loss = Loss::default();
+                for id in postponed() {
+                    position.changes.topics.entry(id.topic_id).or_default().insert(id.partition);
+                }
                 publish(&link, &metadata, &apply, &mut position).await;
             }
             Err(error) => {
@@ -126,7 +131,8 @@ async fn publish<F: Future<Output = ()>>(
     position: &mut Position,
 ) {
     let before = metadata.applied();
-    if position.image.is_in_transaction() || position.image.end_offset == before.end_offset {
+    let is_unchanged = position.image.end_offset == before.end_offset && position.changes.topics.is_empty();
+    if position.image.is_in_transaction() || is_unchanged {
         return;
     }
     if !link.knows_registration(position.image.end_offset) {

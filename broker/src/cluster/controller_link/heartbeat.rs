@@ -21,6 +21,7 @@ use security::ClientQuotas;
 use wire::client::CallError;
 
 use super::ControllerLink;
+use super::retention_pause::PauseLog;
 use crate::cluster::metadata_cache::MetadataCache;
 use crate::disks::log_dirs::LogDirs;
 
@@ -36,6 +37,7 @@ pub async fn beat(
     registration_timeout: Duration,
 ) {
     let patience = (interval / 2).clamp(bounds::HEARTBEAT_PATIENCE_MIN, bounds::HEARTBEAT_PATIENCE_MAX);
+    let mut pause_log = PauseLog::default();
     loop {
         register(&link, registration_timeout).await;
         link.applied(metadata.applied().end_offset);
@@ -47,6 +49,7 @@ pub async fn beat(
                     let brokers = metadata.applied().cluster.brokers().filter(|b| b.is_active()).count();
                     quotas.shares.set(&answer.quota_shares, brokers);
                     hear_time(link.host.clock(), answer.time_ms);
+                    pause_log.update(link.host.clock(), &metadata.applied());
                     let woken = link.beat_now.notified();
                     // The next heartbeat is due after either a wake-up or the time-out.
                     let _ = link.host.clock().timeout(interval, woken).await;

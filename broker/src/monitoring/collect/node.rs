@@ -8,6 +8,7 @@ use wire::ServerHandle;
 
 use super::BrokerSources;
 use crate::clients::listeners;
+use crate::cluster::controller_link::retention_pause::PauseReason;
 use crate::metrics::exposition::Pages;
 use crate::metrics::names;
 
@@ -40,6 +41,11 @@ pub(super) fn write(sources: &BrokerSources, pages: &mut Pages) {
     pages.single(&names::BROKER_STATE, f64::from(sources.lifecycle.state()));
     pages.single(&names::CLOCK_AHEAD, sources.logs.host.clock().jumped_ms() as f64 / 1e3);
     let image = sources.logs.metadata.applied();
+    let paused_by = PauseReason::of(sources.logs.host.clock(), &image);
+    pages.family(&names::RETENTION_PAUSED);
+    for reason in PauseReason::ALL {
+        pages.sample(&[("reason", reason.label())], f64::from(u8::from(paused_by == Some(reason))));
+    }
     pages.single(&names::METADATA_OFFSET, (image.end_offset - 1) as f64);
     pages.single(&names::METADATA_VERSION, f64::from(image.features.metadata_version().level()));
     if let Some(idle) = sources.metrics.idle_ratio() {

@@ -154,4 +154,9 @@ fn write_sums(sources: &BrokerSources, rows: &[Row], pages: &mut Pages) {
     for (path, is_offline) in dirs {
         pages.sample(&[("logDirectory", &path.to_string_lossy())], f64::from(u8::from(is_offline)));
     }
+    pages.family(&names::LOG_DIR_STALLED);
+    for dir in sources.logs.log_dirs.all() {
+        let is_stalled = f64::from(u8::from(dir.disk.is_stalled()));
+        pages.sample(&[("logDirectory", &dir.files.path().to_string_lossy())], is_stalled);
+    }
 }

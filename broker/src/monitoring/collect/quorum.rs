@@ -15,6 +15,7 @@ struct Partitions {
 
 pub(super) async fn write(status: &QuorumStatus, pages: &mut Pages) -> Result<(), ReaderGone> {
     write_raft(status, pages);
+    write_activity(status, pages);
     let image = &status.image;
     let (mut fenced, mut leaving, mut active) = (0, 0, 0);
     for broker in image.cluster.brokers() {
@@ -59,6 +60,26 @@ fn write_raft(status: &QuorumStatus, pages: &mut Pages) {
     for name in &names::RAFT_STATE {
         pages.family(name);
         pages.sample(&[("state", status.state)], 1.0);
+    }
+    pages.family(&names::RAFT_STATE_INFO);
+    pages.sample(&[("current_state", status.state)], 1.0);
+}
+
+fn write_activity(status: &QuorumStatus, pages: &mut Pages) {
+    let activity = &status.activity;
+    let rate_if = |applies: bool| if applies { activity.records_per_second } else { 0.0 };
+    let numbers = [
+        (&names::RAFT_APPEND_RATE, rate_if(status.is_active)),
+        (&names::RAFT_FETCH_RATE, rate_if(!status.is_active)),
+        (&names::RAFT_COMMIT_LATENCY, activity.commit_latency_ms.unwrap_or(f64::NAN)),
+        (&names::RAFT_REQUESTS, activity.requests as f64),
+        (&names::RAFT_OUTGOING_BYTES, activity.request_bytes as f64),
+        (&names::RAFT_RESPONSES, activity.responses as f64),
+        (&names::RAFT_INCOMING_BYTES, activity.response_bytes as f64),
+        (&names::UNCLEAN_ELECTIONS, activity.unclean_elections as f64),
+    ];
+    for (spellings, value) in numbers {
+        spellings.iter().for_each(|name| pages.single(name, value));
     }
 }
 

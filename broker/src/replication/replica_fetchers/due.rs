@@ -84,9 +84,17 @@ async fn position(
         fetcher.gives_up(followed);
         return None;
     };
+    if partition.is_stalled() {
+        fetcher.waits(followed, context.host.clock().now() + bounds::LOG_DIR_LOOK_WAIT_MAX);
+        return None;
+    }
     if position.must_flush
         && let Err(error) = partition.flush_to(position.offset, true).await
     {
+        if host::is_passing(&error) {
+            fetcher.waits(followed, context.host.clock().now() + bounds::LOG_DIR_LOOK_WAIT_MAX);
+            return None;
+        }
         partition.log_failed(&context.log_dirs, &error.to_string());
         fetcher.gives_up(followed);
         return None;

@@ -105,6 +105,24 @@ fn a_leader_that_copies_newer_records_gets_a_leader_epoch_that_is_not_older() {
 }
 
 #[test]
+fn a_replica_leaves_the_isr_unless_no_other_member_can_lead() {
+    let mut world = World::new().with_brokers(3);
+    world.create("t", &[&[1, 2, 3]]);
+    let request = |world: &World| PartitionData { leaves_isr: true, ..report(world, "t", &[]).1 };
+    let state = |world: &World| (world.partition("t", 0).leader, world.partition("t", 0).isr.clone());
+    let first = request(&world);
+    assert_eq!(alter(&mut world, "t", (2, first.clone())), ErrorCode::None);
+    assert_eq!(state(&world), (1, vec![1, 3]), "a follower has left");
+    assert_eq!(alter(&mut world, "t", (1, first)), InvalidUpdateVersion);
+    let second = request(&world);
+    assert_eq!(alter(&mut world, "t", (1, second)), NewLeaderElected);
+    assert_eq!(state(&world), (3, vec![3]), "2 comes first, but is not in sync");
+    let last = request(&world);
+    assert_eq!(alter(&mut world, "t", (3, last)), EligibleLeadersNotAvailable);
+    assert_eq!(state(&world), (3, vec![3]));
+}
+
+#[test]
 fn reports_that_are_late_or_wrong_are_refused() {
     let mut world = World::new().with_brokers(3);
     world.create("t", &[&[1, 2]]);

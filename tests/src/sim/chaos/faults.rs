@@ -12,6 +12,7 @@
 
 use std::pin::Pin;
 use std::task::{Context, Waker};
+use std::time::Duration;
 
 use broker::Broker;
 use host::Task;
@@ -40,6 +41,7 @@ const FAULTS: &[Fault] = &[
     fault(1, "a broker's disk failed now and then", Chaos::spoil_disk_of_broker),
     fault(2, "disks of brokers could not write for a moment", Chaos::fail_syncs),
     fault(1, "a broker's disk was slow", |chaos| chaos.slow_down_disk(chaos.a_broker())),
+    fault(2, "a log dir of a broker hung", Chaos::hang_log_dir),
     fault(2, "a broker stood still", |chaos| chaos.pause(chaos.a_broker())),
     fault(1, "a broker stopped in order", Chaos::stop_broker),
     fault(1, "a broker's clock was wrong", |chaos| chaos.set_clock(chaos.a_broker())),
@@ -80,6 +82,8 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
 pub(super) struct Stopped {
     pub(super) down: Vec<i32>,
     paused: Vec<i32>,
+    /// Brokers with a log dir that hangs, and until when.
+    hung: Vec<(i32, Duration)>,
     /// On their way out, in order.
     leaving: Vec<(i32, Task<()>)>,
     /// Brokers that were stopped without closing their logs, and are not known to be in sync again.
@@ -257,6 +261,28 @@ impl Chaos {
         !is_failing
     }
 
+    /// For up to five seconds, which is usually longer than `weir.log.dir.stall.timeout.ms`.
+    fn hang_log_dir(&mut self) -> bool {
+        let id = self.a_broker();
+        if self.stopped.failing.contains(&id) || self.stopped.hung.iter().any(|(hung, _)| *hung == id) {
+            return false;
+        }
+        let hung_dir = Some(["/data", "/other"][self.below(2) as usize].into());
+        self.cluster.machine(id).set_disk_faults(DiskFaults { hung_dir, ..DiskFaults::default() });
+        self.stopped.hung.push((id, self.cluster.world.now() + self.millis(5000)));
+        true
+    }
+
+    fn end_hangs(&mut self) {
+        let now = self.cluster.world.now();
+        for (id, _) in self.stopped.hung.extract_if(.., |(_, until)| *until <= now) {
+            // Errors have replaced the hang.
+            if !self.stopped.failing.contains(&id) {
+                self.cluster.machine(id).set_disk_faults(DiskFaults::default());
+            }
+        }
+    }
+
     fn kill_active_controller(&mut self) -> bool {
         self.crash(self.cluster.active_controller(), CrashKind::Process)
     }
@@ -376,6 +402,7 @@ impl Chaos {
             };
             *self.struck.entry(what).or_default() += 1;
         }
+        self.end_hangs();
         self.restart_what_lacks_a_log_dir();
         for (id, mut task) in std::mem::take(&mut self.stopped.leaving) {
             let mut context = Context::from_waker(Waker::noop());

@@ -8,6 +8,7 @@
 //! the hash continues across runs (progress_file.rs).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 
 use admin::client::{Client, in_words};
@@ -89,6 +90,13 @@ pub(super) async fn run(
                 compared.from - 1
             ));
         }
+        if let Some(kept) = compared.only_in_copy.as_ref().filter(|_| compared.difference.is_none()) {
+            let (first, last) = (kept.start, kept.end - 1);
+            output.note(format!(
+                "{}-{}: the copy has offsets {first} to {last}, which the source has deleted",
+                key.0, key.1
+            ));
+        }
         output.row(compared.row(&key));
         progress.add(1);
     }
@@ -101,6 +109,8 @@ struct Compared {
     to: i64,
     /// Offsets that the source has beyond `to`.
     not_copied: i64,
+    /// Offsets that the copy has below the log start offset of the source.
+    only_in_copy: Option<Range<i64>>,
     batches: u64,
     bytes: u64,
     /// The running hash of all equal batches since the first comparison.
@@ -194,20 +204,38 @@ async fn compare(
     let to = source_end.min(offset(copy, LATEST).await?);
     // A recreated topic is compared from the beginning.
     let before = if before.next > to { Verified::default() } else { before };
-    let from = offset(source, EARLIEST).await?.max(offset(copy, EARLIEST).await?).max(before.next);
+    let (source_start, copy_start) = (offset(source, EARLIEST).await?, offset(copy, EARLIEST).await?);
+    let from = source_start.max(copy_start).max(before.next);
+    let only_in_copy = Some(copy_start..source_start.min(to)).filter(|offsets| !offsets.is_empty());
     let side = |cluster, from, to| Side { cluster, key, next: from, to, is_compacted, read: VecDeque::new() };
-    let (mut original, mut copied) = (side(source, from, to), side(copy, from, to));
+    let (mut original, copied) = (side(source, from, to), side(copy, from, to));
     let to = to.max(from);
     let mut found = Compared {
         from,
         to,
         not_copied: (source_end - to).max(0),
+        only_in_copy,
         batches: 0,
         bytes: 0,
         hash: before.hash,
         difference: None,
     };
-    let mut keys = Keys::default();
+    // Retention deletes whole batches. Only DeleteRecords, which the copy must follow, ends inside of one.
+    if copy_start < source_start && at(original.first().await?.as_ref()) <= copy_start {
+        found.difference = Some(format!(
+            "at offset {copy_start}: the copy has records that the source has deleted up to {source_start}"
+        ));
+        return Ok(found);
+    }
+    compare_batches(original, copied, found).await
+}
+
+async fn compare_batches(
+    mut original: Side<'_>,
+    mut copied: Side<'_>,
+    mut found: Compared,
+) -> Result<Compared, String> {
+    let (mut keys, is_compacted) = (Keys::default(), original.is_compacted);
     loop {
         let both = futures_util::future::try_join(original.first(), copied.first()).await?;
         let (at_source, here) = (at(both.0.as_ref()), at(both.1.as_ref()));
@@ -236,7 +264,9 @@ async fn compare(
     }
     if keys.have_differences() {
         // A record may be superseded by one that is not mirrored yet.
-        let mut rest = side(source, to, offset(source, LATEST).await?);
+        let end =
+            original.cluster.offset_for(&original.key.0, original.key.1, LATEST).await.map_err(in_words)?;
+        let mut rest = Side { next: found.to, to: end, read: VecDeque::new(), ..original };
         while let Some(seen) = rest.first().await? {
             seen.supersede(&mut keys)?;
             rest.read.pop_front();

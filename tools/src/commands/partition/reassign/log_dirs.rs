@@ -64,7 +64,8 @@ fn request(wanted: &[&Placed]) -> AlterReplicaLogDirsRequest {
 fn check(what: &str, error: ErrorCode) -> Result<(), String> {
     match error {
         // ReplicaNotAvailable: the broker will create the replica in that directory later.
-        ErrorCode::None | ErrorCode::ReplicaNotAvailable => Ok(()),
+        // The same applies if it does not know a new topic yet.
+        ErrorCode::None | ErrorCode::ReplicaNotAvailable | ErrorCode::UnknownTopicOrPartition => Ok(()),
         ErrorCode::UnsupportedVersion => Err(format!(
             "{what} is in another log directory, and the broker does not support moves between \
              directories; use \"any\" to leave it in place"
@@ -108,7 +109,7 @@ fn place(answer: &DescribeLogDirsResponse, wanted: &Placed) -> Place {
 pub(super) async fn count_moves(client: &Client, wanted: &[Placed]) -> Result<usize, String> {
     let places = places(client, wanted).await?;
     let would_move = |(placed, place): &&(&Placed, Place)| {
-        place.log_dir.as_ref().is_some_and(|log_dir| *log_dir != placed.log_dir)
+        place.log_dir.as_ref().is_some_and(|log_dir| !is_planned(log_dir, placed))
     };
     Ok(places.iter().filter(would_move).count())
 }
@@ -143,13 +144,18 @@ pub(super) async fn follow(
     Ok(places.iter().any(|(_, place)| place.moves_to.is_some()))
 }
 
+/// Brokers report absolute paths. A plan may have the relative path of `log.dirs`.
+fn is_planned(log_dir: &str, placed: &Placed) -> bool {
+    std::path::Path::new(log_dir).ends_with(placed.log_dir.trim_start_matches("./"))
+}
+
 fn tell(places: &[(&Placed, Place)], output: &mut Output) {
     let mut there = 0;
     for (placed, place) in places {
         let what = format!("the replica of {}-{} on broker {}", placed.key.0, placed.key.1, placed.broker);
         match place {
             Place { moves_to: Some(to), .. } => output.note(format!("{what} is still moving to {to}")),
-            Place { log_dir: Some(log_dir), .. } if *log_dir == placed.log_dir => there += 1,
+            Place { log_dir: Some(log_dir), .. } if is_planned(log_dir, placed) => there += 1,
             Place { log_dir: Some(log_dir), .. } => output.failure(format!(
                 "{what} is in {log_dir} instead of {} and is not moving: the plan was not executed, was \
                  cancelled or failed; check the broker's log",

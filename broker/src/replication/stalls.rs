@@ -1,0 +1,115 @@
+//! Keeps a log directory whose disk hangs from stopping more than its own partitions.
+//!
+//! ```text
+//!   stalled     requests for its logs fail; its replicas leave every ISR that has another member; metadata is postponed
+//!   responding  postponed metadata is applied; its replicas catch up and rejoin their ISRs
+//! ```
+//!
+//! **Invariant:** a stall loses no record and takes no directory offline. The last in-sync replica stays the leader.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use protocol::Uuid;
+use protocol::ids::PartitionId;
+use protocol::messages::AlterPartitionRequest;
+use protocol::messages::alter_partition_request::{PartitionData, TopicData};
+
+use crate::cluster::controller_link::ControllerLink;
+use crate::disks::log_dirs::Dir;
+use crate::replication::local_logs::LocalLogs;
+
+/// How often the replicas of a stalled directory ask to leave their ISRs.
+const RETRY_WAIT: Duration = Duration::from_millis(250);
+/// The partitions of one request.
+const PARTITIONS_MAX: usize = 1000;
+
+/// The partitions whose metadata was not applied, each with the stalled directory.
+#[derive(Default)]
+pub(crate) struct Postponed(Mutex<BTreeMap<PartitionId, Arc<Dir>>>);
+
+impl Postponed {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Arc<Dir>>> {
+        self.0.lock().expect("no code that holds this lock panics")
+    }
+
+    pub(super) fn add(&self, dir: &Arc<Dir>, partitions: impl Iterator<Item = PartitionId>) {
+        self.lock().extend(partitions.map(|id| (id, Arc::clone(dir))));
+    }
+
+    /// Removes and returns the partitions whose directory responds again.
+    pub(crate) fn take_due(&self) -> Vec<PartitionId> {
+        let mut postponed = self.lock();
+        let due: Vec<PartitionId> =
+            postponed.iter().filter(|(_, dir)| !dir.disk.is_stalled()).map(|(id, _)| *id).collect();
+        postponed.retain(|id, _| due.binary_search(id).is_err());
+        due
+    }
+}
+
+/// Runs until the broker stops. Start it after the logs were recovered, which no time-out may interrupt.
+pub(crate) async fn run(logs: &LocalLogs, link: &ControllerLink) {
+    join_all(logs.log_dirs.all().map(|dir| watch(logs, link, dir))).await;
+}
+
+async fn watch(logs: &LocalLogs, link: &ControllerLink, dir: &Arc<Dir>) {
+    let (clock, path) = (logs.host.clock(), dir.files.path().display());
+    let timeout_ms = logs.config.server.long("weir.log.dir.stall.timeout.ms").unsigned_abs();
+    dir.disk.set_stall_timeout(Duration::from_millis(timeout_ms));
+    loop {
+        dir.disk.until_stalled(true).await;
+        let began = clock.now();
+        tracing::error!(
+            dir = %path, timeout_ms,
+            "log dir is stalled: its disk does not respond (weir.log.dir.stall.timeout.ms); other in-sync replicas take over"
+        );
+        // A fetcher that waits for this disk also serves partitions on other disks.
+        logs.replicas.fetchers.restart();
+        while dir.disk.is_stalled() {
+            leave_isrs(logs, link, dir).await;
+            // Cancellation is safe: waiting changes nothing.
+            let _ = clock.timeout(RETRY_WAIT, dir.disk.until_stalled(false)).await;
+        }
+        tracing::info!(dir = %path, stalled_seconds = (clock.now() - began).as_secs(), "log dir responds again");
+    }
+}
+
+/// Asks the controller to remove the replicas in `dir` from their ISRs. The metadata shows the result.
+async fn leave_isrs(logs: &LocalLogs, link: &ControllerLink, dir: &Arc<Dir>) {
+    let (image, (broker_id, broker_epoch)) = (logs.metadata.current(), link.registration());
+    let open =
+        logs.replicas.all().into_iter().filter(|partition| partition.place().log_dir == dir.files.path());
+    let mut ids: Vec<PartitionId> = open.map(|partition| partition.id).collect();
+    let postponed = logs.replicas.postponed.lock().clone();
+    let unopened =
+        postponed.iter().filter(|(id, of)| Arc::ptr_eq(of, dir) && logs.replicas.find(**id).is_none());
+    ids.extend(unopened.map(|(id, _)| *id));
+    let request_for = |id: PartitionId| {
+        let registered = image.topics.partition(id.topic_id, id.partition)?;
+        let has_other =
+            registered.isr.iter().any(|other| *other != broker_id && image.cluster.is_active(*other));
+        let data = PartitionData {
+            partition_index: id.partition,
+            leader_epoch: registered.leader_epoch,
+            partition_epoch: registered.partition_epoch,
+            leaves_isr: true,
+            ..Default::default()
+        };
+        (has_other && registered.isr.contains(&broker_id)).then_some((id.topic_id, data))
+    };
+    let leaving: Vec<(Uuid, PartitionData)> = ids.into_iter().filter_map(request_for).collect();
+    for part in leaving.chunks(PARTITIONS_MAX) {
+        let topics = part.chunk_by(|a, b| a.0 == b.0).map(|of_topic| TopicData {
+            topic_id: of_topic[0].0,
+            partitions: of_topic.iter().map(|(_, data)| data.clone()).collect(),
+            ..Default::default()
+        });
+        let request =
+            AlterPartitionRequest { broker_id, broker_epoch, topics: topics.collect(), ..Default::default() };
+        if let Err(error) = link.alter_partition(&request).await {
+            tracing::debug!(%error, "no response to AlterPartition");
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Simulates a broker with two log dirs, of which one hangs.
+
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use host::sim::DiskFaults;
+use protocol::ErrorCode;
+use tests::sim::client::Client;
+use tests::sim::{Broken, Cluster, Layout};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const SECOND: Duration = Duration::from_secs(1);
+const BROKER: i32 = 11;
+const HUNG_DIR: &str = "/other";
+const PARTITIONS: i32 = 12;
+/// Lagging followers stay in the ISR for longer than the test waits.
+const SETTINGS: &[(&str, &str)] = &[
+    ("weir.log.dir.stall.timeout.ms", "1000"),
+    ("replica.lag.time.max.ms", "30000"),
+    ("replica.socket.timeout.ms", "30000"),
+];
+
+struct Scene {
+    cluster: Cluster,
+    client: Client,
+}
+
+impl Scene {
+    fn start(seed: u64) -> Scene {
+        let layout = Layout { controllers: 3, brokers: 3, settings: SETTINGS, ..Layout::default() };
+        let cluster = Cluster::start(seed, layout, Broken::default());
+        let client = Client::new(cluster.world.host(), cluster.addresses());
+        cluster.world.run_for(5 * SECOND);
+        Scene { cluster, client }
+    }
+
+    fn create(&self, topic: &'static str, replicas: (i16, i32)) {
+        let client = self.client.clone();
+        let created = async move { client.create_topic(topic, PARTITIONS, replicas, LIMIT).await };
+        assert_eq!(self.cluster.world.block_on(LIMIT, created), Ok(true));
+        self.cluster.world.run_for(2 * SECOND);
+    }
+
+    fn hang(&self, dir: Option<&str>) {
+        let faults = DiskFaults { hung_dir: dir.map(Into::into), ..DiskFaults::default() };
+        self.cluster.machine(BROKER).set_disk_faults(faults);
+    }
+
+    /// Writes to every partition with acks=all, and returns those that have not acknowledged within a second.
+    fn failing(&self, topic: &'static str) -> Vec<i32> {
+        let (client, host) = (self.client.clone(), self.cluster.world.host());
+        let writes = async move {
+            let write = async |partition| {
+                let result = host.clock().timeout(SECOND, client.produce(topic, partition, "v")).await;
+                (!matches!(result, Ok(Some((ErrorCode::None, _))))).then_some(partition)
+            };
+            let mut failing = Vec::new();
+            // One at a time, because a connection answers in order.
+            for partition in 0..PARTITIONS {
+                failing.extend(write(partition).await);
+            }
+            failing
+        };
+        self.cluster.world.block_on(LIMIT, writes).unwrap()
+    }
+
+    fn in_hung_dir(&self, topic: &str) -> Vec<i32> {
+        let all = self.cluster.live_brokers()[&BROKER].replicas.all();
+        let there = all.iter().filter(|p| *p.topic == *topic && p.place().log_dir == Path::new(HUNG_DIR));
+        there.map(|partition| partition.id.partition).collect()
+    }
+
+    /// The partitions of which the broker has a replica that is not in sync.
+    fn out_of_sync(&self, topic: &str) -> Vec<i32> {
+        let image = self.cluster.committed().unwrap().image;
+        let partitions = image.topics.by_name(topic).unwrap().partitions.iter();
+        let lacking = partitions.filter(|(_, p)| p.replicas.contains(&BROKER) && !p.isr.contains(&BROKER));
+        lacking.map(|(index, _)| *index).collect()
+    }
+}
+
+#[test]
+fn sim_a_hung_log_dir_stops_only_partitions_without_another_replica() {
+    for seed in 0..5 {
+        let scene = Scene::start(seed);
+        scene.create("replicated", (3, 2));
+        scene.create("single", (1, 1));
+        let (replicated, single) = (scene.in_hung_dir("replicated"), scene.in_hung_dir("single"));
+        assert!(!replicated.is_empty() && !single.is_empty(), "seed {seed}");
+
+        scene.hang(Some(HUNG_DIR));
+        let client = scene.client.clone();
+        let caught =
+            async move { join_all((0..PARTITIONS).map(|p| client.produce("replicated", p, "v"))).await };
+        drop(scene.cluster.world.host().spawn("writer", caught));
+        scene.cluster.world.run_for(3 * SECOND);
+        let scene =
+            Scene { client: Client::new(scene.cluster.world.host(), scene.cluster.addresses()), ..scene };
+        assert_eq!(scene.out_of_sync("replicated"), replicated, "seed {seed}");
+        assert_eq!(scene.failing("replicated"), [0; 0], "seed {seed}");
+        assert_eq!((scene.out_of_sync("single"), scene.failing("single")), (vec![], single), "seed {seed}");
+        scene.create("new", (3, 3));
+        assert_eq!(scene.failing("new"), [0; 0], "seed {seed}: new logs are in the other dir");
+
+        scene.hang(None);
+        scene.cluster.world.run_for(4 * SECOND);
+        for topic in ["replicated", "single", "new"] {
+            assert_eq!(
+                (scene.out_of_sync(topic), scene.failing(topic)),
+                (vec![], vec![]),
+                "seed {seed}: {topic}"
+            );
+        }
+    }
+}
+
+#[test]
+fn sim_logs_whose_creation_hangs_are_opened_after_the_stall() {
+    let scene = Scene::start(0);
+    scene.hang(Some(HUNG_DIR));
+    scene.create("t", (3, 2));
+    assert_eq!(scene.failing("t"), [0; 0]);
+    scene.hang(None);
+    scene.cluster.world.run_for(4 * SECOND);
+    assert_eq!((scene.out_of_sync("t"), scene.failing("t")), (vec![], vec![]));
+}
+
+#[test]
+fn sim_a_broker_with_a_hung_log_dir_shuts_down() {
+    let scene = Scene::start(0);
+    scene.create("t", (3, 2));
+    scene.hang(Some(HUNG_DIR));
+    let broker = scene.cluster.live_brokers().remove(&BROKER).unwrap();
+    let stop = scene.cluster.machine(BROKER).host().spawn("stop", async move { broker.stop().await });
+    assert_eq!(scene.cluster.world.block_on(LIMIT, stop), Ok(Ok(())));
+}

@@ -1,0 +1,40 @@
+//! Waits until a pause has taken effect. A broker appends no response that arrives after it has seen the setting.
+
+use std::time::Duration;
+
+use admin::client::Client;
+use admin::patience::Patience;
+use admin::{configs, each_broker};
+use protocol::Str;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+
+const USUAL_WAIT: Duration = Duration::from_secs(30);
+
+/// Returns when every live broker reports that the mirror is paused.
+pub(super) async fn wait(client: &Client, patience: Patience, name: &str) -> Result<(), String> {
+    let resource = DescribeConfigsResource {
+        resource_type: configs::MIRROR,
+        resource_name: Str::from(name),
+        configuration_keys: Some(vec![Str::from("paused")]),
+        ..Default::default()
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let clock = client.host.clock();
+    let deadline = Patience { asked: patience.asked.or(Some(USUAL_WAIT)) }.deadline(clock.now());
+    loop {
+        let begun = clock.now();
+        let responses = each_broker(client, &request).await?;
+        let behind = responses.received.iter().find(|(_, response)| !is_paused(response));
+        let behind = behind.map(|(id, _)| format!("broker {id} has not received the change"));
+        let Some(why) = behind.or(responses.silent.into_iter().next()) else { return Ok(()) };
+        if !deadline.pause(clock, clock.now() - begun).await {
+            return Err(format!("mirror {name} is set to paused, but may still be copying: {why}"));
+        }
+    }
+}
+
+fn is_paused(response: &DescribeConfigsResponse) -> bool {
+    let mut configs = response.results.iter().flat_map(|result| &result.configs);
+    configs.any(|config| config.value.as_deref() == Some("true"))
+}
