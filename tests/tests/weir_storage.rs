@@ -135,3 +135,57 @@ fn a_formatted_node_keeps_its_cluster_and_refuses_another() {
     assert!(said.contains(CLUSTER) && said.contains(ANOTHER), "{said}");
     assert!(!said.contains("is not a setting"), "{said}");
 }
+
+/// Kills the process when it is dropped.
+struct Container(std::process::Child);
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn a_container_with_bitnamis_variables_is_formatted_with_its_id_voters_and_users() {
+    let (dir, port, controller, http) = (tempfile::tempdir().unwrap(), free_port(), free_port(), free_port());
+    let variables = format!(
+        "WEIR_CONTAINER=true WEIR_WEIR_HTTP_ADDRESS=127.0.0.1:{http} KAFKA_KRAFT_CLUSTER_ID={CLUSTER} KAFKA_CFG_NODE_ID=0 \
+         KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=127.0.0.1:{controller} \
+         KAFKA_INITIAL_CONTROLLERS=0@127.0.0.1:{controller}:{ANOTHER} \
+         KAFKA_CFG_LISTENERS=USERS://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller} \
+         KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=USERS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT \
+         KAFKA_CFG_INTER_BROKER_LISTENER_NAME=USERS KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-256 \
+         KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN KAFKA_CONTROLLER_PASSWORD=one KAFKA_INTER_BROKER_PASSWORD=two \
+         KAFKA_CLIENT_USERS=ann KAFKA_CLIENT_PASSWORDS=three"
+    );
+    let mut server = Command::new(weir_binary());
+    server.arg("server").env_clear().envs(variables.split(' ').map(|pair| pair.split_once('=').unwrap()));
+    let mut container = Container(server.env("KAFKA_CFG_LOG_DIRS", dir.path().join("data")).spawn().unwrap());
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    while tests::process::http(http, "/readyz").is_none_or(|(status, _)| status != 200) {
+        assert!(container.0.try_wait().unwrap().is_none() && std::time::Instant::now() < deadline);
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    }
+    for (mechanism, password, is_accepted) in
+        [("PLAIN", "three", true), ("SCRAM-SHA-512", "three", true), ("PLAIN", "bitnami", false)]
+    {
+        let file = dir.path().join("client.properties");
+        let login = format!("sasl.jaas.config=m required username=\"ann\" password=\"{password}\";");
+        std::fs::write(
+            &file,
+            format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\n{login}\n"),
+        )
+        .unwrap();
+        let mut describe = Command::new(weir_binary());
+        describe
+            .args(["cluster", "describe", "-b", &format!("127.0.0.1:{port}")])
+            .env("WEIR_COMMAND_CONFIG", file);
+        let told = describe.output().unwrap();
+        assert_eq!(
+            String::from_utf8_lossy(&told.stdout).contains(CLUSTER),
+            is_accepted,
+            "{mechanism}: {told:?}"
+        );
+    }
+}

@@ -23,7 +23,7 @@ use wire::BoxFuture;
 use wire::client::Target;
 
 use crate::cli::ServerArgs;
-use crate::settings::Settings;
+use crate::settings::{FirstStart, Settings};
 
 use audit::AuditSettings;
 pub(crate) use log::log_to_stderr;
@@ -45,8 +45,10 @@ pub type Failure = String;
 /// Runs the server until a signal or a failure.
 pub fn run(args: &ServerArgs) -> Result<(), Failure> {
     let plan = Plan::read(args)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("weir").build();
-    let runtime = runtime.map_err(|e| format!("cannot start the async runtime: {e}"))?;
+    if let Some(why) = plan.first_start.as_ref().and_then(|first| first.obstacle.clone()) {
+        return Err(why);
+    }
+    let runtime = host::real::Runtime::new().map_err(|e| format!("cannot start the async runtime: {e}"))?;
     if args.check {
         let missing = plan.missing_file().filter(|_| args.files_may_be_missing);
         match missing {
@@ -73,12 +75,12 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
     log_to_stderr();
     host::real::raise_open_files();
     let ended = runtime.block_on(async {
-        let host = host::real::host_of_process();
+        let host = runtime.host_of_process();
         // Run as a host task, so that components can look up their host.
         let inner = host.clone();
         host.spawn("server", async move { serve(inner, plan).await }).await
     });
-    runtime.shutdown_timeout(Duration::from_secs(2));
+    runtime.shut_down(Duration::from_secs(2));
     ended.unwrap_or_else(|_| Err("the server's task panicked".to_owned()))
 }
 
@@ -92,6 +94,7 @@ pub(crate) struct Plan {
     http: Option<HttpConfig>,
     console: Option<ConsoleConfig>,
     audit: Option<AuditSettings>,
+    first_start: Option<FirstStart>,
 }
 
 /// The defaults without a config file: a single node on loopback.
@@ -135,12 +138,7 @@ impl Plan {
     }
 
     fn of(settings: &Settings) -> Result<Plan, Failure> {
-        let mut values = settings.values.clone();
-        name_node(&mut values);
-        if settings.no_file {
-            state_topics::follow_offsets_topic(&mut values);
-        }
-        settings.fill_in(&mut values, ALONE);
+        let values = with_defaults(settings);
         let configs = Configs::parse(config::server(), &values).map_err(|e| e.to_string())?;
         if let Some(why) = wire::unsupported_setting(&values) {
             return Err(why);
@@ -197,7 +195,16 @@ impl Plan {
             true => Some(BrokerConfig::from_server(configs).map_err(|e| e.to_string())?),
             false => None,
         };
-        Ok(Plan { broker, cluster_id, controller, quorum, http, console, audit })
+        Ok(Plan {
+            broker,
+            cluster_id,
+            controller,
+            quorum,
+            http,
+            console,
+            audit,
+            first_start: settings.first_start.clone(),
+        })
     }
 
     /// Loads the security configuration as start-up would. Returns notices about certificates that expire soon.
@@ -239,6 +246,20 @@ impl Plan {
         let logs = self.broker.iter().flat_map(|broker| broker.log_dirs.iter().cloned());
         logs.chain(self.controller.iter().map(|controller| controller.metadata_dir.clone())).collect()
     }
+}
+
+/// The settings, and the defaults of a node without a config file.
+fn with_defaults(settings: &Settings) -> BTreeMap<String, String> {
+    let mut values = settings.values.clone();
+    name_node(&mut values);
+    if settings.no_file {
+        let warning =
+            state_topics::replicate_offsets_topic(&mut values, settings.has_quorum_of_kafka_image());
+        warning.iter().for_each(|warning| write_note(warning));
+        state_topics::follow_offsets_topic(&mut values);
+    }
+    settings.fill_in(&mut values, ALONE);
+    values
 }
 
 /// All of `server.properties`.
@@ -441,6 +462,9 @@ fn write_note(text: &str) {
 /// Starts the node's roles, waits for a signal or a failure, and shuts down. The broker stops first, while the
 /// controller can still move its leaders.
 async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
+    if let Some(first) = plan.first_start.take() {
+        crate::commands::storage::format_at_first_start(&host, &plan, plan.cluster_id.clone(), first).await?;
+    }
     if let Some(config) = &mut plan.broker {
         config.bucket = remote_storage::open(&host, &config.server)?;
     }
@@ -544,34 +568,4 @@ async fn wait(controller: Option<&Controller>, broker: Option<&Broker>) -> Resul
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn plan(sets: &[&str]) -> Result<Plan, Failure> {
-        let sets: Vec<String> = sets.iter().map(|set| (*set).to_owned()).collect();
-        Plan::new(&Settings::read(None, std::iter::empty(), &sets).expect("name=value each"))
-    }
-
-    #[test]
-    fn a_node_may_be_named_by_broker_id() {
-        let node_id = |sets: &[&str]| plan(sets).expect("a plan").node_id();
-        assert_eq!((node_id(&[]), node_id(&["broker.id=5"])), (1, 5));
-        assert_eq!(node_id(&["broker.id=5", "node.id=6"]), 6, "as before, and with a note");
-    }
-
-    #[test]
-    fn blanks_around_a_value_are_no_part_of_it() {
-        let plan = plan(&["metadata.log.dir=/d/meta ", "log.dirs= /d/a , /d/b\t"]).expect("a plan");
-        let dirs: Vec<PathBuf> = ["/d/a", "/d/b", "/d/meta"].map(PathBuf::from).into();
-        assert_eq!(plan.directories().into_iter().collect::<Vec<_>>(), dirs);
-    }
-
-    #[test]
-    fn a_cluster_id_is_text() {
-        for id in ["MkU3OEVBNTcwNTJENDM2Qk", "my cluster"] {
-            let plan = plan(&[&format!("cluster.id={id}")]).expect("a plan");
-            let told = plan.controller().and_then(|controller| controller.cluster_id.as_ref());
-            assert_eq!(told.map(ClusterId::as_str), Some(id));
-        }
-    }
-}
+mod tests;

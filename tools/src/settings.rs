@@ -7,7 +7,7 @@
 //! `_` for a dot, `__` for an underscore and `___` for a dash. An unknown name causes a warning but is kept, as Kafka
 //! keeps it for plug-ins. An invalid value prevents start-up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use protocol::properties::{self, PropertiesError, Property};
@@ -16,6 +16,7 @@ use protocol::text_file::{is_blank, trim};
 mod container;
 mod providers;
 
+pub(crate) use container::is_alone;
 pub(crate) use providers::resolve;
 
 /// Environment variables that share the prefix but are not settings of a server.
@@ -41,6 +42,8 @@ pub enum Error {
     BadSet(String),
     #[error("{0}")]
     NotProvided(String),
+    #[error("{0}")]
+    Container(String),
 }
 
 /// The settings before validation, with variables resolved and white space trimmed as in Kafka.
@@ -55,6 +58,18 @@ pub struct Settings {
     is_container: bool,
     /// One message for each `KAFKA_...` variable that has no effect.
     pub notes: Vec<String>,
+    /// Set in a container whose directories are not formatted.
+    pub first_start: Option<FirstStart>,
+}
+
+/// What a Kafka image would pass to `kafka-storage format`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FirstStart {
+    /// Why the node cannot start before `weir storage format` has run.
+    pub obstacle: Option<String>,
+    pub initial_controllers: Option<String>,
+    /// The mechanism, name and password of each.
+    pub scram_users: BTreeSet<(String, String, String)>,
 }
 
 impl Settings {
@@ -64,27 +79,39 @@ impl Settings {
         environment: impl Iterator<Item = (String, String)>,
         sets: &[String],
     ) -> Result<Settings, Error> {
-        let mut settings = Settings { no_file: file.is_none(), ..Settings::default() };
-        if let Some(path) = file {
+        Settings::read_under(Path::new("/"), file, environment, sets)
+    }
+
+    /// `root` contains the files that were mounted for a Kafka image.
+    fn read_under(
+        root: &Path,
+        file: Option<&Path>,
+        environment: impl Iterator<Item = (String, String)>,
+        sets: &[String],
+    ) -> Result<Settings, Error> {
+        let environment: BTreeMap<String, String> = environment.collect();
+        let is_container = environment.get(container::VARIABLE).is_some_and(|value| value == "true");
+        let mut settings = Settings { no_file: file.is_none(), is_container, ..Settings::default() };
+        let mounted =
+            (is_container && file.is_none()).then(|| container::mounted_config_file(root)).flatten();
+        if let Some(path) = file.or(mounted.as_deref()) {
             for Property { name, value, line } in read_file(path)? {
                 settings.set(&name, &value, Some(format!("{}, line {line}", path.display())));
             }
         }
-        let environment: BTreeMap<String, String> = environment.collect();
-        settings.is_container = environment.get(container::VARIABLE).is_some_and(|value| value == "true");
-        // KAFKA_ variables sort first, so WEIR_ variables override them.
-        for (variable, value) in environment {
-            if let Some(name) = setting_of_variable(&variable) {
-                settings.set(&name, &value, Some(variable));
-            } else if let Some(name) = container::setting_of_kafkas(&variable) {
-                match settings.is_container {
-                    true => settings.set(&name, &value, Some(variable)),
-                    false => {
-                        settings.notes.push(format!("{variable} is ignored: use the prefix WEIR_ instead"))
-                    }
+        for (variable, value) in &environment {
+            match container::setting_of_kafkas(variable) {
+                Some(name) if is_container => settings.set(&name, value, Some(variable.clone())),
+                Some(_) => {
+                    settings.notes.push(format!("{variable} is ignored: use the prefix WEIR_ instead"))
                 }
-            } else if settings.is_container && container::is_for_kafka_scripts(&variable) {
-                settings.notes.push(format!("{variable} is ignored: it is not a broker setting"));
+                None => {}
+            }
+        }
+        let log_dirs_of_kafka = settings.values.get("log.dirs").or(settings.values.get("log.dir")).cloned();
+        for (variable, value) in &environment {
+            if let Some(name) = setting_of_variable(variable) {
+                settings.set(&name, value, Some(variable.clone()));
             }
         }
         for set in sets {
@@ -96,7 +123,19 @@ impl Settings {
         }
         let provided = providers::resolve(&mut settings.values);
         provided.map_err(|why| Error::NotProvided(settings.with_place(&why)))?;
+        if is_container {
+            let translated =
+                container::translate(&mut settings, &environment, root, log_dirs_of_kafka.as_deref());
+            translated.map_err(Error::Container)?;
+        }
         Ok(settings)
+    }
+
+    /// Whether the variables of a Kafka image define the quorum.
+    pub fn has_quorum_of_kafka_image(&self) -> bool {
+        let is_of_kafka =
+            |name| self.places.get(name).is_some_and(|place: &String| place.starts_with("KAFKA_"));
+        ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].into_iter().any(is_of_kafka)
     }
 
     /// Without a config file, fills in the container defaults and then those of `alone`.

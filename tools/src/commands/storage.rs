@@ -21,6 +21,7 @@ use storage::{LogDir, MetaProperties};
 use crate::cli::{FirstControllers, StorageCommand};
 use crate::output::Output;
 use crate::server::Plan;
+use crate::settings::FirstStart;
 
 mod autoscaling;
 mod first_users;
@@ -48,6 +49,38 @@ pub async fn run(client: Client, command: StorageCommand) -> Result<Output, Stri
             Ok(output)
         }
     }
+}
+
+/// Formats a new controller in a container, if its variables define initial voters or users.
+pub(crate) async fn format_at_first_start(
+    host: &Host,
+    plan: &Plan,
+    cluster_id: Option<ClusterId>,
+    FirstStart { initial_controllers, scram_users, .. }: FirstStart,
+) -> Result<(), String> {
+    if plan.controller().is_none() || initial_controllers.is_none() && scram_users.is_empty() {
+        return Ok(());
+    }
+    let own = format!("{}@", plan.node_id());
+    let initial_controllers =
+        initial_controllers.filter(|all| all.split(',').any(|it| it.trim().starts_with(&own)));
+    let quorum = match initial_controllers {
+        None => None,
+        initial_controllers => {
+            let first =
+                FirstControllers { standalone: false, initial_controllers, no_initial_controllers: false };
+            FirstQuorum::new(host, plan, &first)?
+        }
+    };
+    let users = scram_users.iter();
+    let records = users
+        .filter_map(|(mechanism, name, password)| first_users::of_password(host, mechanism, name, password));
+    let first = First { quorum, records: records.collect() };
+    let is_alone =
+        plan.controller().is_some_and(|it| it.voters.len() <= 1 && it.joining.bootstrap_servers.is_empty());
+    let random = || is_alone.then(|| ClusterId::from(random_id(host).to_string().as_str()));
+    let cluster_id = cluster_id.or_else(random).ok_or("set CLUSTER_ID to the same value on all nodes")?;
+    format(host, plan, cluster_id, true, first).await.map(drop)
 }
 
 /// A random id without a leading dash, which would be parsed as a command-line option.

@@ -32,6 +32,35 @@ pub(crate) fn min_isr(replicas: usize) -> usize {
     if replicas < 3 { 1 } else { 2 }
 }
 
+/// For a node of a cluster that has no config file. Derives the replication factor of the offsets topic, or returns a
+/// warning that it has the default of a single node.
+pub(super) fn replicate_offsets_topic(
+    values: &mut BTreeMap<String, String>,
+    is_of_kafka_image: bool,
+) -> Option<String> {
+    const KAFKAS_DEFAULT: usize = 3;
+    let roles = values.get("process.roles").map_or("broker,controller", String::as_str);
+    if values.contains_key(OFFSETS_REPLICAS) || !roles.contains("broker") {
+        return None;
+    }
+    let voters = values.get("controller.quorum.voters").map_or(0, |voters| voters.split(',').count());
+    let of_topics = values.get("default.replication.factor").and_then(|text| text.parse::<usize>().ok());
+    // Only voters that are brokers too show how many brokers there are.
+    let of_image = (is_of_kafka_image && roles.contains("controller")).then_some(voters);
+    match of_topics.max(of_image).filter(|count| *count > 1) {
+        Some(count) => {
+            values.insert(OFFSETS_REPLICAS.to_owned(), count.min(KAFKAS_DEFAULT).to_string());
+            None
+        }
+        None => (!crate::settings::is_alone(values)).then(|| {
+            format!(
+                "internal topics get one replica, so a lost disk loses committed offsets and transactions; with three \
+                 or more brokers, set {OFFSETS_REPLICAS}=3"
+            )
+        }),
+    }
+}
+
 /// For a node without a config file. Its default of one replica must not apply to a cluster that replicates its
 /// offsets: one failed broker would block transactions, their readers and share groups.
 pub(super) fn follow_offsets_topic(values: &mut BTreeMap<String, String>) {
@@ -65,6 +94,24 @@ mod tests {
 
     fn values(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn the_offsets_topic_of_a_cluster_is_replicated_or_the_node_warns() {
+        let voters = ("controller.quorum.voters", "1@a:1,2@b:1,3@c:1");
+        for (given, is_of_kafka_image, expected) in [
+            (&[voters, ("default.replication.factor", "5")][..], false, (Some("3"), false)),
+            (&[voters, ("default.replication.factor", "2")], false, (Some("2"), false)),
+            (&[voters], true, (Some("3"), false)),
+            (&[voters], false, (None, true)),
+            (&[voters, ("process.roles", "broker")], true, (None, true)),
+            (&[voters, (OFFSETS_REPLICAS, "1")], true, (Some("1"), false)),
+            (&[], false, (None, false)),
+        ] {
+            let mut values = values(given);
+            let warns = replicate_offsets_topic(&mut values, is_of_kafka_image).is_some();
+            assert_eq!((values.get(OFFSETS_REPLICAS).map(String::as_str), warns), expected, "{given:?}");
+        }
     }
 
     #[test]

@@ -49,6 +49,15 @@ pub(super) fn record(host: &Host, text: &str) -> Result<Record, String> {
     Ok(Record::from(scram_record(&Str::from(user), mechanism, &credential)))
 }
 
+/// The record of a user with a new salt. None for a mechanism other than SCRAM.
+pub(super) fn of_password(host: &Host, mechanism: &str, user: &str, password: &str) -> Option<Record> {
+    let (mechanism, iterations) = (ScramMechanism::from_name(mechanism)?, ScramMechanism::ITERATIONS_MIN);
+    let salt = new_salt(host);
+    let salted = salted_password(mechanism, password, &salt, NonZeroU32::new(iterations.cast_unsigned())?);
+    let credential = scram_credential(mechanism, &salted, salt, iterations);
+    Some(Record::from(scram_record(&Str::from(user), mechanism, &credential)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
