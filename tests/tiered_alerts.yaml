@@ -40,3 +40,27 @@ tests:
       - expr: count by (topic) (ALERTS{alertname="TieredCopyFallsBehind",alertstate="firing"})
         eval_time: 150m
         exp_samples: [{labels: '{topic="grows"}', value: 1}]
+
+  - name: records that were set aside alert
+    interval: 5m
+    input_series:
+      - {series: 'weir_remote_set_aside_bytes{job="weir"}', values: 0 900x5}
+      - {series: 'weir_remote_set_aside_bytes{job="weir",topic="t"}', values: 0 900x5}
+      - {series: 'weir_remote_set_aside_bytes{job="weir",topic="intact"}', values: 0x6}
+    promql_expr_test:
+      - expr: count by (topic) (ALERTS{alertname="TieredRecordsSetAside",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{topic="t"}', value: 1}]
+
+  - name: old records on disks alert only above the limit of their topic
+    interval: 5m
+    input_series:
+      - {series: 'weir_remote_uncopied_age_seconds{job="weir",topic="late"}', values: 0+300x6}
+      - {series: 'weir_remote_uncopied_age_limit_seconds{job="weir",topic="late"}', values: 60x6}
+      - {series: 'weir_remote_uncopied_age_seconds{job="weir",topic="timely"}', values: 50x6}
+      - {series: 'weir_remote_uncopied_age_limit_seconds{job="weir",topic="timely"}', values: 60x6}
+      - {series: 'weir_remote_uncopied_age_seconds{job="weir",topic="unlimited"}', values: 0+300x6}
+    promql_expr_test:
+      - expr: count by (topic) (ALERTS{alertname="RecordsOnlyOnDisks",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{topic="late"}', value: 1}]

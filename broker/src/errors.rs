@@ -80,9 +80,9 @@ impl Coded for ReadError {
             ReadError::NotReplica(_) => ErrorCode::NotLeaderOrFollower,
             ReadError::OutOfRange => ErrorCode::OffsetOutOfRange,
             ReadError::MovedToBucket => ErrorCode::OffsetMovedToTieredStorage,
-            // As in Kafka. Consumers retry.
-            ReadError::Remote(_) => ErrorCode::UnknownServerError,
             ReadError::Io(error) if storage::Damage::of(error).is_some() => ErrorCode::CorruptMessage,
+            // Kafka returns UNKNOWN_SERVER_ERROR, after which several clients stop.
+            ReadError::Remote(_) => ErrorCode::KafkaStorageError,
             ReadError::Io(_) | ReadError::Disk(_) => ErrorCode::KafkaStorageError,
         }
     }

@@ -6,8 +6,11 @@
 //! **Invariant:** rounds run only after the broker has caught up with the metadata. An older image may show a tiered
 //! topic as not tiered.
 
+mod copy_back;
+mod deadline;
 mod follower;
 mod leader;
+mod mark;
 mod round;
 
 use std::collections::BTreeSet;
@@ -25,6 +28,9 @@ use tiered::{CacheDir, TopicEntry, TransferLimits};
 use crate::cluster::controller_link::ControllerLink;
 use crate::partition::Partition;
 use crate::replication::local_logs::LocalLogs;
+use mark::Marking;
+
+pub(crate) use mark::check_store;
 
 /// How often the caches are trimmed and the free space is checked, if the metadata does not change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,6 +47,8 @@ pub(crate) async fn run(logs: &LocalLogs, link: &Arc<ControllerLink>) {
         // The files are empty, so a failure does no harm.
         let _ = dir.disk.run_beside(move |fs| CacheDir::clean(fs, &path)).await;
     }
+    let marking = Marking::default();
+    let mut configs = Arc::clone(&logs.metadata.applied().configs);
     let (mut running, mut replicas) = (BTreeSet::new(), FuturesUnordered::new());
     let (mut searched, mut was_short) = (None, false);
     loop {
@@ -49,10 +57,19 @@ pub(crate) async fn run(logs: &LocalLogs, link: &Arc<ControllerLink>) {
         store.maintain(limits(logs, &image, is_short, store.cached_bytes()));
         let became_short = !std::mem::replace(&mut was_short, is_short) && is_short;
         if searched.replace(image.end_offset) != Some(image.end_offset) || became_short {
+            let earlier = std::mem::replace(&mut configs, Arc::clone(&image.configs));
+            let has_changed =
+                |resource: &ConfigResource| earlier.values(resource) != configs.values(resource);
+            let are_all_due = became_short || has_changed(&ConfigResource::cluster_default());
+            let is_due = |partition: &Partition| {
+                are_all_due
+                    || (!Arc::ptr_eq(&earlier, &configs)
+                        && has_changed(&ConfigResource::topic(&partition.topic)))
+            };
             for partition in logs.replicas.all().into_iter().filter(|p| needs_rounds(logs, p, &image)) {
                 if running.insert(partition.id) {
-                    replicas.push(round::repeat(logs, link, store, partition));
-                } else if became_short {
+                    replicas.push(round::repeat(logs, link, store, &marking, partition));
+                } else if is_due(&partition) {
                     partition.request_tiering();
                 }
             }

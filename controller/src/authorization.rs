@@ -60,7 +60,13 @@ pub(crate) fn refusal_to_configure<'a>(
         ResourceType::GROUP => (Resource::group(name), ErrorCode::GroupAuthorizationFailed),
         _ => (Resource::CLUSTER, ErrorCode::ClusterAuthorizationFailed),
     };
-    if cx.allowed(Operation::AlterConfigs, resource) {
+    let configs: Vec<_> = configs.collect();
+    // Brokers record the id of their object store, and need no further permission for that.
+    let is_store_id = ResourceType(kind) == ResourceType::BROKER
+        && matches!(configs[..], [(name, true)] if name.as_str() == "weir.remote.storage.id");
+    if (is_store_id && cx.allowed(Operation::ClusterAction, Resource::CLUSTER))
+        || cx.allowed(Operation::AlterConfigs, resource)
+    {
         return None;
     }
     let mut names = BTreeSet::new();

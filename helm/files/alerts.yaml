@@ -204,6 +204,32 @@ groups:
             Their segments stay on disk, and their old records may be unreadable. `weir topic describe` shows the error
             and the setting to check.
 
+      - alert: TieredRecordsSetAside
+        expr: sum by (namespace, job, topic) (weir_remote_set_aside_bytes{job="weir",topic!=""}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The object store has {{ $value | humanize1024 }}B of {{ $labels.topic }} that consumers cannot read.'
+          description: >-
+            A leader lacks these records, after an unclean election or a restore of old disks. `weir topic set-aside`
+            lists them. Restore them with `weir topic restore {{ $labels.topic }} --set-aside --as NAME`. The alert ends
+            after `weir topic set-aside {{ $labels.topic }} --discard`, which deletes them.
+
+      - alert: RecordsOnlyOnDisks # for topics with weir.remote.copy.max.delay.ms
+        expr: >-
+          max by (namespace, job, topic) (weir_remote_uncopied_age_seconds{job="weir",topic!=""})
+          > max by (namespace, job, topic) (weir_remote_uncopied_age_limit_seconds{job="weir"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Records of {{ $labels.topic }} have been only on disks for {{ $value | humanizeDuration }}.'
+          description: >-
+            A restore from the object store would lack them. `weir topic describe {{ $labels.topic }}` shows any error.
+            An open transaction also stops the copy: see `weir transaction find-hanging --all --topic
+            {{ $labels.topic }}`.
+
       - alert: ObjectStoreRequestsFail # also covers reads and backups
         expr: >-
           sum by (namespace, job, instance) (rate(weir_remote_request_failures_total{job="weir"}[10m]))

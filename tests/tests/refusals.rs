@@ -335,7 +335,7 @@ fn a_security_setting_that_cannot_be_honoured_stops_the_start_and_others_without
 fn a_member_of_a_disabled_type_of_group_and_the_log_name_the_feature() {
     let node = Node::start(&[]);
     assert!(node.weir(&["produce", "jobs", "-v", "one"]).status.success());
-    assert!(node.weir(&["cluster", "features", "set", "share.version=0", "--downgrade"]).status.success());
+    assert!(node.weir(&["cluster", "features", "set", "share.version=0"]).status.success());
     // The broker has the new level when it has a topic that was created later.
     assert!(node.weir(&["produce", "later", "-v", "one"]).status.success());
     let mut consume = Command::new(weir_binary());

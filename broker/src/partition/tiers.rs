@@ -4,7 +4,10 @@
 //! **Invariant:** a segment is deleted only if a manifest lists its records with the same leader epochs. The check and
 //! the deletion are one disk job, so no truncation comes between them.
 
+mod checks;
+
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use host::Fs;
@@ -32,6 +35,10 @@ pub(super) struct Tiers {
     /// The local data that the bucket has too, and the closed segments that it lacks.
     copied_bytes: u64,
     uncopied: Remainder,
+    /// When the oldest record that the bucket lacks was appended.
+    uncopied_since_ms: Option<i64>,
+    /// What the log's directory says: whether it is rightly empty, and where it ends then. None until it was written.
+    noted_empty: Option<Option<Offset>>,
     error: Option<String>,
 }
 
@@ -45,6 +52,12 @@ pub struct RemoteStatus {
     /// The closed segments that the bucket lacked at the last round, and their size.
     pub uncopied_segments: usize,
     pub uncopied_closed_bytes: u64,
+    /// When the oldest record that the bucket lacked at the last round was appended.
+    pub uncopied_since_ms: Option<i64>,
+    /// `weir.remote.copy.max.delay.ms`, if segments are copied.
+    pub copy_delay_ms_max: Option<i64>,
+    /// The size of the segments in the bucket whose records a leader's log lacked.
+    pub set_aside_bytes: u64,
     /// The offset after the last copied one. None if the bucket has no segment.
     pub copied_end: Option<Offset>,
     pub local_start: Offset,
@@ -68,6 +81,8 @@ impl Tiers {
             truncated_to: None,
             copied_bytes: 0,
             uncopied: Remainder::default(),
+            uncopied_since_ms: None,
+            noted_empty: None,
             error: None,
         }
     }
@@ -159,6 +174,9 @@ impl Partition {
             uncopied_bytes: local_bytes.saturating_sub(state.tiers.copied_bytes),
             uncopied_segments: state.tiers.uncopied.closed_segments,
             uncopied_closed_bytes: state.tiers.uncopied.closed_bytes,
+            uncopied_since_ms: state.tiers.uncopied_since_ms,
+            copy_delay_ms_max: state.tiering().filter(|t| t.copies).and_then(|t| t.copy_delay_ms_max),
+            set_aside_bytes: manifest.abandoned.iter().map(|(segment, _)| segment.size_bytes).sum(),
             copied_end: manifest.segments.last().map(|last| Offset(last.end_offset)),
             local_start: state.tiers.local_start,
             undeleted_bytes: undeleted.iter().map(|segment| segment.size_bytes).sum(),
@@ -260,7 +278,9 @@ impl Partition {
     pub async fn measure_uncopied(self: &Arc<Self>, copied_end: Offset) -> io::Result<Remainder> {
         self.inspect(move |partition, fs, log| {
             let uncopied = log.remainder(fs, copied_end)?;
+            let since_ms = log.first_appended_ms(fs, copied_end)?;
             let tiers = &mut partition.state().tiers;
+            tiers.uncopied_since_ms = since_ms;
             (tiers.copied_bytes, tiers.uncopied) = (log.size_bytes() - uncopied.bytes, uncopied);
             Ok(uncopied)
         })
@@ -279,6 +299,38 @@ impl Partition {
             let stable = if is_broken { log.log_end_offset() } else { log.last_stable_offset() };
             let upper = stable.min(log.end_of_old_segments(fs, lag, now_ms)?);
             log.closed_segment(fs, from, upper)
+        })
+        .await
+    }
+
+    /// The first part of `offsets` that is in one closed segment.
+    pub async fn part_to_copy(self: &Arc<Self>, offsets: Range<Offset>) -> io::Result<Option<ClosedSegment>> {
+        self.inspect(move |_, fs, log| log.closed_part(fs, offsets)).await
+    }
+
+    /// When the oldest record that the bucket lacked at the last measurement was appended.
+    pub fn uncopied_since_ms(&self) -> Option<i64> {
+        self.state().tiers.uncopied_since_ms
+    }
+
+    /// Closes the active segment if `is_due` holds for the append time of its first batch from `from` on.
+    pub async fn roll_if(
+        self: &Arc<Self>,
+        role: (Role, i32),
+        from: Offset,
+        is_due: impl FnOnce(i64) -> bool,
+    ) -> io::Result<()> {
+        let find = move |_: &Partition, fs: &Fs, log: &mut Log| {
+            let start = log.segment_start(log.log_end_offset());
+            Ok((start, log.first_appended_ms(fs, start.max(from))?))
+        };
+        let (start, since_ms) = self.inspect(find).await?;
+        if !since_ms.is_some_and(is_due) {
+            return Ok(());
+        }
+        self.change(role, move |partition, fs, log| {
+            partition.state().durability.wants_flush = true;
+            if log.segment_start(log.log_end_offset()) == start { log.roll(fs) } else { Ok(()) }
         })
         .await
     }
@@ -315,8 +367,8 @@ impl Partition {
         end: Offset,
     ) -> io::Result<usize> {
         self.change(role, move |partition, fs, log| {
-            let view = partition.state().view(log);
-            log.delete_copied_segments(fs, end.min(Offset(manifest.common_end(&view.epochs, view.end))))
+            let confirmed = partition.confirmed_end_in(fs, log, &manifest)?;
+            log.delete_copied_segments(fs, end.min(confirmed))
         })
         .await
     }

@@ -41,6 +41,12 @@ pub struct Broken {
     pub overwrites_manifests: bool,
     /// A leader copies segments that are not committed or have open transactions.
     pub copies_unstable_segments: bool,
+    /// A leader deletes the segments that its log contradicts after the grace period.
+    pub deletes_set_aside_segments: bool,
+    /// A broker takes any location for the store of its cluster.
+    pub ignores_store_mark: bool,
+    /// A replica deletes its segments without checking that their objects exist.
+    pub trusts_listed_objects: bool,
     /// A leader never deletes objects that its manifest does not list.
     pub leaks_objects: bool,
 }

@@ -12,6 +12,8 @@ pub struct Tiering {
     pub local_retention: Retention,
     /// `remote.copy.lag.ms` and `remote.copy.lag.bytes`: a closed segment is copied when it exceeds either.
     pub copy_lag: Retention,
+    /// `weir.remote.copy.max.delay.ms`
+    pub copy_delay_ms_max: Option<i64>,
     /// False with `remote.log.copy.disable`, and for a compacted topic.
     pub copies: bool,
     /// `weir.remote.restored.from` is set, so every partition gets a manifest from the restore.
@@ -32,7 +34,9 @@ impl Tiering {
         let lag_ms = or("remote.copy.lag.ms", SAME_AS_LOCAL_RETENTION, local_ms);
         let lag_bytes = or("remote.copy.lag.bytes", SAME_AS_LOCAL_RETENTION, local_bytes);
         let copy_lag = if lag_ms == 0 { Tiering::AT_ONCE } else { limits(lag_ms, lag_bytes) };
-        Tiering { local_retention: limits(local_ms, local_bytes), copy_lag, copies, is_restored }
+        let copy_delay_ms_max = Some(long("weir.remote.copy.max.delay.ms")).filter(|ms| *ms >= 0);
+        let local_retention = limits(local_ms, local_bytes);
+        Tiering { local_retention, copy_lag, copy_delay_ms_max, copies, is_restored }
     }
 }
 

@@ -15,7 +15,11 @@ pub(super) async fn run(round: &Round<'_>) -> Result<Next, RoundError> {
         && let Some((manifest, _)) = round.remote.load().await?
     {
         round.partition.compare_with(manifest.clone()).await?;
-        round.delete_copied(&manifest, end).await?;
+        if let Some(end) = round.partition.deletable_end(manifest.clone(), end).await?
+            && let Some(lost) = round.delete_checked(&manifest, end).await?.first()
+        {
+            return Err(round.remote.loss_of(lost).into());
+        }
     }
     Ok(Next::Regular)
 }

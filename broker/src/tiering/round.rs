@@ -1,16 +1,17 @@
 //! The rounds of one replica: when they run, what they share, and how their failures are reported.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use metadata::Image;
 use metadata::config_layers::Source;
 use protocol::ids::{Offset, PartitionId};
 use storage::Retention;
-use tiered::{Manifest, RemoteError, RemoteLog, RemoteStore};
+use tiered::{Manifest, RemoteError, RemoteLog, RemoteSegment, RemoteStore};
 
 use super::leader::Leadership;
-use super::{follower, needs_rounds};
+use super::mark::Marking;
+use super::{copy_back, deadline, follower, needs_rounds};
 use crate::cluster::controller_link::ControllerLink;
 use crate::partition::{Partition, Role};
 use crate::replication::deleted_files;
@@ -18,7 +19,7 @@ use crate::replication::local_logs::LocalLogs;
 use crate::settings::tiering::Tiering;
 use crate::settings::topic_settings::TopicSettings;
 
-/// Why a round stopped.
+/// Why a step of a round failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RoundError {
     #[error(transparent)]
@@ -44,6 +45,7 @@ pub(super) struct Round<'a> {
     pub(super) logs: &'a LocalLogs,
     pub(super) link: &'a Arc<ControllerLink>,
     pub(super) store: &'a RemoteStore,
+    pub(super) marking: &'a Marking,
     pub(super) partition: &'a Arc<Partition>,
     pub(super) remote: &'a Arc<RemoteLog>,
     pub(super) image: Arc<Image>,
@@ -52,6 +54,10 @@ pub(super) struct Round<'a> {
     pub(super) role: (Role, i32),
     /// The time against which ages are checked.
     pub(super) now_ms: i64,
+    /// The time until the next regular round.
+    pub(super) interval: Duration,
+    /// The failure that the round reports.
+    failure: Mutex<Option<RoundError>>,
 }
 
 /// Runs rounds until the replica needs none.
@@ -59,12 +65,13 @@ pub(super) async fn repeat(
     logs: &LocalLogs,
     link: &Arc<ControllerLink>,
     store: &RemoteStore,
+    marking: &Marking,
     partition: Arc<Partition>,
 ) -> PartitionId {
     let (clock, partition) = (logs.host.clock(), &partition);
     let millis = |name| Duration::from_millis(logs.config.server.long(name).unsigned_abs());
-    let interval = millis("remote.log.manager.task.interval.ms");
-    let (mut leadership, mut failures) = (Leadership::default(), 0);
+    let regular = millis("remote.log.manager.task.interval.ms");
+    let (mut leadership, mut failures) = (Leadership::default(), 0u32);
     loop {
         let image = logs.metadata.applied();
         let Some(remote) = partition.remote().filter(|_| needs_rounds(logs, partition, &image)) else {
@@ -72,9 +79,22 @@ pub(super) async fn repeat(
             return partition.id;
         };
         let settings = logs.settings(partition, &image);
-        let now_ms = logs.expiry_time_ms();
-        let role = partition.role_and_epoch();
-        let round = Round { logs, link, store, partition, remote, image, settings, role, now_ms };
+        let (now_ms, role, failure) = (logs.expiry_time_ms(), partition.role_and_epoch(), Mutex::default());
+        let interval = if role.0 == Role::Leader { deadline::interval(&settings, regular) } else { regular };
+        let round = Round {
+            logs,
+            link,
+            store,
+            marking,
+            partition,
+            remote,
+            image,
+            settings,
+            role,
+            now_ms,
+            interval,
+            failure,
+        };
         // Cancellation is safe: the claim is dropped, and the next leader sweeps the objects.
         let result = tokio::select! {
             biased;
@@ -83,18 +103,19 @@ pub(super) async fn repeat(
             // Boxed, because thousands of replicas wait for their next round.
             result = Box::pin(round.run(&mut leadership)) => result,
         };
-        round.report(&result);
-        failures = if result.is_err() { failures + 1 } else { 0 };
-        let wait = match result {
-            Ok(Next::Now) => continue,
-            Ok(Next::Soon) => interval.min(SOON),
-            Ok(Next::Regular) if round.is_short_of_space() => interval.min(SOON),
-            Ok(Next::Regular) => interval,
-            Err(_) => {
+        let next = round.step(result).unwrap_or(Next::Regular);
+        failures = if round.report() { failures.saturating_add(1) } else { 0 };
+        let wait = match next {
+            Next::Now => continue,
+            _ if failures > 0 => {
                 let wait = millis("remote.log.manager.task.retry.backoff.ms")
                     .saturating_mul(1 << (failures - 1).min(16));
-                wait.min(millis("remote.log.manager.task.retry.backoff.max.ms")).min(interval)
+                wait.min(millis("remote.log.manager.task.retry.backoff.max.ms"))
+                    .min(interval.max(regular.min(SOON)))
             }
+            Next::Soon => interval.min(SOON),
+            Next::Regular if round.is_short_of_space() => interval.min(SOON),
+            Next::Regular => interval,
         };
         drop(round);
         // The jitter spreads the requests of partitions that started together.
@@ -114,37 +135,74 @@ impl Round<'_> {
                 .await
                 .map_err(RemoteError::from)??;
         }
-        if self.settings.deletes_remote {
-            self.partition.delete_below(self.role, self.partition.local_start()).await?;
-        }
-        if self.role.0 != Role::Leader {
+        let is_noted = self.settings.tiering.is_none() || self.partition.note_emptiness(self.role).await;
+        let next = if self.role.0 == Role::Leader {
+            self.step(self.measure().await);
+            let result = leadership.run(self).await;
+            self.step(self.measure().await);
+            result?
+        } else {
             *leadership = Leadership::default();
-            return follower::run(self).await;
+            follower::run(self).await?
+        };
+        match next {
+            Next::Regular if self.settings.deletes_remote => copy_back::run(self).await,
+            Next::Regular if !is_noted => Ok(Next::Soon),
+            next => Ok(next),
         }
-        let result = leadership.run(self).await;
-        let copied_end = self.remote.manifest().map_or(0, |manifest| manifest.end());
-        self.partition.measure_uncopied(Offset(copied_end)).await?;
-        result
     }
 
-    fn report(&self, result: &Result<Next, RoundError>) {
-        let (partition, logs) = (self.partition, self.logs);
+    async fn measure(&self) -> Result<(), RoundError> {
+        self.partition.measure_uncopied(self.copied_end()).await?;
+        Ok(())
+    }
+
+    /// The end of the last known manifest.
+    pub(super) fn copied_end(&self) -> Offset {
+        Offset(self.remote.manifest().map_or(0, |manifest| manifest.end()))
+    }
+
+    fn failure(&self) -> MutexGuard<'_, Option<RoundError>> {
+        self.failure.lock().expect("no code that holds this lock panics")
+    }
+
+    /// Records the failure of a step, so that the round can continue with the next one. A failure of the log counts
+    /// before those of the store.
+    pub(super) fn step<T>(&self, result: Result<T, RoundError>) -> Option<T> {
+        let note = |error: RoundError| {
+            let mut failure = self.failure();
+            if matches!((&*failure, &error), (None, _) | (Some(RoundError::Remote(_)), RoundError::Log(_))) {
+                *failure = Some(error);
+            }
+        };
+        result.map_err(note).ok()
+    }
+
+    /// Returns whether a step has failed.
+    fn report(&self) -> bool {
+        let (partition, logs, failure) = (self.partition, self.logs, self.failure().take());
         let (topic, index) = (&partition.topic, partition.id.partition);
         deleted_files::remove_later(&logs.host, &logs.log_dirs, partition, self.settings.file_delete_delay);
         if partition.role_and_epoch() != self.role {
             // A former leader is expected to fail.
-            return;
+            return failure.is_some();
         }
-        if let Err(RoundError::Log(error)) = result {
+        if let Some(RoundError::Log(error)) = &failure {
             partition.operation_failed(&logs.log_dirs, error);
         }
-        match (partition.set_tiering_error(result.as_ref().err().map(RoundError::to_string)), result) {
-            (true, Err(error)) => {
+        match (partition.set_tiering_error(failure.as_ref().map(RoundError::to_string)), &failure) {
+            (true, Some(error)) => {
                 tracing::warn!(%topic, partition = index, %error, "tiered storage failed; retrying")
             }
-            (true, Ok(_)) => tracing::info!(%topic, partition = index, "tiered storage works again"),
+            (true, None) => tracing::info!(%topic, partition = index, "tiered storage works again"),
             (false, _) => {}
         }
+        failure.is_some()
+    }
+
+    /// Whether manifests may have pages.
+    pub(super) fn uses_pages(&self) -> bool {
+        self.image.features.has_weir_formats_2()
     }
 
     pub(super) fn is_short_of_space(&self) -> bool {
@@ -166,6 +224,22 @@ impl Round<'_> {
         let Some(tiering) = self.copying() else { return Ok(None) };
         let retention = self.unless_short_of_space(tiering.local_retention);
         Ok(self.partition.locally_expired(self.role, retention, self.now_ms).await?)
+    }
+
+    /// Deletes the local segments below `end` whose objects exist. Returns the segments that lack an object.
+    pub(super) async fn delete_checked(
+        &self,
+        manifest: &Arc<Manifest>,
+        end: Offset,
+    ) -> Result<Vec<RemoteSegment>, RoundError> {
+        let listed = manifest.segments_from(self.partition.local_start().0);
+        let listed = &listed[..listed.partition_point(|segment| segment.base_offset < end.0)];
+        let lost = match self.logs.config.broken.trusts_listed_objects {
+            true => Vec::new(),
+            false => self.remote.lost_among(listed).await?,
+        };
+        self.delete_copied(manifest, lost.first().map_or(end, |first| Offset(first.base_offset))).await?;
+        Ok(lost)
     }
 
     pub(super) async fn delete_copied(

@@ -11,6 +11,8 @@ use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic};
 use super::{Context, Refusal, catalog, configs};
 
 const ENABLE: &str = "remote.storage.enable";
+/// The id in the cluster's mark in the object store.
+const STORE_ID: &str = "weir.remote.storage.id";
 /// As a local retention, this value selects the total retention.
 const AS_TOTAL: i64 = -2;
 const UNLIMITED: i64 = -1;
@@ -134,7 +136,9 @@ pub(super) fn check_topic(
     let (before, after) = (Effective::of_topic(context, present), Effective::of_topic(context, values));
     let has_store = configs::static_value(context, "remote.log.storage.system.enable");
     if after.is_on(ENABLE) && !has_store.trim().eq_ignore_ascii_case("true") {
-        let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
+        let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with \
+                       remote log storage. Set remote.log.storage.system.enable=true and weir.remote.storage.url \
+                       on every node, also on controllers, and restart them.";
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }
     if before.is_on(ENABLE) && !after.is_on(ENABLE) && !after.is_on("remote.log.delete.on.disable") {
@@ -153,6 +157,7 @@ pub(super) fn check_broker(
     values: &Values,
     present: &Values,
 ) -> Result<(), Refusal> {
+    check_store_id(resource, values, present)?;
     let before = Effective::of_broker(context, resource, present);
     let after = Effective::of_broker(context, resource, values);
     reject_new(ErrorCode::InvalidRequest, &before.limit_conflicts(), after.limit_conflicts())?;
@@ -171,6 +176,27 @@ pub(super) fn check_broker(
         topic.name
     );
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
+}
+
+/// The first id that a broker records counts. A broker with another store must not replace it.
+fn check_store_id(resource: &ConfigResource, values: &Values, present: &Values) -> Result<(), Refusal> {
+    let id = |values: &Values| {
+        values.get(STORE_ID).map(|id| id.trim().to_owned()).filter(|id| !id.is_empty() && id != "adopt")
+    };
+    let message = if !resource.name.is_empty()
+        && values.contains_key(STORE_ID)
+        && !present.contains_key(STORE_ID)
+    {
+        format!("{STORE_ID} applies to the whole cluster: set it as the default of all brokers.")
+    } else if id(present).zip(id(values)).is_some_and(|(old, new)| old != new) {
+        format!(
+            "{STORE_ID} already names another store: give all brokers the same weir.remote.storage.url, or set \
+             {STORE_ID}=adopt to accept a new store."
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(ErrorCode::InvalidConfig, message))
 }
 
 /// Validates the properties of a node with tiered storage when it starts.

@@ -132,6 +132,7 @@ pub struct SimStore(Arc<Mutex<State>>);
 
 struct State {
     random: u64,
+    refused: Option<(Operation, &'static str)>,
     objects: Objects,
     faults: Faults,
     outage: Option<Outage>,
@@ -146,6 +147,7 @@ impl SimStore {
     pub fn new(seed: u64) -> SimStore {
         SimStore(Arc::new(Mutex::new(State {
             random: seed,
+            refused: None,
             objects: Objects::default(),
             faults: Faults::default(),
             outage: None,
@@ -183,6 +185,11 @@ impl SimStore {
     /// Makes the store unavailable to one node until `end_outages`.
     pub fn cut_off(&self, node: i32, outage: Outage) {
         self.state().outages_of_nodes.insert(node, outage);
+    }
+
+    /// Rejects one operation for the keys that end with a text, as if its permission was missing.
+    pub fn refuse(&self, requests: Option<(Operation, &'static str)>) {
+        self.state().refused = requests;
     }
 
     pub fn end_outages(&self) {

@@ -11,19 +11,24 @@
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use host::{FileRegion, Fs, OpenMode, lasting};
-use protocol::batch::NO_TIMESTAMP;
+use protocol::batch::{BatchHeader, NO_TIMESTAMP, batches};
 use protocol::ids::Offset;
 
 use super::{Log, Retention};
 use crate::producer_state::ProducerState;
-use crate::segment::Segment;
+use crate::segment::{Existing, Segment, file_name};
 use crate::txn_index::AbortedTransaction;
 use crate::{partition_metadata, producer_snapshot};
 
 pub(super) const MARK: &str = "tiered";
+/// Holds the end offset of a log that is known to have had no records. A lost disk also leaves an empty log.
+const KNOWN_EMPTY: &str = "tiered-empty";
+/// The directory in which a segment from the bucket is prepared.
+const DOWNLOAD_DIR: &str = "tiered-download";
 
 /// A closed segment, or its end, with all that a reader of its copy needs.
 #[derive(Clone, Debug)]
@@ -39,6 +44,51 @@ pub struct ClosedSegment {
     /// The producer state at its end.
     pub producer_snapshot: Bytes,
     pub leader_epochs: Vec<(i32, i64)>,
+    /// The checksum of its last batch, if all replicas have the same one.
+    pub last_crc: Option<u32>,
+}
+
+/// A segment from the bucket that will precede the first local one. The log is not locked while it is written.
+#[derive(Debug)]
+pub struct EarlierSegment {
+    segment: Segment,
+    dir: Arc<Path>,
+    /// The base offset of the first local segment.
+    end: i64,
+}
+
+impl EarlierSegment {
+    /// Appends the batches of `bytes` that the log lacks.
+    ///
+    /// # Errors
+    /// When a batch is invalid, or writing fails.
+    pub fn write(&mut self, fs: &Fs, bytes: &Bytes, index_interval_bytes: u64) -> io::Result<()> {
+        let headers: Result<Vec<BatchHeader>, _> =
+            batches(bytes.clone()).map(|b| b.map(|b| b.header)).collect();
+        let mut headers = headers.map_err(io::Error::other)?;
+        headers.retain(|header| header.base_offset.0 < self.end);
+        let length: usize = headers.iter().map(BatchHeader::size_bytes).sum();
+        self.segment.write(fs, &[&bytes[..length]])?;
+        headers.iter().try_for_each(|header| self.segment.note(fs, header, index_interval_bytes))
+    }
+
+    /// Completes the indexes and makes the files durable. `aborted` is sorted by the offsets of the markers.
+    ///
+    /// # Errors
+    /// When writing or syncing fails.
+    pub fn finish(&mut self, fs: &Fs, aborted: &[AbortedTransaction]) -> io::Result<()> {
+        let offsets = self.segment.base_offset..self.end;
+        for transaction in aborted.iter().filter(|transaction| offsets.contains(&transaction.last_offset)) {
+            // The last stable offset is not known. A low one only makes searches longer.
+            self.segment
+                .txn_index
+                .append(fs, AbortedTransaction { last_stable_offset: 0, ..*transaction })?;
+        }
+        self.segment.retire(fs)?;
+        self.segment.sync(fs)?;
+        self.segment.release();
+        Ok(())
+    }
 }
 
 /// The part of a log that is in the bucket. A local log can continue after it.
@@ -129,7 +179,131 @@ impl Log {
             aborted: self.aborted_transactions(fs, from, end)?,
             producer_snapshot: producer_snapshot::encode(&self.producers_before(fs, at + 1)?)?.into(),
             leader_epochs: self.leader_epochs().to_vec(),
+            last_crc: self.batch_crc(fs, Offset(end.0 - 1))?,
         }))
+    }
+
+    /// Like `closed_segment`, but the result ends at `offsets.end` at the latest.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn closed_part(&mut self, fs: &Fs, offsets: Range<Offset>) -> io::Result<Option<ClosedSegment>> {
+        let upper = self.last_stable_offset();
+        let Some(mut part) = self.closed_segment(fs, offsets.start, upper)? else { return Ok(None) };
+        if part.offsets.end > offsets.end {
+            let at = self.segment_of(offsets.start.0);
+            if let Some(next) = self.segments[at].locate(fs, offsets.end.0)? {
+                part.region.length = next.position.saturating_sub(part.region.position);
+            }
+            // The snapshot describes a later offset.
+            (part.offsets.end, part.producer_snapshot) = (offsets.end, Bytes::new());
+            part.last_crc = self.batch_crc(fs, Offset(offsets.end.0 - 1))?;
+        }
+        Ok(Some(part))
+    }
+
+    /// The header of the first local batch that ends at or after `offset`, within the segment of that offset.
+    fn header_at(&mut self, fs: &Fs, offset: Offset) -> io::Result<Option<BatchHeader>> {
+        if !(self.local_log_start_offset..self.log_end_offset).contains(&offset.0) {
+            return Ok(None);
+        }
+        let at = self.segment_of(offset.0);
+        Ok(self.segments[at].locate(fs, offset.0)?.map(|located| located.header))
+    }
+
+    /// The checksum of the local batch with this offset. None if there is none, or if compaction has changed it.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn batch_crc(&mut self, fs: &Fs, offset: Offset) -> io::Result<Option<u32>> {
+        let is_whole = |header: &BatchHeader| {
+            header.base_offset <= offset && header.record_count > header.last_offset_delta
+        };
+        Ok(self.header_at(fs, offset)?.filter(is_whole).map(|header| header.crc))
+    }
+
+    /// When the first local batch from `from` on was appended. None if there is none.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn first_appended_ms(&mut self, fs: &Fs, from: Offset) -> io::Result<Option<i64>> {
+        let from = from.max(self.local_log_start_offset());
+        Ok(self.header_at(fs, from)?.map(|header| self.append_time(from).of(header.max_timestamp)))
+    }
+
+    /// The base offset of the local segment that holds `offset`, or of the nearest one.
+    pub fn segment_start(&self, offset: Offset) -> Offset {
+        Offset(self.segments[self.segment_of(offset.0)].base_offset)
+    }
+
+    /// Records that this log is rightly empty, or removes that record. Its loss does no harm, so it is not synced.
+    ///
+    /// # Errors
+    /// When writing fails.
+    pub fn set_known_empty(&self, fs: &Fs, is_empty: bool) -> io::Result<()> {
+        let path = self.dir.join(KNOWN_EMPTY);
+        match is_empty {
+            true if self.is_known_empty(fs) => Ok(()),
+            true => {
+                let file = fs.open(&path, OpenMode::Create)?;
+                file.set_len(0)?;
+                file.write_all_at(format!("{}\n", self.log_end_offset).as_bytes(), 0)
+            }
+            false if fs.exists(&path) => fs.remove_file(&path),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether `set_known_empty` was called at the current log end.
+    pub fn is_known_empty(&self, fs: &Fs) -> bool {
+        let expected = format!("{}\n", self.log_end_offset);
+        let path = self.dir.join(KNOWN_EMPTY);
+        fs.exists(&path) && fs.read_to_end(&path).is_ok_and(|found| found == expected.as_bytes())
+    }
+
+    /// Begins a segment from `base_offset` to the first local one.
+    ///
+    /// # Errors
+    /// When creating its files fails.
+    pub fn begin_earlier_segment(&self, fs: &Fs, base_offset: Offset) -> io::Result<EarlierSegment> {
+        let dir: Arc<Path> = Arc::from(self.dir.join(DOWNLOAD_DIR));
+        if fs.is_dir(&dir) {
+            fs.remove_dir_all(&dir)?;
+        }
+        fs.create_dir_all(&dir)?;
+        let segment = Segment::create(fs, &dir, base_offset.0)?;
+        Ok(EarlierSegment { segment, dir, end: self.segments[0].base_offset })
+    }
+
+    /// Makes a finished segment the first one, unless the log no longer needs it.
+    ///
+    /// # Errors
+    /// When renaming or syncing fails. The log is then offline.
+    pub fn prepend(&mut self, fs: &Fs, earlier: EarlierSegment) -> io::Result<()> {
+        let EarlierSegment { segment, dir, end } = earlier;
+        if self.has_remote_records() && self.segments[0].base_offset == end && segment.base_offset < end {
+            self.guarded(|log| log.move_in(fs, &dir, &segment).map_err(lasting))?;
+        }
+        fs.remove_dir_all(&dir)
+    }
+
+    /// The records are moved last. Opening a log removes indexes without records.
+    fn move_in(&mut self, fs: &Fs, from: &Path, prepared: &Segment) -> io::Result<()> {
+        let (base_offset, names) = (prepared.base_offset, fs.list(from)?);
+        let records = file_name(base_offset, "log");
+        for name in names.iter().filter(|name| **name != records) {
+            fs.rename(&from.join(name), &self.dir.join(name))?;
+        }
+        fs.sync_dir(&self.dir)?;
+        fs.rename(&from.join(&records), &self.dir.join(&records))?;
+        fs.sync_dir(&self.dir)?;
+        let mut segment =
+            Segment::new(&self.dir, base_offset, Existing::of(base_offset, |name| names.contains(name)));
+        segment.size_bytes = prepared.size_bytes;
+        segment.mark_durable(prepared.size_bytes);
+        self.segments.insert(0, segment);
+        self.local_log_start_offset = base_offset.max(self.log_start_offset);
+        self.set_tiered(fs, self.has_remote_records())
     }
 
     /// The producer state at the base offset of a segment. Replays earlier segments if its snapshot is lost.

@@ -12,11 +12,11 @@ use serde::de::DeserializeOwned;
 
 use crate::error::RemoteError;
 
-const FORMAT_VERSION: u32 = 1;
-
 pub trait Document: Serialize + DeserializeOwned + Send + Sync {
     /// One word for the header line.
     const KIND: &'static str;
+    /// Earlier releases reject a version above 1, so such a document needs `weir.version` 2.
+    const VERSION: u32 = 1;
 
     /// Checks the invariants that other code relies on.
     fn check(&self) -> Result<(), &'static str> {
@@ -26,7 +26,7 @@ pub trait Document: Serialize + DeserializeOwned + Send + Sync {
     fn encode(&self) -> Bytes {
         let body = serde_json::to_string(self).expect("documents have only string keys");
         let crc = crc_fast::crc32_iscsi(body.as_bytes());
-        Bytes::from(format!("weir {} {FORMAT_VERSION} {crc:08x}\n{body}", Self::KIND))
+        Bytes::from(format!("weir {} {} {crc:08x}\n{body}", Self::KIND, Self::VERSION))
     }
 
     /// `key` is used in errors.
@@ -37,9 +37,9 @@ pub trait Document: Serialize + DeserializeOwned + Send + Sync {
         let ["weir", kind, version, crc] = header.split(' ').collect::<Vec<_>>()[..] else {
             return Err(damaged("it has no header"));
         };
-        match version.parse() {
-            Ok(FORMAT_VERSION) if kind == Self::KIND => {}
-            Ok(found) if found > FORMAT_VERSION => {
+        match version.parse::<u32>() {
+            Ok(found) if found == Self::VERSION && kind == Self::KIND => {}
+            Ok(found) if found > Self::VERSION => {
                 return Err(RemoteError::NewerFormat { key: key.to_owned(), found });
             }
             _ => return Err(damaged("its header is wrong")),

@@ -17,6 +17,13 @@ pub enum RemoteError {
          as before, or give up these records with `weir topic delete-records`"
     )]
     Missing { from: i64, to: i64 },
+    #[error(
+        "{0} lacks the mark of this cluster's store: check weir.remote.storage.url, and that the directory is \
+         mounted. To accept a new store, run `weir config set broker default weir.remote.storage.id=adopt`"
+    )]
+    WrongStore(String),
+    #[error("cannot record weir.remote.storage.id in the metadata: {0}")]
+    Unrecorded(String),
     #[error("the manifest belongs to the newer leader epoch {0}")]
     Fenced(i32),
     #[error("the local disk failed: {0}")]

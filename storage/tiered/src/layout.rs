@@ -1,9 +1,12 @@
 //! The keys of a cluster's objects. Clusters can share a bucket, because every key begins with the cluster id.
 //!
+//!     <cluster id>/store                                            the cluster's mark (`store_mark.rs`)
 //!     <cluster id>/topics/<topic id>/topic                          name and settings (`TopicEntry`)
 //!     <cluster id>/topics/<topic id>/0/manifest                     the segments of partition 0 (`Manifest`)
 //!     <cluster id>/topics/<topic id>/0/<offset>-<epoch>-<random>.log       record batches, as on disk
 //!     <cluster id>/topics/<topic id>/0/<offset>-<epoch>-<random>.index     `SegmentIndex`
+//!     <cluster id>/topics/<topic id>/0/<random>.page                older entries of a long manifest
+//!     <cluster id>/topics/<topic id>/0/discard                      an operator's `DiscardRequest`
 //!     <cluster id>/backups/...                                      what `weir cluster restore` needs
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -39,6 +42,10 @@ impl Layout {
         &self.root
     }
 
+    pub fn mark(&self) -> String {
+        format!("{}/store", self.root)
+    }
+
     pub fn backups_dir(&self) -> String {
         format!("{}/backups", self.root)
     }
@@ -65,6 +72,14 @@ impl PartitionKeys {
         format!("{}/manifest", self.dir)
     }
 
+    pub fn page(&self, page_name: &str) -> String {
+        format!("{}/{page_name}.page", self.dir)
+    }
+
+    pub fn discard_request(&self) -> String {
+        format!("{}/discard", self.dir)
+    }
+
     pub fn records(&self, segment_name: &str) -> String {
         format!("{}/{segment_name}.log", self.dir)
     }
@@ -83,4 +98,9 @@ impl PartitionKeys {
 /// Each attempt to upload a segment uses a new name, so a late request never replaces an object that is in use.
 pub fn segment_name(base_offset: i64, leader_epoch: i32, random: u64) -> String {
     format!("{base_offset:020}-{leader_epoch}-{random:016x}")
+}
+
+/// The base offset in the name of a segment.
+pub(crate) fn base_offset_of(segment_name: &str) -> Option<i64> {
+    segment_name.split_once('-')?.0.parse().ok()
 }

@@ -16,6 +16,7 @@ mod remote_log;
 mod remote_store;
 pub mod restore;
 mod segment_index;
+mod store_mark;
 mod topic_entry;
 
 pub use cache::{Download, Lookup, wait_for};
@@ -23,8 +24,8 @@ pub use counters::Counters;
 pub use document::Document;
 pub use error::RemoteError;
 pub use layout::{Layout, PartitionKeys, segment_name};
-pub use manifest::{LocalView, Manifest, RemoteSegment};
-pub use manifest_writer::ManifestWriter;
+pub use manifest::{DiscardRequest, LocalView, Manifest, Paging, RemoteSegment, SetAside};
+pub use manifest_writer::{ManifestWriter, Survey};
 pub use remote_log::{CacheDir, CachedBlock, FindError, RemoteLog, TimeQuery};
 pub use remote_store::{RemoteStore, TransferLimits};
 pub use segment_index::{BLOCK_BYTES, Block, SegmentIndex};

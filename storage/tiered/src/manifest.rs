@@ -3,15 +3,25 @@
 //!     log start                                                       end: the next offset to copy
 //!     [ ...|--- 0 to 1200 ][ 1200 to 2377 ][ 2377 to 2911 ]|
 //!
-//! Only the leader writes it, on the condition that it is unchanged. All functions here are pure.
+//! Only the leader writes it, on the condition that it is unchanged. The functions that change it are pure.
 //!
 //! **Invariant:** segments are contiguous and not empty, and the first one ends after the log start.
 
+mod kept;
+pub(crate) mod pages;
+mod rebuild;
+
+use std::collections::BTreeSet;
+
+use bucket::{Bucket, Version};
 use serde::{Deserialize, Serialize};
 use storage::Retention;
 
 use crate::document::Document;
 use crate::error::RemoteError;
+
+pub use kept::{DiscardRequest, SetAside};
+pub use pages::Paging;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
@@ -24,8 +34,14 @@ pub struct Manifest {
     /// The leader epochs of the records, and the offset at which each began.
     pub epochs: Vec<(i32, i64)>,
     pub segments: Vec<RemoteSegment>,
-    /// Segments that a leader's log contradicts after an unclean election, and since when. They are kept for a while.
+    /// Segments that were set aside because a leader's log lacks their records, and since when.
     pub abandoned: Vec<(RemoteSegment, i64)>,
+    /// Segments that were removed from the log, and since when. They stay for the grace period.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expired: Vec<(RemoteSegment, i64)>,
+    /// Which entries were in pages when the manifest was read or written.
+    #[serde(skip)]
+    pub pages: Paging,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +58,13 @@ pub struct RemoteSegment {
     pub youngest_ms: i64,
     /// When the first and the last batch were appended.
     pub appended_ms: (i64, i64),
+    /// The leader epochs of its records, and the offset at which each begins in it. Empty if they are not known.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub epochs: Vec<(i32, i64)>,
+    /// The checksum of its last batch. Epochs alone do not identify records, because a cluster that was restored from
+    /// old disks uses them again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_crc: Option<u32>,
 }
 
 /// The offsets and the leader epochs of a replica's log.
@@ -64,9 +87,39 @@ impl Document for Manifest {
                 && self.epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1);
         if is_sound && self.log_start >= 0 { Ok(()) } else { Err("its offsets are out of order") }
     }
+
+    /// Also reads its pages.
+    async fn read(bucket: &Bucket, key: &str) -> Result<Option<(Manifest, Version)>, RemoteError> {
+        pages::read(bucket, key, None).await
+    }
 }
 
 impl RemoteSegment {
+    /// Hides the records from `end` on. The object keeps them.
+    pub fn cut(&mut self, end: i64) {
+        if end < self.end_offset {
+            (self.end_offset, self.last_crc) = (end, None);
+            self.epochs.retain(|(_, start)| *start < end);
+        }
+    }
+
+    /// Takes its epochs from those of the whole log.
+    pub(crate) fn set_epochs(&mut self, epochs: &[(i32, i64)]) {
+        let first = epochs.partition_point(|(_, start)| *start <= self.base_offset).saturating_sub(1);
+        let own = epochs[first..].iter().take_while(|(_, start)| *start < self.end_offset);
+        self.epochs = own.map(|(epoch, start)| (*epoch, self.base_offset.max(*start))).collect();
+    }
+
+    /// Whether a log with these epochs has other records at the end of the segment.
+    pub fn is_contradicted_by(&self, epochs: &[(i32, i64)]) -> bool {
+        self.is_contradicted_before(self.end_offset, epochs)
+    }
+
+    fn is_contradicted_before(&self, end: i64, epochs: &[(i32, i64)]) -> bool {
+        let both = epoch_before(&self.epochs, end).zip(epoch_before(epochs, end));
+        both.is_some_and(|(own, other)| own.0 != other.0)
+    }
+
     /// An estimate of when the record at `offset` was appended, assuming a steady rate.
     pub fn appended_ms_of(&self, offset: i64) -> i64 {
         let (first, last) = self.appended_ms;
@@ -101,8 +154,9 @@ impl Manifest {
 
     /// The names of all segments whose objects must be kept.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        let abandoned = self.abandoned.iter().map(|(segment, _)| segment);
-        self.segments.iter().chain(abandoned).map(|segment| segment.name.as_str())
+        let kept = self.abandoned.iter().chain(&self.expired).map(|(segment, _)| segment);
+        let all = self.segments.iter().chain(kept);
+        all.map(|segment| segment.name.as_str()).collect::<BTreeSet<_>>().into_iter()
     }
 
     /// The offset up to which the bucket has the same records as a log with these epochs and this end.
@@ -119,16 +173,31 @@ impl Manifest {
     }
 
     /// Adds a segment at the end. `epochs` are those of the leader's log.
-    pub fn append(&mut self, segment: RemoteSegment, epochs: &[(i32, i64)]) {
+    pub fn append(&mut self, mut segment: RemoteSegment, epochs: &[(i32, i64)]) {
+        segment.set_epochs(epochs);
+        self.push(segment);
+    }
+
+    fn push(&mut self, segment: RemoteSegment) {
         assert!(self.segments.is_empty() || segment.base_offset == self.end(), "segments are contiguous");
-        let first = epochs.partition_point(|(_, start)| *start <= segment.base_offset).saturating_sub(1);
-        for (epoch, start) in epochs[first..].iter().filter(|(_, start)| *start < segment.end_offset) {
-            let start = segment.base_offset.max(*start);
-            if self.epochs.last().is_none_or(|last| last.0 < *epoch && last.1 < start) {
-                self.epochs.push((*epoch, start));
+        for (epoch, start) in &segment.epochs {
+            if self.epochs.last().is_none_or(|last| last.0 < *epoch && last.1 < *start) {
+                self.epochs.push((*epoch, *start));
             }
         }
         self.segments.push(segment);
+    }
+
+    /// Replaces the end of a segment, or all of it, with new copies of the same records.
+    pub fn replace(&mut self, copies: Vec<RemoteSegment>) {
+        let (Some(first), Some(last)) = (copies.first(), copies.last()) else { return };
+        let at = self.segments.partition_point(|segment| segment.end_offset <= first.base_offset);
+        assert_eq!(self.segments[at].end_offset, last.end_offset, "the copies end where the segment ends");
+        let mut head = self.segments[at].clone();
+        head.cut(first.base_offset);
+        head.size_bytes = head.size_bytes.saturating_sub(copies.iter().map(|copy| copy.size_bytes).sum());
+        let head = Some(head).filter(|head| head.end_offset > head.base_offset.max(self.log_start));
+        self.segments.splice(at..=at, head.into_iter().chain(copies));
     }
 
     /// Makes the manifest agree with the log of the leader, which has the valid history. Afterwards `log_start` is the
@@ -137,6 +206,9 @@ impl Manifest {
     /// # Errors
     /// If records are in neither tier. The bucket may be the wrong one, so only an operator may give them up.
     pub fn reconcile(&mut self, log: &LocalView, now_ms: i64) -> Result<(), RemoteError> {
+        for segment in self.segments.iter_mut().filter(|segment| segment.epochs.is_empty()) {
+            segment.set_epochs(&self.epochs);
+        }
         let common_end = self.common_end(&log.epochs, log.end);
         let diverges = common_end < self.end();
         if diverges {
@@ -149,27 +221,24 @@ impl Manifest {
             // must stay, because followers may have deleted their segments below it.
             self.log_start = self.log_start.min(log.local_start);
         }
-        self.advance_start(log.log_start);
+        self.expire_below(log.log_start, now_ms);
         match self.end() < log.local_start {
             true => Err(RemoteError::Missing { from: self.end(), to: log.local_start }),
             false => Ok(()),
         }
     }
 
-    /// Drops all segments, because tiering is turned off.
-    pub fn clear(&mut self, log_start: i64) {
-        (self.log_start, self.segments, self.epochs) = (log_start, Vec::new(), Vec::new());
-    }
-
-    /// Abandons the records from `end` on.
+    /// Sets the records from `end` on aside. A segment that has records on both sides is in both lists.
     fn abandon_from(&mut self, end: i64, now_ms: i64) {
         let kept = match end > self.log_start {
             true => self.segments.partition_point(|segment| segment.base_offset < end),
             false => 0,
         };
-        self.abandoned.extend(self.segments.drain(kept..).map(|segment| (segment, now_ms)));
+        let first = self.segments.partition_point(|segment| segment.end_offset <= end).min(kept);
+        self.abandoned.extend(self.segments[first..].iter().map(|segment| (segment.clone(), now_ms)));
+        self.segments.truncate(kept);
         match self.segments.last_mut() {
-            Some(last) => last.end_offset = last.end_offset.min(end),
+            Some(last) => last.cut(end),
             None => self.log_start = self.log_start.min(end),
         }
         self.epochs.retain(|(_, start)| *start < end && kept > 0);

@@ -1,5 +1,6 @@
 //! One partition in the bucket, as one broker sees it.
 
+mod check;
 mod download;
 mod find;
 mod read;
@@ -8,14 +9,14 @@ mod upload;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bucket::Version;
+use host::Instant;
 use protocol::ids::{Offset, PartitionId};
 use storage::{ProducerState, RemotePart};
 
 use crate::counters::{Counters, counted};
-use crate::document::Document;
 use crate::error::RemoteError;
 use crate::layout::PartitionKeys;
-use crate::manifest::{Manifest, RemoteSegment};
+use crate::manifest::{Manifest, RemoteSegment, pages};
 use crate::remote_store::RemoteStore;
 use crate::segment_index::SegmentIndex;
 
@@ -30,12 +31,20 @@ pub struct RemoteLog {
     pub(crate) counters: Arc<Counters>,
     /// The newest manifest that this broker has read or written.
     manifest: Mutex<Option<Arc<Manifest>>>,
+    /// When this broker may write the manifest again.
+    pub(crate) writable_at: Mutex<Option<Instant>>,
 }
 
 impl RemoteLog {
     pub fn new(store: &Arc<RemoteStore>, id: PartitionId, counters: Arc<Counters>) -> Arc<RemoteLog> {
         let (store, keys) = (Arc::clone(store), store.layout.partition(id));
-        Arc::new(RemoteLog { store, keys, counters, manifest: Mutex::default() })
+        Arc::new(RemoteLog {
+            store,
+            keys,
+            counters,
+            manifest: Mutex::default(),
+            writable_at: Mutex::default(),
+        })
     }
 
     fn known(&self) -> MutexGuard<'_, Option<Arc<Manifest>>> {
@@ -54,7 +63,7 @@ impl RemoteLog {
     /// Reads the current manifest. None if the partition has none.
     pub async fn load(&self) -> Result<Option<(Arc<Manifest>, Version)>, RemoteError> {
         let before = self.manifest();
-        let found = Manifest::read(&self.store.bucket, &self.keys.manifest()).await?;
+        let found = pages::read(&self.store.bucket, &self.keys.manifest(), before.as_deref()).await?;
         let found = found.map(|(manifest, version)| (Arc::new(manifest), version));
         let manifest = found.as_ref().map(|(manifest, _)| Arc::clone(manifest));
         let revision = |manifest: &Option<Arc<Manifest>>| manifest.as_ref().map(|manifest| manifest.revision);
@@ -66,7 +75,7 @@ impl RemoteLog {
         Ok(found)
     }
 
-    pub(crate) async fn load_index(&self, segment_name: &str) -> Result<SegmentIndex, RemoteError> {
+    pub async fn load_index(&self, segment_name: &str) -> Result<SegmentIndex, RemoteError> {
         SegmentIndex::load(&self.store.bucket, &self.keys, segment_name).await
     }
 

@@ -41,6 +41,8 @@ pub struct RemoteStore {
     pub(crate) manifests: Arc<Cache<()>>,
     pub(crate) uploads: Transfers,
     pub(crate) downloads: Transfers,
+    /// The id in the mark of the store, when it was last read.
+    pub(crate) seen_mark: Mutex<Option<String>>,
 }
 
 /// Limits the number and the rate of transfers in one direction.
@@ -73,6 +75,7 @@ impl RemoteStore {
             manifests: Cache::new(host, 0, u64::MAX),
             uploads: transfers(uploads),
             downloads: transfers(downloads),
+            seen_mark: Mutex::default(),
         }
     }
 

@@ -162,8 +162,7 @@ struct PartitionCopy<'a> {
 impl PartitionCopy<'_> {
     /// Writes all segments. Returns their manifest, and the number of transactions that got a commit marker.
     async fn run(&self, source: &Manifest) -> Result<(Manifest, usize), RemoteError> {
-        let mut manifest =
-            Manifest { revision: 1, leader_epoch: -1, abandoned: Vec::new(), ..source.clone() };
+        let mut manifest = Manifest { revision: 1, leader_epoch: -1, ..source.live() };
         let Some(last) = source.segments.last() else { return Ok((manifest, 0)) };
         let listed = self.bucket.list(&self.to.dir).await?;
         let present = listed.into_iter().map(|object| (object.key, object.size_bytes)).collect();

@@ -14,7 +14,8 @@ use storage::AbortedTransaction;
 
 use crate::document::Document;
 use crate::error::RemoteError;
-use crate::layout::PartitionKeys;
+use crate::layout::{PartitionKeys, base_offset_of};
+use crate::manifest::RemoteSegment;
 
 /// A block has at most this size, unless it is a single batch.
 pub const BLOCK_BYTES: u64 = 4 << 20;
@@ -29,6 +30,9 @@ pub struct SegmentIndex {
     pub aborted: Vec<(i64, i64, i64)>,
     /// The producer snapshot at the end of the segment, in Base64. Empty if there is no producer.
     pub producers: String,
+    /// The entry for the manifest, from which a damaged manifest is rebuilt. Indexes of earlier releases lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub segment: Option<RemoteSegment>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +81,32 @@ impl SegmentIndex {
             Some(_) => Err(RemoteError::damaged(&key, "it belongs to another segment")),
             None => Err(RemoteError::lost(&key, StoreError::NotFound(key.clone()))),
         }
+    }
+
+    /// The entry of the whole object for a manifest. `now_ms` stands in for times that are not known.
+    pub(crate) fn entry(&self, now_ms: i64) -> Option<RemoteSegment> {
+        let (base_offset, last) = (base_offset_of(&self.name)?, self.blocks.last());
+        let size_bytes = last.map_or(0, |last| last.position.saturating_add(last.size_bytes));
+        let saved = self.segment.as_ref().filter(|saved| saved.name == self.name);
+        let entry = match saved.filter(|saved| saved.size_bytes == size_bytes) {
+            Some(saved) => saved.clone(),
+            None => {
+                let max_timestamp = self.blocks.iter().map(|block| block.max_timestamp).max()?;
+                let youngest_ms = if max_timestamp < 0 { now_ms } else { max_timestamp };
+                RemoteSegment {
+                    name: self.name.clone(),
+                    base_offset,
+                    end_offset: last?.end_offset,
+                    size_bytes,
+                    max_timestamp,
+                    youngest_ms,
+                    appended_ms: (youngest_ms, youngest_ms),
+                    epochs: self.segment.as_ref().map(|saved| saved.epochs.clone()).unwrap_or_default(),
+                    last_crc: None,
+                }
+            }
+        };
+        (0..entry.end_offset).contains(&entry.base_offset).then_some(entry)
     }
 
     /// The number of the first block that ends after `offset`. It may be the number of blocks.

@@ -25,6 +25,7 @@ use wire::client::Node;
 pub(crate) const TOPIC: &str = "t";
 pub(crate) const RECORD_BYTES: usize = 80;
 pub(crate) const HOUR: Duration = Duration::from_secs(3600);
+const OF_BROKERS: i8 = 4;
 const SETTINGS: &[(&str, &str)] = &[
     ENABLED,
     ("remote.log.manager.task.interval.ms", "500"),
@@ -79,10 +80,19 @@ pub(crate) fn simulate<F: Future<Output = ()> + Send + 'static>(
     setup: Setup,
     scenario: impl FnOnce(Case) -> F + Send + 'static,
 ) {
+    simulate_seed(seeds::selected(1).start, Broken::default(), setup, scenario);
+}
+
+pub(crate) fn simulate_seed<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    seed: u64,
+    broken: Broken,
+    setup: Setup,
+    scenario: impl FnOnce(Case) -> F + Send + 'static,
+) -> T {
     let settings = [SETTINGS, setup.settings].concat().leak();
     let layout =
         Layout { controllers: 1, brokers: setup.brokers, flushes: true, settings, ..Layout::default() };
-    let cluster = Arc::new(Cluster::start(seeds::selected(1).start, layout, Broken::default()));
+    let cluster = Arc::new(Cluster::start(seed, layout, broken));
     let (endpoints, inner) = (Endpoints::of(&cluster), Arc::clone(&cluster));
     let run = async move {
         let admin = Arc::new(endpoints.connect());
@@ -90,10 +100,11 @@ pub(crate) fn simulate<F: Future<Output = ()> + Send + 'static>(
         let mut case = Case { cluster: inner, endpoints, admin, id, written: Arc::default() };
         case.sleep(2).await;
         case.create(setup.replicas, setup.configs).await;
-        scenario(case).await;
+        scenario(case).await
     };
-    cluster.world.block_on(100 * HOUR, run).unwrap();
+    let result = cluster.world.block_on(100 * HOUR, run).unwrap();
     assert_eq!(cluster.take_failed(), []);
+    result
 }
 
 impl Case {
@@ -136,6 +147,11 @@ impl Case {
         result
     }
 
+    pub(crate) async fn configure_brokers(&self, configs: &[(&str, &str)]) {
+        requests::configure(&self.any(), (OF_BROKERS, ""), configs).await.unwrap();
+        self.sleep(3).await;
+    }
+
     pub(crate) async fn at_leader<T, F: Future<Output = Result<T, ErrorCode>>>(
         &self,
         request: impl Fn(Node) -> F,
@@ -171,7 +187,7 @@ impl Case {
             let value = &format!("{:012}", self.admin.client.below(1_000_000_000_000));
             self.at_leader(|node| self.send(node, BatchOptions::default(), timestamp, value)).await.unwrap();
         }
-        self.sleep(3).await;
+        self.sleep(4).await;
     }
 
     pub(crate) async fn write(&self, count: usize) {

@@ -1,17 +1,20 @@
 //! Operators and hardware damage objects and files. Brokers must neither return wrong records nor give up good ones.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use bucket::Operation;
 use bucket::sim::{Outage, SimStore};
 use bytes::Bytes;
 use host::sim::DiskFaults;
+use metadata::ConfigResource;
 use protocol::ErrorCode;
 use protocol::batch::BatchOptions;
 use tests::sim::invariants::tiered_logs;
 use tests::sim::tiered::requests::{self, EARLIEST, EARLIEST_LOCAL};
 
-use crate::case::{Case, HOUR, ONE_BROKER, TOPIC, simulate, with_configs};
+use crate::case::{Case, HOUR, ONE_BROKER, Setup, TOPIC, TWO_REPLICAS, simulate, with_configs};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -21,8 +24,8 @@ async fn assert_unavailable(case: &Case, offset: i64) {
     for _ in 0..4 {
         match case.fetch(11, offset).await {
             Ok(fetched) => assert_eq!(fetched.records, []),
-            Err(ErrorCode::OffsetOutOfRange) => panic!("a consumer would skip offset {offset}"),
-            Err(_) => errors += 1,
+            Err(ErrorCode::KafkaStorageError) => errors += 1,
+            Err(code) => panic!("a consumer would stop, or skip offset {offset}: {code:?}"),
         }
     }
     assert!(errors > 0, "the consumer must learn of the failure");
@@ -68,26 +71,25 @@ fn a_changed_or_deleted_object_makes_only_its_records_unavailable_until_it_is_re
 }
 
 #[test]
-fn a_changed_or_deleted_manifest_costs_no_object_and_no_record() {
-    for change in &CHANGES[..3] {
+fn a_changed_or_deleted_manifest_is_rebuilt_from_the_indexes() {
+    for (change, loses_disk) in CHANGES[..3].iter().flat_map(|change| [(change, false), (change, true)]) {
         simulate(ONE_BROKER, async move |case: Case| {
-            case.write(35).await;
-            let (store, key) = (&case.cluster.store, tiered_logs::layout().partition(case.id).manifest());
-            let (original, objects) = (store.remove(&key).unwrap(), store.keys());
-            if let Some(changed) = change(original.clone(), Bytes::new()) {
-                store.insert(&key, changed);
-            }
+            case.write(15).await;
             case.restart(11).await;
             case.write(20).await;
-            case.skip(24 * HOUR).await;
-            assert_unavailable(&case, 0).await;
-            assert!(case.replica(11).remote_status().unwrap().error.is_some());
-            assert_eq!(case.read(30, false).await, Ok(case.written(30..55)));
-            assert!(
-                objects.iter().filter(|key| key.contains("/topics/")).all(|key| store.object(key).is_some())
-            );
-            store.insert(&key, original);
-            case.skip(MINUTE).await;
+            let (store, key) = (&case.cluster.store, tiered_logs::layout().partition(case.id).manifest());
+            let before = case.manifest();
+            case.kill(11).await;
+            if let Some(changed) = change(store.remove(&key).unwrap(), Bytes::new()) {
+                store.insert(&key, changed);
+            }
+            if loses_disk {
+                case.cluster.machine(11).replace_disk();
+            }
+            case.start(11).await;
+            case.sleep(3).await;
+            assert_eq!((case.manifest().segments, case.manifest().epochs), (before.segments, before.epochs));
+            case.write(if loses_disk { 25 } else { 20 }).await;
             case.assert_tiers(0..50, 50).await;
             case.assert_log(0..55).await;
         });
@@ -95,23 +97,101 @@ fn a_changed_or_deleted_manifest_costs_no_object_and_no_record() {
 }
 
 #[test]
-fn an_earlier_version_of_the_manifest_does_not_delete_the_later_segments() {
+fn an_earlier_version_of_the_manifest_is_completed_from_the_indexes() {
     simulate(ONE_BROKER, async |case: Case| {
         let (store, key) = (&case.cluster.store, tiered_logs::layout().partition(case.id).manifest());
         case.write(15).await;
         let earlier = store.object(&key).unwrap();
         case.write(20).await;
-        let latest = store.object(&key).unwrap();
         store.insert(&key, earlier);
-        case.restart(11).await;
         case.write(10).await;
-        case.skip(24 * HOUR).await;
-        assert_unavailable(&case, 10).await;
-        store.insert(&key, latest);
         case.skip(MINUTE).await;
         case.assert_tiers(0..40, 40).await;
         case.assert_log(0..45).await;
     });
+}
+
+#[test]
+fn a_segment_that_is_in_neither_tier_is_reported_and_stops_nothing_else() {
+    simulate(ONE_BROKER, async |case: Case| {
+        case.write(35).await;
+        let key = tiered_logs::layout().partition(case.id).records(&case.manifest().segments[1].name);
+        let original = case.cluster.store.remove(&key).unwrap();
+        case.skip(7 * HOUR).await;
+        case.write(20).await;
+        let error = || case.replica(11).remote_status().unwrap().error;
+        assert!(error().unwrap().contains("from offset 10 to 20"), "{:?}", error());
+        assert_eq!(case.offset(EARLIEST_LOCAL).await, 50);
+        case.cluster.store.insert(&key, original);
+        case.sleep(2).await;
+        assert_eq!(error(), None);
+    });
+}
+
+#[test]
+fn a_step_that_the_store_refuses_does_not_stop_the_others() {
+    let configs = &[("local.retention.bytes", "-2")];
+    let settings = &[("weir.remote.deleted.retention.ms", "0")];
+    for (refused, copied_end) in
+        [((Operation::Delete, ""), 50), ((Operation::List, ""), 50), ((Operation::Put, ".log"), 30)]
+    {
+        simulate(Setup { configs, settings, ..ONE_BROKER }, async move |case: Case| {
+            case.write(35).await;
+            case.cluster.store.refuse(Some(refused));
+            case.restart(11).await;
+            assert_eq!(requests::delete_records(&case.any(), (TOPIC, 0), 10).await, Ok(10));
+            case.write(20).await;
+            case.configure(&[("local.retention.bytes", "1")]).await.unwrap();
+            assert!(case.replica(11).remote_status().unwrap().error.is_some(), "{refused:?}");
+            assert_eq!((case.manifest().start(), case.manifest().end()), (10, copied_end), "{refused:?}");
+            assert_eq!(case.offset(EARLIEST_LOCAL).await, copied_end, "{refused:?}");
+            case.cluster.store.refuse(None);
+            case.sleep(5).await;
+            case.assert_tiers(10..50, 50).await;
+        });
+    }
+}
+
+#[test]
+fn a_cluster_adopts_the_store_of_an_earlier_release() {
+    simulate(ONE_BROKER, async |case: Case| {
+        case.write(35).await;
+        let (store, key) = (&case.cluster.store, tiered_logs::layout().mark());
+        let recorded = || {
+            let configs = Arc::clone(&case.cluster.committed().unwrap().image.configs);
+            configs.value(&ConfigResource::cluster_default(), "weir.remote.storage.id").unwrap().to_string()
+        };
+        let wrong = SimStore::new(2);
+        case.cluster.use_store(11, wrong.clone());
+        case.restart(11).await;
+        store.remove(&key).unwrap();
+        case.configure_brokers(&[("weir.remote.storage.id", "")]).await;
+        case.write(10).await;
+        assert_eq!((recorded(), wrong.object(&key)), (String::new(), None));
+        case.cluster.use_store(11, store.clone());
+        case.restart(11).await;
+        case.sleep(3).await;
+        let mark = store.object(&key).unwrap();
+        assert!(recorded().len() == 32 && String::from_utf8_lossy(&mark).contains(&recorded()));
+        case.assert_log(0..45).await;
+    });
+}
+
+#[test]
+fn an_unused_partition_accepts_records_after_a_restart_while_the_store_is_down() {
+    for (outage, leader) in [(Outage::Rejecting, 11), (Outage::Silent, 11), (Outage::Rejecting, 12)] {
+        simulate(TWO_REPLICAS, async move |case: Case| {
+            case.sleep(3).await;
+            case.cluster.store.set_outage(Some(outage));
+            case.kill(23 - leader).await;
+            case.restart(leader).await;
+            case.sleep(3).await;
+            assert_eq!(
+                case.send(case.node(leader), BatchOptions::default(), case.now_ms(), "first").await,
+                Ok(0)
+            );
+        });
+    }
 }
 
 #[test]
@@ -140,6 +220,9 @@ fn delete_records_gives_up_the_records_of_a_lost_bucket_and_copying_resumes() {
         case.restart(11).await;
         case.write(20).await;
         assert_eq!(requests::delete_records(&case.any(), (TOPIC, 0), 30).await, Ok(30));
+        case.skip(MINUTE).await;
+        assert_eq!(case.offset(EARLIEST_LOCAL).await, 30, "the store may be the wrong one");
+        case.configure_brokers(&[("weir.remote.storage.id", "adopt")]).await;
         case.skip(MINUTE).await;
         case.assert_tiers(30..50, 50).await;
         case.assert_log(30..55).await;

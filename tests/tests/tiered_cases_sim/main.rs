@@ -1,4 +1,4 @@
-//! Simulates single scenarios of tiered storage, without random faults.
+//! Simulates single scenarios of tiered storage, without random faults of the store.
 //!
 //! | file | scenarios |
 //! |---|---|
@@ -6,8 +6,10 @@
 //! | `retention` | what is copied and deleted, and when; turning tiering on and off |
 //! | `replicas` | reassignments, log directories, new partitions, elections, lost disks |
 //! | `damage` | objects and checkpoints that were changed by hand, a wrong bucket, a full disk |
+//! | `accidents` | old disk backups, empty stores and vanished objects, in an order that the seed selects |
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+mod accidents;
 mod case;
 mod damage;
 mod reads;

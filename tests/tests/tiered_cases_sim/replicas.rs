@@ -7,7 +7,9 @@ use protocol::ids::ProducerId;
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::{AlterReplicaLogDirsRequest, CreatePartitionsRequest};
+use tests::sim::invariants::tiered_logs;
 use tests::sim::tiered::requests::{EARLIEST, LATEST};
+use tiered::{DiscardRequest, Document};
 
 use crate::case::{Case, HOUR, ONE_BROKER, Setup, TOPIC, TWO_REPLICAS, simulate};
 
@@ -56,6 +58,32 @@ fn a_moved_replica_knows_the_epochs_and_producers_of_remote_records() {
         case.assert_tiers(0..40, 40).await;
         case.assert_log(0..46).await;
     });
+}
+
+#[test]
+fn a_later_replica_copies_back_the_records_that_it_lacks_when_tiering_is_turned_off() {
+    let configs = &[("local.retention.bytes", "2400")];
+    for is_elected_first in [false, true] {
+        simulate(Setup { configs, ..SPARE_BROKER }, async move |case: Case| {
+            case.write(55).await;
+            case.place(&[11, 12]).await;
+            assert_eq!((case.local_start(11), case.local_start(12)), (20, 50));
+            if is_elected_first {
+                case.cluster.store.cut_off(12, Outage::Rejecting);
+            }
+            let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+            case.configure(&off).await.unwrap();
+            case.kill(11).await;
+            case.cluster.store.end_outages();
+            case.sleep(5).await;
+            case.skip(13 * HOUR).await;
+            case.assert_tiers(0..0, 20).await;
+            assert_eq!(case.manifest().names().count(), 0);
+            case.assert_log(20..55).await;
+            case.restart(12).await;
+            case.assert_log(20..55).await;
+        });
+    }
 }
 
 #[test]
@@ -183,6 +211,17 @@ fn after_an_unclean_election_all_replicas_serve_the_history_of_the_new_leader() 
         case.kill(12).await;
         case.assert_log(0..35).await;
         case.skip(23 * HOUR).await;
+        let set_aside = case.manifest().set_aside();
+        assert_eq!(
+            set_aside.iter().map(|run| (run.manifest.start(), run.manifest.end())).collect::<Vec<_>>(),
+            [(10, 50)]
+        );
+        assert_eq!(case.replica(11).remote_status().unwrap().set_aside_bytes, 3200);
+        let request = DiscardRequest { since_ms: vec![set_aside[0].since_ms] };
+        case.cluster
+            .store
+            .insert(&tiered_logs::layout().partition(case.id).discard_request(), request.encode());
+        case.sleep(3).await;
         assert_eq!(case.manifest().abandoned, []);
         case.assert_tiers(0..30, 30).await;
         case.assert_log(0..35).await;

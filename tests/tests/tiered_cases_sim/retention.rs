@@ -5,7 +5,7 @@ use std::time::Duration;
 use bucket::sim::{Fault, Faults, Outage};
 use protocol::ErrorCode;
 use tests::sim::invariants::tiered_logs;
-use tests::sim::tiered::requests::{self, LATEST_TIERED};
+use tests::sim::tiered::requests::{self, EARLIEST_LOCAL, LATEST_TIERED};
 
 use crate::case::{Case, HOUR, ONE_BROKER, Setup, TOPIC, TWO_REPLICAS, simulate, with_configs};
 
@@ -223,4 +223,57 @@ fn a_copy_lag_by_size_waits_for_newer_records() {
             assert_eq!(case.offset(LATEST_TIERED).await, 19);
         });
     }
+}
+
+#[test]
+fn an_idle_partition_is_copied_within_its_limit() {
+    for configs in [
+        &[("segment.ms", "20000"), ("remote.copy.lag.ms", "0")],
+        &[("weir.remote.copy.max.delay.ms", "20000"), ("remote.copy.lag.ms", "3600000")],
+    ] {
+        simulate(with_configs(configs), async |case: Case| {
+            let (start_ms, oldest) =
+                (case.now_ms(), || case.replica(11).remote_status().unwrap().uncopied_since_ms);
+            // The time of the append counts, not that of the producer.
+            case.write_at([start_ms - 600_000; 5]).await;
+            case.sleep(10).await;
+            assert_eq!(case.manifest().end(), 0);
+            assert!(oldest().unwrap().abs_diff(start_ms) < 500, "{:?}", oldest());
+            case.sleep(9).await;
+            assert_eq!((case.manifest().end(), oldest()), (5, None));
+            case.sleep(60).await;
+            assert_eq!(case.manifest().segments.len(), 1);
+        });
+    }
+}
+
+#[test]
+fn records_that_a_wrong_retention_removes_stay_in_the_store_for_the_grace_period() {
+    simulate(ONE_BROKER, async |case: Case| {
+        case.write(35).await;
+        let before = case.manifest().segments;
+        case.configure(&[("retention.bytes", "1")]).await.unwrap();
+        case.skip(11 * HOUR).await;
+        case.assert_tiers(30..30, 30).await;
+        assert_eq!(case.manifest().with_expired().segments, before);
+        case.skip(2 * HOUR).await;
+        case.assert_tiers(30..30, 30).await;
+        assert_eq!(case.manifest().names().count(), 0);
+    });
+}
+
+#[test]
+fn a_log_with_many_small_segments_is_read_ahead() {
+    simulate(with_configs(&[("internal.segment.bytes", "100")]), async |case: Case| {
+        case.write(151).await;
+        case.sleep(5).await;
+        case.restart(11).await;
+        assert_eq!(case.offset(EARLIEST_LOCAL).await, 150);
+        assert!(case.cluster.store.keys().iter().any(|key| key.ends_with(".page")));
+        // A request takes 100 ms on average. Two in sequence for each segment would take 30 s.
+        case.cluster.store.set_faults(Faults { delay_max: Duration::from_millis(200), ..Faults::default() });
+        let start_ms = case.now_ms();
+        assert_eq!(case.read(0, false).await, Ok(case.written(0..151)));
+        assert!(case.now_ms() - start_ms < 8000, "{} ms", case.now_ms() - start_ms);
+    });
 }

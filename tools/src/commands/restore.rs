@@ -99,6 +99,7 @@ async fn described(
 /// Mirrors and replication throttles refer to the former cluster.
 fn is_restored(setting: &str) -> bool {
     !setting.starts_with("weir.mirror")
+        && setting != "weir.remote.storage.id"
         && !setting.contains(".replication.throttled.")
         && setting != topics::RESTORED_FROM
 }

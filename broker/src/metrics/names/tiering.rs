@@ -54,6 +54,14 @@ pub(crate) const REMOTE_SEGMENTS: Name =
     gauge("kafka_server_brokertopicmetrics_remotelogmetadatacount", "Segments in the object store.");
 pub(crate) const REMOTE_FAILING: Name =
     gauge("weir_remote_failing_partitions", "Replicas that fail to copy or delete segments.");
+pub(crate) const REMOTE_SET_ASIDE: Name =
+    gauge("weir_remote_set_aside_bytes", "Bytes in the object store whose records the leader's log lacks.");
+pub(crate) const REMOTE_UNCOPIED_AGE: Name =
+    gauge("weir_remote_uncopied_age_seconds", "Age of the oldest record that is only on disks.");
+pub(crate) const REMOTE_UNCOPIED_AGE_LIMIT: Name = gauge(
+    "weir_remote_uncopied_age_limit_seconds",
+    "The value of weir.remote.copy.max.delay.ms, if it is set.",
+);
 
 // --- the store
 

@@ -15,7 +15,8 @@ use crate::partition::{RemoteStatus, Role};
 type Value = fn(&RemoteStatus) -> u64;
 
 /// Only leaders know the current manifest.
-const OF_LEADERS: [(&Name, Value); 6] = [
+const OF_LEADERS: [(&Name, Value); 7] = [
+    (&names::REMOTE_SET_ASIDE, |status| status.set_aside_bytes),
     (&names::REMOTE_SIZE, |status| status.remote_bytes),
     (&names::REMOTE_SEGMENTS, |status| status.remote_segments as u64),
     (&names::REMOTE_COPY_LAG_BYTES, |status| status.uncopied_closed_bytes),
@@ -44,7 +45,33 @@ pub(super) async fn write(sources: &BrokerSources, pages: &mut Pages) -> Result<
         let sums = led.iter().map(|(topic, all)| (topic.clone(), all.iter().map(value).sum())).collect();
         write_family(pages, name, sums).await?;
     }
+    write_ages(pages, &led, sources.logs.host.clock().wall_ms()).await?;
     write_family(pages, &names::REMOTE_FAILING, failing).await
+}
+
+/// The sample without a label is the maximum of all topics.
+async fn write_ages(
+    pages: &mut Pages,
+    led: &BTreeMap<Str, Vec<RemoteStatus>>,
+    now_ms: i64,
+) -> Result<(), ReaderGone> {
+    let age = |all: &Vec<RemoteStatus>| {
+        let since_ms = all.iter().filter_map(|status| status.uncopied_since_ms).min();
+        since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms).max(0)) as f64 / 1000.0
+    };
+    pages.single(&names::REMOTE_UNCOPIED_AGE, led.values().map(age).fold(0.0, f64::max));
+    for (topic, all) in led {
+        pages.sample(&[("topic", topic)], age(all));
+        pages.turn().await?;
+    }
+    pages.family(&names::REMOTE_UNCOPIED_AGE_LIMIT);
+    for (topic, all) in led {
+        if let Some(limit_ms) = all.iter().find_map(|status| status.copy_delay_ms_max) {
+            pages.sample(&[("topic", topic)], limit_ms as f64 / 1000.0);
+            pages.turn().await?;
+        }
+    }
+    Ok(())
 }
 
 async fn write_family(pages: &mut Pages, name: &Name, topics: BTreeMap<Str, u64>) -> Result<(), ReaderGone> {

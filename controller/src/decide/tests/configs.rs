@@ -272,7 +272,9 @@ fn values_are_checked_by_their_definitions() {
         (
             set(2, "t", "remote.storage.enable", Some("true")),
             InvalidConfig,
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
+            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage. \
+             Set remote.log.storage.system.enable=true and weir.remote.storage.url on every node, also on \
+             controllers, and restart them.",
         ),
         (
             set(4, "1", "log.dirs", Some("/x")),

@@ -175,3 +175,14 @@ fn the_properties_of_a_node_cannot_keep_more_locally_than_in_total() {
     assert_eq!(check("60000"), Ok(()));
     assert!(check("60001").unwrap_err().contains("more than log.retention.ms=60000"));
 }
+
+#[test]
+fn the_id_of_the_store_changes_only_after_an_operator_has_accepted_another_store() {
+    let mut world = world();
+    let mut set =
+        |broker, id: &str| edit(&mut world, BROKER, broker, &format!("weir.remote.storage.id={id}"));
+    assert_eq!([set("", "a"), set("", "a")], [ok(), ok()]);
+    assert_rejected(set("", "b"), InvalidConfig, "weir.remote.storage.id=adopt");
+    assert_rejected(set("1", "b"), InvalidConfig, "whole cluster");
+    assert_eq!([set("", "adopt"), set("", "b")], [ok(), ok()]);
+}

@@ -38,6 +38,9 @@ impl View {
         let mut state = self.store.state();
         drop(state.steps.send(Step { node: self.node, operation, key: key.to_owned() }));
         let outage = state.outage.or(state.outages_of_nodes.get(&self.node).copied());
+        let is_refused =
+            state.refused.is_some_and(|(refused, end)| refused == operation && key.ends_with(end));
+        let outage = outage.or(is_refused.then_some(Outage::Rejecting));
         let fault = if outage.is_none() { state.draw_fault(key, special) } else { None };
         let mut delays = [state.delay(), state.delay()];
         if fault == Some(Fault::Stalled) {

@@ -111,3 +111,56 @@ fn a_manifest_of_format_1_is_read() {
     let manifest = Manifest::decode("m", text.as_bytes()).expect("valid");
     assert_eq!((manifest.start(), manifest.end(), manifest.size_bytes()), (5, 9, 70));
 }
+
+fn offsets(segments: &[RemoteSegment]) -> Vec<(i64, i64)> {
+    segments.iter().map(|segment| (segment.base_offset, segment.end_offset)).collect()
+}
+
+#[test]
+fn segments_that_were_set_aside_are_restorable_until_retention_reaches_them() {
+    let mut manifest = reconciled(three_segments(), [0, 0, 400], &[(0, 0), (3, 120)]).expect("no gap");
+    let [SetAside { since_ms: 7, manifest: run }] = &manifest.set_aside()[..] else { panic!("one run") };
+    assert_eq!((offsets(&run.segments), run.check()), (vec![(100, 200), (200, 300)], Ok(())));
+    assert_eq!((run.log_start, &run.epochs[..]), (100, &[(0, 100), (2, 150)][..]));
+    manifest.drop_due(10, Retention { age_ms_max: None, size_bytes_max: Some(0) }, i64::MAX);
+    assert_eq!(manifest.abandoned.len(), 2);
+    manifest.drop_due(10, Retention { age_ms_max: Some(850), size_bytes_max: None }, 1000);
+    assert_eq!(manifest.set_aside()[0].manifest.start(), 200);
+}
+
+#[test]
+fn expired_segments_are_restorable_during_the_grace_period() {
+    let mut manifest = three_segments();
+    manifest.expire_below(250, 1000);
+    assert_eq!((manifest.live().names().count(), manifest.with_expired()), (1, three_segments()));
+    // The offsets 300 to 350 were deleted before they were copied.
+    manifest.expire_below(350, 1005);
+    manifest.append(RemoteSegment { base_offset: 350, end_offset: 400, ..Default::default() }, &[(5, 300)]);
+    assert_eq!(offsets(&manifest.with_expired().segments), [(0, 100), (100, 200), (200, 300), (300, 400)]);
+    manifest.drop_due(10, Retention::default(), 1010);
+    assert_eq!(offsets(&manifest.with_expired().segments), [(200, 300), (300, 400)]);
+}
+
+#[test]
+fn a_rebuilt_manifest_has_the_newest_history_and_keeps_the_other_one() {
+    let mut found = three_segments().segments;
+    let (name, epochs) = ("new".to_owned(), vec![(3, 120)]);
+    found.push(RemoteSegment { name, base_offset: 120, end_offset: 180, epochs, ..Default::default() });
+    let known = LocalView { log_start: 0, local_start: 180, end: 190, epochs: vec![(0, 0), (3, 120)] };
+    for log in [known, LocalView::default()] {
+        let rebuilt = Manifest::default().rebuilt(&found, &[], &log, 7);
+        assert_eq!(offsets(&rebuilt.segments), [(0, 100), (100, 120), (120, 180)]);
+        assert_eq!((rebuilt.check(), &rebuilt.epochs[..]), (Ok(()), &[(0, 0), (3, 120)][..]));
+        assert_eq!(offsets(&rebuilt.set_aside()[0].manifest.segments), [(100, 200), (200, 300)]);
+    }
+}
+
+#[test]
+fn a_rebuilt_manifest_does_not_hide_a_missing_segment() {
+    let mut found = three_segments().segments;
+    found.remove(1);
+    let log = LocalView { log_start: 0, local_start: 300, end: 310, epochs: Vec::new() };
+    let rebuilt = Manifest::default().rebuilt(&found, &["100-0-0".to_owned()], &log, 7);
+    assert_eq!(offsets(&rebuilt.segments), [(0, 100), (100, 200), (200, 300)]);
+    assert_eq!(rebuilt.segments[1].name, "100-0-0");
+}

@@ -10,7 +10,7 @@ use super::{CacheDir, RemoteLog};
 use crate::cache::{Key, Lookup};
 use crate::error::RemoteError;
 use crate::manifest::{Manifest, RemoteSegment};
-use crate::segment_index::SegmentIndex;
+use crate::segment_index::{BLOCK_BYTES, SegmentIndex};
 
 /// The number of blocks that are downloaded ahead of a reader, for each block that it has read in sequence.
 const AHEAD_BLOCKS_STEP: usize = 10;
@@ -117,7 +117,8 @@ impl RemoteLog {
         self: Arc<Self>,
         segment_name: String,
     ) -> Result<(SegmentIndex, u64), RemoteError> {
-        let index = SegmentIndex { producers: String::new(), ..self.load_index(&segment_name).await? };
+        let index =
+            SegmentIndex { producers: String::new(), segment: None, ..self.load_index(&segment_name).await? };
         let bytes = size_of_val(&index.blocks[..]) + size_of_val(&index.aborted[..]);
         Ok((index, bytes as u64))
     }
@@ -138,8 +139,10 @@ impl RemoteLog {
         if is_used_up {
             self.store.blocks.use_up(&self.key(index, *number));
         }
-        let mut segments = manifest.segments_from(block.end.0 - 1).iter().skip(1);
+        let later = manifest.segments_from(block.end.0 - 1).get(1..).unwrap_or_default();
+        let mut segments = later.iter();
         let mut count = (AHEAD_BLOCKS_STEP * (run + usize::from(is_used_up))).min(AHEAD_BLOCKS_MAX);
+        self.request_indexes(later, count.saturating_sub(index.blocks.len() - *number - 1), local_start);
         let per_request = if count > AHEAD_BLOCKS_STEP { BLOCKS_PER_REQUEST } else { 1 };
         let (mut index, mut first, mut start) = (Arc::clone(index), *number + 1, block.end.0);
         loop {
@@ -154,6 +157,19 @@ impl RemoteLog {
             }
             let Some(Ok(Lookup::Ready(next))) = segments.next().map(|next| self.index(next)) else { return };
             (index, first) = (next, 0);
+        }
+    }
+
+    /// Starts to download the indexes for the next `blocks` blocks. Otherwise a reader of small segments would wait for
+    /// one index after the other.
+    fn request_indexes(self: &Arc<Self>, segments: &[RemoteSegment], mut blocks: usize, local_start: Offset) {
+        for segment in segments.iter().take_while(|segment| segment.base_offset < local_start.0) {
+            if blocks == 0 {
+                return;
+            }
+            // The reader gets the error when it reaches the segment.
+            let _ = self.index(segment);
+            blocks = blocks.saturating_sub(segment.size_bytes.div_ceil(BLOCK_BYTES).max(1) as usize);
         }
     }
 

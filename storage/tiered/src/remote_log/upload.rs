@@ -28,23 +28,27 @@ impl RemoteLog {
         let name = segment_name(segment.offsets.start.0, leader_epoch, self.store.host.entropy().u64());
         let attempt = async {
             let blocks = self.upload_records(&name, &segment.region, &disk).await?;
+            let mut entry = RemoteSegment {
+                name: name.clone(),
+                base_offset: segment.offsets.start.0,
+                end_offset: segment.offsets.end.0,
+                size_bytes: segment.region.length,
+                max_timestamp: blocks.iter().map(|block| block.max_timestamp).max().unwrap_or(NO_TIMESTAMP),
+                youngest_ms: segment.youngest_ms,
+                appended_ms: segment.appended_ms,
+                epochs: Vec::new(),
+                last_crc: segment.last_crc,
+            };
+            entry.set_epochs(&segment.leader_epochs);
             let aborted = segment.aborted.iter().map(|a| (a.producer_id, a.first_offset, a.last_offset));
             let mut index =
                 SegmentIndex { name: name.clone(), blocks, aborted: aborted.collect(), ..Default::default() };
+            index.segment = Some(entry.clone());
             index.set_producer_snapshot(&segment.producer_snapshot);
             index.write(&self.store.bucket, &self.keys.index(&name), Condition::Always).await?;
-            Ok::<_, RemoteError>(index)
+            Ok::<_, RemoteError>(entry)
         };
-        let index = counted((&self.counters.copy_requests, &self.counters.copy_errors), attempt).await?;
-        Ok(RemoteSegment {
-            name,
-            base_offset: segment.offsets.start.0,
-            end_offset: segment.offsets.end.0,
-            size_bytes: segment.region.length,
-            max_timestamp: index.blocks.iter().map(|block| block.max_timestamp).max().unwrap_or(NO_TIMESTAMP),
-            youngest_ms: segment.youngest_ms,
-            appended_ms: segment.appended_ms,
-        })
+        counted((&self.counters.copy_requests, &self.counters.copy_errors), attempt).await
     }
 
     async fn upload_records(

@@ -1,0 +1,61 @@
+//! The object that marks a cluster's directory in the store. The metadata records its id, so a wrong or unmounted
+//! location does not look like an empty store.
+
+use std::sync::MutexGuard;
+
+use bucket::Condition;
+use serde::{Deserialize, Serialize};
+
+use crate::document::Document;
+use crate::error::RemoteError;
+use crate::remote_store::RemoteStore;
+
+#[derive(Serialize, Deserialize)]
+struct StoreMark {
+    id: String,
+}
+
+impl Document for StoreMark {
+    const KIND: &'static str = "store";
+}
+
+impl RemoteStore {
+    fn seen_mark(&self) -> MutexGuard<'_, Option<String>> {
+        self.seen_mark.lock().expect("no code that holds this lock panics")
+    }
+
+    async fn read_mark(&self) -> Result<Option<String>, RemoteError> {
+        let id = StoreMark::read(&self.bucket, &self.layout.mark()).await?.map(|(mark, _)| mark.id);
+        self.seen_mark().clone_from(&id);
+        Ok(id)
+    }
+
+    /// Whether the mark had this id when it was last read.
+    pub fn has_seen_mark(&self, id: &str) -> bool {
+        self.seen_mark().as_deref() == Some(id)
+    }
+
+    /// Fails unless the store has a mark with this id.
+    pub async fn check_mark(&self, id: &str) -> Result<(), RemoteError> {
+        match self.read_mark().await? {
+            Some(found) if found == id => Ok(()),
+            _ => Err(RemoteError::WrongStore(self.bucket.location())),
+        }
+    }
+
+    /// Returns the id in the mark, after creating the mark if there is none.
+    pub async fn mark(&self, replaces_damaged: bool) -> Result<String, RemoteError> {
+        let (key, entropy) = (self.layout.mark(), self.host.entropy());
+        let new = || StoreMark { id: format!("{:016x}{:016x}", entropy.u64(), entropy.u64()) };
+        match self.read_mark().await {
+            Ok(Some(id)) => return Ok(id),
+            Ok(None) => new().create(&self.bucket, &key).await?,
+            Err(RemoteError::Damaged { .. }) if replaces_damaged => {
+                new().write(&self.bucket, &key, Condition::Always).await?;
+            }
+            Err(error) => return Err(error),
+        }
+        // Another broker may have been first.
+        self.read_mark().await?.ok_or_else(|| RemoteError::WrongStore(self.bucket.location()))
+    }
+}
