@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::{Target, TopicRestoreArgs};
+use super::{BucketArgs, Target, TopicRestoreArgs};
 
 #[derive(Debug, Args)]
 pub struct TopicArgs {
@@ -70,6 +70,16 @@ pub enum TopicCommand {
     },
     /// Restore a deleted topic from tiered storage
     Restore(TopicRestoreArgs),
+    /// List the records in tiered storage that were set aside or have expired
+    SetAside {
+        /// Topic name. Default: all topics
+        name: Option<String>,
+        /// Delete the records of this topic that were set aside. They may be the only copy
+        #[arg(long, requires = "name")]
+        discard: bool,
+        #[command(flatten)]
+        bucket: BucketArgs,
+    },
     /// Delete the records of a topic before an offset
     DeleteRecords {
         /// Topic name

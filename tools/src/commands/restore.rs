@@ -29,20 +29,24 @@ const REGION: &str = "weir.remote.storage.region";
 const RETENTION: &str = "weir.remote.deleted.retention.ms";
 
 /// The cluster that receives the topics, and its bucket.
-struct Destination {
+pub(super) struct Destination {
     client: Client,
     patience: Patience,
-    bucket: Bucket,
-    layout: Layout,
+    pub(super) bucket: Bucket,
+    pub(super) layout: Layout,
     brokers: usize,
     /// The topics at the start of the command: the id and the number of partitions, by name.
-    topics: BTreeMap<String, (Uuid, i32)>,
+    pub(super) topics: BTreeMap<String, (Uuid, i32)>,
     /// A broker's settings for tiered storage. Empty if the user may not read them.
     settings: BTreeMap<String, String>,
 }
 
 impl Destination {
-    async fn open(client: &Client, patience: Patience, args: &BucketArgs) -> Result<Destination, String> {
+    pub(super) async fn open(
+        client: &Client,
+        patience: Patience,
+        args: &BucketArgs,
+    ) -> Result<Destination, String> {
         let metadata = client.metadata(None).await?;
         let broker = metadata.brokers.first().ok_or("the cluster has no live broker")?;
         let entity = Entity { kind: EntityKind::Broker, name: broker.node_id.to_string() };

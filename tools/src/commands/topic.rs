@@ -1,4 +1,4 @@
-//! `weir topic`: create, list, describe, alter, repair, delete, restore, delete-records, offsets.
+//! `weir topic`: create, list, describe, alter, repair, delete, restore, set-aside, delete-records, offsets.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,7 @@ use crate::output::Output;
 
 pub(crate) mod records;
 pub(crate) mod repair;
+mod set_aside;
 mod storage;
 
 pub use records::timestamp;
@@ -40,6 +41,9 @@ pub async fn run(client: Client, patience: Patience, command: TopicCommand) -> R
         TopicCommand::Repair { dry_run } => repair::run(&client, dry_run).await,
         TopicCommand::Delete { names } => delete(&client, &names).await,
         TopicCommand::Restore(args) => restore::deleted_topic::run(&client, patience, args).await,
+        TopicCommand::SetAside { name, discard, bucket } => {
+            set_aside::run(&client, patience, name.as_deref(), discard, &bucket).await
+        }
         TopicCommand::DeleteRecords { name, before, partitions } => {
             records::delete(&client, &name, &before, &partitions).await
         }

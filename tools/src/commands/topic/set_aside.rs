@@ -1,0 +1,98 @@
+//! `weir topic set-aside`: lists the records that the bucket keeps although they are not part of a topic, and discards
+//! those that were set aside.
+
+use admin::client::Client;
+use admin::patience::Patience;
+use bucket::Condition;
+use futures_util::{StreamExt, stream};
+use protocol::Uuid;
+use protocol::calendar::in_utc;
+use protocol::ids::PartitionId;
+use serde_json::Value;
+use tiered::{DiscardRequest, Document, Manifest, RemoteError};
+
+use crate::cli::BucketArgs;
+use crate::commands::restore::Destination;
+use crate::output::Output;
+
+const COLUMNS: &[&str] =
+    &["topic", "partition", "kind", "number", "start_offset", "end_offset", "bytes", "since"];
+const READS_MAX: usize = 16;
+
+pub(super) async fn run(
+    client: &Client,
+    patience: Patience,
+    name: Option<&str>,
+    discards: bool,
+    args: &BucketArgs,
+) -> Result<Output, String> {
+    let destination = Destination::open(client, patience, args).await?;
+    if let Some(name) = name.filter(|name| !destination.topics.contains_key(*name)) {
+        return Err(format!("topic {name} does not exist; `weir topic restore --list` shows deleted topics"));
+    }
+    let (bucket, layout) = (&destination.bucket, &destination.layout);
+    let dirs = bucket.list_dirs(&layout.topics_dir()).await.map_err(|error| error.to_string())?;
+    let stored: Vec<Uuid> = dirs.iter().filter_map(|dir| dir.parse().ok()).collect();
+    if stored.is_empty() {
+        return Err(format!("{} has no topic of this cluster: check --from", bucket.location()));
+    }
+    let (mut places, mut reads) = (Vec::new(), Vec::new());
+    for (topic, (topic_id, count)) in &destination.topics {
+        if name.is_none_or(|name| name == topic) && stored.contains(topic_id) {
+            for partition in 0..*count {
+                places.push((topic.as_str(), partition));
+                reads.push(visit(&destination, PartitionId { topic_id: *topic_id, partition }, discards));
+            }
+        }
+    }
+    let manifests: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
+    let mut output = Output::new(COLUMNS);
+    for ((topic, partition), manifest) in places.into_iter().zip(manifests) {
+        match manifest {
+            Ok(manifest) => {
+                for cells in rows(&manifest, !discards) {
+                    output.row([vec![topic.into(), partition.into()], cells].concat());
+                }
+            }
+            Err(error) => output.failure(format!("{topic}-{partition}: {error}")),
+        }
+    }
+    if discards && !output.is_empty() {
+        output.note("the leaders delete these records from the bucket in their next round");
+    }
+    Ok(output)
+}
+
+/// Reads the manifest of a partition. With `discards`, it asks the leader to delete what the manifest has set aside.
+async fn visit(destination: &Destination, id: PartitionId, discards: bool) -> Result<Manifest, RemoteError> {
+    let (bucket, keys) = (&destination.bucket, destination.layout.partition(id));
+    let manifest = Manifest::read(bucket, &keys.manifest()).await?.unwrap_or_default().0;
+    let since_ms: Vec<i64> = manifest.set_aside().iter().map(|run| run.since_ms).collect();
+    if discards && !since_ms.is_empty() {
+        DiscardRequest { since_ms }.write(bucket, &keys.discard_request(), Condition::Always).await?;
+    }
+    Ok(manifest)
+}
+
+/// The cells after the topic and the partition.
+fn rows(manifest: &Manifest, includes_expired: bool) -> Vec<Vec<Value>> {
+    let row = |kind: &str,
+               number: Option<usize>,
+               (start, end): (i64, i64),
+               bytes: u64,
+               since_ms: i64|
+     -> Vec<Value> {
+        vec![kind.into(), number.into(), start.into(), end.into(), bytes.into(), in_utc(since_ms).into()]
+    };
+    let mut rows = Vec::new();
+    for (number, run) in (1..).zip(manifest.set_aside()) {
+        let offsets = (run.manifest.start(), run.manifest.end());
+        rows.push(row("set-aside", Some(number), offsets, run.manifest.size_bytes(), run.since_ms));
+    }
+    let ends = manifest.expired.first().zip(manifest.expired.last());
+    if let Some(((first, since_ms), (last, _))) = ends.filter(|_| includes_expired) {
+        let bytes = manifest.expired.iter().map(|(segment, _)| segment.size_bytes).sum();
+        rows.push(row("expired", None, (first.base_offset, last.end_offset), bytes, *since_ms));
+    }
+    rows
+}
