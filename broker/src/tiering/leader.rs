@@ -270,6 +270,7 @@ impl Claim {
                 describe_topic(round).await?;
                 self.commit(round, next.clone()).await?;
             }
+            partition.check_for_copy(segment.offsets.clone()).await?;
             // After a power failure this log must not end below the records in the bucket.
             partition.flush_to(segment.offsets.end, true).await?;
             let uploaded = round.remote.upload(&segment, round.role.1, partition.disk()).await?;

@@ -208,7 +208,11 @@ impl Log {
             return Ok(None);
         }
         let at = self.segment_of(offset.0);
-        Ok(self.segments[at].locate(fs, offset.0)?.map(|located| located.header))
+        match self.segments[at].locate(fs, offset.0) {
+            // Damage must stop only the copy of its own segment.
+            Err(error) if crate::Damage::of(&error).is_some() => Ok(None),
+            located => Ok(located?.map(|located| located.header)),
+        }
     }
 
     /// The checksum of the local batch with this offset. None if there is none, or if compaction has changed it.
@@ -228,7 +232,14 @@ impl Log {
     /// When reading fails.
     pub fn first_appended_ms(&mut self, fs: &Fs, from: Offset) -> io::Result<Option<i64>> {
         let from = from.max(self.local_log_start_offset());
-        Ok(self.header_at(fs, from)?.map(|header| self.append_time(from).of(header.max_timestamp)))
+        if from.0 >= self.log_end_offset {
+            return Ok(None);
+        }
+        let at = self.segment_of(from.0);
+        Ok(Some(match self.header_at(fs, from)? {
+            Some(header) => self.append_time(from).of(header.max_timestamp),
+            None => self.segments[at].modified_ms(fs)?,
+        }))
     }
 
     /// The base offset of the local segment that holds `offset`, or of the nearest one.
@@ -299,7 +310,7 @@ impl Log {
         fs.sync_dir(&self.dir)?;
         let mut segment =
             Segment::new(&self.dir, base_offset, Existing::of(base_offset, |name| names.contains(name)));
-        segment.size_bytes = prepared.size_bytes;
+        (segment.size_bytes, segment.end_offset) = (prepared.size_bytes, self.segments[0].base_offset);
         segment.mark_durable(prepared.size_bytes);
         self.segments.insert(0, segment);
         self.local_log_start_offset = base_offset.max(self.log_start_offset);
@@ -332,7 +343,7 @@ impl Log {
         let at = self.segment_of(from.0);
         let first = &mut self.segments[at];
         let skipped = match from.0 > first.base_offset {
-            true => first.locate(fs, from.0)?.map_or(first.size_bytes, |batch| batch.position),
+            true => first.position_of(fs, from.0)?,
             false => 0,
         };
         let bytes = self.segments[at..].iter().map(|segment| segment.size_bytes).sum::<u64>() - skipped;
