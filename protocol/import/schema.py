@@ -154,11 +154,21 @@ OWN_FIELDS = {
     "StreamsGroupMetadataValue": [("EmptySince", "int64", "0+", "-1")],
     "StreamsGroupTopologyValue": [("Description", "bytes", "0+", "null")],
     "PartitionData of FetchResponse": [("AppendMarks", "[]int64", "12+", None)],
-    "ListOffsetsPartition": [("UnreadOffsets", "[]int64", "6+", None)],
+    "ListOffsetsPartition": [
+        ("UnreadOffsets", "[]int64", "6+", None),
+        ("UnreadReaders", "[]UnreadReader", "6+", None, ["ShareGroupId string 6+", "Finished int32 6+"]),
+    ],
     "ListOffsetsPartitionResponse": [
         ("LogStartOffset", "int64", "6+", "-1"),
         ("LastStableOffset", "int64", "6+", "-1"),
         ("UnreadForAndExpiresInMs", "[]int64", "6+", None),
+        (
+            "UnreadBacklogs",
+            "[]UnreadBacklog",
+            "6+",
+            None,
+            ["RecordCount int64 6+", "FirstOffset int64 6+", "HasLost bool 6+", "Obstacle string 6+"],
+        ),
     ],
     "ListGroupsRequest": [("TellsLag", "bool", "3+", "false"), ("GroupsFilter", "[]string", "3+", None)],
     "ListedGroup": [
@@ -182,6 +192,7 @@ OWN_FIELDS = {
                 "ConsumedPerSecond float64 3+",
                 "ProducedPerSecond float64 3+",
                 "Lag int64 3+ tag=10000:3+ default=-1 ignorable",
+                "Obstacle string 3+ tag=10001:3+ ignorable",
             ],
         ),
     ],
