@@ -140,7 +140,7 @@ pub(super) fn check(
         }
         ResourceType::GROUP => {
             check_values(config::group(), values, |name| format!("Unknown config name: {name}"))?;
-            group_configs::check(context, values)
+            group_configs::check(context, values, present)
                 .map_err(|message| Refusal::new(ErrorCode::InvalidConfig, message))
         }
         ResourceType::CLIENT_METRICS => check_subscription(resource, values),

@@ -28,7 +28,22 @@ pub async fn handle(node: Arc<Node>, cx: Context, mut request: AlterConfigsReque
         }));
         refusal.is_none()
     });
-    let local = node.local_configs.take_replacing(&cx, &node.publisher.committed().image, &mut request);
+    let committed = node.publisher.committed();
+    request.resources.retain(|r| {
+        let changes = r.configs.iter().map(|config| (&config.name, config.value.as_ref()));
+        let resource = (r.resource_type, &r.resource_name);
+        let Some(why) = super::dead_letter_access::refusal(&cx, &committed.image, resource, changes) else {
+            return true;
+        };
+        unauthorized.push(AlterConfigsResourceResponse {
+            resource_type: r.resource_type,
+            resource_name: r.resource_name.clone(),
+            error_code: ErrorCode::TopicAuthorizationFailed.code(),
+            error_message: Some(why),
+        });
+        false
+    });
+    let local = node.local_configs.take_replacing(&cx, &committed.image, &mut request);
     let resources: Vec<_> =
         request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
     let mut answer = match node.perform(move |context, _| Ok(decide::alter_configs(context, &request))).await

@@ -38,7 +38,23 @@ pub async fn handle(
         }));
         refusal.is_none()
     });
-    let local = node.local_configs.take_incremental(&cx, &node.publisher.committed().image, &mut request);
+    let committed = node.publisher.committed();
+    request.resources.retain(|r| {
+        let changes =
+            r.configs.iter().map(|c| (&c.name, c.value.as_ref().filter(|_| c.config_operation != DELETE)));
+        let resource = (r.resource_type, &r.resource_name);
+        let Some(why) = super::dead_letter_access::refusal(&cx, &committed.image, resource, changes) else {
+            return true;
+        };
+        unauthorized.push(AlterConfigsResourceResponse {
+            resource_type: r.resource_type,
+            resource_name: r.resource_name.clone(),
+            error_code: ErrorCode::TopicAuthorizationFailed.code(),
+            error_message: Some(why),
+        });
+        false
+    });
+    let local = node.local_configs.take_incremental(&cx, &committed.image, &mut request);
     // The log levels can also be changed on a controller that is not active.
     if request.resources.is_empty() && !local.is_empty() {
         return IncrementalAlterConfigsResponse {

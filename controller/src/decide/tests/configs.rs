@@ -485,6 +485,36 @@ fn group_settings_are_checked_against_their_limits() {
 }
 
 #[test]
+fn a_group_setting_outside_its_range_gets_the_allowed_values() {
+    let mut world = World::new();
+    for (name, value, allowed) in [
+        ("streams.session.timeout.ms", "1", "45000 to 60000"),
+        ("streams.num.standby.replicas", "3", "up to 2"),
+    ] {
+        let (_, message) = alter(&mut world, &set(32, "g", name, Some(value)));
+        assert!(message.ends_with(allowed), "{message}");
+    }
+}
+
+#[test]
+fn a_dead_letter_topic_that_can_never_take_letters_is_rejected() {
+    let (mut world, name) = (World::new(), "errors.deadletterqueue.topic.name");
+    for (topic, why) in [("jobs.dead", "must start with \"dlq.\""), ("dlq.a/b", "must be a topic name")] {
+        let (code, message) = alter(&mut world, &set(32, "g", name, Some(topic)));
+        assert!(code == InvalidConfig && message.contains(why), "{message}");
+    }
+    assert_eq!(alter(&mut world, &set(32, "g", name, Some("dlq.jobs"))), ok());
+    world.settings.properties.insert(format!("{name}.prefix").into(), "dead.".into());
+    assert_eq!(
+        alter(&mut world, &set(32, "g", "share.delivery.count.limit", Some("3"))),
+        ok(),
+        "it is stored"
+    );
+    assert_eq!(alter(&mut world, &set(32, "g", name, Some("dead.jobs"))), ok());
+    assert_eq!(alter(&mut world, &set(32, "g", name, Some(""))), ok());
+}
+
+#[test]
 fn the_session_of_a_group_must_outlast_its_heartbeat_interval() {
     let mut world = World::new();
     world.settings.properties.insert("group.share.min.session.timeout.ms".into(), "1".into());
