@@ -13,6 +13,7 @@ mod offsets;
 mod records;
 mod relay;
 mod security;
+mod share_starts;
 
 pub use cluster::{Cluster, ClusterError, ClusterOptions, Leader, PartitionView, TopicView, View};
 pub use connection::{CallError, Connection, ConnectionOptions, Pending};

@@ -6,6 +6,7 @@ pub mod lag;
 pub mod offsets;
 pub mod positions;
 pub mod reset;
+pub mod settings;
 pub mod share_offsets;
 pub mod topology;
 

@@ -1,12 +1,10 @@
-//! Reads and writes the start offsets of share groups. No request exposes the state of the records above them.
+//! Reads and writes the start offsets of share groups. The state of the records above them is not copied.
 
 use std::collections::BTreeSet;
 
 use coordinator::{ShareOperation, ShareStateChange, StartOffsets, TopicPartition};
 use protocol::ids::PartitionId;
-use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
-use protocol::{ApiKey, ErrorCode, Str, Uuid};
+use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{Cluster, ClusterError, CommittedOffset};
 
 use super::{MirrorContext, Offsets};
@@ -14,30 +12,8 @@ use crate::coordinators::response_of;
 
 /// A source without share groups has no offsets.
 pub(super) async fn at_source(source: &Cluster, group: &Str) -> Result<Offsets, ClusterError> {
-    let mut offsets = Offsets::new();
-    let (_, coordinator) = source.coordinator(group).await?;
-    if coordinator.session().await?.version(ApiKey::DescribeShareGroupOffsets).is_err() {
-        return Ok(offsets);
-    }
-    let all =
-        DescribeShareGroupOffsetsRequestGroup { group_id: group.clone(), topics: None, ..Default::default() };
-    let request = DescribeShareGroupOffsetsRequest { groups: vec![all], ..Default::default() };
-    let response = source.call_coordinator(group, &request, error_code).await?;
-    if error_code(&response) != ErrorCode::UnsupportedVersion.code() {
-        ClusterError::check(|| format!("group {group}"), error_code(&response), None)?;
-    }
-    for topic in response.groups.iter().flat_map(|group| &group.topics) {
-        for partition in &topic.partitions {
-            let (name, index) = (topic.topic_name.detached(), partition.partition_index);
-            ClusterError::check(|| format!("{name}-{index}"), partition.error_code, None)?;
-            offsets.extend(started((name, index), partition.start_offset));
-        }
-    }
-    Ok(offsets)
-}
-
-fn error_code(response: &DescribeShareGroupOffsetsResponse) -> i16 {
-    response.groups.first().map_or(0, |group| group.error_code)
+    let starts = source.share_starts(group).await?;
+    Ok(starts.into_iter().filter_map(|(partition, start)| started(partition, start)).collect())
 }
 
 fn started(partition: TopicPartition, offset: i64) -> Option<(TopicPartition, CommittedOffset)> {

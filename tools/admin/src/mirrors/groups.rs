@@ -7,7 +7,7 @@ use metadata::Mirror;
 use protocol::Str;
 use wire::client::{CommittedOffset, NamedPartition};
 
-use crate::client::Client;
+use crate::client::{Client, in_words};
 use crate::groups::{self, Listed};
 use crate::patience::{Patience, retried};
 
@@ -17,7 +17,7 @@ const GROUPS_WITHIN: Duration = Duration::from_secs(30);
 const UNASSIGNED_EPOCH: i32 = 1;
 
 /// Waits until groups have the same offsets here as at the source. Returns notes on groups that have moved here
-/// already.
+/// already, and on group settings that are missing here.
 pub(super) async fn await_copied(
     client: &Client,
     source: &Client,
@@ -29,7 +29,7 @@ pub(super) async fn await_copied(
     groups.retain(|group| group.has_positions() && mirror.has_group(&group.name));
     let clock = client.host.clock();
     let deadline = Patience { asked: Some(GROUPS_WITHIN) }.deadline(clock.now());
-    let mut notes = Vec::new();
+    let mut notes = groups::settings::missing_here(client, source, &groups).await;
     for listed in groups {
         let group = Str::from(listed.name.as_str());
         let has_moved = match here.binary_search_by(|local| local.name.cmp(&listed.name)) {
@@ -38,7 +38,10 @@ pub(super) async fn await_copied(
         };
         loop {
             let begun = clock.now();
-            let mut there = listed.positions(source).await?;
+            let mut there = match listed.is_share() {
+                true => groups::offsets::plain(source.cluster.share_starts(&group).await.map_err(in_words)?),
+                false => listed.positions(source).await?,
+            };
             there.retain(|(topic, _), _| topics.contains(topic));
             if there.is_empty() {
                 break;

@@ -76,7 +76,7 @@ pub(super) async fn run(client: &Client, args: MirrorCreateArgs) -> Result<Outpu
     if let Some(note) = transactional_producers(client, &source).await {
         output.note(note);
     }
-    for note in left_out(&source, &mirror, &wanted).await? {
+    for note in left_out(client, &source, &mirror, &wanted).await? {
         output.note(note);
     }
     Ok(output)
@@ -190,6 +190,7 @@ async fn bytes_per_second(
 
 /// Notes about everything that is not copied.
 async fn left_out(
+    client: &Client,
     source: &Client,
     mirror: &Mirror,
     topics: &[&MetadataResponseTopic],
@@ -216,6 +217,7 @@ async fn left_out(
     let (copied, others): (Vec<_>, Vec<_>) =
         groups.filter(|group| mirror.has_group(&group.name)).partition(Listed::has_positions);
     notes.push(format!("{} groups would be copied with their offsets", copied.len()));
+    notes.extend(groups::settings::missing_here(client, source, &copied).await);
     let mut by_protocol: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     others.iter().for_each(|group| by_protocol.entry(group.protocol()).or_default().push(&group.name));
     notes.extend(by_protocol.into_iter().map(|(protocol, names)| {
