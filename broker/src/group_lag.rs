@@ -1,13 +1,15 @@
 //! The lag of the groups that this broker coordinates, in records and in time, and a verdict for each group.
 //!
 //! ```text
-//!   lag      committed offset to high watermark; from local replicas, or requested from leaders
+//!   lag      records from the committed offset to the high watermark; from local replicas, or requested from leaders
 //!   age      since the first unread record was appended (`storage::AppendTime`), independent of client clocks
 //!   verdict  from the progress since earlier samples
 //! ```
 //!
 //! Lag is computed on demand, for a scrape or `weir group lag`. If neither occurs, the broker takes samples itself.
 
+mod backlog;
+mod counts;
 mod progress;
 mod replicas;
 mod shares;
@@ -22,93 +24,129 @@ use wire::client::ClientSecurity;
 use crate::group_coordinator::{GroupCoordinator, share_key};
 use crate::partition::{Offsets, Rest, Unread};
 use crate::replication::local_logs::LocalLogs;
+use crate::share_partitions::SharePartitions;
+use backlog::{Backlog, Reader};
+use counts::Counts;
 pub(crate) use progress::Verdict;
 use progress::{Progress, Sample};
-pub(crate) use replicas::{Reporter, high_watermarks};
-use shares::SharePartitions;
+pub(crate) use replicas::high_watermarks;
+use shares::ShareKeys;
+
+/// How long a backlog is cached. Retention runs at this interval, and writes extend a segment's lifetime.
+const LOOKED_UP_FOR_MS: i64 = 300_000;
 
 /// The lag of a group on a partition for which it has a committed offset.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct PartitionLag {
     pub(crate) partition: TopicPartition,
-    /// For a share group, the start offset.
-    pub(crate) committed: i64,
-    /// The number of records after the start offset that a share group has finished.
-    finished: i64,
+    /// None if the start offset of a share group is unknown; `why_unknown` then has the reason.
+    reader: Option<Reader>,
+    why_unknown: &'static str,
+    /// `weir.share.delivery.delay.ms`
+    delay_ms: i64,
     /// None if unknown.
     pub(crate) offsets: Option<Offsets>,
-    /// The first unread record; None if there is none or it is unknown.
-    pub(crate) unread: Option<Unread>,
-    /// No record follows the committed offset, but transaction markers may.
-    pub(crate) is_read: bool,
+    /// None if the log could not be read.
+    backlog: Option<Backlog>,
     pub(crate) progress: Progress,
     pub(crate) verdict: Verdict,
 }
 
 impl PartitionLag {
-    fn new(partition: TopicPartition, committed: i64) -> PartitionLag {
-        let (progress, verdict) = (Progress::default(), Verdict::Fine);
+    fn new(partition: TopicPartition, offset: i64) -> PartitionLag {
         PartitionLag {
             partition,
-            committed,
-            finished: 0,
-            offsets: None,
-            unread: None,
-            is_read: false,
-            progress,
-            verdict,
+            reader: Some(Reader { offset, ..Reader::default() }),
+            ..PartitionLag::default()
         }
     }
 
-    /// The number of unread offsets, excluding those that retention deleted.
+    /// For a share group, the start offset.
+    pub(crate) fn committed(&self) -> Option<i64> {
+        self.reader.as_ref().map(|reader| reader.offset)
+    }
+
+    /// The number of unread records, excluding those that retention deleted. If the log could not be read, every offset
+    /// counts.
     pub(crate) fn lag(&self) -> Option<i64> {
-        let offsets = self.offsets?;
-        let done = self.first_unread().max(self.committed.saturating_add(self.finished));
-        Some(if self.is_read { 0 } else { (offsets.high_watermark.0 - done).max(0) })
+        let offsets_left = self.offsets_left()?;
+        Some(self.backlog.as_ref().map_or(offsets_left, |backlog| backlog.records))
     }
 
-    fn take_rest(&mut self, rest: Option<Rest>) {
-        match rest {
-            Some(Rest::Records(unread)) => self.unread = Some(unread),
-            Some(Rest::Nothing) => self.is_read = true,
-            None => {}
+    fn offsets_left(&self) -> Option<i64> {
+        Some(self.reader.as_ref()?.offsets_left(self.offsets.as_ref()?))
+    }
+
+    /// The first unread record; None if there is none or it is unknown. For a share group with a delay, its time is
+    /// when it is due.
+    pub(crate) fn unread(&self) -> Option<Unread> {
+        match self.backlog.as_ref()?.rest? {
+            Rest::Records(unread) => {
+                Some(Unread { since_ms: unread.since_ms.saturating_add(self.delay_ms), ..unread })
+            }
+            Rest::Nothing => None,
         }
     }
 
-    /// The first unread offset. Retention may have deleted records after the committed offset.
-    fn first_unread(&self) -> i64 {
-        self.offsets.map_or(self.committed, |offsets| offsets.log_start.0.max(self.committed))
-    }
-
-    /// The age of the first unread record; 0 if there is no lag.
+    /// How long the first unread record has waited for the group; 0 if none is due.
     pub(crate) fn age_ms(&self, now_ms: i64) -> Option<i64> {
-        match (self.lag(), self.unread) {
-            (Some(0), _) => Some(0),
-            (_, unread) => unread.map(|unread| (now_ms - unread.since_ms).max(0)),
+        if self.lag()? == 0 || self.backlog.as_ref()?.rest? == Rest::Nothing {
+            return Some(0);
         }
+        self.unread().map(|unread| now_ms.saturating_sub(unread.since_ms).max(0))
+    }
+
+    /// What keeps a share group from making progress, apart from its members. Usually empty.
+    pub(crate) fn obstacle(&self) -> Str {
+        self.backlog.as_ref().map_or(Str::from_static(self.why_unknown), |backlog| backlog.obstacle.clone())
+    }
+
+    fn backlog_key(&self, now_ms: i64) -> Option<BacklogKey> {
+        Some((self.committed()?, self.offsets, now_ms / LOOKED_UP_FOR_MS))
+    }
+
+    /// None if the position of the group is unknown.
+    fn sample(&self, now_ms: i64) -> Option<Sample> {
+        let (committed, end) = (self.committed()?, self.offsets.map(|offsets| offsets.high_watermark.0));
+        let (lag, offsets_left) = (self.lag().unwrap_or_default(), self.offsets_left().unwrap_or_default());
+        let is_idle = self.age_ms(now_ms) == Some(0);
+        Some(Sample { now_ms, committed, end, lag, offsets_left, is_idle })
     }
 }
 
 /// A group and its lags, ordered by topic and partition.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct GroupLags {
     pub(crate) id: Str,
     pub(crate) kind: &'static str,
     pub(crate) state: &'static str,
     pub(crate) members: usize,
     pub(crate) partitions: Vec<PartitionLag>,
+    /// Partitions are left out because of the limit.
+    is_partial: bool,
 }
 
 impl GroupLags {
     /// The worst verdict of the group's partitions.
     pub(crate) fn verdict(&self) -> Verdict {
-        self.partitions.iter().map(|lag| lag.verdict).max().unwrap_or(Verdict::Fine)
+        let best = if self.is_partial { Verdict::Unknown } else { Verdict::Fine };
+        self.partitions.iter().map(|lag| lag.verdict).fold(best, Verdict::max)
+    }
+
+    /// The lag of all partitions. None if one of them is unknown.
+    pub(crate) fn lag(&self) -> Option<i64> {
+        total_lag(&self.partitions).filter(|_| !self.is_partial)
     }
 
     /// The partitions, grouped by topic.
     pub(crate) fn by_topic(&self) -> impl Iterator<Item = &[PartitionLag]> {
         self.partitions.chunk_by(|one, next| one.partition.0 == next.partition.0)
     }
+}
+
+/// The sum of the lags. None if one of them is unknown.
+pub(crate) fn total_lag(partitions: &[PartitionLag]) -> Option<i64> {
+    partitions.iter().try_fold(0, |sum: i64, lag| Some(sum.saturating_add(lag.lag()?)))
 }
 
 /// The result of one measurement.
@@ -120,13 +158,25 @@ pub(crate) struct Lags {
     pub(crate) shards_serving: usize,
     pub(crate) shards_loading: usize,
     pub(crate) now_ms: i64,
-    shares: SharePartitions,
+    shares: ShareKeys,
 }
+
+/// What an earlier measurement found for a group and a partition.
+#[derive(Debug, Default)]
+struct Seen {
+    progress: Progress,
+    /// A backlog that stays valid while its key stays the same.
+    backlog: Option<(BacklogKey, Backlog)>,
+}
+
+/// The committed offset, the offsets of the log, and the period of the look-up.
+type BacklogKey = (i64, Option<Offsets>, i64);
 
 /// State kept between measurements.
 #[derive(Debug, Default)]
 struct Memory {
-    groups: BTreeMap<Str, BTreeMap<TopicPartition, Progress>>,
+    groups: BTreeMap<Str, BTreeMap<TopicPartition, Seen>>,
+    counts: Counts,
     looked_ms: i64,
     /// By type of group.
     rebalances: BTreeMap<&'static str, u64>,
@@ -136,6 +186,7 @@ struct Memory {
 pub(crate) struct GroupLag {
     logs: LocalLogs,
     groups: Arc<GroupCoordinator>,
+    shares: Arc<SharePartitions>,
     /// The credentials with which this broker connects to brokers.
     security: Option<ClientSecurity>,
     memory: Mutex<Memory>,
@@ -145,9 +196,10 @@ impl GroupLag {
     pub(crate) fn new(
         logs: LocalLogs,
         groups: Arc<GroupCoordinator>,
+        shares: Arc<SharePartitions>,
         security: Option<ClientSecurity>,
     ) -> GroupLag {
-        GroupLag { logs, groups, security, memory: Mutex::default() }
+        GroupLag { logs, groups, shares, security, memory: Mutex::default() }
     }
 
     /// Measures the named groups, or all groups of this coordinator if `wanted` is empty.
@@ -168,7 +220,7 @@ impl GroupLag {
         (lags.shards_serving, lags.shards_loading) = (serving, loading);
         shares::add(self, &mut lags).await;
         lags.now_ms = self.logs.host.clock().wall_ms();
-        replicas::ask(self, &mut lags).await;
+        replicas::ask(self, &mut lags.groups).await;
         self.judge(&mut lags, wanted.is_empty());
         lags
     }
@@ -204,28 +256,30 @@ impl GroupLag {
             let mut before = memory.groups.remove(&group.id).unwrap_or_default();
             let mut after = BTreeMap::new();
             for lag in &mut group.partitions {
-                let mut progress = before.remove(&lag.partition).unwrap_or_default();
-                let end = lag.offsets.map(|offsets| offsets.high_watermark.0);
-                let (committed, first_unread) = (lag.committed, lag.first_unread());
-                let sample =
-                    Sample { now_ms, committed, first_unread, end, lag: lag.lag().unwrap_or_default() };
-                progress.note(&sample, lag.unread);
+                let mut progress = before.remove(&lag.partition).unwrap_or_default().progress;
+                if let Some(sample) = lag.sample(now_ms) {
+                    progress.note(&sample);
+                }
                 lag.progress = progress;
                 lag.verdict = progress::judge(lag, group.members, now_ms);
-                after.insert(lag.partition.clone(), progress);
+                let backlog =
+                    lag.backlog_key(now_ms).zip(lag.backlog.clone().filter(|backlog| backlog.is_final));
+                after.insert(lag.partition.clone(), Seen { progress, backlog });
             }
             seen.insert(group.id.clone(), after);
         }
         if is_all {
             memory.groups.clear();
+            memory.counts.expire(self.logs.host.clock().now());
             memory.looked_ms = now_ms;
         }
         memory.groups.append(&mut seen);
     }
 
-    /// The cached lookup of the first unread record, if it is recent and that record is still the first.
-    fn known_unread(&self, group: &Str, lag: &PartitionLag, now_ms: i64) -> Option<Unread> {
-        self.memory().groups.get(group)?.get(&lag.partition)?.unread_at(lag.first_unread(), now_ms)
+    /// The cached backlog, if it is recent and neither the group nor the log has moved.
+    fn known_backlog(&self, group: &Str, lag: &PartitionLag, now_ms: i64) -> Option<Backlog> {
+        let (key, backlog) = self.memory().groups.get(group)?.get(&lag.partition)?.backlog.clone()?;
+        (Some(key) == lag.backlog_key(now_ms)).then_some(backlog)
     }
 }
 
@@ -233,7 +287,8 @@ impl Lags {
     fn take(&mut self, measure: GroupMeasure, rows: &mut usize) {
         let GroupMeasure { id, kind, state, members, mut offsets, share_partitions, .. } = measure;
         let room = bounds::METRICS_GROUP_OFFSETS_MAX - *rows;
-        self.omitted += (offsets.len() + share_partitions.len()).saturating_sub(room);
+        let omitted = (offsets.len() + share_partitions.len()).saturating_sub(room);
+        self.omitted += omitted;
         offsets.truncate(room);
         *rows += offsets.len();
         for partition in share_partitions.into_iter().take(room - offsets.len()) {
@@ -243,6 +298,6 @@ impl Lags {
         }
         let partitions =
             offsets.into_iter().map(|(partition, offset)| PartitionLag::new(partition, offset)).collect();
-        self.groups.push(GroupLags { id, kind, state, members, partitions });
+        self.groups.push(GroupLags { id, kind, state, members, partitions, is_partial: omitted > 0 });
     }
 }

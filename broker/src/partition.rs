@@ -61,7 +61,7 @@ pub use damage::{CHECK_STEP_BYTES, DamageByDir, Suspect};
 pub use follower::{FollowError, Position, Replicated};
 pub use followers::FollowerFetch;
 pub use isr::{IsrChange, IsrOutcome};
-pub use measure::{LogMeasure, Measure, Rest, Unread};
+pub use measure::{LogMeasure, Measure, RecordSpan, Rest, Survey, Unread};
 pub use mirrored::{ForwardedProduce, MirrorError, MirrorPosition, MirroredRecords};
 pub use offset_lookup::{OffsetError, OffsetFound, OffsetQuery};
 pub use patches::PatchError;

@@ -12,13 +12,14 @@
 
 mod dead_letters;
 mod fetch;
+mod incidents;
 mod queue;
 mod sessions;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use coordinator::share_partition::DeliverySettings;
+use coordinator::share_partition::{DeliverySettings, Remainder};
 use coordinator::share_state::ShareKey;
 use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str, Uuid};
@@ -32,16 +33,29 @@ use crate::replication::local_logs::LocalLogs;
 use crate::share_state::StateClient;
 use dead_letters::DeadLetterWriter;
 pub(crate) use fetch::{Fetch, Source};
+use incidents::Incidents;
 pub(crate) use queue::{Delivered, PendingWrite, Queue};
 pub(crate) use sessions::{Member, Session, Sessions};
 
 const CACHED_SETTINGS_MAX: usize = 4096;
+
+/// What only the leader knows about the progress of a share-partition.
+#[derive(Debug, Default)]
+pub(crate) struct ShareStatus {
+    /// The start offset and the remaining work of a loaded queue.
+    pub(crate) loaded: Option<(i64, Remainder)>,
+    /// Records were recently deleted before the group had finished them.
+    pub(crate) has_lost: bool,
+    /// Why dead letters cannot be written. Empty if they can.
+    pub(crate) obstacle: Str,
+}
 
 pub(crate) struct SharePartitions {
     logs: LocalLogs,
     state: Arc<StateClient>,
     metrics: Arc<ShareMetrics>,
     dead_letters: DeadLetterWriter,
+    incidents: Arc<Incidents>,
     pub(crate) sessions: Sessions,
     queues: Mutex<BTreeMap<ShareKey, Arc<Queue>>>,
     /// The end offset of an image, and the settings of groups in it.
@@ -69,6 +83,7 @@ impl SharePartitions {
             state: Arc::clone(state),
             metrics: Arc::clone(&metrics.shares),
             dead_letters: DeadLetterWriter::new(logs, link, security),
+            incidents: Arc::new(Incidents::new(logs.host.clock(), &metrics.shares)),
             sessions: Sessions::new(logs.config.server.int("group.share.max.share.sessions") as usize),
             queues: Mutex::default(),
             settings: Mutex::default(),
@@ -129,6 +144,16 @@ impl SharePartitions {
         lock(&self.queues).get(&key(group_id, id)).cloned()
     }
 
+    pub(crate) fn status(&self, group_id: &Str, id: PartitionId) -> ShareStatus {
+        let has_lost = self.incidents.has_lost(&key(group_id, id));
+        let Some(queue) = self.find(group_id, id).filter(|queue| queue.check_open().is_ok()) else {
+            return ShareStatus { has_lost, ..ShareStatus::default() };
+        };
+        let settings = self.settings(group_id);
+        let loaded = queue.inspect(|machine| (machine.start_offset(), machine.remainder(&settings)));
+        ShareStatus { loaded, has_lost, obstacle: queue.obstacle() }
+    }
+
     /// Returns the queue of a partition that this broker leads, and starts to load it if necessary.
     pub(crate) fn find_or_load(
         self: &Arc<Self>,
@@ -145,10 +170,10 @@ impl SharePartitions {
         if partition.role() != Role::Leader {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let queue = Arc::new(Queue::new(key.clone(), partition, self.logs.clone()));
+        let queue = Arc::new(Queue::new(key.clone(), (partition, leader_epoch), self));
         queues.insert(key, Arc::clone(&queue));
         drop(queues);
-        let task = queue::run(Arc::clone(self), Arc::clone(&queue), leader_epoch);
+        let task = queue::run(Arc::clone(self), Arc::clone(&queue));
         self.logs.host.spawn_isolated("share-partition", task);
         Ok(queue)
     }

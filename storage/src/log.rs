@@ -22,6 +22,7 @@ mod list;
 mod open;
 mod patch;
 mod read;
+mod records;
 mod recover;
 mod repair;
 mod retention;
@@ -446,6 +447,7 @@ impl Log {
             return Ok(());
         }
         assert!(start.0 <= self.log_end_offset, "the log start is within the log");
+        self.note_deleted_gaps(fs, start.0);
         self.guarded(|log| {
             if start.0 >= log.local_log_start_offset {
                 log.set_tiered(fs, false)?;

@@ -25,7 +25,7 @@ use std::ops::Range;
 use protocol::Str;
 
 pub use acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgement};
-pub use acquire::{Acquired, Demand};
+pub use acquire::{Acquired, Demand, OFFSETS_IN_FLIGHT_MAX};
 use ranges::Ranges;
 pub use settings::{DeliverySettings, OffsetReset};
 pub use stored::Version;
@@ -87,6 +87,24 @@ pub struct Delivery {
 impl Delivery {
     const NEW: Delivery =
         Delivery { state: RecordState::Available, count: 0, first_delivery: 0..0, changed_in: Version(0) };
+
+    /// The offsets had no record to deliver.
+    fn is_skipped(&self) -> bool {
+        self.state == RecordState::Archived && self.count == 0
+    }
+}
+
+/// The work that a share-partition has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Remainder {
+    /// The finished offsets after the start offset.
+    pub finished: i64,
+    /// The unfinished offsets before `untouched_from`.
+    pub unfinished: i64,
+    /// From this offset on, nothing was delivered or skipped.
+    pub untouched_from: i64,
+    /// The first offset that waits for a member, and not for the end of a back-off.
+    pub first_due: i64,
 }
 
 /// Records to write to the dead-letter queue.
@@ -122,6 +140,35 @@ impl SharePartition {
     /// The records that were delivered and are not finished.
     pub fn in_flight(&self) -> impl Iterator<Item = (Range<i64>, &Delivery)> {
         self.ranges.iter().filter(|(_, delivery)| delivery.count > 0 && !delivery.state.is_finished())
+    }
+
+    pub fn remainder(&self, settings: &DeliverySettings) -> Remainder {
+        let (mut finished, mut unfinished, mut untouched_from) = (0, 0, i64::MAX);
+        let mut first_due = None;
+        for (offsets, delivery) in self.ranges.iter() {
+            if delivery.state.is_finished() {
+                finished += offsets.end - offsets.start;
+                continue;
+            }
+            if offsets.end == i64::MAX {
+                untouched_from = offsets.start;
+            } else {
+                unfinished += offsets.end - offsets.start;
+            }
+            let is_reachable = delivery.count > 0 || offsets.start < self.lock_limit(settings);
+            if first_due.is_none()
+                && is_reachable
+                && !matches!(delivery.state, RecordState::BackingOff { .. })
+            {
+                first_due = Some(offsets.start);
+            }
+        }
+        Remainder {
+            finished,
+            unfinished,
+            untouched_from,
+            first_due: first_due.unwrap_or(self.start_offset()),
+        }
     }
 
     /// When `expire` has work next.
@@ -161,14 +208,16 @@ impl SharePartition {
         released
     }
 
-    /// Archives offsets that have no deliverable record because of retention, compaction or an aborted transaction.
-    /// Records that a member holds finish normally.
-    pub fn skip(&mut self, offsets: Range<i64>) {
+    /// Archives offsets that have no deliverable record because of retention, compaction or a transaction, and returns
+    /// them. Records that a member holds finish normally.
+    pub fn skip(&mut self, offsets: Range<i64>) -> Vec<Range<i64>> {
         let is_waiting =
             |state: &RecordState| matches!(state, RecordState::Available | RecordState::BackingOff { .. });
-        for offsets in self.ranges.find(offsets, is_waiting) {
-            self.transition(offsets, |_| RecordState::Archived);
+        let skipped = self.ranges.find(offsets, is_waiting);
+        for offsets in &skipped {
+            self.transition(offsets.clone(), |_| RecordState::Archived);
         }
+        skipped
     }
 
     /// The records for the dead-letter queue. A record is listed only when its state is stored, so that no later leader

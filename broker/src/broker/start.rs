@@ -98,6 +98,7 @@ impl Broker {
         let marker_writer = MarkerWriter { logs: logs.clone(), groups: Arc::clone(&groups) };
         let kind = Transactions::new(marker_writer.clone(), to_brokers.clone(), metrics.transactions.clone());
         let transactions = Arc::new(TransactionCoordinator::new(kind, &logs));
+        let shares = SharePartitions::new(&logs, &share_state, &link, to_brokers.clone(), &metrics);
         Arc::new(Broker {
             host: host.clone(),
             config: Arc::clone(&logs.config),
@@ -112,10 +113,10 @@ impl Broker {
             )),
             isr_changes: Arc::new(IsrChanges::new(Arc::clone(&metrics.replication))),
             producer_ids: ProducerIds::new(Arc::clone(&link)),
-            share_partitions: SharePartitions::new(&logs, &share_state, &link, to_brokers.clone(), &metrics),
+            share_partitions: Arc::clone(&shares),
             log_cleaner: Arc::default(),
             log_dir_moves: LogDirMoves::default(),
-            group_lag: Arc::new(GroupLag::new(logs.clone(), groups.clone(), to_brokers.clone())),
+            group_lag: Arc::new(GroupLag::new(logs.clone(), groups.clone(), shares, to_brokers.clone())),
             history: History::new(&logs),
             storage_autoscaling: Arc::default(),
             mirrors: Arc::default(),

@@ -1,7 +1,6 @@
 //! Compares a group's consumption rate with the produce rate, and derives a verdict.
 
 use super::PartitionLag;
-use crate::partition::Unread;
 
 /// A younger backlog is normal, because groups commit only periodically.
 const LATE_MS: i64 = 60_000;
@@ -13,8 +12,6 @@ const LOST_SOON_MS: i64 = 3600 * 1000;
 const RATE_MS: f64 = 60_000.0;
 /// The interval between two samples that give a rate.
 const RATE_STEP_MS: i64 = 5_000;
-/// How long a record lookup is cached. Retention runs at this interval, and writes extend a segment's lifetime.
-const LOOKED_UP_FOR_MS: i64 = 300_000;
 /// A group that can read its backlog within this time keeps up, even if the consume and produce rates fluctuate.
 const KEEPS_UP_SECONDS: f64 = 60.0;
 /// The peak drain time covers the current and the previous period of this length.
@@ -25,6 +22,8 @@ const PEAK_MS: i64 = 300_000;
 pub(crate) enum Verdict {
     #[default]
     Fine,
+    /// The partition, or the state of a share group, cannot be read.
+    Unknown,
     /// The group consumes more slowly than producers write.
     Slow,
     /// An open transaction blocks the group at read_committed.
@@ -43,6 +42,7 @@ impl Verdict {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Verdict::Fine => "fine",
+            Verdict::Unknown => "unknown",
             Verdict::Slow => "slow",
             Verdict::Blocked => "blocked",
             Verdict::Stalled => "stalled",
@@ -74,9 +74,12 @@ impl Drain {
 pub(super) struct Sample {
     pub(super) now_ms: i64,
     pub(super) committed: i64,
-    pub(super) first_unread: i64,
     pub(super) end: Option<i64>,
     pub(super) lag: i64,
+    /// The lag including the offsets without records.
+    pub(super) offsets_left: i64,
+    /// No record is due.
+    pub(super) is_idle: bool,
 }
 
 /// The history of a group on a partition, from earlier samples.
@@ -87,15 +90,15 @@ pub(crate) struct Progress {
     committed_then: i64,
     end_then: i64,
     committed: i64,
-    /// The cached lookup of the first unread record, its offset, and the period of the lookup.
-    unread: (Option<Unread>, i64, i64),
+    /// The part of the offsets that had no record in the last backlog. The rates count offsets.
+    gap_ratio: f64,
     /// The committed offset has not changed since at least this time.
     pub(crate) unmoved_since_ms: i64,
     /// How long the group has had unread records without committing a new offset.
     stopped_for_ms: i64,
     /// The last time that the group committed a new offset or had no lag.
     alive_ms: i64,
-    /// In records per second; None until there are two samples.
+    /// In offsets per second; None until there are two samples.
     rates: Option<(f64, f64)>,
     /// The peak drain times of the current and the previous period.
     peaks: (f64, f64),
@@ -103,16 +106,19 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn note(&mut self, sample: &Sample, unread: Option<Unread>) {
-        let Sample { now_ms, committed, first_unread, end, lag } = *sample;
+    pub(super) fn note(&mut self, sample: &Sample) {
+        let Sample { now_ms, committed, end, lag, offsets_left, is_idle } = *sample;
         if self.rated_ms == 0 || committed != self.committed {
             self.unmoved_since_ms = now_ms;
         }
-        if self.unmoved_since_ms == now_ms || lag == 0 {
+        if self.unmoved_since_ms == now_ms || lag == 0 || is_idle {
             self.alive_ms = now_ms;
         }
         self.stopped_for_ms = now_ms - self.alive_ms;
-        (self.committed, self.unread) = (committed, (unread, first_unread, now_ms / LOOKED_UP_FOR_MS));
+        self.committed = committed;
+        if lag > 0 {
+            self.gap_ratio = 1.0 - lag as f64 / offsets_left.max(lag) as f64;
+        }
         let Some(end) = end else { return };
         let passed_ms = now_ms - self.rated_ms;
         if self.rated_ms != 0 && (0..RATE_STEP_MS).contains(&passed_ms) {
@@ -122,7 +128,7 @@ impl Progress {
             let per_second = |records: i64| records.max(0) as f64 * 1000.0 / passed_ms as f64;
             // A client can commit any number.
             let consumed = committed.saturating_sub(self.committed_then);
-            let new = (per_second(consumed), per_second(end - self.end_then));
+            let new = (per_second(consumed), per_second(end.saturating_sub(self.end_then)));
             let weight = 1.0 - (-(passed_ms as f64) / RATE_MS).exp();
             let mix = |old: f64, new: f64| old + (new - old) * weight;
             self.rates = Some(self.rates.map_or(new, |old| (mix(old.0, new.0), mix(old.1, new.1))));
@@ -142,17 +148,17 @@ impl Progress {
         }
     }
 
-    pub(super) fn unread_at(&self, offset: i64, now_ms: i64) -> Option<Unread> {
-        let (unread, of_offset, period) = self.unread;
-        unread.filter(|_| (of_offset, period) == (offset, now_ms / LOOKED_UP_FOR_MS))
+    fn record_rates(&self) -> Option<(f64, f64)> {
+        let density = 1.0 - self.gap_ratio;
+        self.rates.map(|(consumed, produced)| (consumed * density, produced * density))
     }
 
     pub(crate) fn consumed_per_second(&self) -> f64 {
-        self.rates.map_or(0.0, |(consumed, _)| consumed)
+        self.record_rates().map_or(0.0, |(consumed, _)| consumed)
     }
 
     pub(crate) fn produced_per_second(&self) -> f64 {
-        self.rates.map_or(0.0, |(_, produced)| produced)
+        self.record_rates().map_or(0.0, |(_, produced)| produced)
     }
 
     /// Estimates the time to catch up. Returns None if it is not known yet.
@@ -160,7 +166,7 @@ impl Progress {
         if lag == 0 {
             return Some(Drain::Seconds(0.0));
         }
-        let (consumed, produced) = self.rates?;
+        let (consumed, produced) = self.record_rates()?;
         // The average rate of a stopped group never reaches 0.
         if self.stopped_for_ms >= LATE_MS {
             return Some(Drain::Never);
@@ -183,20 +189,27 @@ impl Progress {
 }
 
 pub(super) fn judge(lag: &PartitionLag, members: usize, now_ms: i64) -> Verdict {
-    let (Some(offsets), Some(records)) = (lag.offsets, lag.lag()) else { return Verdict::Fine };
-    if lag.committed > offsets.high_watermark.0 {
+    let (Some(offsets), Some(committed)) = (lag.offsets, lag.committed()) else { return Verdict::Unknown };
+    if committed > offsets.high_watermark.0 {
         return Verdict::OutOfRange;
     }
-    if lag.committed < offsets.log_start.0 {
+    let Some(backlog) = &lag.backlog else { return Verdict::Unknown };
+    if backlog.has_lost {
         return Verdict::LosingData;
     }
-    let Some(unread) = lag.unread.filter(|_| records > 0) else { return Verdict::Fine };
-    if now_ms - unread.since_ms < LATE_MS {
+    let Some(age_ms) = lag.age_ms(now_ms) else { return Verdict::Unknown };
+    let Some(unread) = lag.unread().filter(|_| backlog.records > 0) else { return Verdict::Fine };
+    let expires_in_ms = unread.expires_ms.map_or(i64::MAX, |at_ms| at_ms.saturating_sub(now_ms));
+    let expires_before_due =
+        lag.delay_ms > 0 && unread.expires_ms.is_some_and(|at_ms| at_ms < unread.since_ms);
+    if expires_in_ms < LOST_SOON_MS && expires_before_due {
+        return Verdict::LosingData;
+    }
+    if age_ms < LATE_MS {
         return Verdict::Fine;
     }
-    let drain = lag.progress.drain(records);
+    let drain = lag.progress.drain(backlog.records);
     let drain_ms = drain.map_or(f64::INFINITY, Drain::seconds) * 1000.0;
-    let expires_in_ms = unread.expires_ms.map_or(i64::MAX, |at_ms| at_ms - now_ms);
     if expires_in_ms < LOST_SOON_MS && drain_ms > expires_in_ms as f64 {
         return Verdict::LosingData;
     }
@@ -205,7 +218,9 @@ pub(super) fn judge(lag: &PartitionLag, members: usize, now_ms: i64) -> Verdict 
     }
     let is_unmoved = now_ms - lag.progress.unmoved_since_ms >= LATE_MS;
     match drain {
-        _ if is_unmoved && lag.committed >= offsets.last_stable.0 => Verdict::Blocked,
+        _ if is_unmoved && unread.offset >= offsets.last_stable.0 && backlog.obstacle.is_empty() => {
+            Verdict::Blocked
+        }
         _ if is_unmoved => Verdict::Stalled,
         Some(drain) if drain.seconds() > CATCHES_UP_SECONDS => Verdict::Slow,
         _ => Verdict::Fine,
@@ -217,14 +232,14 @@ mod tests {
     use protocol::ids::Offset;
 
     use super::*;
-    use crate::partition::Offsets;
+    use crate::group_lag::Backlog;
+    use crate::partition::{Offsets, Rest, Unread};
 
     const BEGIN_MS: i64 = 1_797_723_388_217;
 
     fn note(progress: &mut Progress, now_ms: i64, committed: i64, end: i64) {
-        let sample =
-            Sample { now_ms, committed, first_unread: committed, end: Some(end), lag: end - committed };
-        progress.note(&sample, None);
+        let lag = end.saturating_sub(committed).clamp(0, end);
+        progress.note(&Sample { now_ms, committed, end: Some(end), lag, offsets_left: lag, is_idle: false });
     }
 
     #[test]
@@ -232,7 +247,7 @@ mod tests {
         let mut progress = Progress::default();
         for (step, committed) in (0..).zip([5, i64::MIN, i64::MAX, -2]) {
             let now_ms = BEGIN_MS + step * RATE_STEP_MS;
-            progress.note(&Sample { now_ms, committed, first_unread: 0, end: Some(9), lag: 9 }, None);
+            note(&mut progress, now_ms, committed, 9);
         }
         assert!(progress.consumed_per_second().is_finite());
     }
@@ -254,23 +269,24 @@ mod tests {
             note(&mut progress, now_ms, committed, end);
         }
         let age_ms = if produced > 0 { (end - committed) * 1000 / produced } else { 3_600_000 };
-        let unread =
-            Unread { since_ms: now_ms - age_ms, expires_ms: expires_in_ms.map(|in_ms| now_ms + in_ms) };
+        let unread = Unread {
+            offset: committed,
+            since_ms: now_ms - age_ms,
+            expires_ms: expires_in_ms.map(|in_ms| now_ms + in_ms),
+        };
         let offsets = Offsets {
             log_start: Offset(0),
             last_stable: Offset(end),
             high_watermark: Offset(end),
             log_end: Offset(end),
         };
+        let rest = Some(if committed < end { Rest::Records(unread) } else { Rest::Nothing });
+        let backlog = Some(Backlog { records: end - committed, rest, ..Backlog::empty() });
         let mut lag = PartitionLag {
-            finished: 0,
-            partition: Default::default(),
-            committed,
             offsets: Some(offsets),
-            unread: (committed < end).then_some(unread),
-            is_read: false,
+            backlog,
             progress,
-            verdict: Verdict::Fine,
+            ..PartitionLag::new(Default::default(), committed)
         };
         lag.verdict = judge(&lag, members, now_ms);
         lag
@@ -304,10 +320,10 @@ mod tests {
     fn what_is_gone_already_and_what_a_transaction_holds_up_are_told_apart() {
         let mut lag = after_ten_minutes(0, 100, 0, 1, None);
         let now_ms = BEGIN_MS + 600_000;
-        let offsets = lag.offsets.as_mut().expect("told");
-        offsets.last_stable = Offset(lag.committed);
+        let committed = lag.committed().expect("told");
+        lag.offsets.as_mut().expect("told").last_stable = Offset(committed);
         assert_eq!(judge(&lag, 1, now_ms), Verdict::Blocked);
-        lag.offsets.as_mut().expect("told").log_start = Offset(lag.committed + 1);
+        lag.backlog.as_mut().expect("told").has_lost = true;
         assert_eq!(judge(&lag, 1, now_ms), Verdict::LosingData);
     }
 
@@ -352,30 +368,32 @@ mod tests {
     }
 
     #[test]
-    fn what_retention_has_deleted_is_no_lag_and_an_offset_beyond_the_end_is_told() {
-        let mut lag = after_ten_minutes(0, 100, 900, 0, None);
+    fn deleted_offsets_are_no_lag_and_an_offset_beyond_the_end_is_out_of_range() {
+        let mut lag = PartitionLag { backlog: None, ..after_ten_minutes(0, 100, 900, 0, None) };
         let (now_ms, end) = (BEGIN_MS + 600_000, lag.offsets.expect("told").high_watermark);
         lag.offsets.as_mut().expect("told").log_start = Offset(end.0 - 400);
-        assert_eq!((lag.lag(), judge(&lag, 0, now_ms)), (Some(400), Verdict::LosingData));
-        lag.offsets.as_mut().expect("told").log_start = end;
         assert_eq!(
             (lag.lag(), judge(&lag, 0, now_ms)),
-            (Some(0), Verdict::LosingData),
-            "nothing is left to read"
+            (Some(400), Verdict::Unknown),
+            "the log was not read"
         );
-        lag.committed = end.0 + 990;
+        lag.reader.as_mut().expect("told").offset = end.0 + 990;
         assert_eq!((lag.lag(), judge(&lag, 1, now_ms)), (Some(0), Verdict::OutOfRange));
+        lag.offsets = None;
+        assert_eq!((lag.lag(), lag.age_ms(now_ms), judge(&lag, 1, now_ms)), (None, None, Verdict::Unknown));
     }
 
     #[test]
-    fn what_was_found_of_a_record_holds_while_it_is_the_first_and_for_minutes() {
-        let mut progress = Progress::default();
-        let unread = Some(Unread { since_ms: 1, expires_ms: Some(2) });
-        let begin_ms = BEGIN_MS / LOOKED_UP_FOR_MS * LOOKED_UP_FOR_MS;
-        let sample = Sample { now_ms: begin_ms, committed: 5, first_unread: 8, end: Some(9), lag: 1 };
-        progress.note(&sample, unread);
-        assert_eq!(progress.unread_at(8, begin_ms + LOOKED_UP_FOR_MS - 1), unread);
-        assert_eq!(progress.unread_at(9, begin_ms), None, "retention took the one before");
-        assert_eq!(progress.unread_at(8, begin_ms + LOOKED_UP_FOR_MS), None, "its segment may have grown");
+    fn a_delayed_record_is_late_only_after_it_is_due_and_lost_if_it_expires_before() {
+        let now_ms = BEGIN_MS + 600_000;
+        let judged = |delay_ms, expires_in_ms| {
+            let lag = PartitionLag { delay_ms, ..after_ten_minutes(0, 0, 1, 1, expires_in_ms) };
+            (lag.age_ms(now_ms).expect("told"), judge(&lag, 1, now_ms))
+        };
+        assert_eq!(judged(7_200_000, None), (0, Verdict::Fine));
+        assert_eq!(judged(i64::MAX, None), (0, Verdict::Fine));
+        assert_eq!(judged(3_500_000, None), (100_000, Verdict::Stalled));
+        assert_eq!(judged(3_700_000, Some(200_000)), (0, Verdict::Fine));
+        assert_eq!(judged(3_700_000, Some(50_000)), (0, Verdict::LosingData));
     }
 }

@@ -1,4 +1,4 @@
-//! Gets end offsets and the append times of unread records from in-sync replicas, local or remote.
+//! Gets end offsets and backlogs from in-sync replicas, local or remote.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,18 +7,19 @@ use coordinator::TopicPartition;
 use futures_util::future::join_all;
 use metadata::Image;
 use protocol::ids::{Offset, PartitionId};
-use protocol::messages::ListOffsetsRequest;
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic, UnreadReader};
+use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, UnreadBacklog};
+use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{ErrorCode, Str, bounds};
 use wire::client::{Node, NodeOptions, Target};
 
-use super::{GroupLag, Lags};
+use super::backlog::{Backlog, LookUps, Reader};
+use super::{GroupLag, GroupLags};
 use crate::partition::{Offsets, Partition, Rest, Role, Unread};
 
-/// By partition, the offsets of all groups.
-type LagQuery = BTreeMap<TopicPartition, Vec<i64>>;
-type LagResults = BTreeMap<TopicPartition, (Offsets, BTreeMap<i64, Rest>)>;
+/// By partition, the positions of all groups.
+type LagQuery = BTreeMap<TopicPartition, Vec<Reader>>;
+type LagResults = BTreeMap<TopicPartition, (Offsets, BTreeMap<Reader, Backlog>)>;
 
 fn local(group_lag: &GroupLag, image: &Image, partition: &TopicPartition) -> Option<Arc<Partition>> {
     let topic_id = image.topics.by_name(&partition.0)?.id;
@@ -31,69 +32,131 @@ fn local(group_lag: &GroupLag, image: &Image, partition: &TopicPartition) -> Opt
     knows.then_some(replica)
 }
 
-/// Fills in the offsets and unread records that local replicas and remote leaders can provide.
-pub(super) async fn ask(group_lag: &GroupLag, lags: &mut Lags) {
+/// Fills in the offsets and backlogs that local replicas and remote leaders can provide.
+pub(super) async fn ask(group_lag: &GroupLag, groups: &mut [GroupLags]) {
     let image = group_lag.logs.metadata.applied();
     let mut elsewhere: BTreeMap<i32, LagQuery> = BTreeMap::new();
-    let (now_ms, mut looked, mut is_disk_slow) = (lags.now_ms, 0, false);
-    for group in &mut lags.groups {
+    let (mut look_ups, mut looked) = (LookUps::new(group_lag, bounds::METRICS_LOOK_UP_TIMEOUT), 0);
+    for group in &mut *groups {
         for lag in &mut group.partitions {
             looked += 1;
             if looked % 64 == 0 {
                 tokio::task::yield_now().await;
             }
-            let Some(replica) = local(group_lag, &image, &lag.partition) else {
+            let Some(reader) = lag.reader.clone() else { continue };
+            // Only the leader knows the records in flight.
+            let knows =
+                |replica: &Arc<Partition>| reader.share_group.is_none() || replica.role() == Role::Leader;
+            let Some(replica) = local(group_lag, &image, &lag.partition).filter(knows) else {
                 let topic = image.topics.by_name(&lag.partition.0);
                 if let Some(registered) = topic.and_then(|topic| topic.partition(lag.partition.1)) {
                     let of_leader = elsewhere.entry(registered.leader).or_default();
-                    of_leader.entry(lag.partition.clone()).or_default().push(lag.committed);
+                    of_leader.entry(lag.partition.clone()).or_default().push(reader);
                 }
                 continue;
             };
             let offsets = replica.settled_offsets();
             lag.offsets = Some(offsets);
-            if lag.committed < offsets.high_watermark.0 {
-                lag.unread = group_lag.known_unread(&group.id, lag, now_ms);
-                if lag.unread.is_none() && !is_disk_slow && looked <= bounds::GROUP_LAG_LOOK_UPS_MAX {
-                    let found = replica.rest(Offset(lag.committed), now_ms);
-                    let found =
-                        group_lag.logs.host.clock().timeout(bounds::METRICS_LOOK_UP_TIMEOUT, found).await;
-                    // After a time-out, skip the remaining disk lookups.
-                    is_disk_slow = found.is_err();
-                    lag.take_rest(found.ok().flatten());
+            lag.backlog = match group_lag.known_backlog(&group.id, lag, look_ups.now_ms) {
+                None => look_ups.backlog(&replica, &offsets, &reader).await,
+                known => known,
+            };
+        }
+    }
+    let told = ask_leaders(group_lag, &image, elsewhere).await;
+    for lag in groups.iter_mut().flat_map(|group| &mut group.partitions) {
+        if let (None, Some(reader), Some((offsets, backlogs))) =
+            (lag.offsets, &lag.reader, told.get(&lag.partition))
+        {
+            (lag.offsets, lag.backlog) = (Some(*offsets), backlogs.get(reader).cloned());
+        }
+    }
+}
+
+impl GroupLag {
+    /// Adds the backlogs that another broker has requested with Weir's fields of ListOffsets.
+    pub(crate) async fn add_backlogs(
+        &self,
+        request: &ListOffsetsRequest,
+        response: &mut ListOffsetsResponse,
+    ) {
+        let mut asked = BTreeMap::new();
+        for topic in &request.topics {
+            for partition in topic.partitions.iter().filter(|partition| !partition.unread_offsets.is_empty())
+            {
+                asked.insert((&topic.name, partition.partition_index), partition);
+            }
+        }
+        if asked.is_empty() {
+            return;
+        }
+        // A slow disk must not make the whole response late.
+        let (image, mut look_ups) =
+            (self.logs.metadata.current(), LookUps::new(self, bounds::METRICS_LOOK_UP_TIMEOUT / 2));
+        for topic in &mut response.topics {
+            let Some(topic_id) = image.topics.id(&topic.name) else { continue };
+            for told in &mut topic.partitions {
+                let partition = told.partition_index;
+                if let Some(asked) = asked.get(&(&topic.name, partition))
+                    && let Some(replica) = self.logs.replicas.find(PartitionId { topic_id, partition })
+                    && told.error_code == ErrorCode::None.code()
+                {
+                    look_ups.respond(&replica, asked, told).await;
                 }
             }
         }
     }
-    let told = ask_leaders(group_lag, &image, elsewhere).await;
-    for lag in lags.groups.iter_mut().flat_map(|group| &mut group.partitions) {
-        if let (None, Some((offsets, unread))) = (lag.offsets, told.get(&lag.partition)) {
-            lag.offsets = Some(*offsets);
-            lag.take_rest(unread.get(&lag.committed).copied());
+}
+
+impl LookUps<'_> {
+    /// Times are durations, because the clocks of the brokers may differ.
+    async fn respond(
+        &mut self,
+        replica: &Arc<Partition>,
+        asked: &ListOffsetsPartition,
+        response: &mut ListOffsetsPartitionResponse,
+    ) {
+        let (offsets, now_ms) =
+            (Offsets { high_watermark: Offset(response.offset.max(0)), ..replica.offsets() }, self.now_ms);
+        (response.log_start_offset, response.last_stable_offset) =
+            (offsets.log_start.0, offsets.last_stable.0);
+        for (index, offset) in asked.unread_offsets.iter().take(bounds::GROUP_LAG_LOOK_UPS_MAX).enumerate() {
+            let described =
+                asked.unread_readers.get(index).filter(|reader| !reader.share_group_id.is_empty());
+            let reader = Reader {
+                offset: *offset,
+                share_group: described.map(|reader| reader.share_group_id.clone()),
+                finished: described.map_or(0, |reader| reader.finished.max(0)),
+            };
+            let backlog = self.backlog(replica, &offsets, &reader).await;
+            let (times, first_offset) = match backlog.as_ref().and_then(|backlog| backlog.rest) {
+                Some(Rest::Records(first)) => {
+                    let expires_in_ms =
+                        first.expires_ms.map_or(-1, |at_ms| at_ms.saturating_sub(now_ms).max(0));
+                    ([now_ms.saturating_sub(first.since_ms).max(0), expires_in_ms], first.offset)
+                }
+                Some(Rest::Nothing) => ([Rest::NOTHING_FOR_MS, -1], -1),
+                None => ([-1, -1], -1),
+            };
+            response.unread_for_and_expires_in_ms.extend(times);
+            let (record_count, has_lost, obstacle) = backlog
+                .map_or((-1, false, Str::default()), |found| (found.records, found.has_lost, found.obstacle));
+            let told = UnreadBacklog { record_count, first_offset, has_lost, obstacle, ..Default::default() };
+            response.unread_backlogs.push(told);
         }
     }
 }
 
-/// The replica that reports a high watermark.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reporter {
-    Leader,
-    /// A local follower saves a request, but its value may be slightly lower.
-    Nearest,
-}
-
-/// Omits the partitions whose leaders do not respond.
+/// Omits the partitions whose leaders do not respond. A local follower saves a request, but its value may be slightly
+/// lower.
 pub(crate) async fn high_watermarks(
     group_lag: &GroupLag,
     partitions: impl IntoIterator<Item = TopicPartition>,
-    reporter: Reporter,
 ) -> BTreeMap<TopicPartition, Offset> {
     let image = group_lag.logs.metadata.applied();
     let (mut known, mut elsewhere) = (BTreeMap::new(), BTreeMap::<i32, LagQuery>::new());
     for partition in partitions {
-        if let Some(replica) = local(group_lag, &image, &partition)
-            && (reporter == Reporter::Nearest || matches!(replica.role(), Role::Leader))
-        {
+        if let Some(replica) = local(group_lag, &image, &partition) {
             known.insert(partition, replica.offsets().high_watermark);
         } else if let Some(topic) = image.topics.by_name(&partition.0)
             && let Some(registered) = topic.partition(partition.1)
@@ -134,8 +197,8 @@ async fn ask_leader(group_lag: &GroupLag, image: &Image, leader: i32, asked: &La
     });
     let told = partitions.filter(|(_, told)| told.error_code == ErrorCode::None.code());
     told.filter_map(|(key, told)| {
-        let unread = unread_of(asked.get(&key)?, &told, now_ms);
-        Some((key, (offsets_of(&told), unread)))
+        let backlogs = backlogs_of(asked.get(&key)?, &told, now_ms);
+        Some((key, (offsets_of(&told), backlogs)))
     })
     .collect()
 }
@@ -143,12 +206,19 @@ async fn ask_leader(group_lag: &GroupLag, image: &Image, leader: i32, asked: &La
 fn request(asked: &LagQuery) -> ListOffsetsRequest {
     const LATEST: i64 = -1;
     let mut topics: BTreeMap<Str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-    for ((topic, partition_index), offsets) in asked {
+    let described = |reader: &Reader| UnreadReader {
+        share_group_id: reader.share_group.clone().unwrap_or_default(),
+        finished: reader.finished,
+        ..Default::default()
+    };
+    for ((topic, partition_index), readers) in asked {
+        let has_share_groups = readers.iter().any(|reader| reader.share_group.is_some());
         topics.entry(topic.clone()).or_default().push(ListOffsetsPartition {
             partition_index: *partition_index,
             current_leader_epoch: -1,
             timestamp: LATEST,
-            unread_offsets: offsets.clone(),
+            unread_offsets: readers.iter().map(|reader| reader.offset).collect(),
+            unread_readers: readers.iter().filter(|_| has_share_groups).map(described).collect(),
             ..Default::default()
         });
     }
@@ -172,16 +242,39 @@ fn offsets_of(told: &ListOffsetsPartitionResponse) -> Offsets {
     }
 }
 
-fn unread_of(asked: &[i64], told: &ListOffsetsPartitionResponse, now_ms: i64) -> BTreeMap<i64, Rest> {
-    let known = |ms: i64| (ms >= 0).then_some(ms);
-    let times = told.unread_for_and_expires_in_ms.chunks_exact(2).map(|times| {
+fn backlogs_of(
+    asked: &[Reader],
+    told: &ListOffsetsPartitionResponse,
+    now_ms: i64,
+) -> BTreeMap<Reader, Backlog> {
+    let (offsets, known) = (offsets_of(told), |ms: i64| (ms >= 0).then_some(ms));
+    let backlog = |(index, (reader, times)): (usize, (&Reader, &[i64]))| {
+        // An earlier release reports only the times.
+        let counted = told.unread_backlogs.get(index).cloned().unwrap_or_else(|| UnreadBacklog {
+            record_count: if times[0] == Rest::NOTHING_FOR_MS { 0 } else { reader.offsets_left(&offsets) },
+            first_offset: reader.offset,
+            has_lost: reader.offset < offsets.log_start.0,
+            ..Default::default()
+        });
+        let UnreadBacklog { record_count, first_offset: offset, has_lost, obstacle, .. } = counted;
         let expires_ms = known(times[1]).map(|in_ms| now_ms.saturating_add(in_ms));
-        match times[0] {
+        let rest = match times[0] {
             Rest::NOTHING_FOR_MS => Some(Rest::Nothing),
-            for_ms => Some(Rest::Records(Unread { since_ms: now_ms - known(for_ms)?, expires_ms })),
-        }
-    });
-    asked.iter().zip(times).filter_map(|(offset, unread)| Some((*offset, unread?))).collect()
+            for_ms => known(for_ms).map(|for_ms| {
+                Rest::Records(Unread { offset, since_ms: now_ms.saturating_sub(for_ms), expires_ms })
+            }),
+        };
+        Some((
+            reader.clone(),
+            Backlog { records: known(record_count)?, rest, has_lost, obstacle, is_final: false },
+        ))
+    };
+    asked
+        .iter()
+        .zip(told.unread_for_and_expires_in_ms.chunks_exact(2))
+        .enumerate()
+        .filter_map(backlog)
+        .collect()
 }
 
 #[cfg(test)]
@@ -191,13 +284,15 @@ mod tests {
     #[test]
     fn records_that_never_expire_stay_so_by_a_clock_that_is_ahead() {
         let told = ListOffsetsPartitionResponse {
-            // As another broker says it whose clock shows 0.
+            offset: 10,
+            // As an earlier release says it whose clock shows 0.
             unread_for_and_expires_in_ms: vec![5, i64::MAX],
             ..Default::default()
         };
-        let Some(Rest::Records(unread)) = unread_of(&[7], &told, 1000).remove(&7) else {
-            panic!("it is told")
-        };
-        assert_eq!((unread.since_ms, unread.expires_ms), (995, Some(i64::MAX)));
+        let reader = Reader { offset: 7, ..Reader::default() };
+        let backlog =
+            backlogs_of(std::slice::from_ref(&reader), &told, 1000).remove(&reader).expect("it is told");
+        let unread = Unread { offset: 7, since_ms: 995, expires_ms: Some(i64::MAX) };
+        assert_eq!((backlog.records, backlog.rest), (3, Some(Rest::Records(unread))));
     }
 }

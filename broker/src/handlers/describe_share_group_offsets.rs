@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coordinator::share_state::StateResult;
 use coordinator::{ShareOperation, ShareStateChange, TopicPartition};
 use metadata::Topics;
-use protocol::ids::{Offset, PartitionId};
+use protocol::ids::PartitionId;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as RequestTopic;
 use protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as ResponseGroup,
@@ -19,7 +19,6 @@ use wire::{Context, Operation, Reply, Resource};
 
 use super::repeated_groups::RepeatedGroups;
 use crate::broker::Broker;
-use crate::group_lag::{Reporter, high_watermarks};
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -66,13 +65,18 @@ async fn describe(
 
     let (ids, names) = existing_partitions(&image.topics, &topics);
     let states = broker.groups.share_calls().summaries(group, &ids).await;
+    let started = names.into_iter().zip(&states).filter_map(|(name, state)| {
+        let state = state.as_ref().ok()?;
+        (state.start_offset >= 0 && state.delivery_complete_count >= 0).then_some((name, state))
+    });
+    let started = started.collect();
+    let lags = broker.group_lag.of_share_group(group, started).await;
     let states: BTreeMap<PartitionId, StateResult> = ids.into_iter().zip(states).collect();
-    let ends = high_watermarks(&broker.group_lag, names, Reporter::Leader).await;
     for topic in &mut topics {
         for response in &mut topic.partitions {
             let partition = response.partition_index;
             if let Some(state) = states.get(&PartitionId { topic_id: topic.topic_id, partition }) {
-                fill(response, state, ends.get(&(topic.topic_name.clone(), partition)));
+                fill(response, state, lags.get(&(topic.topic_name.clone(), partition)));
             }
         }
     }
@@ -117,13 +121,12 @@ fn without_offsets(cx: &Context, topics: &Topics, requested: RequestTopic) -> Re
 fn existing_partitions(
     topics: &Topics,
     responses: &[ResponseTopic],
-) -> (Vec<PartitionId>, BTreeSet<TopicPartition>) {
-    let (mut ids, mut names) = (Vec::new(), BTreeSet::new());
+) -> (Vec<PartitionId>, Vec<TopicPartition>) {
+    let (mut ids, mut names, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for ResponseTopic { topic_name, topic_id, partitions, .. } in responses {
         for partition in partitions.iter().map(|partition| partition.partition_index) {
-            if topics.partition(*topic_id, partition).is_some()
-                && names.insert((topic_name.clone(), partition))
-            {
+            if topics.partition(*topic_id, partition).is_some() && seen.insert((*topic_id, partition)) {
+                names.push((topic_name.clone(), partition));
                 ids.push(PartitionId { topic_id: *topic_id, partition });
             }
         }
@@ -132,14 +135,11 @@ fn existing_partitions(
 }
 
 /// The lag stays -1 if the partition has no start offset yet, or if its leader does not respond.
-fn fill(response: &mut ResponsePartition, state: &StateResult, end: Option<&Offset>) {
+fn fill(response: &mut ResponsePartition, state: &StateResult, lag: Option<&i64>) {
     match state {
         Ok(state) => {
             (response.start_offset, response.leader_epoch) = (state.start_offset, state.leader_epoch);
-            if let Some(end) = end.filter(|_| state.start_offset >= 0 && state.delivery_complete_count >= 0) {
-                response.lag =
-                    (end.0 - state.start_offset).saturating_sub(state.delivery_complete_count.into()).max(0);
-            }
+            response.lag = lag.copied().unwrap_or(-1);
         }
         Err(ErrorCode::UnknownTopicOrPartition) => {}
         // Kafka returns no error here, so its clients cannot distinguish an outage from a group without offsets.

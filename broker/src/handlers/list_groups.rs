@@ -63,21 +63,22 @@ async fn add_lag(broker: &Broker, cx: &Context, groups: &mut [ListedGroup], name
 
 /// Unknown values are -1.
 fn partition_lag(lag: &group_lag::PartitionLag, now_ms: i64) -> PartitionLag {
-    let expires_ms = lag.unread.and_then(|unread| unread.expires_ms);
+    let expires_ms = lag.unread().and_then(|unread| unread.expires_ms);
     let drain = lag.lag().and_then(|records| lag.progress.drain(records));
     PartitionLag {
         topic: lag.partition.0.clone(),
         partition_index: lag.partition.1,
-        committed_offset: lag.committed,
+        committed_offset: lag.committed().unwrap_or(-1),
         end_offset: lag.offsets.map_or(-1, |offsets| offsets.high_watermark.0),
         verdict: Str::from_static(lag.verdict.name()),
         unread_for_ms: lag.age_ms(now_ms).unwrap_or(-1),
-        unmoved_for_ms: now_ms - lag.progress.unmoved_since_ms,
-        expires_in_ms: expires_ms.map_or(-1, |at_ms| (at_ms - now_ms).max(0)),
+        unmoved_for_ms: lag.committed().map_or(-1, |_| now_ms.saturating_sub(lag.progress.unmoved_since_ms)),
+        expires_in_ms: expires_ms.map_or(-1, |at_ms| at_ms.saturating_sub(now_ms).max(0)),
         drain_seconds: drain.map_or(-1.0, |drain| drain.seconds()),
         consumed_per_second: lag.progress.consumed_per_second(),
         produced_per_second: lag.progress.produced_per_second(),
         lag: lag.lag().unwrap_or(-1),
+        obstacle: lag.obstacle(),
         ..Default::default()
     }
 }

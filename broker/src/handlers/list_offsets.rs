@@ -13,7 +13,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use metadata::Image;
 use protocol::config::Value;
-use protocol::ids::{Offset, PartitionId};
+use protocol::ids::PartitionId;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
@@ -23,7 +23,7 @@ use wire::{Context, Operation, Reply, Resource};
 use crate::broker::Broker;
 use crate::errors::Coded;
 use crate::partition::waiters::Isolation;
-use crate::partition::{OffsetError, OffsetQuery, Partition, Rest};
+use crate::partition::{OffsetError, OffsetQuery, Partition};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -68,8 +68,15 @@ pub async fn handle(
         partitions.for_each(|partition| partition.error_code = ErrorCode::UnknownServerError.code());
         return Reply::Now(response);
     }
+    // Only brokers may ask about the share groups of a partition.
+    for asked in request.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        if !asked.unread_readers.is_empty() && !cx.allowed(Operation::ClusterAction, Resource::CLUSTER) {
+            asked.unread_readers.clear();
+        }
+    }
     let mut response = ListOffsetsResponse { topics: denied, ..Default::default() };
     let remote = find_all(&broker, cx.version, &request, &mut response).await;
+    broker.group_lag.add_backlogs(&request, &mut response).await;
     if remote.is_empty() {
         return Reply::Now(response);
     }
@@ -196,52 +203,19 @@ impl Lookup {
         let role = (asked.current_leader_epoch, *leader_only);
         match partition.find_offset_in_replica(*query, role, *isolation, record_bytes_max).await {
             Ok(None) => nothing(asked.partition_index),
-            Ok(Some(found)) => {
-                let mut response = ListOffsetsPartitionResponse {
-                    partition_index: asked.partition_index,
-                    timestamp: found.timestamp,
-                    offset: found.offset.0,
-                    // Versions below 4 lack this field.
-                    leader_epoch: found.leader_epoch.filter(|_| version >= 4).unwrap_or(-1),
-                    ..Default::default()
-                };
-                if !asked.unread_offsets.is_empty() {
-                    tell_unread(broker, partition, asked, &mut response).await;
-                }
-                response
-            }
+            Ok(Some(found)) => ListOffsetsPartitionResponse {
+                partition_index: asked.partition_index,
+                timestamp: found.timestamp,
+                offset: found.offset.0,
+                // Versions below 4 lack this field.
+                leader_epoch: found.leader_epoch.filter(|_| version >= 4).unwrap_or(-1),
+                ..Default::default()
+            },
             // Older versions do not support OFFSET_NOT_AVAILABLE.
             Err(OffsetError::NotAvailable) if version < 5 => refused(asked, ErrorCode::LeaderNotAvailable),
             Err(error) => refused(asked, error.code()),
         }
     }
-}
-
-/// Adds the append times of the first unread records, for another broker that computes group lag.
-async fn tell_unread(
-    broker: &Broker,
-    partition: &Arc<Partition>,
-    asked: &ListOffsetsPartition,
-    response: &mut ListOffsetsPartitionResponse,
-) {
-    let (offsets, now_ms) = (partition.offsets(), broker.host.clock().wall_ms());
-    // Send durations instead of timestamps, because the brokers' clocks may differ.
-    let mut unread_for_and_expires_in_ms = Vec::with_capacity(asked.unread_offsets.len() * 2);
-    for unread in asked.unread_offsets.iter().take(bounds::GROUP_LAG_LOOK_UPS_MAX) {
-        let is_unread = *unread < offsets.high_watermark.0;
-        let rest = if is_unread { partition.rest(Offset(*unread), now_ms).await } else { None };
-        unread_for_and_expires_in_ms.extend(match rest {
-            Some(Rest::Records(first)) => {
-                let expires_in_ms = first.expires_ms.map_or(-1, |at_ms| (at_ms - now_ms).max(0));
-                [(now_ms - first.since_ms).max(0), expires_in_ms]
-            }
-            Some(Rest::Nothing) => [Rest::NOTHING_FOR_MS, -1],
-            None => [-1, -1],
-        });
-    }
-    response.log_start_offset = offsets.log_start.0;
-    response.last_stable_offset = offsets.last_stable.0;
-    response.unread_for_and_expires_in_ms = unread_for_and_expires_in_ms;
 }
 
 /// The response if no record matches: all values are -1, and there is no error.

@@ -185,7 +185,8 @@ pub(super) fn explained(error: ErrorCode) -> Outcome {
             "The share coordinator is unavailable. The change may still take effect."
         }
         ErrorCode::UnknownServerError => {
-            "The share coordinator rejected the partition. It may not be assigned to the group."
+            "The share coordinator rejected the partition. It may not be assigned to the group. If it is, its state \
+             was lost: stop the members and run `weir group reset-offsets`."
         }
         other => other.name(),
     };

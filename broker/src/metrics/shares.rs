@@ -12,7 +12,7 @@ use super::histogram::{Histogram, Window};
 use super::names::Name;
 use super::{Counter, names};
 
-/// The dead-letter counters restart when more groups than this have used them.
+/// The counters by group restart when more groups than this have used them.
 const GROUPS_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,6 +38,7 @@ pub struct ShareMetrics {
     loads: Counter,
     load_times: Histogram,
     dead_letters: Mutex<BTreeMap<Str, DeadLetterCounts>>,
+    lost: Mutex<BTreeMap<Str, u64>>,
 }
 
 impl ShareMetrics {
@@ -70,6 +71,20 @@ impl ShareMetrics {
         counts.failed_writes += u64::from(records.is_none());
     }
 
+    /// Counts records that were deleted before the group had finished them.
+    pub fn lost_records(&self, group_id: &Str, records: u64) {
+        let mut by_group = self.lost();
+        if by_group.len() > GROUPS_MAX {
+            by_group.clear();
+        }
+        let count = by_group.entry(group_id.detached()).or_default();
+        *count = count.saturating_add(records);
+    }
+
+    fn lost(&self) -> MutexGuard<'_, BTreeMap<Str, u64>> {
+        self.lost.lock().expect("no code that holds this lock panics")
+    }
+
     fn dead_letters(&self) -> MutexGuard<'_, BTreeMap<Str, DeadLetterCounts>> {
         self.dead_letters.lock().expect("no code that holds this lock panics")
     }
@@ -86,6 +101,12 @@ impl ShareMetrics {
         }
         self.load_times.write_ms(pages, &names::SHARE_PARTITION_LOAD_TIME, self.loads.get());
         pages.single(&names::SHARE_SESSION_EVICTIONS, self.session_evictions.get() as f64);
+        let lost = self.lost().clone();
+        pages.family(&names::SHARE_LOST_RECORDS);
+        for (group_id, records) in &lost {
+            pages.sample(&[("group", group_id)], *records as f64);
+            pages.turn().await?;
+        }
         let by_group = self.dead_letters().clone();
         for (name, value) in BY_GROUP {
             pages.family(name);

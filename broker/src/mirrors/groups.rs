@@ -25,7 +25,7 @@ use wire::client::{ClusterError, CommittedOffset};
 
 use super::MirrorContext;
 use super::copying::{Copying, in_words, is_denied};
-use crate::group_lag::{self, Reporter};
+use crate::group_lag;
 use crate::settings::topic_settings::CopyEnd;
 
 /// The offsets of one group, by partition.
@@ -192,12 +192,11 @@ async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Resul
     let image = context.metadata.applied();
     let is_awaited = committed.keys().any(|partition| is_awaited(&image, mirror, partition));
     committed.retain(|partition, _| is_copy(&image, mirror, partition));
-    let ends =
-        group_lag::high_watermarks(&context.group_lag, committed.keys().cloned(), Reporter::Nearest).await;
+    let ends = group_lag::high_watermarks(&context.group_lag, committed.keys().cloned()).await;
     let is_ahead =
         committed.iter().any(|(partition, c)| ends.get(partition).is_none_or(|end| end.0 < c.offset));
     let coverage = match is_awaited || is_ahead {
-        true => Coverage::UpTo(ends.values().map(|end| end.0).sum()),
+        true => Coverage::UpTo(ends.values().map(|end| end.0).fold(0, i64::wrapping_add)),
         false => Coverage::All,
     };
     if committed.is_empty() {

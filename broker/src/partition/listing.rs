@@ -1,12 +1,14 @@
-//! Lists the committed batches of an offset range, for share groups.
+//! Lists the committed records of an offset range, for share groups.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use host::Fs;
-use protocol::ids::Offset;
-use storage::{AbortedTransaction, BatchList, ReadLimits};
+use bytes::Bytes;
+use host::{File, Fs};
+use protocol::batch::Batch;
+use protocol::bounds;
+use protocol::ids::{LeaderEpoch, Offset};
+use storage::{BatchList, ListedBatch, ReadLimits};
 
 use super::read_set::Limits;
 use super::waiters::Isolation;
@@ -19,7 +21,16 @@ impl Partition {
         state.check_leader(None).map(|()| state.offsets)
     }
 
-    /// Lists the batches that overlap `offsets`. Leaves out empty batches and, for read_committed, aborted ones.
+    /// The offsets and the log end offset at the start of the epoch, if this replica leads in that epoch.
+    pub fn offsets_in_epoch(&self, leader_epoch: i32) -> Result<(Offsets, Offset), LeaderError> {
+        let state = self.state();
+        state
+            .check_leader(Some(LeaderEpoch(leader_epoch)))
+            .map(|()| (state.offsets, state.replication.epoch_start))
+    }
+
+    /// Lists the batches that overlap `offsets`. Leaves out markers, empty batches and, for read_committed, aborted
+    /// batches.
     pub async fn list_batches(
         self: &Arc<Self>,
         offsets: Range<Offset>,
@@ -29,16 +40,13 @@ impl Partition {
         let limits =
             ReadLimits { upper: self.leader_offsets()?.readable_end(isolation), bytes_max, at_least_one };
         let (partition, wanted) = (Arc::clone(self), offsets.clone());
-        let local =
-            self.disk().read(move |fs| partition.list_in_log(fs, wanted, limits, isolation)).await??;
-        let (mut list, aborted) = match local {
-            Some(listed) => listed,
-            None => Box::pin(self.list_remote(offsets, self.local_start(), limits)).await?,
-        };
-        list.batches.retain(|batch| batch.header.record_count > 0);
-        if isolation == Isolation::ReadCommitted && !aborted.is_empty() {
-            remove_aborted(&mut list, &aborted);
+        let skips_aborted = isolation == Isolation::ReadCommitted;
+        let list_local = move |fs: &Fs| partition.list_in_log(fs, wanted, limits, skips_aborted);
+        if let Some(list) = self.disk().read(list_local).await?? {
+            return Ok(list);
         }
+        let (mut list, aborted) = Box::pin(self.list_remote(offsets, self.local_start(), limits)).await?;
+        list.retain_records(if skips_aborted { &aborted } else { &[] });
         Ok(list)
     }
 
@@ -48,28 +56,46 @@ impl Partition {
         fs: &Fs,
         offsets: Range<Offset>,
         limits: ReadLimits,
-        isolation: Isolation,
-    ) -> Result<Option<(BatchList, Vec<AbortedTransaction>)>, ReadError> {
-        let (mut log, from) = (self.log(), offsets.start);
+        skips_aborted: bool,
+    ) -> Result<Option<BatchList>, ReadError> {
+        let mut log = self.log();
         self.leader_offsets()?;
-        if (log.log_start_offset()..log.local_log_start_offset()).contains(&from) {
+        if (log.log_start_offset()..log.local_log_start_offset()).contains(&offsets.start) {
             return Ok(None);
         }
-        let list = log.list_batches(fs, offsets, limits)?;
-        let may_be_aborted = isolation == Isolation::ReadCommitted
-            && list.batches.iter().any(|batch| batch.header.is_transactional());
-        let aborted = if may_be_aborted { log.aborted_transactions(fs, from, list.end)? } else { Vec::new() };
-        Ok(Some((list, aborted)))
+        Ok(Some(log.list_records(fs, offsets, limits, skips_aborted)?))
+    }
+
+    /// The offsets inside the listed batches whose records compaction has removed. Reads only batches that have some.
+    pub async fn gaps_in_batches(&self, list: &BatchList) -> Vec<Range<i64>> {
+        let is_sparse = |batch: &&ListedBatch| batch.header.record_count <= batch.header.last_offset_delta;
+        let sparse: Vec<ListedBatch> = list.batches.iter().filter(is_sparse).copied().collect();
+        let Some(file) = list.file.as_ref().filter(|_| !sparse.is_empty()).cloned() else {
+            return Vec::new();
+        };
+        let find = move |_: &Fs| sparse.iter().filter_map(|batch| gaps_in(&file, batch)).flatten().collect();
+        self.disk().read_slow(find).await.unwrap_or_default()
+    }
+
+    /// The ranges below the local log start that are known to have had no committed record.
+    pub async fn deleted_gaps(self: &Arc<Self>) -> Vec<Range<i64>> {
+        let partition = Arc::clone(self);
+        self.disk().read(move |fs| partition.log().deleted_gaps(fs)).await.unwrap_or_default()
     }
 }
 
-/// Keeps the abort markers. As in Kafka, clients receive them and acknowledge them as gaps.
-fn remove_aborted(list: &mut BatchList, aborted: &[AbortedTransaction]) {
-    let markers: BTreeMap<(i64, i64), i64> =
-        aborted.iter().map(|each| ((each.producer_id, each.first_offset), each.last_offset)).collect();
-    list.batches.retain(|batch| {
-        let (producer, offset) = (batch.header.producer_id.0, batch.header.last_offset().0);
-        let latest = markers.range((producer, i64::MIN)..=(producer, offset)).next_back();
-        !batch.header.is_transactional() || latest.is_none_or(|(_, marker)| offset >= *marker)
-    });
+/// Returns None for a batch that cannot be read, so that damage never counts as a gap.
+fn gaps_in(file: &File, listed: &ListedBatch) -> Option<Vec<Range<i64>>> {
+    let mut bytes = vec![0; listed.header.size_bytes()];
+    file.read_exact_at(&mut bytes, listed.position).ok()?;
+    let batch = Batch::read(&Bytes::from(bytes)).ok().filter(|batch| batch.check_crc().is_ok())?;
+    let (mut gaps, mut next) = (Vec::new(), batch.header.base_offset.0);
+    for record in batch.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX).ok()? {
+        let offset = record.ok()?.offset.0;
+        gaps.push(next..offset);
+        next = offset.saturating_add(1);
+    }
+    gaps.push(next..batch.header.next_offset().0);
+    gaps.retain(|gap| !gap.is_empty());
+    Some(gaps)
 }

@@ -43,6 +43,8 @@ pub(super) enum WriteError {
     Creation(String),
     #[error("the topic needs errors.deadletterqueue.group.enable=true")]
     NotEnabled,
+    #[error("a topic with cleanup.policy=compact rejects letters without a key; set cleanup.policy=delete")]
+    Compacted,
     #[error("cannot read the record: {0}")]
     Read(#[from] ReplayError),
     #[error("cannot decode the record: {0}")]
@@ -99,16 +101,23 @@ impl DeadLetterWriter {
         {
             return Err(WriteError::NotEnabled);
         }
-        let format = batch::Format {
+        let settings = TopicSettings::of(&image, &config.server, config.node_id, name);
+        let mut format = batch::Format {
             copies_records,
-            bytes_max: TopicSettings::of(&image, &config.server, config.node_id, name).batch_bytes_max,
+            bytes_max: settings.batch_bytes_max.min(settings.log.segment_bytes as usize),
+            record_bytes_max: settings.decompressed_record_bytes_max,
+            compression: settings.compression.map(|codec| (codec, settings.compression_level)),
             timestamp: self.logs.host.clock().latest_ms(),
         };
-        match self.write_batch(queue, letters, topic, format).await {
+        let mut result = self.write_batch(queue, letters, topic, format).await;
+        if matches!(result, Err(WriteError::Rejected(ErrorCode::InvalidTimestamp))) {
             // The leader's clock differs from ours, so a retry with a timestamp would fail too.
-            Err(WriteError::Rejected(ErrorCode::InvalidTimestamp)) => {
-                self.write_batch(queue, letters, topic, batch::Format { timestamp: NO_TIMESTAMP, ..format })
-                    .await
+            format.timestamp = NO_TIMESTAMP;
+            result = self.write_batch(queue, letters, topic, format).await;
+        }
+        match result {
+            Err(WriteError::Rejected(ErrorCode::InvalidRecord)) if settings.compacted => {
+                Err(WriteError::Compacted)
             }
             result => result,
         }
@@ -122,9 +131,9 @@ impl DeadLetterWriter {
         format: batch::Format,
     ) -> Result<Written, WriteError> {
         let (batch, end_offset) = batch::build(queue, letters, format).await?;
-        let records = batch.record_count() as u64;
-        if records > 0 {
-            self.produce(topic, queue.key.partition % topic.partition_count().max(1), batch.finish()).await?;
+        let records = batch.as_ref().map_or(0, |batch| batch.header.record_count as u64);
+        if let Some(batch) = batch {
+            self.produce(topic, queue.key.partition % topic.partition_count().max(1), batch).await?;
         }
         Ok(Written { records, end_offset })
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coordinator::share_partition::{DeliverySettings, Demand};
 use host::{Clock, Instant};
-use protocol::ErrorCode;
+use protocol::{ErrorCode, bounds};
 
 use super::queue::Request;
 use super::{Delivered, Queue, Session};
@@ -49,7 +49,8 @@ impl Fetch<'_> {
                 if let Some(ms) =
                     open(sources).filter_map(|source| source.queue.retry_in_ms(&self.request())).min()
                 {
-                    retry_at = retry_at.min(self.clock.now() + Duration::from_millis(ms.max(1) as u64));
+                    let wait = Duration::from_millis(ms.max(1) as u64).min(bounds::CLIENT_WAIT_MAX);
+                    retry_at = retry_at.min(self.clock.now() + wait);
                 }
             }
             // The time-out and the wake-up lead to the same attempt.
@@ -105,7 +106,11 @@ impl Fetch<'_> {
                 acquired.iter().map(|range| range.offsets.end - range.offsets.start).sum::<i64>();
             request.bytes_max = request.bytes_max.saturating_sub(records.len());
             request.at_least_one &= acquired.is_empty();
-            if !request.at_least_one && (request.demand.records_max <= 0 || request.bytes_max == 0) {
+            // A poison record must not use up the deliveries of records in other partitions either.
+            let is_isolated =
+                acquired.first().is_some_and(|range| self.settings.isolates(range.delivery_count - 1));
+            let is_full = request.demand.records_max <= 0 || request.bytes_max == 0;
+            if is_isolated || (is_full && !request.at_least_one) {
                 break;
             }
         }

@@ -5,6 +5,8 @@
 mod acquire;
 mod delay;
 mod lease;
+mod load;
+mod slow_reads;
 mod task;
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -17,7 +19,8 @@ use host::{Clock, Instant};
 use protocol::{ErrorCode, Str};
 use tokio::sync::{Notify, oneshot};
 
-use super::lock;
+use super::incidents::Incidents;
+use super::{SharePartitions, lock};
 use crate::metrics::Counter;
 use crate::partition::waiters::Parked;
 use crate::partition::{Offsets, Partition};
@@ -26,6 +29,7 @@ pub(crate) use acquire::Delivered;
 pub(super) use acquire::Request;
 use delay::Delay;
 use lease::Lease;
+use slow_reads::SlowReads;
 pub(super) use task::run;
 
 const ONE_RECORD: Demand = Demand { records_max: 1, is_strict: true, range_records: 1 };
@@ -36,7 +40,10 @@ pub(crate) struct Queue {
     pub(crate) key: ShareKey,
     pub(crate) partition: Arc<Partition>,
     pub(crate) lock_timeouts: Counter,
+    /// The queue ends with this epoch, so that the stored leader epoch tells which log the stored offsets refer to.
+    leader_epoch: i32,
     logs: LocalLogs,
+    incidents: Arc<Incidents>,
     state: Mutex<State>,
     /// The error that requests get after the queue was closed.
     closed: OnceLock<ErrorCode>,
@@ -51,7 +58,11 @@ pub(crate) struct Queue {
 struct State {
     /// None during the load.
     machine: Option<SharePartition>,
+    state_epoch: i32,
     lease: Lease,
+    slow_reads: SlowReads,
+    /// Why dead letters cannot be written.
+    obstacle: Str,
     delay: Delay,
     /// Acknowledgements that wait for the next write.
     acknowledgements: Vec<oneshot::Sender<WriteResult>>,
@@ -59,8 +70,8 @@ struct State {
     fetches: Vec<Weak<Parked>>,
     /// When the task checks the deadlines next.
     timer_ms: i64,
-    /// The group had no session here since the last write, so it may have been deleted.
-    was_unused: bool,
+    /// The group had no session here or a member has arrived since the last write, so it may be a new group.
+    may_be_stale: bool,
 }
 
 impl State {
@@ -85,12 +96,18 @@ fn millis(instant: Instant) -> i64 {
 }
 
 impl Queue {
-    pub(super) fn new(key: ShareKey, partition: Arc<Partition>, logs: LocalLogs) -> Queue {
+    pub(super) fn new(
+        key: ShareKey,
+        (partition, leader_epoch): (Arc<Partition>, i32),
+        shares: &SharePartitions,
+    ) -> Queue {
         Queue {
             key,
             partition,
             lock_timeouts: Counter::default(),
-            logs,
+            leader_epoch,
+            logs: shares.logs.clone(),
+            incidents: Arc::clone(&shares.incidents),
             state: Mutex::default(),
             closed: OnceLock::new(),
             write_due: Notify::new(),
@@ -114,13 +131,18 @@ impl Queue {
         lock(&self.state).machine.as_ref().map(read)
     }
 
-    /// Returns the offsets of the partition. Closes the queue if this broker no longer leads it.
+    pub(super) fn obstacle(&self) -> Str {
+        lock(&self.state).obstacle.clone()
+    }
+
+    /// Returns the offsets of the partition. Closes the queue if its leader epoch has ended.
     pub(crate) fn check_open(&self) -> Result<Offsets, ErrorCode> {
         if let Some(error) = self.closed.get() {
             return Err(*error);
         }
         self.partition
-            .leader_offsets()
+            .offsets_in_epoch(self.leader_epoch)
+            .map(|(offsets, _)| offsets)
             .map_err(|_| ErrorCode::NotLeaderOrFollower)
             .inspect_err(|error| self.close(*error))
     }
@@ -179,7 +201,7 @@ impl Queue {
 
     /// The group has no session here. Closes the queue unless a lock, back-off, dead letter or change is pending.
     pub(super) fn mark_unused(&self) {
-        lock(&self.state).was_unused = true;
+        lock(&self.state).may_be_stale = true;
         let is_idle = |machine: &SharePartition| {
             machine.is_stored() && machine.deadline_ms().is_none() && machine.dead_letters().next().is_none()
         };

@@ -253,7 +253,7 @@ fn transaction_markers_behind_the_committed_offset_are_no_lag() {
         };
         assert_eq!(lag("kafka_consumergroup_lag", "there").await, Some(0.0));
         assert_eq!(lag("weir_consumergroup_lag_seconds", "there").await, Some(0.0));
-        assert_eq!(lag("kafka_consumergroup_lag", "behind").await, Some(2.0));
+        assert_eq!(lag("kafka_consumergroup_lag", "behind").await, Some(1.0));
     });
 }
 

@@ -3,6 +3,8 @@
 mod dead_letters;
 mod delivery;
 mod durability;
+mod lag;
+mod partitions;
 mod sessions;
 
 use ::metadata::{ConfigResource, Record};

@@ -364,6 +364,7 @@ impl Log {
             let start = log.segments[count].base_offset;
             log.leader_epochs.write(fs)?;
             log.set_tiered(fs, true)?;
+            log.note_deleted_gaps(fs, start);
             log.delete_segments_below(fs, start).map_err(lasting)?;
             log.local_log_start_offset = start;
             Ok(count)

@@ -73,7 +73,8 @@ impl Acknowledgement {
 }
 
 impl SharePartition {
-    /// Applies all acknowledgements or none. As in Kafka, offsets below the start offset are ignored.
+    /// Applies all acknowledgements or none. As in Kafka, offsets below the start offset are ignored. So are skipped
+    /// offsets, such as the markers between two acquired ranges.
     pub fn acknowledge(
         &mut self,
         member: &Str,
@@ -82,7 +83,11 @@ impl SharePartition {
         now_ms: i64,
     ) -> Result<(), AcknowledgeError> {
         self.check(member, acknowledgements, settings)?;
-        for Acknowledgement { offsets, kind, .. } in acknowledgements.iter().cloned() {
+        let delivered = |each: &Acknowledgement| {
+            let (kind, parts) = (each.kind, self.ranges.within(each.offsets.clone()));
+            parts.filter(|(_, delivery)| !delivery.is_skipped()).map(move |(part, _)| (part, kind))
+        };
+        for (offsets, kind) in acknowledgements.iter().flat_map(delivered).collect::<Vec<_>>() {
             match kind {
                 AcknowledgeType::Gap => self.transition(offsets, |_| RecordState::Archived),
                 AcknowledgeType::Accept => self.transition(offsets, |_| RecordState::Acknowledged),
@@ -115,7 +120,8 @@ impl SharePartition {
             if *batch_end > end {
                 return Err(AcknowledgeError::NotDelivered(batch_end - 1));
             }
-            let mut parts = self.ranges.within(offsets.clone());
+            let mut parts =
+                self.ranges.within(offsets.clone()).filter(|(_, delivery)| !delivery.is_skipped());
             if let Some((part, _)) = parts.find(|(_, delivery)| !delivery.state.is_held_by(member)) {
                 return Err(AcknowledgeError::NotHeld(part.start));
             }

@@ -13,7 +13,7 @@ use super::{Delivery, DeliverySettings, RecordState, SharePartition};
 
 /// An acquisition extends to the end of a batch, but never further than this from the start offset. The state then fits
 /// one record of the share coordinator even if every offset differs from its neighbours.
-pub(super) const OFFSETS_IN_FLIGHT_MAX: i64 = 20_000;
+pub const OFFSETS_IN_FLIGHT_MAX: i64 = 20_000;
 
 /// How many records a fetch asks for.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +63,25 @@ impl SharePartition {
         chosen
     }
 
+    /// Whether the first available record of `offsets` must be delivered apart from others.
+    pub fn is_next_isolated(&self, offsets: Range<i64>, settings: &DeliverySettings) -> bool {
+        let next = self.ranges.within(offsets).find(|(_, delivery)| is_available(delivery, settings));
+        next.is_some_and(|(_, delivery)| settings.isolates(delivery.count))
+    }
+
+    /// First deliveries start below this offset. Skipped offsets use no locks.
+    pub(super) fn lock_limit(&self, settings: &DeliverySettings) -> i64 {
+        let start = self.start_offset();
+        let mut limit = start.saturating_add(settings.record_locks_max);
+        for (offsets, _) in self.ranges.iter().filter(|(_, delivery)| delivery.is_skipped()) {
+            if offsets.start > limit {
+                break;
+            }
+            limit = limit.saturating_add(offsets.end - offsets.start);
+        }
+        limit.min(start.saturating_add(OFFSETS_IN_FLIGHT_MAX))
+    }
+
     fn choose(
         &self,
         within: Range<i64>,
@@ -72,7 +91,7 @@ impl SharePartition {
     ) -> Vec<Acquired> {
         let (mut chosen, mut missing) = (Vec::new(), demand.records_max);
         // When the demand is met, the available records below this offset are still added.
-        let mut rest_end = i64::MIN;
+        let (mut rest_end, mut lock_limit) = (i64::MIN, None);
         let available = self.ranges.within(within).filter(|(_, delivery)| is_available(delivery, settings));
         for (Range { start, mut end }, delivery) in available {
             let isolated = isolated_records_max(delivery, settings);
@@ -96,7 +115,7 @@ impl SharePartition {
             if delivery.count > 0 {
                 chosen.push(Acquired { offsets: start..end, delivery_count });
             } else {
-                let lock_limit = self.start_offset().saturating_add(settings.record_locks_max);
+                let lock_limit = *lock_limit.get_or_insert_with(|| self.lock_limit(settings));
                 if start >= lock_limit {
                     break;
                 }
@@ -125,15 +144,14 @@ fn is_available(delivery: &Delivery, settings: &DeliverySettings) -> bool {
 /// Records that have used half of their deliveries may include a poison record. They are delivered apart from others,
 /// half as many each time, and alone on the last attempt. Returns None for other records.
 fn isolated_records_max(delivery: &Delivery, settings: &DeliverySettings) -> Option<i64> {
-    let threshold = ((settings.delivery_count_max + 1) / 2).max(2);
-    if delivery.count < threshold {
+    if !settings.isolates(delivery.count) {
         return None;
     }
     if delivery.count >= settings.delivery_count_max - 1 {
         return Some(1);
     }
     let records = delivery.first_delivery.end - delivery.first_delivery.start;
-    Some((records >> (delivery.count - threshold + 1)).max(1))
+    Some((records >> (delivery.count - settings.isolation_threshold() + 1)).max(1))
 }
 
 /// Rounds the end of a range up to the end of its last batch.

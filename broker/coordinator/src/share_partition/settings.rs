@@ -79,6 +79,15 @@ impl DeliverySettings {
         }
     }
 
+    /// Whether records that were delivered `count` times may include a poison record, and are delivered apart.
+    pub fn isolates(&self, count: i16) -> bool {
+        count >= self.isolation_threshold()
+    }
+
+    pub(super) fn isolation_threshold(&self) -> i16 {
+        ((self.delivery_count_max + 1) / 2).max(2)
+    }
+
     pub(super) fn locked(&self, member: &Str, now_ms: i64) -> RecordState {
         RecordState::Acquired { member: member.clone(), until_ms: now_ms + i64::from(self.lock_duration_ms) }
     }

@@ -22,7 +22,7 @@ impl ShareKey {
     }
 
     /// A copy that does not keep a request or a read buffer in memory.
-    pub(super) fn detached(&self) -> ShareKey {
+    pub fn detached(&self) -> ShareKey {
         ShareKey { group_id: self.group_id.detached(), ..*self }
     }
 }

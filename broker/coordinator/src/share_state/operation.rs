@@ -50,6 +50,22 @@ impl ShareState {
         }
     }
 
+    /// Forgets the offsets from `end` on. Returns None if the state says nothing about them.
+    pub fn truncated(&self, end: i64) -> Option<ShareState> {
+        if self.start_offset <= end && self.batches.iter().all(|batch| batch.last_offset < end) {
+            return None;
+        }
+        let kept = self.batches.iter().filter(|batch| batch.first_offset < end && self.start_offset < end);
+        let batches = kept.map(|batch| StateBatch { last_offset: batch.last_offset.min(end - 1), ..*batch });
+        let start_offset = self.start_offset.min(end);
+        Some(ShareState { start_offset, delivery_complete_count: 0, batches: batches.collect(), ..*self })
+    }
+
+    /// Whether this is the summary of a share-partition without state. Groups initialize state with a positive epoch.
+    pub fn is_missing(&self) -> bool {
+        self.state_epoch == 0 && self.start_offset < 0
+    }
+
     pub(super) fn without_batches(&self) -> ShareState {
         ShareState { batches: Vec::new(), ..*self }
     }

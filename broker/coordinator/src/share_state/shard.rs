@@ -3,7 +3,7 @@
 //! The topic is not compacted. Instead, the broker deletes the records before the oldest snapshot that is still needed.
 //! The machine does not see offsets, so it remembers for each snapshot a high watermark from before it was written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use super::{
 use crate::machine::{Effects, Entry, Machine, Moment};
 
 const UNREADABLE_REPORTS_MAX: usize = 16;
+const DELETED_KEYS_MAX: usize = 10_000;
 
 /// A share-partition and its newest snapshot.
 #[derive(Debug)]
@@ -48,6 +49,9 @@ pub struct ShareStateShard {
     config: ShareStateConfig,
     image: Arc<Image>,
     states: BTreeMap<ShareKey, Stored>,
+    /// The state was deleted, and no leader has read it since. A group that is created again repeats its state epochs,
+    /// so they do not fence a leader that still has the old state.
+    deleted: BTreeSet<ShareKey>,
     /// No future entry gets a lower offset.
     offset_min: i64,
     /// `offset_min` at the last entry of a call. Only cold snapshots and tombstones have a higher one.
@@ -57,8 +61,8 @@ pub struct ShareStateShard {
 
 impl ShareStateShard {
     pub fn new(config: ShareStateConfig) -> ShareStateShard {
-        let (image, states, unreadable) = Default::default();
-        ShareStateShard { config, image, states, offset_min: 0, changed_offset_min: 0, unreadable }
+        let (image, states, deleted, unreadable) = Default::default();
+        ShareStateShard { config, image, states, deleted, offset_min: 0, changed_offset_min: 0, unreadable }
     }
 
     pub fn share_partition_count(&self) -> usize {
@@ -84,6 +88,9 @@ impl ShareStateShard {
             if has_state_epoch && arguments.state_epoch < stored.state.state_epoch {
                 return Err(ErrorCode::FencedStateEpoch);
             }
+            if *kind == CallKind::Write && self.deleted.contains(key) {
+                return Err(ErrorCode::FencedStateEpoch);
+            }
         }
         self.image
             .topics
@@ -101,13 +108,14 @@ impl ShareStateShard {
             CallKind::Summary => return Ok(summary),
             CallKind::Initialize => self.initialize(now, &key, arguments),
             CallKind::Read => {
+                self.deleted.remove(&key);
                 self.update(now, &key, &ShareState { leader_epoch: arguments.leader_epoch, ..summary })?
             }
             CallKind::Write => {
                 self.update(now, &key, &ShareState { leader_epoch: summary.leader_epoch, ..arguments })?
             }
             CallKind::Delete => {
-                self.states.remove(&key);
+                self.delete(&key);
                 records::tombstone(&key)
             }
         });
@@ -115,7 +123,22 @@ impl ShareStateShard {
         Ok(if kind == CallKind::Read { self.states[&key].state.clone() } else { ShareState::default() })
     }
 
-    fn initialize(&mut self, now: Moment, key: &ShareKey, initial: ShareState) -> Entry {
+    fn delete(&mut self, key: &ShareKey) {
+        if self.states.remove(key).is_some() {
+            if self.deleted.len() >= DELETED_KEYS_MAX {
+                self.deleted.pop_first();
+            }
+            self.deleted.insert(key.detached());
+        }
+    }
+
+    fn initialize(&mut self, now: Moment, key: &ShareKey, mut initial: ShareState) -> Entry {
+        if initial.start_offset > 0
+            && let Some(partition) = self.image.topics.partition(key.topic_id, key.partition)
+        {
+            // A leader takes offsets that an earlier epoch has stored beyond its own start for lost records.
+            initial.leader_epoch = partition.leader_epoch.max(0);
+        }
         let (earlier, offset_min) = (self.states.get(key), self.offset_min);
         let state = match earlier {
             // A delayed copy of the first request, which has offset -1 or 0, must not discard the group's progress.
@@ -166,7 +189,7 @@ impl ShareStateShard {
 
     fn clean_up(&mut self, now: Moment, high_watermark: i64, entries: &mut Vec<Entry>) -> i64 {
         self.offset_min = self.offset_min.max(high_watermark);
-        let cold_before_ms = now.timer_ms - self.config.cold_snapshot_interval_ms;
+        let cold_before_ms = now.timer_ms.saturating_sub(self.config.cold_snapshot_interval_ms);
         self.states.retain(|key, stored| {
             if self.image.topics.by_id(key.topic_id).is_none() {
                 entries.push(records::tombstone(key));
@@ -230,9 +253,10 @@ impl Machine for ShareStateShard {
                 if let Some(stored) = self.states.get_mut(&key) {
                     stored.state = stored.state.updated(&change);
                     stored.updates += 1;
+                    self.deleted.remove(&key);
                 }
             }
-            Ok((key, Record::Tombstone)) => drop(self.states.remove(&key)),
+            Ok((key, Record::Tombstone)) => self.delete(&key),
             Err(error) if self.unreadable.len() < UNREADABLE_REPORTS_MAX => self.unreadable.push(error),
             Err(_) => {}
         }

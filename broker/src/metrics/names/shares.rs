@@ -32,6 +32,10 @@ pub(crate) const DEAD_LETTER_FAILED_WRITES: Name = counter(
 );
 pub(crate) const DEAD_LETTERS_PENDING: Name =
     gauge("weir_share_dead_letters_pending", "Records that wait to be written to the dead-letter queue.");
+pub(crate) const SHARE_LOST_RECORDS: Name = counter(
+    "weir_share_lost_records_total",
+    "Records that were deleted before the group had processed them.",
+);
 pub(crate) const SHARE_LOCK_TIMEOUTS: Name = counter(
     "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total",
     "Records whose lock timed out.",

@@ -1,7 +1,7 @@
 //! Offset and lag metrics of the groups that this broker coordinates, from `group_lag`.
 
 use super::BrokerSources;
-use crate::group_lag::{GroupLags, Lags, PartitionLag};
+use crate::group_lag::{GroupLags, Lags, PartitionLag, total_lag};
 use crate::metrics::exposition::{Pages, ReaderGone};
 use crate::metrics::names::{self, Name};
 
@@ -18,7 +18,7 @@ pub(super) async fn write(sources: &BrokerSources, pages: &mut Pages) -> Result<
     }
     write_members(&lags, pages).await?;
     let families: [Family<Option<f64>>; 3] = [
-        (&names::GROUP_CURRENT_OFFSET, |lag, _| Some(lag.committed as f64)),
+        (&names::GROUP_CURRENT_OFFSET, |lag, _| lag.committed().map(|offset| offset as f64)),
         (&names::GROUP_LAG, |lag, _| lag.lag().map(|lag| lag as f64)),
         (&names::GROUP_LAG_SECONDS, |lag, now_ms| lag.age_ms(now_ms).map(|ms| ms as f64 / 1e3)),
     ];
@@ -86,13 +86,13 @@ async fn write_by_topic(lags: &Lags, pages: &mut Pages) -> Result<(), ReaderGone
     type OfTopic = (&'static Name, fn(&[PartitionLag], i64) -> Option<f64>);
     let families: [OfTopic; 4] = [
         (&names::GROUP_CURRENT_OFFSET_SUM, |all, _| {
-            Some(all.iter().map(|lag| lag.committed).sum::<i64>() as f64)
+            all.iter().map(|lag| Some(lag.committed()? as f64)).sum()
         }),
-        (&names::GROUP_LAG_SUM, |all, _| Some(all.iter().filter_map(PartitionLag::lag).sum::<i64>() as f64)),
+        (&names::GROUP_LAG_SUM, |all, _| total_lag(all).map(|lag| lag as f64)),
         (&names::GROUP_DRAIN_SECONDS, |all, _| drain_seconds(all)),
         (&names::GROUP_LOSS_SECONDS, |all, now_ms| {
-            let expires_ms = all.iter().filter_map(|lag| lag.unread?.expires_ms).min()?;
-            Some((expires_ms - now_ms).max(0) as f64 / 1e3)
+            let expires_ms = all.iter().filter_map(|lag| lag.unread()?.expires_ms).min()?;
+            Some(expires_ms.saturating_sub(now_ms).max(0) as f64 / 1e3)
         }),
     ];
     for (name, value) in families {
@@ -109,8 +109,9 @@ async fn write_by_topic(lags: &Lags, pages: &mut Pages) -> Result<(), ReaderGone
     Ok(())
 }
 
-/// The longest drain time of the partitions.
+/// The longest drain time of the partitions. None if the lag of one is unknown.
 pub(super) fn drain_seconds(partitions: &[PartitionLag]) -> Option<f64> {
+    total_lag(partitions)?;
     let drains = partitions.iter().filter_map(|lag| lag.progress.drain(lag.lag()?));
     drains.map(|drain| drain.seconds()).reduce(f64::max)
 }

@@ -4,7 +4,7 @@
 
 use super::BrokerSources;
 use super::groups::drain_seconds;
-use crate::group_lag::{GroupLags, PartitionLag};
+use crate::group_lag::{GroupLags, PartitionLag, total_lag};
 use crate::metrics::exposition::{Pages, ReaderGone};
 use crate::metrics::names;
 
@@ -24,15 +24,15 @@ pub(super) async fn write(sources: &BrokerSources, pages: &mut Pages) -> Result<
 }
 
 fn write_topic(group: &GroupLags, partitions: &[PartitionLag], pages: &mut Pages) {
-    let lags = || partitions.iter().filter_map(PartitionLag::lag);
+    let Some(total) = total_lag(partitions) else { return };
     let drain = drain_seconds(partitions);
     let peaks = partitions.iter().map(|lag| lag.progress.drain_peak());
     let peak = peaks.chain(drain).reduce(f64::max);
     let told = [
         ("EstimatedMaxTimeLag", drain),
-        ("MaxOffsetLag", lags().max().map(|lag| lag as f64)),
+        ("MaxOffsetLag", partitions.iter().filter_map(PartitionLag::lag).max().map(|lag| lag as f64)),
         ("RollingEstimatedTimeLagMax", peak),
-        ("SumOffsetLag", lags().reduce(|a, b| a + b).map(|lag| lag as f64)),
+        ("SumOffsetLag", Some(total as f64)),
     ];
     for (name, value) in told {
         let Some(value) = value else { continue };

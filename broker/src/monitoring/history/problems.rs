@@ -121,7 +121,8 @@ fn of_partition(partition: &Partition, min_isr: impl Fn() -> usize) -> Option<Pr
 }
 
 pub(super) fn of_groups(lags: &Lags) -> Vec<Finding> {
-    let behind = lags.groups.iter().filter(|group| group.verdict() != Verdict::Fine);
+    // The cause of an unknown lag, such as an offline partition, has its own finding.
+    let behind = lags.groups.iter().filter(|group| group.verdict() > Verdict::Unknown);
     behind.map(|group| finding(ProblemKind::GroupBehind, group.id.clone(), group.verdict().name())).collect()
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use coordinator::share_partition::{Acquired, DeliverySettings, Demand};
+use coordinator::share_partition::{Acquired, DeliverySettings, Demand, OFFSETS_IN_FLIGHT_MAX};
 use host::Instant;
 use protocol::ids::Offset;
 use protocol::{Chunk, ErrorCode, Records, Region, Str};
@@ -17,7 +17,7 @@ use crate::partition::waiters::{Isolation, Parked};
 use crate::partition::{Offsets, ParkGuard, ReadError, ReadRequest};
 use crate::share_partitions::lock;
 
-/// Limits the reads of one attempt that find only aborted records, or records that other members take first.
+/// Limits the reads of one attempt that find only markers, aborted records, or records that other members take first.
 const READS_MAX: usize = 16;
 /// How often a fetch checks whether its records have arrived from tiered storage.
 const DOWNLOAD_CHECK_MS: i64 = 20;
@@ -30,7 +30,7 @@ pub(crate) struct Request<'a> {
     pub(crate) arrived: Instant,
     pub(crate) demand: Demand,
     pub(crate) bytes_max: u64,
-    /// The first batch may exceed `bytes_max`.
+    /// The response has no records yet. The first batch may exceed `bytes_max`, and it may have isolated records.
     pub(crate) at_least_one: bool,
 }
 
@@ -80,6 +80,7 @@ impl Queue {
         {
             return None;
         }
+        state.may_be_stale |= is_new && state.machine.is_some() && !state.lease.is_pending(time);
         self.write_due.notify_one();
         Some(state.lease.request(time, self.clock().now()))
     }
@@ -96,43 +97,61 @@ impl Queue {
     }
 
     /// Skips deleted records, and returns the offsets to read for a request.
-    fn plan(&self, request: &Request<'_>) -> Result<Option<Range<i64>>, ErrorCode> {
+    fn plan(self: &Arc<Self>, request: &Request<'_>) -> Result<Option<Range<i64>>, ErrorCode> {
         let offsets = self.check_open()?;
         let mut state = lock(&self.state);
         if let Some(machine) =
             state.machine.as_mut().filter(|machine| machine.start_offset() < offsets.log_start.0)
         {
-            machine.skip(0..offsets.log_start.0);
+            let skipped = machine.skip(0..offsets.log_start.0);
             self.write_due.notify_one();
+            if !skipped.is_empty() {
+                let (queue, epoch) = (Arc::clone(self), state.state_epoch);
+                let report = async move { queue.incidents.deleted(&queue, &skipped, epoch).await };
+                self.logs.host.spawn_isolated("deleted share records", report);
+            }
         }
         state.delay.sample(offsets.log_end.0, request.settings.delay_ms, self.clock());
         let wanted = self.wanted(&state, &offsets, request.demand, request.settings);
-        Ok(wanted.filter(|_| state.lease.covers(request.arrived)))
+        Ok(wanted.filter(|_| state.lease.covers(request.arrived) && !state.slow_reads.are_running()))
     }
 
     /// Cancellation is safe: the records are locked after the last wait.
-    pub(crate) async fn acquire(&self, request: &Request<'_>) -> Result<Delivered, ErrorCode> {
+    pub(crate) async fn acquire(self: &Arc<Self>, request: &Request<'_>) -> Result<Delivered, ErrorCode> {
         let Request { bytes_max, at_least_one, .. } = *request;
         let limits = Limits { isolation: isolation(request.settings), bytes_max, at_least_one };
         for _ in 0..READS_MAX {
             let Some(wanted) = self.plan(request)? else { break };
-            let list =
-                match self.partition.list_batches(Offset(wanted.start)..Offset(wanted.end), limits).await {
-                    Ok(list) if list.end.0 == wanted.start => break,
-                    Ok(list) => list,
-                    // The log start has moved since the plan.
-                    Err(ReadError::OutOfRange) => continue,
-                    Err(error) => return Err(self.read_failed(&error)),
-                };
+            let (partition, offsets) =
+                (Arc::clone(&self.partition), Offset(wanted.start)..Offset(wanted.end));
+            let read = self.read_in_time(async move {
+                let list = partition.list_batches(offsets, limits).await?;
+                let gaps = partition.gaps_in_batches(&list).await;
+                Ok::<_, ReadError>((list, gaps))
+            });
+            let listed = match read.await {
+                None => break,
+                Some(Ok((list, _))) if list.end.0 == wanted.start => break,
+                Some(Ok(listed)) => listed,
+                // The log start has moved since the plan.
+                Some(Err(ReadError::OutOfRange)) => continue,
+                Some(Err(error)) => return Err(self.read_failed(&error)),
+            };
             self.check_open()?;
-            if let Some(delivered) = self.acquire_listed(wanted.start, list, request) {
+            if let Some(delivered) = self.acquire_listed(wanted.start, listed, request) {
                 return Ok(delivered);
             }
         }
         Ok(Delivered::default())
     }
 
-    fn acquire_listed(&self, from: i64, mut list: BatchList, request: &Request<'_>) -> Option<Delivered> {
+    /// Returns None if another read may find records. `inner_gaps` are the offsets inside the batches without a record.
+    fn acquire_listed(
+        &self,
+        from: i64,
+        (mut list, inner_gaps): (BatchList, Vec<Range<i64>>),
+        request: &Request<'_>,
+    ) -> Option<Delivered> {
         let (settings, state) = (request.settings, &mut *lock(&self.state));
         let machine = state.machine.as_mut()?;
         if settings.delay_ms > 0 {
@@ -144,6 +163,18 @@ impl Queue {
         for (start, end) in gap_starts.zip(gap_ends).filter(|(start, end)| start < end) {
             machine.skip(start..end);
         }
+        for gap in inner_gaps {
+            // The limit keeps the state small enough for one write.
+            if gap.start < list.end.0.min(machine.start_offset().saturating_add(OFFSETS_IN_FLIGHT_MAX)) {
+                machine.skip(gap);
+            }
+        }
+        let first = batches.first().map_or(from, |first| first.start);
+        if !request.at_least_one && machine.is_next_isolated(first..list.end.0, settings) {
+            // The order of the partitions rotates, so a later fetch starts with this one.
+            self.after_change(state, settings);
+            return Some(Delivered::default());
+        }
         let acquired = machine.acquire(request.member_id, &batches, request.demand, settings, self.now_ms());
         self.after_change(state, settings);
         let records = regions(list, &acquired)?;
@@ -151,9 +182,9 @@ impl Queue {
     }
 
     /// The size of the log from the first available record on, for `min_bytes`.
-    pub(crate) async fn available_bytes(&self, request: &Request<'_>) -> Result<u64, ErrorCode> {
+    pub(crate) async fn available_bytes(self: &Arc<Self>, request: &Request<'_>) -> Result<u64, ErrorCode> {
         let Some(wanted) = self.plan(request)? else { return Ok(0) };
-        let read = self.partition.read(ReadRequest {
+        let read = ReadRequest {
             offset: Offset(wanted.start),
             leader_epoch: -1,
             last_fetched_epoch: -1,
@@ -163,8 +194,10 @@ impl Queue {
             bytes_max: request.bytes_max,
             at_least_one: true,
             whole_batches: false,
-        });
-        read.await.map(|fetched| fetched.records.len()).map_err(|error| error.code())
+        };
+        let partition = Arc::clone(&self.partition);
+        let read = self.read_in_time(async move { partition.read(read).await }).await;
+        read.map_or(Ok(0), |read| read.map(|fetched| fetched.records.len()).map_err(|error| error.code()))
     }
 
     fn read_failed(&self, error: &ReadError) -> ErrorCode {
@@ -185,13 +218,13 @@ impl Queue {
     }
 
     /// When a fetch that got nothing must try again even without a wake-up, in milliseconds from now.
-    pub(crate) fn retry_in_ms(&self, request: &Request<'_>) -> Option<i64> {
+    pub(crate) fn retry_in_ms(self: &Arc<Self>, request: &Request<'_>) -> Option<i64> {
         if let Ok(Some(wanted)) = self.plan(request) {
             // The last attempt waits for a download, or ended at `READS_MAX`.
             return Some(if wanted.start < self.partition.local_start().0 { DOWNLOAD_CHECK_MS } else { 1 });
         }
         let (_, visible_ms) = lock(&self.state).delay.hidden(request.settings.delay_ms, self.clock())?;
-        Some(visible_ms - self.now_ms())
+        Some(visible_ms.saturating_sub(self.now_ms()))
     }
 }
 

@@ -62,6 +62,6 @@ impl Delay {
         let Some((index, offset, age_ms)) = first_hidden else { return };
         list.batches.truncate(index);
         list.end = offset;
-        self.hidden = Some((offset.0, now_ms - age_ms));
+        self.hidden = Some((offset.0, now_ms.saturating_sub(age_ms)));
     }
 }

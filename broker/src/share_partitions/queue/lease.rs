@@ -34,6 +34,11 @@ impl Lease {
         *self.awaited_since.get_or_insert(now) + RENEWAL_WAIT_MAX
     }
 
+    /// Whether the current write grants a lease that covers `time`.
+    pub(super) fn is_pending(&self, time: Instant) -> bool {
+        self.pending_end >= Some(time)
+    }
+
     pub(super) fn is_requested(&self) -> bool {
         self.is_requested
     }

@@ -9,27 +9,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::share_partition::{DeadLetters, DeliverySettings, OffsetReset, SharePartition, Version};
+use coordinator::share_partition::{DeadLetters, DeliverySettings, SharePartition, Version};
 use coordinator::share_state::ShareState;
-use protocol::ErrorCode;
+use protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
-use super::lease::SUCCESSOR_WAIT;
 use super::{Queue, WriteResult, complete};
-use crate::errors::Coded;
-use crate::partition::OffsetQuery;
-use crate::partition::waiters::Isolation;
 use crate::share_partitions::{SharePartitions, lock};
 
-const RETRY_WAIT: Duration = Duration::from_millis(100);
+pub(super) const RETRY_WAIT: Duration = Duration::from_millis(100);
 const DEAD_LETTER_RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
 const DEAD_LETTER_RANGES_MAX: usize = 1000;
 /// How often a queue without requests checks that this broker still leads its partition.
 const CHECK_INTERVAL_MS: i64 = 10_000;
 
-struct QueueTask {
-    shares: Arc<SharePartitions>,
-    queue: Arc<Queue>,
+pub(super) struct QueueTask {
+    pub(super) shares: Arc<SharePartitions>,
+    pub(super) queue: Arc<Queue>,
 }
 
 /// Also runs after a panic, so that the next fetch loads the queue again.
@@ -39,10 +35,10 @@ impl Drop for QueueTask {
     }
 }
 
-pub(crate) async fn run(shares: Arc<SharePartitions>, queue: Arc<Queue>, leader_epoch: i32) {
+pub(crate) async fn run(shares: Arc<SharePartitions>, queue: Arc<Queue>) {
     let task = QueueTask { shares, queue };
     let store = async {
-        Box::pin(task.load(leader_epoch)).await?;
+        Box::pin(task.load()).await?;
         task.write_changes().await
     };
     // Cancellation is safe: the share coordinator has every confirmed change, and the next load repeats the rest.
@@ -55,7 +51,7 @@ pub(crate) async fn run(shares: Arc<SharePartitions>, queue: Arc<Queue>, leader_
 }
 
 /// The error that clients get for an error of the share coordinator.
-fn client_error(error: ErrorCode) -> ErrorCode {
+pub(super) fn client_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => ErrorCode::NotLeaderOrFollower,
         ErrorCode::CoordinatorNotAvailable
@@ -66,59 +62,8 @@ fn client_error(error: ErrorCode) -> ErrorCode {
 }
 
 impl QueueTask {
-    fn settings(&self) -> Arc<DeliverySettings> {
+    pub(super) fn settings(&self) -> Arc<DeliverySettings> {
         self.shares.settings(&self.queue.key.group_id)
-    }
-
-    async fn load(&self, leader_epoch: i32) -> Result<(), ErrorCode> {
-        let (queue, clock) = (&self.queue, self.queue.clock());
-        let began = clock.now();
-        let stored = loop {
-            match self.read_state(leader_epoch).await {
-                Err(ErrorCode::CoordinatorNotAvailable | ErrorCode::OffsetNotAvailable) => {
-                    clock.sleep(RETRY_WAIT).await
-                }
-                result => break result?,
-            }
-        };
-        let machine = SharePartition::load(&stored, &self.settings(), queue.now_ms());
-        lock(&queue.state).machine = Some(machine);
-        queue.timer_due.notify_one();
-        self.shares.metrics.loaded(clock.now() - began);
-        Ok(())
-    }
-
-    async fn read_state(&self, leader_epoch: i32) -> Result<ShareState, ErrorCode> {
-        let mut stored = self.shares.state.read(&self.queue.key, leader_epoch).await.map_err(client_error)?;
-        if stored.start_offset < 0 {
-            stored.start_offset = self.reset_offset().await?;
-        } else if leader_epoch > 0 {
-            // The read has fenced the previous leader, but its lease may still run.
-            self.queue.clock().sleep(SUCCESSOR_WAIT).await;
-        }
-        Ok(ShareState { leader_epoch, ..stored })
-    }
-
-    /// Applies `share.auto.offset.reset`.
-    async fn reset_offset(&self) -> Result<i64, ErrorCode> {
-        let found = match self.settings().offset_reset {
-            OffsetReset::Earliest => self.find_offset(OffsetQuery::Earliest).await?,
-            OffsetReset::Latest => self.find_offset(OffsetQuery::Latest).await?,
-            OffsetReset::ByDuration { ms } => {
-                // The end is read first, so that a record that arrives during the search is not skipped.
-                let end = self.find_offset(OffsetQuery::Latest).await?;
-                let since_ms = self.queue.clock().wall_ms().saturating_sub(ms).max(0);
-                self.find_offset(OffsetQuery::At(since_ms)).await?.or(end)
-            }
-        };
-        found.ok_or(ErrorCode::OffsetNotAvailable)
-    }
-
-    async fn find_offset(&self, query: OffsetQuery) -> Result<Option<i64>, ErrorCode> {
-        let Queue { partition, logs, .. } = &*self.queue;
-        let bytes_max = logs.settings(partition, &logs.metadata.current()).decompressed_record_bytes_max;
-        let found = partition.find_offset(query, -1, Isolation::ReadUncommitted, bytes_max).await;
-        Ok(found.map_err(|error| error.code())?.map(|found| found.offset.0))
     }
 
     /// Returns only if the share coordinator rejects a write.
@@ -147,8 +92,8 @@ impl QueueTask {
     async fn write(&self, change: ShareState, written: &mut (i64, i32)) -> WriteResult {
         let (queue, coordinator) = (&self.queue, &self.shares.state);
         let progress = (change.start_offset, change.delivery_complete_count);
-        let was_unused = lock(&queue.state).was_unused;
-        if was_unused {
+        let may_be_stale = lock(&queue.state).may_be_stale;
+        if may_be_stale {
             // A group that was deleted and created again repeats its state epochs, so they do not fence this write.
             let stored = Box::pin(coordinator.summary(&queue.key)).await?;
             if stored.state_epoch != change.state_epoch
@@ -157,7 +102,7 @@ impl QueueTask {
             {
                 return Err(ErrorCode::FencedStateEpoch);
             }
-            lock(&queue.state).was_unused = false;
+            lock(&queue.state).may_be_stale = false;
         }
         coordinator.write(&queue.key, change).await?;
         *written = progress;
@@ -223,6 +168,7 @@ impl QueueTask {
             }
             let Err(reason) = Box::pin(self.write_and_archive(&letters)).await else {
                 (wait, last_warning) = (RETRY_WAIT, String::new());
+                lock(&queue.state).obstacle = Str::default();
                 continue;
             };
             // The first failure is usually a leader election.
@@ -230,6 +176,7 @@ impl QueueTask {
                 let (group, topic, partition) =
                     (&queue.key.group_id, &queue.partition.topic, queue.key.partition);
                 tracing::warn!(%group, %topic, partition, reason, "cannot write to the dead-letter queue; retrying");
+                lock(&queue.state).obstacle = format!("dead letters cannot be written to {reason}").into();
                 last_warning = reason;
             }
             queue.clock().sleep(wait).await;

@@ -1,5 +1,6 @@
 //! Tests the dead-letter queue.
 
+use protocol::batch::{Compression, RecordHeader};
 use protocol::messages::FeatureLevelRecord;
 
 use super::*;
@@ -143,5 +144,46 @@ fn a_topic_without_the_prefix_gets_nothing_and_share_version_1_turns_the_queue_o
         share.rig.sleep(20).await;
         assert_eq!(share.stored_start().await, 1);
         assert!(share.rig.controller.image().topics.by_name("orders").is_none());
+    });
+}
+
+#[test]
+fn a_letter_keeps_the_headers_and_the_compression_of_its_record() {
+    for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        with_share(&[], GROUP, async move |share: Share| {
+            share.rig.topic("dlq.g", &[1], &[ENABLE, ("max.message.bytes", "5000")]).await;
+            let header = |key: &'static str| RecordHeader { key: key.into(), value: Some(key.into()) };
+            let (mut batch, large) = (
+                BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() }),
+                "x".repeat(50_000),
+            );
+            for value in ["small", &large] {
+                let headers = [header("trace"), header("__dlq.errors.group")];
+                batch.append(share.rig.host.clock().wall_ms(), None, Some(value.as_bytes()), &headers);
+            }
+            share.rig.produce("t", 1, batch.finish().to_bytes()).await;
+            let mut a = share.member("a").await;
+            a.fetch().await;
+            a.acknowledge(0, 1, &[Reject]).await;
+            let letter =
+                |value: &str, offset| format!("{value}|trace|t|0|{offset}|g|1|Offset rejected by client.");
+            assert_eq!(letters(&share).await, [letter("small", 0), letter(&large, 1)]);
+        });
+    }
+}
+
+#[test]
+fn a_topic_that_forbids_compression_gets_a_large_letter_without_its_value() {
+    with_share(&[], GROUP, async |share: Share| {
+        let settings = [ENABLE, ("max.message.bytes", "5000"), ("compression.type", "uncompressed")];
+        share.rig.topic("dlq.g", &[1], &settings).await;
+        let mut batch =
+            BatchBuilder::new(BatchOptions { compression: Compression::Zstd, ..BatchOptions::default() });
+        batch.append(share.rig.host.clock().wall_ms(), None, Some(&[b'x'; 50_000]), &[]);
+        share.rig.produce("t", 1, batch.finish().to_bytes()).await;
+        let mut a = share.member("a").await;
+        a.fetch().await;
+        a.acknowledge(0, 0, &[Reject]).await;
+        assert_eq!(letters(&share).await, ["|t|0|0|g|1|Offset rejected by client."]);
     });
 }

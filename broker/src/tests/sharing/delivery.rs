@@ -114,12 +114,9 @@ fn read_committed_skips_aborted_records_and_stops_at_an_open_transaction() {
         a.request.max_records = 10;
         let records = a.send().await.responses.remove(0).partitions.remove(0).records;
         let sent = batches(records.unwrap().to_bytes().unwrap());
-        assert_eq!(
-            sent.map(|batch| batch.unwrap().header.base_offset.0).collect::<Vec<_>>(),
-            [100, 102, 103]
-        );
+        assert_eq!(sent.map(|batch| batch.unwrap().header.base_offset.0).collect::<Vec<_>>(), [100]);
         append(&share.rig, [marker(1, true)]).await;
-        assert_eq!(a.fetch().await, [(104, 105, 1)]);
+        assert_eq!(a.fetch().await, [(104, 104, 1)]);
     });
 }
 
@@ -177,5 +174,51 @@ fn a_batch_of_100_000_records_stays_bounded_and_does_not_affect_another_group() 
         share.add_group("other", &[]).await;
         (other.request.group_id, other.request.share_acquire_mode) = (Some("other".into()), 1);
         assert_eq!(other.fetch().await, [(0, 499, 1)]);
+    });
+}
+
+#[test]
+fn markers_are_never_locked_and_do_not_count_against_the_lock_limit() {
+    with_share(&[], &[("share.partition.max.record.locks", "100")], async |share: Share| {
+        let mut a = share.member("a").await;
+        append(&share.rig, [data(1, 0)]).await;
+        assert_eq!(a.fetch().await, [(0, 0, 1)]);
+        append(&share.rig, [marker(1, true)]).await;
+        assert_eq!(a.fetch().await, []);
+        append(
+            &share.rig,
+            (1..120).flat_map(|sequence| [data(1, sequence), marker(1, true)]).collect::<Vec<_>>(),
+        )
+        .await;
+        let mut held = Vec::new();
+        for _ in 0..10 {
+            held.extend(a.fetch().await);
+        }
+        assert_eq!(held, (1..100).map(|n| (2 * n, 2 * n, 1)).collect::<Vec<_>>());
+        // A range may include markers, and releasing it does not bring them back.
+        assert_eq!(a.acknowledge(0, 4, &[Release]).await, ErrorCode::None);
+        assert_eq!(a.fetch().await, [(0, 0, 2), (2, 2, 2), (4, 4, 2)]);
+        assert_eq!(a.acknowledge(0, 198, &[Accept]).await, ErrorCode::None);
+        assert_eq!(a.fetch().await.len(), 20);
+        a.acknowledge(200, 238, &[Accept]).await;
+        assert_eq!(share.stored_start().await, 240);
+    });
+}
+
+#[test]
+fn offsets_that_compaction_has_removed_from_a_batch_are_not_locked() {
+    with_share(&[], &[], async |share: Share| {
+        share.set(ConfigResource::topic("t"), SMALL_SEGMENTS[0].0, SMALL_SEGMENTS[0].1).await;
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        for key in ["a", "b", "b", "c", "c"] {
+            batch.append(share.rig.host.clock().wall_ms(), Some(key.as_bytes()), Some(b"job"), &[]);
+        }
+        share.rig.produce("t", 1, batch.finish().to_bytes()).await;
+        for _ in 0..25 {
+            share.rig.produce("t", 1, update()).await;
+        }
+        share.set(ConfigResource::topic("t"), "cleanup.policy", "compact").await;
+        share.rig.sleep(40).await;
+        assert_eq!(share.member("a").await.fetch().await[..3], [(0, 0, 1), (2, 2, 1), (4, 4, 1)]);
     });
 }

@@ -1,6 +1,7 @@
 //! Tests the writes to the share coordinator, fencing and reloads.
 
 use coordinator::share_partition::Acknowledgement;
+use coordinator::share_state::{ShareState, StateBatch};
 
 use super::*;
 
@@ -103,4 +104,82 @@ fn a_queue_that_outlives_its_group_follows_the_offsets_of_a_new_group_of_that_na
             assert_eq!(b.fetch().await, [(start, 2, 1)]);
         });
     }
+}
+
+#[test]
+fn a_new_group_does_not_inherit_the_progress_while_a_former_member_keeps_its_session() {
+    for is_same_member in [false, true] {
+        with_share(&[], &[], async move |share: Share| {
+            share.produce(10).await;
+            let (mut a, mut b) = (share.member("a").await, share.member("b").await);
+            a.fetch().await;
+            a.acknowledge(0, 9, &[Accept]).await;
+            share.rig.broker.share_state.delete(&share.key("g")).await.unwrap();
+            share.add_group("g", &[]).await;
+            share.produce(1).await;
+            share.rig.sleep(1).await;
+            let member = if is_same_member { &mut a } else { &mut b };
+            assert_eq!(member.fetch_error().await, ErrorCode::NotLeaderOrFollower);
+            assert_eq!(member.fetch().await, [(0, 10, 1)]);
+        });
+    }
+}
+
+/// Stores progress that the log of three records does not have, as if it had lost its end, and elects a new leader.
+async fn lose_the_end(share: &Share, start_offset: i64, accepted: &[(i64, i64)]) {
+    let batch = |&(first_offset, last_offset): &(i64, i64)| StateBatch {
+        first_offset,
+        last_offset,
+        delivery_state: StateBatch::ACKNOWLEDGED,
+        delivery_count: 1,
+        cause: 0,
+    };
+    share.produce(3).await;
+    // Epoch 0 is ambiguous in a cluster that may have brokers of an earlier release.
+    for leader in [-1, 1] {
+        elect(&share.rig, &share.replica("t"), leader).await;
+    }
+    let (coordinator, leader_epoch) = (&share.rig.broker.share_state, share.replica("t").leader_epoch());
+    coordinator.read(&share.key("g"), leader_epoch).await.unwrap();
+    let batches = accepted.iter().map(batch).collect();
+    let state =
+        ShareState { state_epoch: 1, leader_epoch, start_offset, delivery_complete_count: 0, batches };
+    coordinator.write(&share.key("g"), state).await.unwrap();
+    for leader in [-1, 1] {
+        elect(&share.rig, &share.replica("t"), leader).await;
+    }
+}
+
+#[test]
+fn records_that_reuse_lost_offsets_are_delivered() {
+    // The log is still short of the start offset, or has passed it, when the first member comes.
+    for count in [1, 20] {
+        with_share(&[], &[], async move |share: Share| {
+            lose_the_end(&share, 10, &[]).await;
+            share.produce(count).await;
+            assert_eq!(share.member("a").await.fetch().await, [(3, 2 + count as i64, 1)]);
+            assert_eq!(share.stored_start().await, 3);
+        });
+    }
+    with_share(&[], &[], async |share: Share| {
+        lose_the_end(&share, 0, &[(1, 7)]).await;
+        share.produce(2).await;
+        for _ in 0..2 {
+            assert_eq!(share.member("a").await.fetch().await, [(0, 0, 1), (3, 4, 1)]);
+            for leader in [-1, 1] {
+                elect(&share.rig, &share.replica("t"), leader).await;
+            }
+            share.rig.sleep(11).await;
+        }
+    });
+}
+
+#[test]
+fn offsets_that_an_operator_sets_after_an_election_are_kept() {
+    with_share(&[], &[], async |share: Share| {
+        lose_the_end(&share, 3, &[]).await;
+        share.produce(7).await;
+        share.rig.broker.share_state.initialize(&share.key("g"), 2, 8).await.unwrap();
+        assert_eq!(share.member("a").await.fetch().await, [(8, 9, 1)]);
+    });
 }

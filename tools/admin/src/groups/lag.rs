@@ -11,6 +11,8 @@ use crate::words::time_in_words;
 
 /// The verdict of a group without a problem.
 pub const FINE: &str = "fine";
+/// The verdict of a partition whose lag the coordinator could not measure.
+pub const UNKNOWN: &str = "unknown";
 
 /// Requests the lag of these groups, or of all groups if there are no names.
 pub fn request(names: &[String]) -> ListGroupsRequest {
@@ -33,7 +35,7 @@ pub fn is_reported(group: &ListedGroup) -> bool {
     group.members >= 0
 }
 
-/// The lag of a whole group. Unknown values are None.
+/// The lag of a whole group. A value is None if it is unknown for one of the partitions.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Total {
     pub records: Option<i64>,
@@ -47,10 +49,13 @@ pub struct Total {
 
 impl Total {
     pub fn of(lags: &[PartitionLag]) -> Total {
+        let has_records = lags.iter().all(|lag| records(lag).is_some());
+        let has_ages = has_records && lags.iter().all(|lag| lag.unread_for_ms >= 0);
+        let drains = lags.iter().map(|lag| lag.drain_seconds).filter(|seconds| *seconds >= 0.0);
         Total {
-            records: lags.iter().filter_map(records).reduce(i64::saturating_add),
-            age_ms: lags.iter().map(|lag| lag.unread_for_ms).filter(|ms| *ms >= 0).max(),
-            drain_seconds: lags.iter().map(|lag| lag.drain_seconds).filter(|s| *s >= 0.0).reduce(f64::max),
+            records: lags.iter().filter_map(records).reduce(i64::saturating_add).filter(|_| has_records),
+            age_ms: lags.iter().map(|lag| lag.unread_for_ms).max().filter(|_| has_ages),
+            drain_seconds: drains.reduce(f64::max).filter(|_| has_records),
             loss_ms: lags.iter().map(|lag| lag.expires_in_ms).filter(|ms| *ms >= 0).min(),
         }
     }
@@ -64,28 +69,58 @@ pub fn records(lag: &PartitionLag) -> Option<i64> {
     (lag.end_offset >= 0).then(told)
 }
 
-/// Explains the problem of a group, if any, using its worst partition.
-pub fn explain(group: &ListedGroup) -> Option<String> {
-    let same = || group.lags.iter().filter(|lag| lag.verdict == group.verdict);
-    let worst = same().max_by_key(|lag| lag.unread_for_ms)?;
-    let (name, place) = (&group.group_id, format!("{}-{}", worst.topic, worst.partition_index));
-    let others = match same().count() - 1 {
-        0 => String::new(),
-        1 => " (and 1 other partition)".to_owned(),
-        count => format!(" (and {count} other partitions)"),
+/// Names one of `count` partitions.
+fn place(lag: &PartitionLag, count: usize) -> String {
+    let others = match count {
+        0 | 1 => String::new(),
+        2 => " (and 1 other partition)".to_owned(),
+        count => format!(" (and {} other partitions)", count - 1),
     };
+    format!("{}-{}{others}", lag.topic, lag.partition_index)
+}
+
+/// Says which partitions of a group could not be measured, if any.
+pub fn missing(group: &ListedGroup) -> Option<String> {
+    let unknown = || group.lags.iter().filter(|lag| lag.verdict == *UNKNOWN || records(lag).is_none());
+    let first = unknown().max_by_key(|lag| !lag.obstacle.is_empty())?;
+    let why = match first.obstacle.as_str() {
+        "" if records(first).is_none() => "the partition has no leader that responds",
+        "" => "the broker could not read the partition in time",
+        obstacle => obstacle,
+    };
+    Some(format!("the lag of {} is unknown for {}: {why}", group.group_id, place(first, unknown().count())))
+}
+
+/// Explains the problems of a group, if any.
+pub fn explain(group: &ListedGroup) -> Option<String> {
+    let hindered = || group.lags.iter().filter(|lag| !lag.obstacle.is_empty() && lag.verdict != *UNKNOWN);
+    let obstacle = hindered().next().map(|lag| {
+        let (name, place) = (&group.group_id, place(lag, hindered().count()));
+        format!("{name} cannot finish records of {place}, because {}", lag.obstacle)
+    });
+    let all: Vec<String> = [explain_verdict(group), obstacle, missing(group)].into_iter().flatten().collect();
+    (!all.is_empty()).then(|| all.join("; "))
+}
+
+/// Uses the worst partition. The members are not the cause if a partition stalls at an obstacle.
+fn explain_verdict(group: &ListedGroup) -> Option<String> {
+    let is_explained = |lag: &PartitionLag| lag.verdict == *"stalled" && !lag.obstacle.is_empty();
+    let same = || group.lags.iter().filter(|lag| lag.verdict == group.verdict && !is_explained(lag));
+    let worst = same().max_by_key(|lag| lag.unread_for_ms)?;
+    let (name, place) = (&group.group_id, place(worst, same().count()));
+    let is_share = group.protocol_type == *"share";
     let age = time_in_words(worst.unread_for_ms);
     Some(match group.verdict.as_str() {
         "slow" => format!(
-            "{name} is slow: on {place}{others} it consumes {:.0} records per second while producers write \
+            "{name} is slow: on {place} it consumes {:.0} records per second while producers write \
              {:.0}; add consumers or make them faster",
             worst.consumed_per_second, worst.produced_per_second
         ),
         "blocked" => format!(
-            "{name} is blocked: read_committed consumers are waiting for an open transaction on {place}{others}"
+            "{name} is blocked: read_committed consumers are waiting for an open transaction on {place}"
         ),
         "stalled" => format!(
-            "{name} is stalled: its {} members have not committed progress on {place}{others} for {}, and \
+            "{name} is stalled: its {} members have not committed progress on {place} for {}, and \
              the oldest unread record is {age} old; check whether they can process the record at offset {}",
             group.members,
             time_in_words(worst.unmoved_for_ms),
@@ -93,21 +128,30 @@ pub fn explain(group: &ListedGroup) -> Option<String> {
         ),
         "stopped" => {
             format!(
-                "{name} has stopped: it has no members, and records of {place}{others} have been unread for {age}"
+                "{name} has stopped: it has no members, and records of {place} have been unread for {age}"
             )
         }
+        "out-of-range" if is_share => format!(
+            "{name} has start offset {} in {place}, but that partition ends at {}: the next fetch moves it back",
+            worst.committed_offset, worst.end_offset
+        ),
         "out-of-range" => format!(
-            "{name} has committed offset {} of {place}{others}, but that partition ends at {}: the next \
+            "{name} has committed offset {} of {place}, but that partition ends at {}: the next \
              consumer will apply its auto.offset.reset; `weir group reset-offsets` sets another offset",
             worst.committed_offset, worst.end_offset
         ),
+        // The start offset has moved past the lost records, so the report cannot tell a past loss from a coming one.
+        "losing-data" if is_share => format!(
+            "{name} is losing data: retention has deleted unprocessed records of {place} in the last hour, or will in \
+             the next; increase retention.ms or retention.bytes, and keep weir.share.delivery.delay.ms below the retention"
+        ),
         "losing-data" if worst.expires_in_ms > 0 => format!(
-            "{name} is losing data: in {} retention will delete records of {place}{others} that it has not \
+            "{name} is losing data: in {} retention will delete records of {place} that it has not \
              read; increase retention.ms or retention.bytes to keep them",
             time_in_words(worst.expires_in_ms)
         ),
         "losing-data" => format!(
-            "{name} has lost data: retention deleted unread records of {place}{others} from offset {}",
+            "{name} has lost data: retention deleted unread records of {place} from offset {}",
             worst.committed_offset
         ),
         _ => return None,
@@ -154,5 +198,24 @@ mod tests {
         let beyond = explain(&group("out-of-range", &[("out-of-range", 0)])).expect("something is wrong");
         assert!(beyond.contains("offset 100 of t-0, but that partition ends at 150"), "{beyond}");
         assert_eq!(explain(&group("fine", &[("fine", 10)])), None);
+    }
+
+    #[test]
+    fn a_total_is_unknown_if_one_partition_is() {
+        let mut group = group("unknown", &[("fine", 10), ("unknown", -1)]);
+        assert_eq!(Total::of(&group.lags[..1]).records, Some(50));
+        group.lags[1].end_offset = -1;
+        let total = Total::of(&group.lags);
+        assert_eq!((total.records, total.age_ms, total.drain_seconds), (None, None, None));
+        let why = explain(&group).expect("something is missing");
+        assert!(why.starts_with("the lag of g is unknown for t-1: the partition has no leader"), "{why}");
+    }
+
+    #[test]
+    fn the_members_are_not_blamed_for_a_dead_letter_topic() {
+        let mut group = group("stalled", &[("stalled", 90_000)]);
+        group.lags[0].obstacle = Str::from_static("dead letters cannot be written");
+        let expected = "g cannot finish records of t-0, because dead letters cannot be written";
+        assert_eq!(explain(&group).as_deref(), Some(expected));
     }
 }

@@ -54,7 +54,7 @@ pub async fn read<'a>(
     Ok(positions)
 }
 
-/// Adds end offsets and lags. `reported` is the coordinator's lag, which excludes trailing transaction markers.
+/// Adds end offsets and lags. `reported` is the coordinator's lag, which counts only records.
 pub async fn add_lag(
     client: &Client,
     positions: &mut Positions<'_>,

@@ -68,7 +68,7 @@ fn tone(verdict: &str) -> Tone {
     match verdict {
         "" => Tone::Neutral,
         admin::groups::lag::FINE => Tone::Good,
-        "slow" | "blocked" | "stopped" => Tone::Warning,
+        "unknown" | "slow" | "blocked" | "stopped" => Tone::Warning,
         _ => Tone::Bad,
     }
 }

@@ -13,18 +13,8 @@ use serde_json::Value;
 use crate::output::Output;
 
 pub(super) async fn run(client: &Client, names: &[String], why: bool) -> Result<Output, String> {
-    let groups = read(client, names).await?;
-    let found: BTreeSet<&str> = groups.iter().map(|group| group.group_id.as_str()).collect();
-    let mut output = if why { partitions(&groups) } else { overview(&groups) };
-    for name in names.iter().filter(|name| !found.contains(name.as_str())) {
-        output.failure(not_found(name));
-    }
-    Ok(output)
-}
-
-async fn read(client: &Client, names: &[String]) -> Result<Vec<ListedGroup>, String> {
-    let listed = Listing::read(client, &lag::request(names)).await?.complete()?;
-    let groups: Vec<ListedGroup> = listed.into_iter().map(|(_, group)| group).collect();
+    let Listing { groups, missing } = Listing::read(client, &lag::request(names)).await?;
+    let groups: Vec<ListedGroup> = groups.into_iter().map(|(_, group)| group).collect();
     if !groups.iter().all(lag::is_reported) {
         return Err(
             "the brokers of this cluster do not report lag as age; `weir group describe` shows the lag in \
@@ -32,7 +22,16 @@ async fn read(client: &Client, names: &[String]) -> Result<Vec<ListedGroup>, Str
                 .to_owned(),
         );
     }
-    Ok(groups)
+    let found: BTreeSet<&str> = groups.iter().map(|group| group.group_id.as_str()).collect();
+    let mut output = if why { partitions(&groups) } else { overview(&groups) };
+    let absent: Vec<&String> = names.iter().filter(|name| !found.contains(name.as_str())).collect();
+    if missing.is_empty() {
+        absent.into_iter().for_each(|name| output.failure(not_found(name)));
+    } else if names.is_empty() || !absent.is_empty() {
+        // The groups of the other brokers are still shown.
+        missing.into_iter().for_each(|why| output.failure(why));
+    }
+    Ok(output)
 }
 
 fn known(milliseconds: i64) -> Option<f64> {
@@ -64,6 +63,7 @@ fn overview(groups: &[ListedGroup]) -> Output {
             total.loss_ms.and_then(known).into(),
         ]);
     }
+    groups.iter().filter_map(lag::missing).for_each(|why| output.note(why));
     if groups.iter().any(|group| group.verdict != *FINE) {
         output.note("`weir group lag --why` explains the problems");
     }
@@ -94,7 +94,7 @@ fn partitions(groups: &[ListedGroup]) -> Output {
                 lag.topic.as_str().into(),
                 lag.partition_index.into(),
                 lag.verdict.as_str().into(),
-                lag.committed_offset.into(),
+                (lag.committed_offset >= 0 || lag.obstacle.is_empty()).then_some(lag.committed_offset).into(),
                 records(lag).map(|_| lag.end_offset).into(),
                 records(lag).into(),
                 known(lag.unread_for_ms).into(),

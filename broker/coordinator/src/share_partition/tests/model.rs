@@ -55,6 +55,8 @@ fn slice(records: &mut Records, offsets: Range<i64>) -> &mut [(RecordState, i16)
     &mut records[offsets.start as usize..offsets.end as usize]
 }
 
+const SKIPPED: (RecordState, i16) = (RecordState::Archived, 0);
+
 impl Model {
     fn step(&mut self, member: &str, step: Step) {
         let (rig, start) =
@@ -121,9 +123,10 @@ impl Model {
             .iter()
             .position(|record| record.0 == RecordState::Available);
         let acquired = rig.fetch_with(member, demand);
+        let skipped = self.records.iter().filter(|record| **record == SKIPPED).count() as i64;
         assert!(first.is_none_or(|first| acquired[0].0 == first as i64), "the oldest record comes first");
         for (start, end, count) in acquired.iter().copied() {
-            assert!(end < lock_limit + BATCH_RECORDS);
+            assert!(end < lock_limit + skipped + BATCH_RECORDS);
             assert!(count < 5 || acquired == [(start, start + 1, 5)], "the last delivery is alone");
             total += end - start;
             for record in slice(&mut self.records, start..end) {
@@ -136,9 +139,10 @@ impl Model {
 
     fn acknowledge(&mut self, member: &str, offsets: Range<i64>, kind: AcknowledgeType) {
         let (rig, records) = (&mut self.rig, slice(&mut self.records, offsets.clone()));
-        let is_held = records.iter().all(|record| record.0.is_held_by(&member.into()));
+        let is_held = records.iter().all(|record| *record == SKIPPED || record.0.is_held_by(&member.into()));
+        let is_held = is_held && offsets.end <= rig.machine.end_offset();
         assert!(offsets.is_empty() || rig.acknowledge(member, &[(offsets, kind)]).is_ok() == is_held);
-        for (state, count) in records.iter_mut().filter(|_| is_held) {
+        for (state, count) in records.iter_mut().filter(|record| is_held && **record != SKIPPED) {
             *state = match kind {
                 Gap => RecordState::Archived,
                 Accept => RecordState::Acknowledged,

@@ -90,7 +90,7 @@ fn partitions<'a>(
         .filter(|((topic, _), _)| topic.as_str())
         .column(Column::new("Verdict", verdict))
         .column(numbers(offset, format::count, |(_, (position, lag)): &Row<'a>| {
-            lag.map(|lag| lag.committed_offset).or(position.current)
+            lag.map(|lag| lag.committed_offset).filter(|offset| *offset >= 0).or(position.current)
         }))
         .column(numbers("End offset", format::count, |(_, (_, lag)): &Row<'a>| {
             lag.map(|lag| lag.end_offset).filter(|end| *end >= 0)

@@ -28,6 +28,11 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     let with_lag = visit.part("Lag", Listing::read(visit.client(), &lag::request(&[]))).await;
     let Listing { groups, missing } = with_lag.unwrap_or(listing);
     missing.iter().for_each(|why| visit.missing("Groups", why));
+    groups
+        .iter()
+        .filter_map(|(_, group)| lag::missing(group))
+        .take(3)
+        .for_each(|why| visit.missing("Lag", &why));
     let mut page = visit.page("Groups").tab("All", visit.url("/groups"));
     for name in TYPES {
         page = page.tab(name, visit.url("/groups").with("type", name.to_lowercase()));
@@ -49,8 +54,9 @@ fn totals(rows: &[Row]) -> Markup {
     let troubled = rows.iter().filter(|row| row.tone > Tone::Good).count();
     let troubled = rows.iter().any(|row| lag::is_reported(&row.group)).then_some(troubled);
     let active = rows.iter().filter(|row| row.group.group_state != *"Empty").count();
-    let records = rows.iter().filter_map(|row| row.total.records).reduce(i64::saturating_add);
-    let age_ms = rows.iter().filter_map(|row| row.total.age_ms).max();
+    let measured = || rows.iter().filter(|row| !row.group.lags.is_empty()).map(|row| row.total);
+    let records = measured().map(|total| total.records).reduce(|a, b| Some(a?.saturating_add(b?))).flatten();
+    let age_ms = measured().map(|total| total.age_ms).reduce(|a, b| Some(a?.max(b?))).flatten();
     html! {
         div.stats {
             (widgets::stat("Groups", format::count(rows.len()), format!("{} with members", format::count(active))))
