@@ -91,7 +91,8 @@ impl Partition {
     ) -> Result<Option<OffsetFound>, OffsetError> {
         let partition = Arc::clone(self);
         let find = move |fs: &Fs| {
-            let found = partition.find_in_log(fs, query, (leader_epoch, leader_only), isolation, record_bytes_max);
+            let found =
+                partition.find_in_log(fs, query, (leader_epoch, leader_only), isolation, record_bytes_max);
             if matches!(found, Err(OffsetError::Io(_))) {
                 partition.note_damage(&partition.log());
             }
