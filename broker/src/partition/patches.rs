@@ -81,8 +81,8 @@ impl Partition {
         else {
             return Ok(None);
         };
-        let taken = self.disk().read_slow(move |_| patch.take_own().map(|()| Some((damage, patch))));
-        taken.await.map_err(io::Error::other)?
+        let take = move |_: &Fs| patch.take_own().map(|()| Some((damage, patch)));
+        self.disk().read_slow(take).await.map_err(io::Error::other)?
     }
 
     /// Writes a patch. Returns false if the log has changed since the start of the repair.
