@@ -13,7 +13,8 @@ pub async fn handle(
     _cx: Context,
     request: AllocateProducerIdsRequest,
 ) -> AllocateProducerIdsResponse {
-    match node.perform(move |context, _| decide::allocate_producer_ids(context, &request)).await {
+    let now_ms = node.host.clock().wall_ms();
+    match node.perform(move |context, _| decide::allocate_producer_ids(context, &request, now_ms)).await {
         Ok(answer) => answer,
         Err(error) => AllocateProducerIdsResponse { error_code: error.code().code(), ..Default::default() },
     }

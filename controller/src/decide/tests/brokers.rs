@@ -402,14 +402,14 @@ fn producer_ids_are_given_out_once() {
     for id in [1, 2, 1] {
         let epoch = world.broker(id).epoch;
         let request = protocol::messages::AllocateProducerIdsRequest { broker_id: id, broker_epoch: epoch };
-        let decision = allocate_producer_ids(&world.context(), &request).unwrap();
+        let decision = allocate_producer_ids(&world.context(), &request, 0).unwrap();
         assert_eq!((decision.answer.producer_id_start, decision.answer.producer_id_len), (next, 1000));
         world.apply(&decision.records);
         next += 1000;
     }
     let ghost = protocol::messages::AllocateProducerIdsRequest { broker_id: 1, broker_epoch: 0 };
     assert_eq!(
-        refusal(allocate_producer_ids(&world.context(), &ghost).map(|d| d.answer)).0,
+        refusal(allocate_producer_ids(&world.context(), &ghost, 0).map(|d| d.answer)).0,
         StaleBrokerEpoch
     );
 }

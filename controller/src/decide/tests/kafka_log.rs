@@ -92,7 +92,7 @@ fn a_controlled_shutdown_begins_and_ends_with_the_same_records() {
 fn the_first_producer_ids_are_given_with_the_same_record() {
     let (world, kafkas) = at(3821, 3822);
     let request = protocol::messages::AllocateProducerIdsRequest { broker_id: 1, broker_epoch: 11 };
-    assert_eq!(allocate_producer_ids(&world.context(), &request).unwrap().records, kafkas);
+    assert_eq!(allocate_producer_ids(&world.context(), &request, 0).unwrap().records, kafkas);
 }
 
 #[test]
