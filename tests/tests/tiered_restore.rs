@@ -287,6 +287,18 @@ fn a_deleted_topic_comes_back_with_its_copied_records_and_settings() {
 }
 
 #[test]
+fn a_new_cluster_never_uses_the_producer_ids_of_a_lost_one() {
+    let bucket = tempfile::tempdir().unwrap();
+    let producer_id = || {
+        let site = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+        site.create("t", TIERED);
+        Transaction::begin(&site, "t", "a").end.producer_id
+    };
+    let (lost, new) = (producer_id(), producer_id());
+    assert!(new > lost + 10_000, "{lost} and then {new}");
+}
+
+#[test]
 fn an_interrupted_restore_resumes() {
     let bucket = tempfile::tempdir().unwrap();
     let mut site = Site::start(1, bucket.path(), &[CLUSTER_ID]);
@@ -343,9 +355,11 @@ fn objects_are_deleted_after_the_grace_period_and_only_on_evidence() {
     let ahead = planted(101, Some(TopicEntry { metadata_offset: i64::MAX, ..entry.clone() }));
     let without_lineage = planted(102, Some(TopicEntry { lineage: None, ..entry.clone() }));
     let without_entry = planted(103, None);
+    // Controllers from an older backup have never heard of this topic, and their log has passed its offset.
+    let forgotten = planted(105, Some(entry.clone()));
     let half_purged = planted(104, Some(TopicEntry { deleted_ms: Some(PURGING), ..entry }));
     let deleted_unseen = site.create_filled("unseen");
-    let kept = || [&live, &ahead, &without_lineage, &without_entry].map(|dir| files(dir).len());
+    let kept = || [&live, &ahead, &without_lineage, &without_entry, &forgotten].map(|dir| files(dir).len());
     let kept_before = kept();
 
     // The broker sees this deletion, so the entry needs no lineage.
@@ -377,6 +391,7 @@ fn objects_are_deleted_after_the_grace_period_and_only_on_evidence() {
     site.nodes[0].launch();
     wait_until("the late object is deleted", || files(&deleted).is_empty());
     assert_eq!(kept(), kept_before);
+    assert_eq!(read::<TopicEntry>(&forgotten.join("topic")).unwrap().deleted_ms, None);
     assert_eq!(read::<TopicEntry>(&ahead.join("topic")).unwrap().deleted_ms, None);
 }
 
@@ -465,7 +480,7 @@ fn a_cluster_with_the_id_of_a_lost_one_deletes_nothing_and_restores_it() {
     site.weir(&restore);
     assert_eq!(offsets("inside"), json!([["t", 1]]), "a second run keeps committed offsets");
 
-    // New producers get the ids of the lost ones. No replica may take their first batches for duplicates.
+    // No replica may take the first batches of new producers for duplicates.
     site.fill("t", 0, 2);
     assert_eq!(site.committed_offsets("t"), [1, 2, 5, 6]);
     let (leader, _) = site.nodes[0].wait_for_leader("t", "all replicas are in sync", |(_, isr)| isr == 3);

@@ -6,15 +6,15 @@
 //!
 //! The bucket records each step, so the next leader continues after a crash.
 //!
-//! **Invariant:** a topic counts as deleted only on evidence that stale metadata cannot produce: this broker saw the
-//! deletion, or the entry has this cluster's lineage and an offset that the image has reached, or the topic is listed
-//! as purged.
+//! **Invariant:** a topic counts as deleted only on evidence that neither stale metadata nor controllers from an old
+//! backup can produce: the metadata records the deletion, or the topic is listed as purged. Below `weir.version` 2, this
+//! broker must have seen the deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bucket::{Condition, StoreError};
 use futures_util::{StreamExt, stream};
-use metadata::{Image, Topic};
+use metadata::{ConfigResource, Image, Topic};
 use protocol::Uuid;
 use protocol::config::Value;
 use tiered::backup::{PURGING, PurgedTopics, read_for_update};
@@ -130,7 +130,16 @@ impl Round<'_> {
                 None => return Ok(Some(self.unclaimed(id))),
                 other if *other != lineage => return Ok(Some(Known::Foreign)),
                 _ if entry.metadata_offset > self.image.end_offset => return Ok(None),
-                _ => {}
+                _ if entry.deleted_ms.is_some() || self.was_purged(id).await? => {}
+                _ => {
+                    let dir = self.context.layout.topic_dir(id);
+                    tracing::warn!(
+                        topic = entry.name,
+                        dir,
+                        "keeping a topic in the bucket that the metadata lacks, because its deletion is not recorded; restore it with `weir topic restore`, or delete the directory"
+                    );
+                    return Ok(Some(Known::Foreign));
+                }
             }
         }
         let deleted_ms = match entry.deleted_ms {
@@ -182,7 +191,10 @@ impl Round<'_> {
     }
 
     fn saw_deletion(&self, id: Uuid) -> bool {
-        self.context.logs.metadata.deleted_topics().name(id).is_some()
+        match self.image.features.has_weir_formats_2() {
+            true => self.image.configs.value(&ConfigResource::deleted_topics(), &id.to_string()).is_some(),
+            false => self.context.logs.metadata.deleted_topics().name(id).is_some(),
+        }
     }
 
     async fn was_purged(&self, id: Uuid) -> Result<bool, RemoteError> {

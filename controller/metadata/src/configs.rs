@@ -28,6 +28,8 @@ impl ResourceType {
     pub const CLIENT_METRICS: ResourceType = ResourceType(16);
     pub const GROUP: ResourceType = ResourceType(32);
     pub const MIRROR: ResourceType = ResourceType(100);
+    /// The deleted topics of a cluster with an object store. Clients cannot read or change this resource.
+    pub const DELETED_TOPICS: ResourceType = ResourceType(110);
 }
 
 /// A resource that has configs.
@@ -45,6 +47,12 @@ impl ConfigResource {
 
     pub fn broker(id: i32) -> ConfigResource {
         ConfigResource { kind: ResourceType::BROKER, name: Str::from(id.to_string()) }
+    }
+
+    /// Its names are topic ids, and its values the offsets of their deletion. Only these prove a deletion: a topic is
+    /// also absent if the controllers were restored from an older backup.
+    pub fn deleted_topics() -> ConfigResource {
+        ConfigResource { kind: ResourceType::DELETED_TOPICS, name: Str::default() }
     }
 
     pub fn group(id: &str) -> ConfigResource {

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use metadata::Record;
+use metadata::{ConfigResource, Record};
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord};
 use protocol::{ErrorCode, Str, Uuid};
 
-use super::{Allowance, Context, Decision, Refusal};
+use super::{Allowance, Context, Decision, Refusal, configs, producer_ids};
+
+/// The metadata remembers this number of deletions. Brokers note them in the bucket within seconds.
+const DELETIONS_MAX: usize = 10_000;
 
 /// A request identifies a topic by name or by id, never by both.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +32,7 @@ pub fn delete_topics(
     access: &TopicAccess<'_>,
     allowance: &mut Allowance,
 ) -> Result<Decision<DeleteTopicsResponse>, Refusal> {
-    let mut records = Vec::new();
+    let (mut records, mut deleted) = (Vec::new(), Vec::new());
     let mut responses = Vec::new();
     let mut times: BTreeMap<Named, usize> = BTreeMap::new();
     for named in names_of(request) {
@@ -66,10 +69,30 @@ pub fn delete_topics(
             .and_then(|()| allowance.take(partitions));
         if outcome.is_ok() {
             records.push(Record::from(RemoveTopicRecord { topic_id: id, ..Default::default() }));
+            deleted.push(id);
         }
         responses.push(result(name, id, outcome));
     }
+    // A broker must never see that a topic is gone before it sees the proof.
+    records.splice(..0, proofs(context, &deleted));
     Ok(Decision { records, answer: DeleteTopicsResponse { responses, ..Default::default() } })
+}
+
+/// The records that allow brokers to delete the objects of these topics in the bucket.
+fn proofs(context: &Context<'_>, deleted: &[Uuid]) -> Vec<Record> {
+    if deleted.is_empty() || !context.image.features.has_weir_formats_2() || !producer_ids::has_store(context)
+    {
+        return Vec::new();
+    }
+    let resource = ConfigResource::deleted_topics();
+    let known = context.image.configs.values(&resource).into_iter().flat_map(|values| values.iter());
+    let mut known: Vec<(i64, &Str)> = known.map(|(id, offset)| (offset.parse().unwrap_or(0), id)).collect();
+    known.sort_unstable();
+    known.truncate((known.len() + deleted.len()).saturating_sub(DELETIONS_MAX));
+    let offset = Str::from(context.image.end_offset.to_string());
+    let added =
+        deleted.iter().map(|id| configs::record(&resource, &Str::from(id.to_string()), Some(offset.clone())));
+    known.into_iter().map(|(_, id)| configs::record(&resource, id, None)).chain(added).collect()
 }
 
 fn result(name: Option<Str>, topic_id: Uuid, outcome: Result<(), Refusal>) -> DeletableTopicResult {
