@@ -27,7 +27,7 @@ use tiered::{Layout, RemoteError};
 use crate::cluster::auto_creation::{AutoCreation, Requester};
 use crate::group_coordinator::GroupCoordinator;
 use crate::replication::local_logs::LocalLogs;
-use crate::tiering::lineage;
+use crate::tiering::{check_store, lineage};
 use topic_dirs::TopicDirs;
 
 const OFFSETS_TOPIC: &str = InternalTopic::ConsumerOffsets.name();
@@ -35,6 +35,10 @@ const OFFSETS_TOPIC: &str = InternalTopic::ConsumerOffsets.name();
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// A leader reads its documents again after this time, and repairs those that were changed by hand.
 const MEMORY_MAX: Duration = Duration::from_secs(6 * 3600);
+
+/// The labels of the metric for the age of the backup.
+const CLUSTER: &str = "cluster";
+const OFFSETS: &str = "offsets";
 
 /// The parts of the broker that backups use.
 pub(crate) struct BackupContext<'a> {
@@ -57,6 +61,8 @@ struct Term {
 
 /// Runs until shutdown. Deleting many objects must not delay the backup of offsets, so the loops are independent.
 pub(crate) async fn run(context: &BackupContext<'_>) {
+    context.succeeded(CLUSTER);
+    context.succeeded(OFFSETS);
     tokio::join!(keep_cluster(context), keep_offsets(context));
 }
 
@@ -80,8 +86,17 @@ async fn keep_cluster(context: &BackupContext<'_>) {
             let new = || (term, BackupWriter::new(context.keys(term).cluster()), TopicDirs::default());
             let (_, writer, dirs) = memory.get_or_insert_with(new);
             let state = cluster_state::of(&image, context.logs.log_dirs.cluster_id.as_str());
-            saving.report(writer.save(context.bucket, context.backup(term, state)).await);
-            purging.report(dirs.update(context, &image, term).await);
+            // A wrong or unmounted store must get no objects, and lose none.
+            let store = check_store(context.logs, &image).await.map(drop);
+            let save = async {
+                store.clone()?;
+                writer.save(context.bucket, context.backup(term, state)).await?;
+                writer.check_epoch(term.leader_epoch)
+            };
+            saving.report(save.await.inspect(|()| context.succeeded(CLUSTER)));
+            purging.report(if store.is_ok() { dirs.update(context, &image, term).await } else { store });
+        } else {
+            context.succeeded(CLUSTER);
         }
         let next = clock.now() + context.interval();
         clock.sleep(PAUSE_MIN.min(context.interval())).await;
@@ -90,6 +105,8 @@ async fn keep_cluster(context: &BackupContext<'_>) {
             newer.topics.names() != image.topics.names()
                 || newer.topics.partition_count() != image.topics.partition_count()
                 || !Arc::ptr_eq(&newer.configs, &image.configs)
+                || !Arc::ptr_eq(&newer.acls, &image.acls)
+                || !Arc::ptr_eq(&newer.client_quotas, &image.client_quotas)
                 || leader_epoch(newer) != leader_epoch(&image)
         };
         metadata.wait_for(clock, next, has_changed).await;
@@ -105,13 +122,15 @@ async fn keep_offsets(context: &BackupContext<'_>) {
         let shards = context.groups.partitions().into_iter();
         let terms: Vec<Term> = shards.filter_map(|shard| context.term(&image, shard)).collect();
         writers.retain(|term, _| terms.contains(term));
-        let mut result = Ok(());
+        let mut result =
+            if terms.is_empty() { Ok(()) } else { check_store(context.logs, &image).await.map(drop) };
+        let terms = if result.is_ok() { terms } else { Vec::new() };
         for term in terms {
             let new = || BackupWriter::new(context.keys(term).offsets(term.partition));
             result =
                 result.and(group_offsets::save(context, term, writers.entry(term).or_insert_with(new)).await);
         }
-        saving.report(result);
+        saving.report(result.inspect(|()| context.succeeded(OFFSETS)));
     }
 }
 
@@ -132,6 +151,13 @@ impl BackupContext<'_> {
             image.topics.partition(lineage, partition).filter(|p| p.leader == self.logs.config.node_id)?;
         let period = self.logs.host.clock().now().since_start().as_secs() / MEMORY_MAX.as_secs();
         Some(Term { lineage, partition, leader_epoch: led.leader_epoch, period })
+    }
+
+    /// Resets the age of a part of the backup. A round without work counts as a success.
+    fn succeeded(&self, part: &'static str) {
+        if let Some(store) = &self.logs.replicas.remote {
+            store.last_backups.set(part, self.logs.host.clock().now());
+        }
     }
 
     fn keys(&self, term: Term) -> BackupKeys {

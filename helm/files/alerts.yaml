@@ -230,6 +230,17 @@ groups:
             An open transaction also stops the copy: see `weir transaction find-hanging --all --topic
             {{ $labels.topic }}`.
 
+      - alert: BackupIsOld # raise the limit if weir.remote.backup.interval.ms is above five minutes
+        expr: max by (namespace, job, instance) (weir_remote_backup_age_seconds{job="weir"}) > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The last backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old.'
+          description: >-
+            A restore would lack the changes of topics, settings and offsets since then. The log of the broker has the
+            reason, in a line with `cannot back up`.
+
       - alert: ObjectStoreRequestsFail # also covers reads and backups
         expr: >-
           sum by (namespace, job, instance) (rate(weir_remote_request_failures_total{job="weir"}[10m]))

@@ -1,6 +1,8 @@
 //! Tests `weir topic restore`, `weir cluster restore` and the deletion of topics from a bucket that is a directory.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+#[path = "tiered_restore/backups.rs"]
+mod backups;
 #[allow(dead_code)] // Other tests use the rest.
 mod weir_cli;
 

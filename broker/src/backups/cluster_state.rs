@@ -1,11 +1,13 @@
 //! Selects the metadata that the backup of a cluster contains.
 
+use std::collections::BTreeSet;
+
 use metadata::config_layers::definition_of;
 use metadata::configs::Values;
 use metadata::{ConfigResource, Image, ResourceType, Topic};
 use protocol::InternalTopic;
 use tiered::TopicEntry;
-use tiered::backup::{ClusterState, SavedTopic, Settings};
+use tiered::backup::{Access, ClusterState, SavedAcl, SavedQuota, SavedTopic, Settings};
 
 use crate::tiering::topic_entry;
 
@@ -21,6 +23,31 @@ pub(super) fn of(image: &Image, cluster_id: &str) -> ClusterState {
         topics: topics.map(|topic| saved(image, topic)).collect(),
         configs,
         group_configs: groups.map(|(group, values)| (group.name.to_string(), settings(values))).collect(),
+        access: image.features.has_weir_formats_2().then(|| access(image)),
+    }
+}
+
+fn access(image: &Image) -> Access {
+    let acls = image.acls.iter().map(|(_, acl)| SavedAcl {
+        resource_type: acl.resource_type,
+        resource_name: acl.resource_name.to_string(),
+        pattern_type: acl.pattern_type,
+        principal: acl.principal.to_string(),
+        host: acl.host.to_string(),
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+    });
+    let quotas = image.client_quotas.iter().map(|(entity, limits)| SavedQuota {
+        entity: entity
+            .iter()
+            .map(|(kind, name)| (kind.to_string(), name.as_deref().map(str::to_owned)))
+            .collect(),
+        limits: limits.iter().map(|(key, limit)| (key.to_string(), limit.to_string())).collect(),
+    });
+    Access {
+        acls: acls.collect::<BTreeSet<_>>().into_iter().collect(),
+        quotas: quotas.collect(),
+        user_count: image.scram.iter().map(|(_, user, _)| user).collect::<BTreeSet<_>>().len(),
     }
 }
 

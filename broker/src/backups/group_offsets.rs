@@ -20,7 +20,10 @@ pub(super) async fn save(
 ) -> Result<(), RemoteError> {
     let stored = writer.stored(context.bucket).await?;
     match read(context, term.partition, stored).await {
-        Ok(state) => writer.save(context.bucket, context.backup(term, state)).await,
+        Ok(state) => {
+            writer.save(context.bucket, context.backup(term, state)).await?;
+            writer.check_epoch(term.leader_epoch)
+        }
         // The shard is loading or has moved. An incomplete state must not replace the backup.
         Err(error) => {
             tracing::debug!(partition = term.partition, %error, "offsets were not backed up");

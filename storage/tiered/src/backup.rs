@@ -7,15 +7,21 @@
 //! The lineage is the topic id of `__consumer_offsets`. A cluster that is created again with the same cluster id has
 //! another lineage, so it never overwrites the backup of the lost cluster.
 
+mod access;
+
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Mutex;
 
 use bucket::{Bucket, Condition, StoreError};
+use host::Instant;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::document::Document;
 use crate::error::RemoteError;
 use crate::layout::Layout;
+
+pub use access::{Access, SavedAcl, SavedQuota};
 
 /// The `deleted_ms` of a topic whose objects are being deleted. It can no longer be restored.
 pub const PURGING: i64 = 0;
@@ -85,6 +91,9 @@ pub struct ClusterState {
     pub configs: Settings,
     /// By group id.
     pub group_configs: BTreeMap<String, Settings>,
+    /// None below `weir.version` 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<Access>,
 }
 
 impl State for ClusterState {
@@ -163,6 +172,20 @@ pub async fn read_for_update<D: Document>(
     Ok((document, Condition::Unchanged(object.version)))
 }
 
+/// When each part of the backup last succeeded on this broker.
+#[derive(Debug, Default)]
+pub struct LastBackups(Mutex<BTreeMap<&'static str, Instant>>);
+
+impl LastBackups {
+    pub fn set(&self, part: &'static str, now: Instant) {
+        self.0.lock().expect("no code that holds this lock panics").insert(part, now);
+    }
+
+    pub fn all(&self) -> BTreeMap<&'static str, Instant> {
+        self.0.lock().expect("no code that holds this lock panics").clone()
+    }
+}
+
 /// Keeps one backup current. It reads the stored one only at first and after a failure.
 pub struct BackupWriter<S> {
     key: String,
@@ -180,6 +203,16 @@ impl<S: State> BackupWriter<S> {
             self.stored = Some(read_for_update(bucket, &self.key).await?);
         }
         Ok(self.stored.as_ref().and_then(|(backup, _)| Some(&backup.as_ref()?.state)))
+    }
+
+    /// Fails if the stored backup is known to be that of a later leader.
+    pub fn check_epoch(&self, leader_epoch: i32) -> Result<(), RemoteError> {
+        match &self.stored {
+            Some((Some(stored), _)) if stored.leader_epoch > leader_epoch => {
+                Err(RemoteError::Fenced(stored.leader_epoch))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Writes a backup if it differs from the stored one, unless a later leader wrote that. A new leader writes even

@@ -32,6 +32,7 @@ pub struct TransferLimits {
 }
 
 pub struct RemoteStore {
+    pub last_backups: crate::backup::LastBackups,
     pub bucket: Bucket,
     pub layout: Layout,
     pub(crate) host: Host,
@@ -68,6 +69,7 @@ impl RemoteStore {
         };
         RemoteStore {
             bucket,
+            last_backups: Default::default(),
             layout: Layout::new(cluster_id),
             host: host.clone(),
             blocks: Cache::new(host, 0, USED_BLOCK_BYTES_MAX),

@@ -21,11 +21,11 @@ pub struct BucketArgs {
 
 #[derive(Debug, Args)]
 pub struct TopicRestoreArgs {
-    /// Name of the deleted topic
+    /// Name of the deleted topic; with --expired or --set-aside also of an existing one
     #[arg(required_unless_present = "list")]
     pub name: Option<String>,
     /// List the deleted topics that can be restored
-    #[arg(long, conflicts_with_all = ["new_name", "id", "configs"])]
+    #[arg(long, conflicts_with_all = ["new_name", "id", "configs", "expired", "set_aside", "dry_run"])]
     pub list: bool,
     /// Name of the restored topic. Default: its former name
     #[arg(long = "as", value_name = "NAME")]
@@ -36,6 +36,18 @@ pub struct TopicRestoreArgs {
     /// A topic config that replaces the former one; may be repeated
     #[arg(short, long = "config", value_name = "NAME=VALUE")]
     pub configs: Vec<String>,
+    /// Restore from another cluster in the bucket: its id, or ID/LINEAGE if several had this id
+    #[arg(long, value_name = "CLUSTER_ID", allow_hyphen_values = true)]
+    pub source: Option<String>,
+    /// Also restore the records that retention or delete-records removed within the grace period
+    #[arg(long)]
+    pub expired: bool,
+    /// Restore only the records that were set aside with this number
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1", conflicts_with = "expired")]
+    pub set_aside: Option<std::num::NonZeroUsize>,
+    /// Only check the objects, and show what they would restore
+    #[arg(long)]
+    pub dry_run: bool,
     #[command(flatten)]
     pub bucket: BucketArgs,
 }
@@ -45,9 +57,15 @@ pub struct ClusterRestoreArgs {
     /// The cluster to restore, if the bucket has several: its id, or ID/LINEAGE if several had this id
     #[arg(long, value_name = "CLUSTER_ID", allow_hyphen_values = true)]
     pub source: Option<String>,
-    /// Only show what the bucket would restore
+    /// Only check the objects, and show what they would restore
     #[arg(long)]
     pub dry_run: bool,
+    /// With --dry-run: do not download the records to verify their checksums
+    #[arg(long, requires = "dry_run")]
+    pub skip_checksums: bool,
+    /// Also restore the records that retention or delete-records removed within the grace period
+    #[arg(long)]
+    pub expired: bool,
     #[command(flatten)]
     pub bucket: BucketArgs,
 }

@@ -1,8 +1,9 @@
 //! `weir topic restore` and `weir cluster restore`. They change the cluster through the Kafka protocol, and copy
 //! objects within its bucket.
 //!
-//! **Invariant:** a restore only adds. It never replaces a topic, a setting or a committed offset.
+//! **Invariant:** a restore only adds. It never replaces a topic, a setting, a committed offset or a quota.
 
+mod access;
 pub(crate) mod cluster;
 pub(crate) mod deleted_topic;
 mod groups;

@@ -69,6 +69,10 @@ pub(crate) const REMOTE_REQUESTS: Name =
     counter("weir_remote_requests_total", "Requests to the object store, by operation.");
 pub(crate) const REMOTE_REQUEST_FAILURES: Name =
     counter("weir_remote_request_failures_total", "Failed requests to the object store, by operation.");
+pub(crate) const REMOTE_BACKUP_AGE: Name = gauge(
+    "weir_remote_backup_age_seconds",
+    "Time since this broker's part of the backup was last current, by part.",
+);
 pub(crate) const REMOTE_CACHE_BYTES: Name =
     gauge("weir_remote_cache_bytes", "Bytes of downloaded records in the disk cache.");
 pub(crate) const REMOTE_PENDING_DOWNLOADS: Name =

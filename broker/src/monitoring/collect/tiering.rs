@@ -28,6 +28,10 @@ const OF_LEADERS: [(&Name, Value); 7] = [
 pub(super) async fn write(sources: &BrokerSources, pages: &mut Pages) -> Result<(), ReaderGone> {
     let Some(store) = &sources.logs.replicas.remote else { return Ok(()) };
     write_store(store, pages);
+    pages.family(&names::REMOTE_BACKUP_AGE);
+    for (part, at) in store.last_backups.all() {
+        pages.sample(&[("part", part)], (sources.logs.host.clock().now() - at).as_secs_f64());
+    }
     remote::write(&sources.metrics, pages).await?;
     let (mut led, mut failing) = (BTreeMap::<Str, Vec<RemoteStatus>>::new(), BTreeMap::<Str, u64>::new());
     for (at, partition) in sources.logs.replicas.all().into_iter().enumerate() {

@@ -5,10 +5,11 @@
 
 use bucket::Bucket;
 use bytes::Bytes;
-use protocol::batch::{Batch, batches, end_transaction_batch};
+use protocol::batch::{Batch, end_transaction_batch};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
-use storage::{Marker, ProducerState};
+use storage::{Marker, Producer, ProducerState};
 
+use super::stored::read_block;
 use crate::error::RemoteError;
 use crate::layout::{PartitionKeys, segment_name};
 use crate::manifest::{Manifest, RemoteSegment};
@@ -17,12 +18,21 @@ use crate::segment_index::{Block, SegmentIndex};
 /// A marker has 78 bytes, so these stay below `BLOCK_BYTES`.
 const MARKERS_PER_BLOCK: usize = 50_000;
 
+/// A marker that a restored partition needs.
+pub(super) struct Ending {
+    pub(super) producer_id: i64,
+    pub(super) epoch: i16,
+    pub(super) coordinator_epoch: i32,
+    /// Where its transaction begins.
+    pub(super) first_offset: i64,
+    pub(super) is_commit: bool,
+}
+
 /// A segment that has only markers.
 pub(super) struct MarkerSegment {
     pub(super) segment: RemoteSegment,
     pub(super) index: SegmentIndex,
     pub(super) records: Bytes,
-    pub(super) commits: usize,
 }
 
 /// The producers at the end of the segments, with their open transactions.
@@ -47,12 +57,7 @@ pub(super) async fn producers_at_end(
     while let Some((segment, index)) = shortened.pop() {
         let key = keys.records(&segment.name);
         for block in &index.blocks[..=index.block_of(segment.end_offset - 1)] {
-            let bytes = bucket.get_range(&key, block.position..block.position + block.size_bytes).await?;
-            if crc_fast::crc32_iscsi(&bytes) != block.crc {
-                return Err(RemoteError::damaged(&key, "its checksum is wrong"));
-            }
-            for batch in batches(bytes) {
-                let header = batch.map_err(|error| RemoteError::damaged(&key, error))?.header;
+            for Batch { header, .. } in read_block(bucket, &key, block).await? {
                 if header.base_offset.0 >= segment.end_offset {
                     break;
                 } else if header.is_control() && header.has_producer_id() {
@@ -68,33 +73,46 @@ pub(super) async fn producers_at_end(
     Ok(producers)
 }
 
-/// The segment that follows the manifest's last one, whose index is `last_index`. None if no transaction is open.
+/// The outcomes of the transactions that are open at `end`, where the segment with this index ends.
+pub(super) fn endings(producers: &ProducerState, last_index: &SegmentIndex, end: i64) -> Vec<Ending> {
+    let aborted = last_index.aborted_in(end, end);
+    let ending = |(id, producer): (&i64, &Producer)| {
+        Some(Ending {
+            producer_id: *id,
+            epoch: producer.epoch,
+            coordinator_epoch: producer.coordinator_epoch.max(0),
+            first_offset: producer.transaction_first_offset?,
+            is_commit: !aborted.iter().any(|transaction| transaction.producer_id == *id),
+        })
+    };
+    producers.producers().iter().filter_map(ending).collect()
+}
+
+/// The segment that follows `last`, with one marker for each ending at the given offset. None without endings.
 ///
 /// The result depends only on the arguments, so a repeated restore writes the same bytes.
 pub(super) fn segment(
     manifest: &Manifest,
-    last_index: &SegmentIndex,
-    producers: &ProducerState,
+    last: &RemoteSegment,
+    endings: &[(i64, &Ending)],
 ) -> Option<MarkerSegment> {
-    let last = manifest.segments.last()?;
     let (base_offset, timestamp) = (last.end_offset, last.max_timestamp);
-    let leader_epoch = manifest.epochs.last().map_or(0, |(epoch, _)| *epoch);
-    let aborted = last_index.aborted_in(base_offset, base_offset);
-    let mut index = SegmentIndex { name: segment_name(base_offset, leader_epoch, 0), ..Default::default() };
+    let epoch_at = |offset: i64| {
+        manifest.epochs.iter().rfind(|(_, start)| *start <= offset).map_or(0, |(epoch, _)| *epoch)
+    };
+    let name = segment_name(base_offset, epoch_at(base_offset), 0);
+    let mut index = SegmentIndex { name, ..Default::default() };
     let mut markers: Vec<Batch> = Vec::new();
-    for (id, producer) in producers.producers() {
-        let Some(first_offset) = producer.transaction_first_offset else { continue };
-        let offset = base_offset + markers.len() as i64;
-        let commit = !aborted.iter().any(|transaction| transaction.producer_id == *id);
-        if !commit {
-            index.aborted.push((*id, first_offset, offset));
+    for (offset, ending) in endings {
+        let Ending { producer_id, epoch, coordinator_epoch, first_offset, is_commit } = **ending;
+        if !is_commit {
+            index.aborted.push((producer_id, first_offset, *offset));
         }
-        let coordinator_epoch = producer.coordinator_epoch.max(0);
         let mut marker =
-            end_transaction_batch(commit, ProducerId(*id), producer.epoch, coordinator_epoch, timestamp);
+            end_transaction_batch(is_commit, ProducerId(producer_id), epoch, coordinator_epoch, timestamp);
         // The checksum covers neither field.
-        marker.header.base_offset = Offset(offset);
-        marker.header.leader_epoch = LeaderEpoch(leader_epoch);
+        marker.header.base_offset = Offset(*offset);
+        marker.header.leader_epoch = LeaderEpoch(epoch_at(*offset));
         markers.push(marker);
     }
     let mut records = Vec::new();
@@ -111,8 +129,9 @@ pub(super) fn segment(
         end_offset: index.blocks.last()?.end_offset,
         size_bytes: records.len() as u64,
         appended_ms: (last.appended_ms.1, last.appended_ms.1),
+        epochs: vec![(epoch_at(base_offset), base_offset)],
+        last_crc: None,
         ..last.clone()
     };
-    let commits = markers.len() - index.aborted.len();
-    Some(MarkerSegment { segment, index, records: records.into(), commits })
+    Some(MarkerSegment { segment, index, records: records.into() })
 }

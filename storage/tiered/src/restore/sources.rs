@@ -46,7 +46,8 @@ pub async fn entries(
 /// The number of partitions that the objects show. An entry lacks partitions that were added just before the deletion.
 pub async fn partition_count(bucket: &Bucket, topic: &TopicDir) -> Result<i32, RemoteError> {
     let dirs = bucket.list_dirs(&topic.layout.topic_dir(topic.id)).await?;
-    Ok(dirs.iter().filter_map(|dir| dir.parse::<i32>().ok()?.checked_add(1)).max().unwrap_or(0))
+    let number = |dir: &String| dir.parse::<i32>().ok()?.checked_add(1);
+    Ok(dirs.iter().filter_map(number).max().unwrap_or(0))
 }
 
 /// Restarts the grace period of a deleted topic. Returns false if a broker has begun to delete its objects.
@@ -95,11 +96,17 @@ pub async fn cluster_sources(bucket: &Bucket) -> Result<Vec<ClusterSource>, Remo
     Ok(sources)
 }
 
-/// The saved groups by id, and the errors of the shards that could not be read.
-pub async fn group_offsets(
-    bucket: &Bucket,
-    keys: &BackupKeys,
-) -> Result<(BTreeMap<String, SavedGroup>, Vec<RemoteError>), RemoteError> {
+/// The newest offsets of all groups.
+#[derive(Debug, Default)]
+pub struct SavedGroups {
+    pub groups: BTreeMap<String, SavedGroup>,
+    /// When the offsets of each group were saved.
+    pub saved_ms: BTreeMap<String, i64>,
+    /// Why shards could not be read.
+    pub errors: Vec<RemoteError>,
+}
+
+pub async fn group_offsets(bucket: &Bucket, keys: &BackupKeys) -> Result<SavedGroups, RemoteError> {
     let (mut shards, mut errors) = (Vec::new(), Vec::new());
     for object in bucket.list(&keys.dir).await? {
         if keys.is_offsets(&object.key) {
@@ -111,5 +118,10 @@ pub async fn group_offsets(
     }
     // A group is in two shards if partitions were added to `__consumer_offsets`. The later backup counts.
     shards.sort_by_key(|shard| shard.written_ms);
-    Ok((shards.into_iter().flat_map(|shard| shard.state.groups).collect(), errors))
+    let mut saved = SavedGroups { errors, ..SavedGroups::default() };
+    for shard in shards {
+        saved.saved_ms.extend(shard.state.groups.keys().map(|id| (id.clone(), shard.written_ms)));
+        saved.groups.extend(shard.state.groups);
+    }
+    Ok(saved)
 }

@@ -10,7 +10,8 @@ use protocol::ids::{Offset, ProducerId};
 
 use super::*;
 use crate::backup::PURGING;
-use crate::segment_index::Block;
+use crate::manifest::RemoteSegment;
+use crate::segment_index::{Block, SegmentIndex};
 
 fn dir(id: u128) -> TopicDir {
     TopicDir { layout: Layout::new("c"), id: Uuid(id) }
@@ -67,9 +68,17 @@ fn simulate<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     world.block_on(Duration::from_secs(86_400), test(store.bucket(&world.host()))).expect("it ends")
 }
 
+fn source() -> Source {
+    Source { dir: dir(1), selection: Selection::Live }
+}
+
+async fn restore(bucket: &Bucket) -> Result<Receipt, RemoteError> {
+    Plan::all(bucket, &source(), 0).await?.copy(bucket, (&source(), &dir(2)), 0, &|_| {}).await
+}
+
 async fn restore_until_done(bucket: Bucket) -> Receipt {
     loop {
-        if let Ok(receipt) = partition(&bucket, &dir(1), &dir(2), 0, &|_| {}).await {
+        if let Ok(receipt) = restore(&bucket).await {
             return receipt;
         }
     }
@@ -115,16 +124,50 @@ fn a_restore_continues_if_the_source_deletes_a_segment_meanwhile() {
         let keys = dir(1).partition(0);
         let mut manifest: Manifest = document(&source, &keys.manifest());
         manifest.advance_start(2);
+        let plan = Plan::all(&bucket, &self::source(), 0).await?;
         source.remove(&keys.index("0"));
         let mut steps = source.steps();
         let retention = async {
             while steps.recv().await.expect("the store exists").operation != bucket::Operation::Copy {}
             source.insert(&keys.manifest(), manifest.encode());
         };
-        let (from, to) = (dir(1), dir(2));
-        tokio::join!(partition(&bucket, &from, &to, 0, &|_| {}), retention).0
+        let (from, to) = (self::source(), dir(2));
+        tokio::join!(plan.copy(&bucket, (&from, &to), 0, &|_| {}), retention).0
     });
     assert_eq!(receipt.map(|receipt| (receipt.start_offset, receipt.end_offset)), Ok((2, 8)));
+}
+
+#[test]
+fn the_abort_markers_of_a_missing_segment_are_written_again() {
+    let (store, mut manifest) = (SimStore::new(1), Manifest::default());
+    add(&store, &mut manifest, vec![transactional(1)], vec![(1, 0, 2)]);
+    add(&store, &mut manifest, vec![transactional(1), marker(1, false), transactional(1)], vec![(1, 0, 2)]);
+    add(&store, &mut manifest, vec![transactional(1), marker(1, true)], Vec::new());
+    store.remove(&dir(1).partition(0).records("1"));
+    assert_eq!(simulate(&store, restore_until_done).gaps, [(1, 4)]);
+    let keys = dir(2).partition(0);
+    let segments = document::<Manifest>(&store, &keys.manifest()).segments;
+    let offsets: Vec<_> = segments.iter().map(|segment| (segment.base_offset, segment.end_offset)).collect();
+    assert_eq!(offsets, [(0, 1), (1, 3), (3, 6)]);
+    assert_eq!(document::<SegmentIndex>(&store, &keys.index(&segments[1].name)).aborted, [(1, 0, 2)]);
+}
+
+#[test]
+fn a_copy_that_the_store_confirms_but_lacks_is_repeated() {
+    let store = store_with_shortened_segment(1);
+    let (faulty, key) = (store.clone(), dir(2).partition(0).records("0"));
+    simulate(&store, |bucket| async move {
+        let plan = Plan::all(&bucket, &source(), 0).await.expect("the store works");
+        let losses = std::sync::atomic::AtomicUsize::new(0);
+        let lose_once = |_| {
+            if faulty.object(&key).is_some() && losses.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 0
+            {
+                faulty.remove(&key);
+            }
+        };
+        plan.copy(&bucket, (&source(), &dir(2)), 0, &lose_once).await.expect("the second copy works");
+        assert!(faulty.object(&key).is_some() && losses.into_inner() > 1);
+    });
 }
 
 #[test]

@@ -1,21 +1,32 @@
 //! `weir cluster restore`: rebuilds the settings, topics and group offsets of a cluster from its backup.
 
+use std::collections::BTreeSet;
+
 use admin::Remarks;
 use admin::client::Client;
 use admin::configs::{self, Entity, EntityKind};
 use admin::patience::Patience;
 use protocol::calendar::in_utc;
 use tiered::Layout;
-use tiered::backup::{BackupKeys, ClusterState, SavedTopic, Settings};
-use tiered::restore::{self, ClusterSource, TopicDir};
+use tiered::backup::{Backup, BackupKeys, ClusterState, PURGING, SavedTopic, Settings, is_tiered};
+use tiered::restore::{self, ClusterSource, SavedGroups, Selection, Source, TopicDir};
 
-use super::topics::{self, Wanted};
-use super::{Destination, URL, described, groups, in_words, is_restored, report};
+use super::topics::{self, Restored, Wanted};
+use super::{Destination, URL, access, described, groups, in_words, is_restored, report};
 use crate::cli::ClusterRestoreArgs;
 use crate::output::Output;
 
 /// Kafka's `ConfigSource` of a cluster-wide dynamic setting, and of a group's setting.
 const DYNAMIC_SOURCES: [i8; 2] = [3, 8];
+
+/// The backup to restore.
+struct Content {
+    layout: Layout,
+    lineage: String,
+    backup: Backup<ClusterState>,
+    groups: SavedGroups,
+    selection: Selection,
+}
 
 pub(crate) async fn run(
     client: &Client,
@@ -23,64 +34,162 @@ pub(crate) async fn run(
     args: ClusterRestoreArgs,
 ) -> Result<Output, String> {
     let destination = Destination::open(client, patience, &args.bucket).await?;
-    let own_url = destination.settings.get(URL).ok_or_else(|| {
-        format!("cannot read {URL} from a broker; this needs the permission DescribeConfigs on the cluster")
-    })?;
-    if args.bucket.from.is_some_and(|from| from.trim_end_matches('/') != own_url.trim_end_matches('/')) {
-        return Err(format!(
-            "this cluster uses {own_url}, and a restore copies only within one location: set {URL} to the value of \
-             --from and restart the nodes"
+    let mut remarks = Remarks::default();
+    let content = Content::read(&destination, &args).await?;
+    let Content { backup, lineage, groups: saved, .. } = &content;
+    let access = backup.state.access.clone().unwrap_or_default();
+    if access.user_count > 0 {
+        remarks.note(format!(
+            "the users of the source ({}) do not come back; create them again",
+            access.user_count
         ));
     }
-    let mut sources = restore::cluster_sources(&destination.bucket).await.map_err(in_words)?;
-    sources.retain(|source| Some(&source.lineage) != destination.lineage().as_ref());
-    let ClusterSource { layout, lineage, backup } = select(sources, args.source.as_deref(), own_url)?;
-    let backup = backup.map_err(in_words)?;
-    let wanted = backup.state.topics.iter().map(|topic| wanted(&layout, topic));
-    let wanted = wanted.collect::<Result<Vec<_>, _>>()?;
-    // A running source continues to commit. Its offsets are read first, so that they are not ahead of the records.
-    let keys = BackupKeys::new(&layout, &lineage);
-    let (saved_groups, errors) =
-        restore::group_offsets(&destination.bucket, &keys).await.map_err(in_words)?;
-    let mut remarks = Remarks::default();
-    errors.into_iter().for_each(|error| remarks.failure(format!("some group offsets are missing: {error}")));
+    let wanted =
+        backup.state.topics.iter().map(|topic| content.wanted(topic)).collect::<Result<Vec<_>, _>>()?;
+    saved.errors.iter().for_each(|error| remarks.failure(format!("some group offsets are missing: {error}")));
 
     let (results, group_count);
     if args.dry_run {
-        (results, group_count) = (topics::preview(&destination, &wanted).await, saved_groups.len());
+        results = topics::preview(&destination, &wanted, !args.skip_checksums).await;
+        group_count = saved.groups.len();
         remarks.note("this is a dry run; nothing was changed");
     } else {
         // The defaults come first: retention must not delete restored records under other ones.
         restore_settings(client, &backup.state, &mut remarks).await;
         results = topics::run(&destination, &wanted).await;
-        group_count = groups::restore(client, &saved_groups, &wanted, &results, &mut remarks).await;
+        group_count = groups::restore(client, &saved.groups, &wanted, &results, &mut remarks).await;
+        // ACLs and quotas come last, because they may also apply to this command.
+        access::restore(client, &access, &mut remarks).await;
     }
+    content.note_inconsistencies(&wanted, &results, &mut remarks);
+    content.note_other_topics(&destination, &mut remarks).await;
+    let until = report::until(results.iter().flatten().flat_map(|topic| &topic.receipts));
     let facts = vec![
-        ("source", backup.state.cluster_id.into()),
-        ("lineage", lineage.into()),
+        ("source", backup.state.cluster_id.as_str().into()),
+        ("lineage", lineage.as_str().into()),
         ("settings_saved", in_utc(backup.written_ms).into()),
-        ("restored_until", report::until(results.iter().flatten().flat_map(|topic| &topic.receipts))),
+        ("restored_until", until),
         ("groups", group_count.into()),
+        ("acls", access.acls.len().into()),
+        ("quotas", access.quotas.len().into()),
     ];
     let mut output = Output::about("topics", facts, report::COLUMNS).only_in_json(2);
     output.remarks = remarks;
     report::add(&mut output, &destination, &wanted, &results);
-    output.note("a backup has no users, ACLs, quotas, mirrors, secrets or settings of single brokers");
+    output.note(match backup.state.access {
+        Some(_) => "a backup has no users, delegation tokens, mirrors, secrets or settings of single brokers",
+        None => "a backup has no users, ACLs, quotas, mirrors, secrets or settings of single brokers",
+    });
     Ok(output)
 }
 
-fn wanted(layout: &Layout, topic: &SavedTopic) -> Result<Wanted, String> {
-    let id = topic
-        .id
-        .parse()
-        .map_err(|error| format!("the backup of topic {} is damaged: {error}", topic.name))?;
-    Ok(Wanted {
-        name: topic.name.clone(),
-        source: TopicDir { layout: layout.clone(), id },
-        partitions: topic.partitions,
-        replication_factor: topic.replication_factor,
-        configs: topic.configs.clone(),
-    })
+impl Content {
+    async fn read(destination: &Destination, args: &ClusterRestoreArgs) -> Result<Content, String> {
+        let own_url = destination.settings.get(URL).ok_or_else(|| {
+            format!(
+                "cannot read {URL} from a broker; this needs the permission DescribeConfigs on the cluster"
+            )
+        })?;
+        let from = args.bucket.from.as_deref();
+        if from.is_some_and(|from| from.trim_end_matches('/') != own_url.trim_end_matches('/')) {
+            return Err(format!(
+                "this cluster uses {own_url}, and a restore copies only within one location: set {URL} to the value \
+                 of --from and restart the nodes"
+            ));
+        }
+        let mut sources = restore::cluster_sources(&destination.bucket).await.map_err(in_words)?;
+        sources.retain(|source| Some(&source.lineage) != destination.lineage().as_ref());
+        let ClusterSource { layout, lineage, backup } = select(sources, args.source.as_deref(), own_url)?;
+        // A running source continues to commit. Its offsets are read first, so that they are not ahead of the records.
+        let keys = BackupKeys::new(&layout, &lineage);
+        Ok(Content {
+            backup: backup.map_err(in_words)?,
+            groups: restore::group_offsets(&destination.bucket, &keys).await.map_err(in_words)?,
+            selection: if args.expired { Selection::Expired } else { Selection::Live },
+            layout,
+            lineage,
+        })
+    }
+
+    fn wanted(&self, topic: &SavedTopic) -> Result<Wanted, String> {
+        let id = topic
+            .id
+            .parse()
+            .map_err(|error| format!("the backup of topic {} is damaged: {error}", topic.name))?;
+        let (dir, selection) = (TopicDir { layout: self.layout.clone(), id }, self.selection);
+        let mut configs = topic.configs.clone();
+        topics::lift_retention(&mut configs, selection);
+        Ok(Wanted {
+            name: topic.name.clone(),
+            source: Source { dir, selection },
+            partitions: topic.partitions,
+            replication_factor: topic.replication_factor,
+            configs,
+            waits_for_objects: false,
+        })
+    }
+
+    /// Partitions end at different times. Names the groups whose offsets are later than the earliest end.
+    fn note_inconsistencies(
+        &self,
+        wanted: &[Wanted],
+        results: &[Result<Restored, String>],
+        remarks: &mut Remarks,
+    ) {
+        let (mut ends, mut transactional) = (Vec::new(), Vec::new());
+        for (topic, restored) in wanted.iter().zip(results).filter(|(topic, _)| topic.is_tiered()) {
+            let Ok(Restored { receipts, .. }) = restored else { continue };
+            ends.extend(receipts.iter().map(|receipt| receipt.until_ms));
+            transactional
+                .extend(receipts.iter().any(|it| it.has_transactions).then_some(topic.name.as_str()));
+        }
+        if !transactional.is_empty() {
+            let names = report::some_of(&transactional);
+            remarks.note(format!("a transaction may come back in one partition and not in another: {names}"));
+        }
+        // None sorts first: the end of a partition without any record in the bucket is unknown.
+        let Some(end_ms) = ends.iter().copied().min() else { return };
+        let late = self.groups.saved_ms.iter().filter(|(_, saved_ms)| Some(**saved_ms) > end_ms);
+        let late: Vec<&str> = late.map(|(id, _)| id.as_str()).collect();
+        if !late.is_empty() {
+            let to = end_ms
+                .map_or_else(|| "--to-earliest".to_owned(), |ms| format!("--to-datetime {}", in_utc(ms)));
+            remarks.note(format!(
+                "these groups have offsets that are later than the end of some topics, so they may skip work whose \
+                 output was lost: {}. Reset them with `weir group reset-offsets GROUP {to}`, or to an earlier time \
+                 if they lagged",
+                late.join(", ")
+            ));
+        }
+    }
+
+    /// Names the topics that are in the bucket, but not in the restored state.
+    async fn note_other_topics(&self, destination: &Destination, remarks: &mut Remarks) {
+        let restored: BTreeSet<&str> =
+            self.backup.state.topics.iter().map(|topic| topic.id.as_str()).collect();
+        let is_other = |id: protocol::Uuid| !restored.contains(id.to_string().as_str());
+        let entries = match restore::entries(&destination.bucket, &self.layout, is_other).await {
+            Ok(entries) => entries.found,
+            Err(error) => {
+                return remarks.note(format!("cannot list the deleted topics of the source: {error}"));
+            }
+        };
+        let names = entries.iter().map(|(_, entry)| entry).filter(|entry| {
+            entry.lineage.as_ref() == Some(&self.lineage)
+                && entry.deleted_ms != Some(PURGING)
+                && is_tiered(&entry.configs)
+        });
+        let names: Vec<&str> = names.map(|entry| entry.name.as_str()).collect();
+        if !names.is_empty() {
+            remarks.note(format!(
+                "the bucket also has topics that were deleted or created later; restore them with `weir topic restore \
+                 NAME --source {}/{}`: {}",
+                self.layout.root(),
+                self.lineage,
+                report::some_of(&names)
+            ));
+        }
+    }
 }
 
 /// The value of `--source` that selects exactly this backup.

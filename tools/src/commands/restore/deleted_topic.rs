@@ -7,9 +7,9 @@ use admin::client::Client;
 use admin::patience::Patience;
 use protocol::Uuid;
 use protocol::calendar::in_utc;
-use tiered::TopicEntry;
 use tiered::backup::{PURGING, is_tiered};
-use tiered::restore::{self, Entries, TopicDir};
+use tiered::restore::{self, Selection, Source, TopicDir};
+use tiered::{Layout, RemoteError, TopicEntry};
 
 use super::topics::{self, Restored, Wanted};
 use super::{Destination, RETENTION, in_words, report};
@@ -19,6 +19,13 @@ use crate::output::Output;
 /// How often a running restore restarts the grace period.
 const POSTPONE_EVERY: Duration = Duration::from_secs(10);
 
+/// The topics in the bucket that a command may mean, and the errors of unreadable entries.
+#[derive(Default)]
+struct Candidates {
+    found: Vec<(TopicDir, TopicEntry)>,
+    errors: Vec<RemoteError>,
+}
+
 pub(crate) async fn run(
     client: &Client,
     patience: Patience,
@@ -26,16 +33,54 @@ pub(crate) async fn run(
 ) -> Result<Output, String> {
     let id =
         args.id.as_deref().map(str::parse::<Uuid>).transpose().map_err(|error| format!("--id: {error}"))?;
+    let selection = match args.set_aside {
+        Some(number) => Selection::SetAside(number.get()),
+        None if args.expired => Selection::Expired,
+        None => Selection::Live,
+    };
     let destination = Destination::open(client, patience, &args.bucket).await?;
-    let mut deleted = deleted_topics(&destination).await?;
-    deleted.found.retain(|(found, entry)| {
-        args.name.as_ref().is_none_or(|name| *name == entry.name) && id.is_none_or(|id| id == *found)
-    });
+    let candidates = candidates(&destination, &args, id, selection).await?;
     let name = match &args.name {
         Some(name) if !args.list => name,
-        _ => return Ok(list(&destination, deleted)),
+        _ => return Ok(list(&destination, candidates)),
     };
-    let (id, mut entry) = select(name, deleted)?;
+    let (dir, entry) = select(name, candidates)?;
+    let (is_own, lineage) = (is_own(&destination, &dir, &entry), entry.lineage.clone().unwrap_or_default());
+    let wanted = [wanted(&destination, &args, (dir, entry), selection).await?];
+    let (dir, now_ms) = (&wanted[0].source.dir, client.host.clock().wall_ms());
+    let mut results = if args.dry_run {
+        topics::preview(&destination, &wanted, true).await
+    } else if !is_own {
+        // The objects of another cluster are only read.
+        topics::run(&destination, &wanted).await
+    } else if restore::postpone_purge(&destination.bucket, dir, now_ms).await.map_err(in_words)? {
+        vec![copy(&destination, &wanted).await]
+    } else {
+        return Err(format!("topic {name} cannot be restored: its grace period has ended ({RETENTION})"));
+    };
+    let restored = results.remove(0).map_err(|why| match why == wanted[0].exists() {
+        true => format!("{why}; choose another name with --as"),
+        false => why,
+    })?;
+    let mut output = Output::new(report::COLUMNS);
+    if !is_own {
+        output.note(format!("topic {name} is from the cluster {}/{lineage}", dir.layout.root()));
+    }
+    if args.dry_run {
+        output.note("this is a dry run; nothing was changed");
+    }
+    report::add(&mut output, &destination, &wanted, &[Ok(restored)]);
+    Ok(output)
+}
+
+async fn wanted(
+    destination: &Destination,
+    args: &TopicRestoreArgs,
+    (dir, mut entry): (TopicDir, TopicEntry),
+    selection: Selection,
+) -> Result<Wanted, String> {
+    let source = Source { dir, selection };
+    topics::lift_retention(&mut entry.configs, selection);
     for text in &args.configs {
         let (name, value) =
             text.split_once('=').ok_or_else(|| format!("--config expects name=value, not {text:?}"))?;
@@ -46,28 +91,21 @@ pub(crate) async fn run(
             "a restored topic needs remote.storage.enable=true, because its records are in the bucket".into(),
         );
     }
-    let source = TopicDir { layout: destination.layout.clone(), id };
-    let (bucket, clock) = (&destination.bucket, client.host.clock());
-    if !restore::postpone_purge(bucket, &source, clock.wall_ms()).await.map_err(in_words)? {
-        return Err(format!("topic {name} cannot be restored: its grace period has ended ({RETENTION})"));
-    }
-    let wanted = [Wanted {
-        name: args.new_name.unwrap_or(entry.name),
-        partitions: restore::partition_count(bucket, &source).await.map_err(in_words)?.max(entry.partitions),
+    let partitions = restore::partition_count(&destination.bucket, &source.dir).await.map_err(in_words)?;
+    Ok(Wanted {
+        name: args.new_name.clone().unwrap_or(entry.name),
+        partitions: partitions.max(entry.partitions),
         replication_factor: entry.replication_factor,
         configs: entry.configs,
         source,
-    }];
-    let results = [Ok(copy(&destination, &wanted).await?)];
-    let mut output = Output::new(report::COLUMNS);
-    report::add(&mut output, &destination, &wanted, &results);
-    Ok(output)
+        waits_for_objects: true,
+    })
 }
 
 /// Restores the topic, and postpones the purge of its source meanwhile.
 async fn copy(destination: &Destination, wanted: &[Wanted; 1]) -> Result<Restored, String> {
     let ([topic], clock) = (wanted, destination.client.host.clock());
-    let postpone = || restore::postpone_purge(&destination.bucket, &topic.source, clock.wall_ms());
+    let postpone = || restore::postpone_purge(&destination.bucket, &topic.source.dir, clock.wall_ms());
     let ended = format!(
         "topic {} may be incomplete: the grace period ended during the restore ({RETENTION})",
         topic.name
@@ -87,59 +125,99 @@ async fn copy(destination: &Destination, wanted: &[Wanted; 1]) -> Result<Restore
         mut results = topics::run(destination, wanted) => results.remove(0),
         () = keep_postponing => return Err(ended),
     };
-    let restored = result.map_err(|why| match why == topic.exists() {
-        true => format!("{why}; choose another name with --as"),
-        false => why,
-    })?;
+    let restored = result?;
     // A manifest that was purged looks like one that never existed.
     let has_empty = restored.receipts.iter().any(|receipt| receipt.until_ms.is_none());
     if has_empty && !postpone().await.map_err(in_words)? { Err(ended) } else { Ok(restored) }
 }
 
-/// The tiered topics of this cluster's lineage that are in the bucket, but not in the metadata.
-async fn deleted_topics(destination: &Destination) -> Result<Entries, String> {
-    let live: BTreeSet<Uuid> = destination.topics.values().map(|(id, _)| *id).collect();
-    let entries = restore::entries(&destination.bucket, &destination.layout, |id| !live.contains(&id));
-    let (mut entries, lineage) = (entries.await.map_err(in_words)?, destination.lineage());
-    entries.found.retain(|(_, entry)| {
-        (entry.lineage.is_none() || entry.lineage == lineage)
-            && entry.deleted_ms != Some(PURGING)
-            && is_tiered(&entry.configs)
-    });
-    entries.found.sort_by_key(|(_, entry)| (entry.name.clone(), entry.deleted_ms.unwrap_or(i64::MAX)));
-    Ok(entries)
+fn is_own(destination: &Destination, dir: &TopicDir, entry: &TopicEntry) -> bool {
+    dir.layout == destination.layout && (entry.lineage.is_none() || entry.lineage == destination.lineage())
 }
 
-fn list(destination: &Destination, deleted: Entries) -> Output {
+/// With `--source`, all topics of that cluster. Otherwise this cluster's topics that are not in the metadata. If none
+/// has the name, the deleted topics of the other clusters count: they may have been deleted together with their cluster.
+async fn candidates(
+    destination: &Destination,
+    args: &TopicRestoreArgs,
+    id: Option<Uuid>,
+    selection: Selection,
+) -> Result<Candidates, String> {
+    let live: BTreeSet<Uuid> = destination.topics.values().map(|(id, _)| *id).collect();
+    let is_wanted =
+        |found| id.is_none_or(|id| id == found) && (selection != Selection::Live || !live.contains(&found));
+    let read = async |layout: Layout, all: &mut Candidates| {
+        let mut entries =
+            restore::entries(&destination.bucket, &layout, is_wanted).await.map_err(in_words)?;
+        entries.found.retain(|(_, entry)| {
+            args.name.as_ref().is_none_or(|name| *name == entry.name)
+                && entry.deleted_ms != Some(PURGING)
+                && is_tiered(&entry.configs)
+        });
+        let found = entries.found.into_iter();
+        all.found.extend(found.map(|(id, entry)| (TopicDir { layout: layout.clone(), id }, entry)));
+        all.errors.extend(entries.errors);
+        Ok::<_, String>(())
+    };
+    let roots = async || destination.bucket.list_dirs("").await.map_err(|error| error.to_string());
+    let mut all = Candidates::default();
+    if let Some(source) = &args.source {
+        let roots = roots().await?;
+        let full_name = source.rsplit_once('/').filter(|(root, _)| roots.iter().any(|one| one == root));
+        read(full_name.map_or_else(|| Layout::new(source), |(root, _)| Layout::of_dir(root)), &mut all)
+            .await?;
+        all.found.retain(|(_, entry)| {
+            full_name.is_none_or(|(_, lineage)| entry.lineage.as_deref() == Some(lineage))
+        });
+    } else {
+        read(destination.layout.clone(), &mut all).await?;
+        if args.name.is_none() || all.found.iter().any(|(dir, entry)| is_own(destination, dir, entry)) {
+            all.found.retain(|(dir, entry)| is_own(destination, dir, entry));
+        } else {
+            for root in roots().await?.iter().filter(|root| *root != destination.layout.root()) {
+                read(Layout::of_dir(root), &mut all).await?;
+            }
+            all.found.retain(|(dir, entry)| entry.deleted_ms.is_some() || dir.layout == destination.layout);
+        }
+    }
+    if all.found.iter().any(|(dir, _)| live.contains(&dir.id)) {
+        all.found.retain(|(dir, _)| live.contains(&dir.id));
+    }
+    all.found.sort_by_key(|(_, entry)| (entry.name.clone(), entry.deleted_ms.unwrap_or(i64::MAX)));
+    Ok(all)
+}
+
+fn list(destination: &Destination, candidates: Candidates) -> Output {
     let retention_ms = destination.settings.get(RETENTION).and_then(|text| text.parse::<i64>().ok());
     let mut output = Output::new(&["topic", "id", "partitions", "deleted", "kept_until"]);
-    for (id, entry) in deleted.found {
+    for (dir, entry) in candidates.found {
+        let retention_ms = retention_ms.filter(|_| is_own(destination, &dir, &entry));
         let kept_until_ms = entry.deleted_ms.zip(retention_ms).and_then(|(at, ms)| at.checked_add(ms));
         output.row(vec![
             entry.name.into(),
-            id.to_string().into(),
+            dir.id.to_string().into(),
             entry.partitions.into(),
             entry.deleted_ms.map(in_utc).into(),
             kept_until_ms.map(in_utc).into(),
         ]);
     }
-    deleted.errors.into_iter().for_each(|error| output.failure(error.to_string()));
+    candidates.errors.into_iter().for_each(|error| output.failure(error.to_string()));
     output
 }
 
-fn select(name: &str, mut deleted: Entries) -> Result<(Uuid, TopicEntry), String> {
-    if deleted.found.len() > 1 {
-        let ids: Vec<String> = deleted.found.iter().map(|(id, _)| id.to_string()).collect();
+fn select(name: &str, mut candidates: Candidates) -> Result<(TopicDir, TopicEntry), String> {
+    if candidates.found.len() > 1 {
+        let ids: Vec<String> = candidates.found.iter().map(|(dir, _)| dir.id.to_string()).collect();
         return Err(format!(
             "several deleted topics had the name {name}; select one with --id (oldest first): {}",
             ids.join(", ")
         ));
     }
-    deleted.found.pop().ok_or_else(|| match deleted.errors.pop() {
+    candidates.found.pop().ok_or_else(|| match candidates.errors.pop() {
         Some(error) => format!("topic {name} was not found, and an entry is unreadable: {error}"),
         None => format!(
-            "the bucket has no such deleted topic {name}: only tiered topics stay there, for {RETENTION}; see \
-             `weir topic restore --list`"
+            "the bucket has no such deleted topic {name}: only tiered topics stay \
+             there, for {RETENTION}; see `weir topic restore --list`, with --source for another cluster"
         ),
     })
 }

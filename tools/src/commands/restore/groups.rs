@@ -29,10 +29,10 @@ pub(super) async fn restore(
 ) -> usize {
     let (mut topics, mut names) = (Topics::new(), BTreeMap::new());
     for (topic, result) in wanted.iter().zip(results) {
-        if let Ok(Restored { id: Some(id), receipts }) = result {
+        if let Ok(Restored { id: Some(id), receipts, .. }) = result {
             let name = Str::from(topic.name.as_str());
             names.insert(*id, name.clone());
-            topics.insert(topic.source.id.to_string(), (name, receipts));
+            topics.insert(topic.source.dir.id.to_string(), (name, receipts));
         }
     }
     let mut commits = Vec::new();

@@ -2,7 +2,7 @@
 
 use protocol::calendar::in_utc;
 use serde_json::Value;
-use tiered::restore::Receipt;
+use tiered::restore::{Receipt, Selection};
 
 use super::Destination;
 use super::topics::{Restored, Wanted};
@@ -38,6 +38,7 @@ pub(super) fn add(
         match result {
             Ok(result) => {
                 output.row(row(destination, topic, result));
+                note_objects(output, topic, result);
                 restored.push((topic, &result.receipts[..]));
             }
             Err(why) => output.failure(why),
@@ -52,15 +53,14 @@ pub(super) fn add(
     let mut note = |text: &str, applies: &dyn Fn(&Wanted, &[Receipt]) -> bool| {
         let topics = restored.iter().filter(|(topic, receipts)| applies(topic, receipts));
         let names: Vec<&str> = topics.map(|(topic, _)| topic.name.as_str()).collect();
-        match names.len() {
-            0 => {}
-            1..=NAMES_MAX => output.note(format!("{text}: {}", names.join(", "))),
-            all => {
-                output.note(format!("{text}: {} and {} more", names[..NAMES_MAX].join(", "), all - NAMES_MAX))
-            }
+        if !names.is_empty() {
+            output.note(format!("{text}: {}", some_of(&names)));
         }
     };
     note("topics without tiered storage come back empty", &|topic, _| !topic.is_tiered());
+    note("the restored topics keep their records without a limit; set their retention again", &|topic, _| {
+        topic.is_tiered() && topic.source.selection != Selection::Live
+    });
     note("some partitions have no records in the bucket and come back empty", &|topic, receipts| {
         topic.is_tiered() && receipts.iter().any(|receipt| receipt.until_ms.is_none())
     });
@@ -70,6 +70,38 @@ pub(super) fn add(
     note("the replication factor is limited to the number of brokers", &|topic, _| {
         topic.replicas_in(destination) < topic.replication_factor
     });
+}
+
+/// The first names, and the number of the others.
+pub(super) fn some_of(names: &[&str]) -> String {
+    match names.len() {
+        0..=NAMES_MAX => names.join(", "),
+        all => format!("{} and {} more", names[..NAMES_MAX].join(", "), all - NAMES_MAX),
+    }
+}
+
+/// Names the missing and the damaged objects. They make a dry run fail.
+fn note_objects(output: &mut Output, topic: &Wanted, restored: &Restored) {
+    let name = &topic.name;
+    for (partition, receipt) in restored.receipts.iter().enumerate().filter(|(_, one)| !one.gaps.is_empty()) {
+        let text = format!(
+            "partition {partition} of {name} has a gap: the objects of offsets {} are missing or unreadable, so these \
+             records do not come back",
+            ranges(&receipt.gaps)
+        );
+        if restored.id.is_none() { output.failure(text) } else { output.note(text) }
+    }
+    for (partition, damaged) in restored.damage.iter().enumerate().filter(|(_, one)| !one.is_empty()) {
+        output.failure(format!(
+            "partition {partition} of {name} is damaged: the checksum of offsets {} is wrong, so consumers cannot read \
+             them; replace their objects from another copy of the bucket",
+            ranges(damaged)
+        ));
+    }
+}
+
+pub(super) fn ranges(ranges: &[(i64, i64)]) -> String {
+    ranges.iter().map(|(from, end)| format!("{from} to {}", end - 1)).collect::<Vec<_>>().join(", ")
 }
 
 fn row(destination: &Destination, topic: &Wanted, restored: &Restored) -> Vec<Value> {

@@ -14,10 +14,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::{Str, Uuid};
 use tiered::TopicEntry;
 use tiered::backup::{Settings, is_tiered};
-use tiered::restore::{self, Receipt, TopicDir};
+use tiered::restore::{self, Plan, Receipt, Selection, Source, TopicDir};
 use wire::client::NamedPartition;
 
-use super::{Destination, in_words, is_restored};
+use super::{Destination, in_words, is_restored, report};
 use crate::progress::Progress;
 
 pub(super) const RESTORED_FROM: &str = "weir.remote.restored.from";
@@ -27,18 +27,23 @@ const PARTITIONS_AT_ONCE: usize = 8;
 /// A topic to restore.
 pub(super) struct Wanted {
     pub(super) name: String,
-    pub(super) source: TopicDir,
+    pub(super) source: Source,
     pub(super) partitions: i32,
     pub(super) replication_factor: i16,
     pub(super) configs: Settings,
+    /// The first run leaves a partition with missing objects unfinished, because they may still arrive.
+    pub(super) waits_for_objects: bool,
 }
 
 /// A topic after its restore.
+#[derive(Default)]
 pub(super) struct Restored {
     /// None in a dry run.
     pub(super) id: Option<Uuid>,
     /// By partition. Those of a topic that is not tiered are empty.
     pub(super) receipts: Vec<Receipt>,
+    /// The offsets whose checksum is wrong, by partition. Only a dry run finds them.
+    pub(super) damage: Vec<Vec<(i64, i64)>>,
 }
 
 /// Counts the bytes of all copies.
@@ -70,40 +75,74 @@ impl Wanted {
         format!("topic {} exists and was not changed, because a restore never overwrites a topic", self.name)
     }
 
-    fn failed(&self, error: tiered::RemoteError) -> String {
+    fn failed(&self, error: impl std::fmt::Display) -> String {
         format!("topic {} was not restored completely; run the command again to resume: {error}", self.name)
     }
 }
 
+/// Retention would delete records at once that it has deleted before.
+pub(super) fn lift_retention(configs: &mut Settings, selection: Selection) {
+    if selection != Selection::Live && is_tiered(configs) {
+        configs.extend(["retention.ms", "retention.bytes"].map(|name| (name.to_owned(), "-1".to_owned())));
+    }
+}
+
+/// Checks which objects the bucket has.
+async fn plans(destination: &Destination, topic: &Wanted) -> Result<Vec<Plan>, String> {
+    let plan = |partition| async move {
+        match topic.is_tiered() {
+            true => Plan::all(&destination.bucket, &topic.source, partition).await,
+            false => Ok(Plan::default()),
+        }
+    };
+    let plans = stream::iter(0..topic.partitions).map(plan).buffered(PARTITIONS_AT_ONCE).try_collect().await;
+    plans.map_err(|error| format!("topic {} cannot be restored: {error}", topic.name))
+}
+
 /// What a restore would bring back. It changes nothing.
-pub(super) async fn preview(destination: &Destination, wanted: &[Wanted]) -> Vec<Result<Restored, String>> {
-    let previews: Vec<_> = wanted.iter().map(|topic| preview_topic(destination, topic)).collect();
+pub(super) async fn preview(
+    destination: &Destination,
+    wanted: &[Wanted],
+    reads_records: bool,
+) -> Vec<Result<Restored, String>> {
+    let previews: Vec<_> =
+        wanted.iter().map(|topic| preview_topic(destination, topic, reads_records)).collect();
     stream::iter(previews).buffered(TOPICS_AT_ONCE).collect().await
 }
 
-async fn preview_topic(destination: &Destination, topic: &Wanted) -> Result<Restored, String> {
-    let read = |partition| async move {
-        match topic.is_tiered() {
-            true => restore::preview(&destination.bucket, &topic.source, partition).await,
-            false => Ok(Receipt::default()),
-        }
+async fn preview_topic(
+    destination: &Destination,
+    topic: &Wanted,
+    reads_records: bool,
+) -> Result<Restored, String> {
+    if let Some(&(id, partitions)) = destination.topics.get(&topic.name)
+        && !is_unfinished(destination, topic).await?
+    {
+        finished_earlier(destination, topic, id, partitions).await?;
+    }
+    let (bucket, source, plans) = (&destination.bucket, &topic.source, plans(destination, topic).await?);
+    let read = |plan| async move {
+        let damage = if reads_records { Plan::damage(plan, bucket).await? } else { Vec::new() };
+        Ok::<_, tiered::RemoteError>((Plan::preview(plan, bucket, source).await?, damage))
     };
-    let receipts =
-        stream::iter(0..topic.partitions).map(read).buffered(PARTITIONS_AT_ONCE).try_collect().await;
-    let receipts = receipts.map_err(|error| format!("topic {} cannot be restored: {error}", topic.name))?;
-    Ok(Restored { id: None, receipts })
+    let reads: Vec<_> = plans.iter().map(read).collect();
+    let read: Result<Vec<_>, _> = stream::iter(reads).buffered(PARTITIONS_AT_ONCE).try_collect().await;
+    let read = read.map_err(|error| format!("topic {} cannot be restored: {error}", topic.name))?;
+    let (receipts, damage) = read.into_iter().unzip();
+    Ok(Restored { id: None, receipts, damage })
 }
 
 /// Restores the topics. Each has its own result.
 pub(super) async fn run(destination: &Destination, wanted: &[Wanted]) -> Vec<Result<Restored, String>> {
-    let previews = preview(destination, wanted).await;
-    let receipts = previews.iter().flatten().flat_map(|topic| &topic.receipts);
+    let checks: Vec<_> = wanted.iter().map(|topic| plans(destination, topic)).collect();
+    let planned: Vec<_> = stream::iter(checks).buffered(TOPICS_AT_ONCE).collect().await;
+    let sizes = planned.iter().flatten().flatten().map(Plan::size_bytes);
     let progress = Progress::new(destination.client.host.clock(), "copying (MB)", Some(0));
-    let meter = &Meter(Mutex::new((progress, 0)), receipts.map(|receipt| receipt.size_bytes).sum());
+    let meter = &Meter(Mutex::new((progress, 0)), sizes.sum());
     let mut copies = Vec::new();
-    for (topic, preview) in wanted.iter().zip(previews) {
+    for (topic, plans) in wanted.iter().zip(planned) {
         // A topic whose manifests are unreadable is not created.
-        copies.push(async move { copy(destination, topic, preview?, meter).await });
+        copies.push(async move { copy(destination, topic, plans?, meter).await });
     }
     let mut results: Vec<_> = stream::iter(copies).buffered(TOPICS_AT_ONCE).collect().await;
     let deadline = destination.patience.deadline(destination.client.host.clock().now());
@@ -120,7 +159,7 @@ pub(super) async fn run(destination: &Destination, wanted: &[Wanted]) -> Vec<Res
 async fn copy(
     destination: &Destination,
     topic: &Wanted,
-    preview: Restored,
+    mut plans: Vec<Plan>,
     meter: &Meter,
 ) -> Result<Restored, String> {
     let Destination { client, bucket, layout, .. } = destination;
@@ -129,10 +168,20 @@ async fn copy(
     if topic.is_tiered() {
         configs.insert(RESTORED_FROM.to_owned(), topic.source.to_string());
     }
-    let replication_factor = topic.replicas_in(destination);
-    let (id, partitions) = match destination.topics.get(&topic.name) {
+    let (replication_factor, existing) =
+        (topic.replicas_in(destination), destination.topics.get(&topic.name));
+    let (id, partitions) = match existing {
         Some(&(id, partitions)) if is_unfinished(destination, topic).await? => (id, partitions),
-        Some(&(id, partitions)) => return finished_earlier(destination, topic, id, partitions).await,
+        Some(&(id, partitions)) => {
+            let receipts = finished_earlier(destination, topic, id, partitions).await?;
+            let target = TopicDir { layout: layout.clone(), id };
+            for partition in (0..receipts.len() as i32).filter(|_| topic.is_tiered()) {
+                restore::repaired(bucket, &topic.source, &target, partition)
+                    .await
+                    .map_err(|it| topic.failed(it))?;
+            }
+            return Ok(Restored { id: Some(id), receipts, ..Restored::default() });
+        }
         None => {
             let configs: Vec<_> =
                 configs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
@@ -140,28 +189,51 @@ async fn copy(
             (created.await?.topic_id, topic.partitions)
         }
     };
+    plans.resize(partitions as usize, Plan::default());
     if !topic.is_tiered() {
-        return Ok(Restored { id: Some(id), ..preview });
+        return Ok(Restored {
+            id: Some(id),
+            receipts: vec![Receipt::default(); plans.len()],
+            ..Restored::default()
+        });
     }
-    let target = TopicDir { layout: layout.clone(), id };
+    let target = &TopicDir { layout: layout.clone(), id };
     // A broker adds the lineage and the offset. Until then, no broker deletes the directory unless it saw the deletion.
     let name = topic.name.clone();
     let entry = TopicEntry { name, partitions, replication_factor, configs, ..Default::default() };
-    restore::begin(bucket, &target, &entry).await.map_err(|error| topic.failed(error))?;
-    let copied = |bytes| meter.add(bytes);
-    let copies: Vec<_> = (0..partitions)
-        .map(|index| restore::partition(bucket, &topic.source, &target, index, &copied))
-        .collect();
+    restore::begin(bucket, target, &entry).await.map_err(|error| topic.failed(error))?;
+    let copied = &|bytes| meter.add(bytes);
+    let copy = |(plan, partition)| async move {
+        let gaps = Plan::gaps(plan);
+        if topic.waits_for_objects && existing.is_none() && !gaps.is_empty() {
+            let gaps = report::ranges(&gaps);
+            return Err(topic.failed(format!(
+                "the objects of offsets {gaps} of partition {partition} are missing. If they are still missing then, \
+                 the next run restores the other records"
+            )));
+        }
+        Plan::copy(plan, bucket, (&topic.source, target), partition, copied)
+            .await
+            .map_err(|error| topic.failed(error))
+    };
+    let copies: Vec<_> = plans.iter().zip(0..).map(copy).collect();
     // One damaged partition must not keep the others offline.
     let results: Vec<_> = stream::iter(copies).buffered(PARTITIONS_AT_ONCE).collect().await;
-    let receipts = results.into_iter().collect::<Result<_, _>>().map_err(|error| topic.failed(error))?;
-    Ok(Restored { id: Some(id), receipts })
+    let receipts = results.into_iter().collect::<Result<_, _>>()?;
+    Ok(Restored { id: Some(id), receipts, ..Restored::default() })
 }
 
 /// Whether an earlier command created the topic from the same source and did not finish.
 async fn is_unfinished(destination: &Destination, topic: &Wanted) -> Result<bool, String> {
     let mut own = configs::set_values(&destination.client, EntityKind::Topic, &topic.name).await?;
-    Ok(own.remove(RESTORED_FROM).flatten() == Some(topic.source.to_string()))
+    match own.remove(RESTORED_FROM).flatten() {
+        Some(source) if source == topic.source.to_string() => Ok(true),
+        Some(source) if source.starts_with(&topic.source.dir.to_string()) => Err(format!(
+            "topic {} is being restored with other options ({source}); use those, or delete the topic",
+            topic.name
+        )),
+        _ => Ok(false),
+    }
 }
 
 /// The result of an earlier command. Fails if the existing topic is not such a result.
@@ -170,13 +242,13 @@ async fn finished_earlier(
     topic: &Wanted,
     id: Uuid,
     partitions: i32,
-) -> Result<Restored, String> {
+) -> Result<Vec<Receipt>, String> {
     if !topic.is_tiered() {
         let ends = offsets::at(&destination.client, &topic.named_partitions(partitions), LATEST).await?;
         if partitions != topic.partitions || ends.values().any(|end| *end != 0) {
             return Err(topic.exists());
         }
-        return Ok(Restored { id: Some(id), receipts: vec![Receipt::default(); ends.len()] });
+        return Ok(vec![Receipt::default(); ends.len()]);
     }
     let (target, source) = (TopicDir { layout: destination.layout.clone(), id }, topic.source.to_string());
     let mut receipts = Vec::new();
@@ -185,7 +257,7 @@ async fn finished_earlier(
         let Some(receipt) = receipt.filter(|receipt| receipt.source == source) else { break };
         receipts.push(receipt);
     }
-    if receipts.is_empty() { Err(topic.exists()) } else { Ok(Restored { id: Some(id), receipts }) }
+    if receipts.is_empty() { Err(topic.exists()) } else { Ok(receipts) }
 }
 
 /// Waits until all partitions serve their restored offsets.

@@ -1,0 +1,186 @@
+//! Copies the segments of one tiered partition, and checks the copies.
+
+use std::collections::BTreeMap;
+
+use bucket::{Bucket, Condition, StoreError};
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::markers::{self, Ending, MarkerSegment};
+use super::stored::{Stored, sizes};
+use crate::document::Document;
+use crate::error::RemoteError;
+use crate::layout::PartitionKeys;
+use crate::manifest::{Manifest, RemoteSegment};
+use crate::segment_index::SegmentIndex;
+
+/// The segments of one partition that are copied at the same time.
+const COPIES_MAX: usize = 8;
+/// How often an object is copied if the store confirms the copy, but then does not list it.
+const ATTEMPTS_MAX: usize = 3;
+
+/// What a restore writes for one partition.
+#[derive(Default)]
+pub(super) struct Blueprint {
+    /// The manifest of the new partition.
+    pub(super) manifest: Manifest,
+    /// The number of transactions that get a commit marker at the end.
+    pub(super) commits: usize,
+    pub(super) has_transactions: bool,
+    /// The segments of the source that are copied.
+    copied: Vec<RemoteSegment>,
+    /// It differs from that of the source.
+    last_index: Option<SegmentIndex>,
+    markers: Vec<MarkerSegment>,
+}
+
+impl Blueprint {
+    /// Leaves out the missing segments. It only reads.
+    pub(super) async fn of(bucket: &Bucket, source: &Stored) -> Result<Blueprint, RemoteError> {
+        let keys = source.keys();
+        let manifest =
+            Manifest { revision: 1, leader_epoch: -1, segments: Vec::new(), ..source.manifest.clone() };
+        let mut blueprint = Blueprint { manifest, ..Blueprint::default() };
+        blueprint.copied = source.manifest.segments.iter().filter(|one| source.has(one)).cloned().collect();
+        let Some(last) = blueprint.copied.last().cloned() else {
+            (blueprint.manifest.log_start, blueprint.manifest.epochs) = (source.manifest.start(), Vec::new());
+            return Ok(blueprint);
+        };
+        blueprint.manifest.epochs.retain(|(_, start)| *start < last.end_offset);
+        for segment in blueprint.copied.clone() {
+            blueprint.append(bucket, &keys, segment).await?;
+        }
+        let start = blueprint.manifest.start();
+        blueprint.manifest.advance_start(start);
+
+        let mut index = SegmentIndex::load(bucket, &keys, &last.name).await?;
+        let producers = markers::producers_at_end(bucket, &keys, &blueprint.copied).await?;
+        let endings = markers::endings(&producers, &index, last.end_offset);
+        let has_markers = producers.producers().values().any(|one| one.coordinator_epoch >= 0);
+        blueprint.has_transactions = has_markers || !endings.is_empty();
+        // No producer of the source may have state in the new partition.
+        index.producers.clear();
+        blueprint.last_index = Some(index);
+        blueprint.commits = endings.iter().filter(|ending| ending.is_commit).count();
+        let endings: Vec<(i64, &Ending)> = (last.end_offset..).zip(&endings).collect();
+        let markers = markers::segment(&blueprint.manifest, &last, &endings);
+        blueprint.add_markers(markers);
+        Ok(blueprint)
+    }
+
+    /// Adds a segment to the manifest. If missing ones precede it, their abort markers are written again. Consumers
+    /// would otherwise skip the later transactions of those producers.
+    async fn append(
+        &mut self,
+        bucket: &Bucket,
+        keys: &PartitionKeys,
+        mut segment: RemoteSegment,
+    ) -> Result<(), RemoteError> {
+        if let Some(before) = self.manifest.segments.last().filter(|one| one.end_offset < segment.base_offset)
+        {
+            let index = SegmentIndex::load(bucket, keys, &before.name).await?;
+            let gap = before.end_offset..segment.base_offset;
+            let lost =
+                index.aborted.iter().filter(|(_, first, marker)| *first < gap.start && gap.contains(marker));
+            let abort = |&(producer_id, first_offset, marker): &(i64, i64, i64)| {
+                (
+                    marker,
+                    Ending { producer_id, epoch: 0, coordinator_epoch: 0, first_offset, is_commit: false },
+                )
+            };
+            let endings: Vec<(i64, Ending)> = lost.map(abort).collect();
+            let endings: Vec<(i64, &Ending)> =
+                endings.iter().map(|(offset, ending)| (*offset, ending)).collect();
+            let markers = markers::segment(&self.manifest, before, &endings);
+            self.add_markers(markers);
+            segment.base_offset = self.manifest.end();
+        }
+        self.manifest.segments.push(segment);
+        Ok(())
+    }
+
+    fn add_markers(&mut self, markers: Option<MarkerSegment>) {
+        self.manifest.segments.extend(markers.iter().map(|markers| markers.segment.clone()));
+        self.markers.extend(markers);
+    }
+}
+
+/// The copy of one partition.
+pub(super) struct PartitionCopy<'a> {
+    pub(super) bucket: &'a Bucket,
+    pub(super) from: PartitionKeys,
+    pub(super) to: PartitionKeys,
+    pub(super) copied: &'a (dyn Fn(u64) + Sync),
+}
+
+impl PartitionCopy<'_> {
+    /// Writes all objects except the manifest.
+    pub(super) async fn run(&self, blueprint: &Blueprint) -> Result<(), RemoteError> {
+        for index in blueprint.last_index.iter().chain(blueprint.markers.iter().map(|markers| &markers.index))
+        {
+            index.write(self.bucket, &self.to.index(&index.name), Condition::Always).await?;
+        }
+        for MarkerSegment { segment, records, .. } in &blueprint.markers {
+            self.bucket.put(&self.to.records(&segment.name), records.clone(), Condition::Always).await?;
+        }
+        self.segments(&blueprint.copied).await
+    }
+
+    /// Copies the objects that the manifest of a finished restore lists, and that only the source has.
+    pub(super) async fn repair(&self, manifest: &Manifest) -> Result<(), RemoteError> {
+        let source = sizes(self.bucket, &self.from).await?;
+        let mut segments = manifest.segments.clone();
+        segments.retain(|segment| source.contains_key(&self.from.records(&segment.name)));
+        PartitionCopy { from: self.from.clone(), to: self.to.clone(), copied: &|_| {}, ..*self }
+            .segments(&segments)
+            .await
+    }
+
+    /// Returns when the store lists all objects of the segments. A store may confirm a copy that has failed.
+    async fn segments(&self, segments: &[RemoteSegment]) -> Result<(), RemoteError> {
+        if segments.is_empty() {
+            return Ok(());
+        }
+        let mut present = sizes(self.bucket, &self.to).await?;
+        let mut absent = String::new();
+        for attempt in 0..ATTEMPTS_MAX {
+            // The oldest segments come first, because the source deletes them first.
+            let copies: Vec<_> =
+                segments.iter().map(|one| self.segment(one, &present, attempt == 0)).collect();
+            stream::iter(copies).buffer_unordered(COPIES_MAX).try_collect::<()>().await?;
+            present = sizes(self.bucket, &self.to).await?;
+            match segments.iter().flat_map(|segment| self.absent(segment, &present)).next() {
+                Some((_, to)) => absent = to,
+                None => return Ok(()),
+            }
+        }
+        let why = format!(
+            "the store confirmed the copy to {absent}, but the object is missing or has another size"
+        );
+        Err(StoreError::Failed(why).into())
+    }
+
+    /// The source and the target of each object of a segment that is not among `present`.
+    fn absent(&self, segment: &RemoteSegment, present: &BTreeMap<String, u64>) -> Vec<(String, String)> {
+        let (name, mut absent) = (&segment.name, Vec::new());
+        if present.get(&self.to.records(name)) != Some(&segment.size_bytes) {
+            absent.push((self.from.records(name), self.to.records(name)));
+        }
+        if present.get(&self.to.index(name)).is_none_or(|size_bytes| *size_bytes == 0) {
+            absent.push((self.from.index(name), self.to.index(name)));
+        }
+        absent
+    }
+
+    async fn segment(
+        &self,
+        segment: &RemoteSegment,
+        present: &BTreeMap<String, u64>,
+        is_counted: bool,
+    ) -> Result<(), RemoteError> {
+        for (from, to) in self.absent(segment, present) {
+            self.bucket.copy(&from, &to).await?;
+        }
+        (self.copied)(if is_counted { segment.size_bytes } else { 0 });
+        Ok(())
+    }
+}

@@ -1,0 +1,182 @@
+//! What the bucket really has of a partition: the segments of its manifest, and which of them are missing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bucket::Bucket;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use protocol::batch::{Batch, batches};
+
+use crate::document::Document;
+use crate::error::RemoteError;
+use crate::layout::PartitionKeys;
+use crate::manifest::{Manifest, RemoteSegment};
+use crate::segment_index::{Block, SegmentIndex};
+
+/// The objects of one partition that are read at the same time.
+const READS_MAX: usize = 8;
+/// A running source may delete a segment during the check. The check then starts again with the newer manifest.
+const ATTEMPTS_MAX: usize = 10;
+
+/// Which records of a partition to restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Selection {
+    #[default]
+    Live,
+    /// Also those that retention or DeleteRecords removed within the grace period.
+    Expired,
+    /// The records that were set aside with this number, from 1.
+    SetAside(usize),
+}
+
+/// The selected segments of a partition.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Stored {
+    pub(super) dir: String,
+    pub(super) manifest: Manifest,
+    /// The segments whose records or index are absent or unreadable.
+    pub(super) missing: BTreeSet<String>,
+}
+
+impl Stored {
+    /// A partition whose objects were not checked. A partition whose leader has copied nothing may have no
+    /// manifest.
+    pub(super) async fn unchecked(
+        bucket: &Bucket,
+        keys: &PartitionKeys,
+        selection: Selection,
+    ) -> Result<Stored, RemoteError> {
+        let manifest =
+            Manifest::read(bucket, &keys.manifest()).await?.map(|(found, _)| found).unwrap_or_default();
+        let manifest = match selection {
+            Selection::Live => manifest.live(),
+            Selection::Expired => manifest.with_expired(),
+            Selection::SetAside(number) => {
+                let run = manifest.set_aside().into_iter().nth(number.saturating_sub(1));
+                run.map(|run| run.manifest).unwrap_or_default()
+            }
+        };
+        Ok(Stored { dir: keys.dir.clone(), manifest, ..Stored::default() })
+    }
+
+    pub(super) async fn checked(
+        bucket: &Bucket,
+        keys: &PartitionKeys,
+        selection: Selection,
+    ) -> Result<Stored, RemoteError> {
+        let mut stored = Stored::unchecked(bucket, keys, selection).await?;
+        for _ in 0..ATTEMPTS_MAX {
+            stored.check(bucket).await?;
+            if stored.missing.is_empty() {
+                return Ok(stored);
+            }
+            match Stored::unchecked(bucket, keys, selection).await? {
+                newer if newer.manifest != stored.manifest => stored = newer,
+                _ => return Ok(stored),
+            }
+        }
+        stored.check(bucket).await?;
+        Ok(stored)
+    }
+
+    pub(super) fn keys(&self) -> PartitionKeys {
+        PartitionKeys { dir: self.dir.clone() }
+    }
+
+    /// Finds the missing segments. It compares the sizes of the records, and reads the indexes.
+    async fn check(&mut self, bucket: &Bucket) -> Result<(), RemoteError> {
+        if self.manifest.segments.is_empty() {
+            return Ok(());
+        }
+        let keys = self.keys();
+        let sizes = sizes(bucket, &keys).await?;
+        let checks: Vec<_> =
+            self.manifest.segments.iter().map(|one| is_intact(bucket, &keys, one, &sizes)).collect();
+        let intact: Vec<bool> = stream::iter(checks).buffered(READS_MAX).try_collect().await?;
+        let all = self.manifest.segments.iter().zip(intact);
+        self.missing = all.filter(|(_, is_intact)| !is_intact).map(|(one, _)| one.name.clone()).collect();
+        Ok(())
+    }
+
+    pub(super) fn has(&self, segment: &RemoteSegment) -> bool {
+        !self.missing.contains(&segment.name)
+    }
+
+    /// The offsets of the missing segments.
+    pub(super) fn gaps(&self) -> Vec<(i64, i64)> {
+        let missing = self.manifest.segments.iter().filter(|one| !self.has(one));
+        merged(missing.map(|one| (one.base_offset, one.end_offset)))
+    }
+
+    /// Downloads the records. Returns the offsets of the blocks whose checksum is wrong.
+    pub(super) async fn damage(&self, bucket: &Bucket) -> Result<Vec<(i64, i64)>, RemoteError> {
+        let (keys, mut damaged) = (self.keys(), Vec::new());
+        for segment in self.manifest.segments.iter().filter(|one| self.has(one)) {
+            let (key, mut from) = (keys.records(&segment.name), segment.base_offset);
+            for block in SegmentIndex::load(bucket, &keys, &segment.name).await?.blocks {
+                if from >= segment.end_offset {
+                    break;
+                }
+                match read_block(bucket, &key, &block).await {
+                    Err(RemoteError::Damaged { .. }) => damaged.push((from, block.end_offset)),
+                    result => drop(result?),
+                }
+                from = block.end_offset;
+            }
+        }
+        Ok(merged(damaged.into_iter()))
+    }
+}
+
+fn merged(ranges: impl Iterator<Item = (i64, i64)>) -> Vec<(i64, i64)> {
+    let mut merged: Vec<(i64, i64)> = Vec::new();
+    for (from, to) in ranges {
+        match merged.last_mut() {
+            Some(last) if last.1 == from => last.1 = to,
+            _ => merged.push((from, to)),
+        }
+    }
+    merged
+}
+
+/// The sizes of a partition's objects, by key.
+pub(super) async fn sizes(
+    bucket: &Bucket,
+    keys: &PartitionKeys,
+) -> Result<BTreeMap<String, u64>, RemoteError> {
+    Ok(bucket.list(&keys.dir).await?.into_iter().map(|object| (object.key, object.size_bytes)).collect())
+}
+
+async fn is_intact(
+    bucket: &Bucket,
+    keys: &PartitionKeys,
+    segment: &RemoteSegment,
+    sizes: &BTreeMap<String, u64>,
+) -> Result<bool, RemoteError> {
+    let key = keys.index(&segment.name);
+    if sizes.get(&keys.records(&segment.name)) != Some(&segment.size_bytes) {
+        return Ok(false);
+    }
+    let Some(object) = bucket.get(&key).await? else { return Ok(false) };
+    match SegmentIndex::decode(&key, &object.bytes) {
+        Ok(index) => Ok(index.name == segment.name),
+        // Otherwise the response was incomplete.
+        Err(RemoteError::Damaged { .. }) if sizes.get(&key) == Some(&(object.bytes.len() as u64)) => {
+            Ok(false)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Downloads and verifies a block. It is read twice before it counts as damaged.
+pub(super) async fn read_block(bucket: &Bucket, key: &str, block: &Block) -> Result<Vec<Batch>, RemoteError> {
+    for _ in 0..2 {
+        let bytes =
+            bucket.get_range(key, block.position..block.position.saturating_add(block.size_bytes)).await?;
+        if crc_fast::crc32_iscsi(&bytes) == block.crc {
+            return batches(bytes)
+                .map(|batch| batch.map_err(|error| RemoteError::damaged(key, error)))
+                .collect();
+        }
+    }
+    Err(RemoteError::damaged(key, "its checksum is wrong"))
+}
