@@ -314,3 +314,35 @@ fn the_alerts_fire_only_for_lasting_problems() {
         assert_eq!(told.code, 0, "{told:?}");
     }
 }
+
+#[test]
+fn records_that_an_old_disk_lacks_are_listed_restored_and_discarded() {
+    let mut cluster = Cluster::start(1);
+    let (backup, node) = (cluster.dir.path().join("backup"), &mut cluster.nodes[0]);
+    let copy = |from: &Path, to: &Path| {
+        assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+    };
+    create_tiered(node, 1);
+    fill(node, 0);
+    assert!(node.sample("weir_remote_uncopied_age_seconds{topic=\"t\"}").unwrap() > 0.0);
+    node.stop();
+    copy(&node.data(), &backup);
+    node.launch();
+    let end = number(&fill(node, 0), "copied_end_offset");
+    node.stop();
+    std::fs::remove_dir_all(node.data()).unwrap();
+    copy(&backup, &node.data());
+    node.launch();
+
+    let set_aside_bytes = || node.sample("weir_remote_set_aside_bytes{topic=\"t\"}");
+    let bytes = until(set_aside_bytes, |bytes| bytes.is_some_and(|bytes| bytes > 0.0)).unwrap();
+    let row = shown(node, "topic set-aside")[0].clone();
+    assert_eq!((&row["kind"], number(&row, "end_offset")), (&json!("set-aside"), end), "{row}");
+    assert!(number(&row, "start_offset") <= RECORDS && number(&row, "bytes") == bytes as u64, "{row}");
+    weir(node, "topic restore t --set-aside --as lost");
+    let restored = weir(node, "consume lost --from earliest --exit-at-end").lines().count() as u64;
+    assert_eq!(restored, end - number(&row, "start_offset"));
+    weir(node, "topic set-aside t --discard");
+    until(set_aside_bytes, |bytes| *bytes == Some(0.0));
+    assert_eq!(shown(node, "topic set-aside"), json!([]));
+}
