@@ -39,11 +39,16 @@ impl Partition {
         let Limits { isolation, bytes_max, at_least_one } = limits;
         let limits =
             ReadLimits { upper: self.leader_offsets()?.readable_end(isolation), bytes_max, at_least_one };
-        let (partition, wanted) = (Arc::clone(self), offsets.clone());
         let skips_aborted = isolation == Isolation::ReadCommitted;
-        let list_local = move |fs: &Fs| partition.list_in_log(fs, wanted, limits, skips_aborted);
-        if let Some(list) = self.disk().read(list_local).await?? {
-            return Ok(list);
+        loop {
+            let (partition, wanted) = (Arc::clone(self), offsets.clone());
+            let list_local = move |fs: &Fs| partition.list_in_log(fs, wanted, limits, skips_aborted);
+            match self.disk().read(list_local).await? {
+                Ok(Some(list)) => return Ok(list),
+                Ok(None) => break,
+                Err(ReadError::Io(error)) if Box::pin(self.is_repaired(&error)).await => {}
+                Err(error) => return Err(error),
+            }
         }
         let (mut list, aborted) = Box::pin(self.list_remote(offsets, self.local_start(), limits)).await?;
         list.retain_records(if skips_aborted { &aborted } else { &[] });
@@ -63,7 +68,11 @@ impl Partition {
         if (log.log_start_offset()..log.local_log_start_offset()).contains(&offsets.start) {
             return Ok(None);
         }
-        Ok(Some(log.list_records(fs, offsets, limits, skips_aborted)?))
+        let list = log.list_records(fs, offsets, limits, skips_aborted);
+        if !log.damage().is_empty() {
+            self.note_damage(&log);
+        }
+        Ok(Some(list?))
     }
 
     /// The offsets inside the listed batches whose records compaction has removed. Reads only batches that have some.

@@ -25,6 +25,9 @@ pub(super) async fn run(client: &Client, names: &[String], why: bool) -> Result<
     let found: BTreeSet<&str> = groups.iter().map(|group| group.group_id.as_str()).collect();
     let mut output = if why { partitions(&groups) } else { overview(&groups) };
     let absent: Vec<&String> = names.iter().filter(|name| !found.contains(name.as_str())).collect();
+    if names.is_empty() || !absent.is_empty() {
+        output.remarks.notes.extend(admin::groups::offline_coordinators(client).await);
+    }
     if missing.is_empty() {
         absent.into_iter().for_each(|name| output.failure(not_found(name)));
     } else if names.is_empty() || !absent.is_empty() {
