@@ -123,10 +123,10 @@ impl Partition {
             }
             let limits =
                 ReadLimits { upper: log.log_end_offset(), bytes_max: SCAN_BYTES_MAX, at_least_one: true };
-            let list = log.list_records(fs, Offset(start)..Offset(end), limits, skips_aborted).ok()?;
+            let list = log.scan_records(fs, Offset(start)..Offset(end), limits, skips_aborted).ok()?;
             let records = list.batches.iter().map(|ListedBatch { header, .. }| {
                 let covered = header.next_offset().0.min(end) - header.base_offset.0.max(start);
-                covered.min(header.record_count.into())
+                covered.min(header.record_count.into()).max(0)
             });
             (list.end.0 > start).then(|| RecordSpan { end: list.end.0.min(end), records: records.sum() })
         };
@@ -190,7 +190,7 @@ impl Partition {
                 break;
             }
             let limits = ReadLimits { upper: end, bytes_max, at_least_one: true };
-            let list = log.list_records(fs, Offset(survey.from)..end, limits, skips_aborted).ok()?;
+            let list = log.scan_records(fs, Offset(survey.from)..end, limits, skips_aborted).ok()?;
             let Some(ListedBatch { header, appended_ms, .. }) = list.batches.first() else {
                 (survey.from, survey.is_dense) = (list.end.0, false);
                 continue;

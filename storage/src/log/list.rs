@@ -42,6 +42,17 @@ impl Log {
         offsets: Range<Offset>,
         limits: ReadLimits,
     ) -> Result<BatchList, ReadError> {
+        self.list(fs, offsets, limits, true)
+    }
+
+    /// Without `is_checked`, reads only the headers.
+    pub(super) fn list(
+        &mut self,
+        fs: &Fs,
+        offsets: Range<Offset>,
+        limits: ReadLimits,
+        is_checked: bool,
+    ) -> Result<BatchList, ReadError> {
         let from = offsets.start;
         let (start, end) = (self.log_start_offset.max(self.local_log_start_offset), self.log_end_offset);
         if !(start..=end).contains(&from.0) {
@@ -56,6 +67,9 @@ impl Log {
             let appended_ms =
                 |header: &BatchHeader| self.append_times.at(header.base_offset).of(header.max_timestamp);
             let list = list_from((&file, size_bytes), first, offsets.clone(), limits, appended_ms)?;
+            if !is_checked {
+                return Ok(list);
+            }
             let last = list
                 .batches
                 .last()

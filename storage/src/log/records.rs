@@ -51,7 +51,33 @@ impl Log {
         skips_aborted: bool,
     ) -> Result<BatchList, ReadError> {
         let from = offsets.start;
-        let mut list = self.list_batches(fs, offsets, limits)?;
+        let list = self.list_batches(fs, offsets, limits)?;
+        self.only_records(fs, from, list, skips_aborted)
+    }
+
+    /// Like `list_records`, but reads only the headers. The result is for counting, not for delivery.
+    ///
+    /// # Errors
+    /// As `list_batches`.
+    pub fn scan_records(
+        &mut self,
+        fs: &Fs,
+        offsets: Range<Offset>,
+        limits: ReadLimits,
+        skips_aborted: bool,
+    ) -> Result<BatchList, ReadError> {
+        let from = offsets.start;
+        let list = self.list(fs, offsets, limits, false)?;
+        self.only_records(fs, from, list, skips_aborted)
+    }
+
+    fn only_records(
+        &self,
+        fs: &Fs,
+        from: Offset,
+        mut list: BatchList,
+        skips_aborted: bool,
+    ) -> Result<BatchList, ReadError> {
         let may_be_aborted =
             skips_aborted && list.batches.iter().any(|batch| batch.header.is_transactional());
         let aborted =
@@ -103,7 +129,7 @@ impl Log {
         let (mut from, mut records_end) = (offsets.start, offsets.start);
         // A list ends with its segment or at the limit of bytes.
         for _ in 0..4 {
-            let list = self.list_records(fs, Offset(from)..Offset(offsets.end), limits, true).ok()?;
+            let list = self.scan_records(fs, Offset(from)..Offset(offsets.end), limits, true).ok()?;
             if let Some(last) = list.batches.last() {
                 records_end = last.header.next_offset().0.min(offsets.end);
             }
