@@ -1,5 +1,7 @@
 //! DescribeProducers (key 61, KIP-664): the producers and open transactions of a partition.
 
+mod stored_batches;
+
 use std::sync::Arc;
 
 use metadata::{Image, topic_name};
@@ -19,7 +21,7 @@ pub async fn handle(
     request: DescribeProducersRequest,
 ) -> Reply<DescribeProducersResponse> {
     if request.batch_action != 0 {
-        return Reply::later(async move { super::stored_batches::handle(&broker, &cx, &request).await });
+        return Reply::later(async move { stored_batches::handle(&broker, &cx, &request).await });
     }
     let image = broker.metadata.current();
     let mut response = DescribeProducersResponse::default();

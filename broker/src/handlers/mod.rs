@@ -74,7 +74,6 @@ pub mod share_group_heartbeat;
 mod share_in_flight;
 mod share_request;
 mod share_state_calls;
-mod stored_batches;
 pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
 pub mod streams_group_topology_description_update;
