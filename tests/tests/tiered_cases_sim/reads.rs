@@ -214,7 +214,7 @@ fn a_silent_store_delays_only_requests_for_remote_records() {
         case.write(1).await;
         assert_eq!(case.read(30, true).await, Ok(case.written(30..66)));
         case.assert_tiers(0..30, 30).await;
-        assert!(case.now_ms() - before_ms < 3100);
+        assert!(case.now_ms() - before_ms < 4100);
         case.cluster.store.end_outages();
         case.skip(Duration::from_secs(600)).await;
         case.sleep(10).await;

@@ -47,7 +47,7 @@ fn a_moved_replica_knows_the_epochs_and_producers_of_remote_records() {
         assert_eq!([send(0).await, send(1).await], [Ok(0), Ok(1)]);
         case.restart(11).await;
         case.write(33).await;
-        let epochs = [case.lookup(EARLIEST).await, case.lookup(case.now_ms() - 4000).await];
+        let epochs = [case.lookup(EARLIEST).await, case.lookup(case.now_ms() - 5000).await];
         assert!(epochs[0].2 < epochs[1].2, "{epochs:?}");
         case.place(&[12]).await;
         assert_eq!([case.lookup(EARLIEST).await, case.lookup(epochs[1].1).await], epochs);

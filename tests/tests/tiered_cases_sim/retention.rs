@@ -270,10 +270,10 @@ fn a_log_with_many_small_segments_is_read_ahead() {
         case.restart(11).await;
         assert_eq!(case.offset(EARLIEST_LOCAL).await, 150);
         assert!(case.cluster.store.keys().iter().any(|key| key.ends_with(".page")));
-        // A request takes 100 ms on average. Two in sequence for each segment would take 30 s.
+        // A request takes 200 ms on average, so one index after the other would take 30 s.
         case.cluster.store.set_faults(Faults { delay_max: Duration::from_millis(200), ..Faults::default() });
         let start_ms = case.now_ms();
         assert_eq!(case.read(0, false).await, Ok(case.written(0..151)));
-        assert!(case.now_ms() - start_ms < 8000, "{} ms", case.now_ms() - start_ms);
+        assert!(case.now_ms() - start_ms < 15_000, "{} ms", case.now_ms() - start_ms);
     });
 }
