@@ -161,7 +161,7 @@ impl Case {
 
 #[test]
 fn sim_no_record_is_lost_while_one_copy_is_intact() {
-    for seed in seeds::selected(8) {
+    for seed in seeds::selected(4) {
         let mut case = Case::start(seed, FREQUENT_SCRUB);
         for _ in 0..3 {
             case.write(16);

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use protocol::batch::HEADER_BYTES;
 use protocol::messages::DescribeProducersRequest;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::{ErrorCode, stored_batches};
@@ -130,7 +131,7 @@ impl Repairer {
         let _turn = partition.repair_turn().await;
         let (mut offset, mut restarts, mut all_discarded, mut failure) = (i64::MIN, 0, Vec::new(), None);
         while let Some((damage, mut patch)) = partition.begin_repair(offset).await.map_err(PatchError::Log)? {
-            let unasked = self.fill(partition, &mut patch).await;
+            let unasked = self.fill(partition, &damage, &mut patch).await;
             let (is_full, is_repaired) = (patch.is_full(), patch.is_useful());
             let discarded =
                 discard.filter(|_| !is_full).map_or_else(Vec::new, |discard| patch.discard(&discard.offsets));
@@ -185,7 +186,7 @@ impl Repairer {
     }
 
     /// Completes a patch from all sources. Returns why a source could not be asked, if any.
-    async fn fill(&self, partition: &Arc<Partition>, patch: &mut Patch) -> Option<String> {
+    async fn fill(&self, partition: &Arc<Partition>, damage: &Damage, patch: &mut Patch) -> Option<String> {
         let image = self.logs.metadata.current();
         let assigned = image.topics.partition(partition.id.topic_id, partition.id.partition);
         let replicas = assigned
@@ -205,7 +206,9 @@ impl Repairer {
         for source in available {
             unasked = self.take_from(source, partition, &mut with_gaps, true).await.err().or(unasked);
         }
-        if with_gaps.is_exact() || self.logs.settings(partition, &image).compacted {
+        // A partial repair leaves one unreadable header. Its size says nothing about the lost batches.
+        let has_original_size = damage.positions.end - damage.positions.start != HEADER_BYTES as u64;
+        if with_gaps.is_exact() && has_original_size || self.logs.settings(partition, &image).compacted {
             *patch = with_gaps;
         }
         unasked

@@ -174,9 +174,8 @@ async fn discard_range(
         return vec![range];
     }
     match replica.ask(action, range.first_offset..range.last_offset.saturating_add(1)).await {
-        Ok(result) if result.damage.is_empty() => {
-            vec![DamagedRange { state: protocol::stored_batches::REPAIRED.into(), ..range }]
-        }
+        // The check has just found no copy, so the replica has taken the empty batches of one that discarded them first.
+        Ok(result) if result.damage.is_empty() => vec![DamagedRange { state: DISCARDED.into(), ..range }],
         Ok(result) => {
             if result.damage.iter().any(|range| range.state.as_str() != DISCARDED) {
                 let Replica { partition, broker, .. } = replica;
