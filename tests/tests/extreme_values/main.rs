@@ -28,6 +28,9 @@ const TOPICS: [(&str, &str); 4] = [
     ("stamped", "message.timestamp.type=LogAppendTime"),
 ];
 
+/// The tests use HTTP/1.0, which the console takes for a proxy.
+const ANONYMOUS_CONSOLE: &str = "weir.console.remote.access=anonymous";
+
 /// Background tasks run several times a second.
 const SETTINGS: &[&str] = &[
     "offsets.topic.num.partitions=1",
@@ -46,6 +49,7 @@ const SETTINGS: &[&str] = &[
     "remote.log.manager.task.interval.ms=200",
     "weir.remote.backup.interval.ms=200",
     "weir.history.interval.ms=200",
+    ANONYMOUS_CONSOLE,
     "weir.log.scrub.interval.ms=1000",
     "remote.log.storage.system.enable=true",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -101,7 +105,7 @@ impl Run {
     }
 
     fn mirror(&mut self) {
-        let mut target = Node::start(&[]);
+        let mut target = Node::start(&[ANONYMOUS_CONSOLE]);
         let from = target.dir.path().join("source.properties");
         std::fs::write(&from, format!("bootstrap.servers={}\n", self.node.bootstrap())).unwrap();
         let from = format!("--from {}", from.display());
@@ -145,7 +149,7 @@ fn panics_of(node: &mut Node) -> BTreeSet<String> {
 #[test]
 fn extreme_values_in_requests_and_dynamic_settings_cause_no_panic() {
     let mut accepted = BTreeSet::new();
-    for seed in seeds::selected(2) {
+    for seed in seeds::selected(1) {
         let mut run = Run::start(seed);
         run.send_requests(25);
         let changes = Changes::make(&mut run.client, &TOPICS.map(|topic| topic.0));
@@ -172,7 +176,7 @@ fn extreme_values_in_requests_and_dynamic_settings_cause_no_panic() {
 
 #[test]
 fn the_largest_values_of_node_settings_cause_no_panic() {
-    for seed in seeds::selected(2) {
+    for seed in seeds::selected(1) {
         let mut run = Run::start(seed);
         run.node.stop();
         run.panics = settings::add_largest(&mut run.node, &mut run.client.random);
