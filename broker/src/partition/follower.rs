@@ -197,7 +197,17 @@ impl Partition {
         if is_behind_start {
             return self.restart_at(leader_epoch, start).await;
         }
-        self.cut(leader_epoch, move |log| (end < log.log_end_offset()).then_some(end)).await
+        // A copy has the epochs of its source.
+        let epoch_max = if self.state().mirror().is_some() { i32::MAX } else { leader_epoch };
+        self.cut(leader_epoch, move |log| {
+            if end < log.log_end_offset() {
+                return Some(end);
+            }
+            // No leader has had a later epoch. Recovery has read it from a damaged batch that was not flushed.
+            let impossible = log.leader_epochs().iter().find(|(epoch, _)| *epoch > epoch_max);
+            impossible.map(|(_, start)| Offset(*start))
+        })
+        .await
     }
 
     /// Truncates the log to the offset that `target` returns, if any.
