@@ -156,8 +156,8 @@ impl Content {
                 .map_or_else(|| "--to-earliest".to_owned(), |ms| format!("--to-datetime {}", in_utc(ms)));
             remarks.note(format!(
                 "these groups have offsets that are later than the end of some topics, so they may skip work whose \
-                 output was lost: {}. Reset them with `weir group reset-offsets GROUP {to}`, or to an earlier time \
-                 if they lagged",
+                 output was lost: {}. Reset them with `weir group reset-offsets GROUP --all-topics {to} --execute`, \
+                 or to an earlier time if they lagged",
                 late.join(", ")
             ));
         }
