@@ -2,8 +2,8 @@
 
 use bucket::sim::{Faults, SimStore};
 use host::sim::DiskFaults;
-use protocol::messages::DescribeLogDirsRequest;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use protocol::messages::{ConfigRecord, DescribeLogDirsRequest};
 use wire::client::{Cluster, ClusterOptions, FetchOptions};
 
 use super::disk::fill;
@@ -40,6 +40,15 @@ where
         let controllers = controllers(&handle);
         let broker = Broker::start(&node.host(), config, controllers.clone()).await.expect("started");
         broker.ready().await;
+        // This controller changes no settings, so the broker cannot record the id of its store.
+        let id = broker.replicas.remote.as_ref().unwrap().mark(false).await.unwrap();
+        let record = ConfigRecord {
+            resource_type: metadata::ResourceType::BROKER.0,
+            name: Str::from_static("weir.remote.storage.id"),
+            value: Some(Str::from(id)),
+            ..Default::default()
+        };
+        controller.append(vec![metadata::Record::from(record)]);
         test(Rig { controller, broker, controllers, node, host }, store).await;
     };
     world.block_on(Duration::from_secs(1800), run).expect("the test ends");
