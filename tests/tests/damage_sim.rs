@@ -154,7 +154,8 @@ impl Case {
         self.settle();
         BROKERS.iter().for_each(|broker| drop(self.places(*broker)));
         assert_eq!(self.run(equal_logs::check(&self.cluster)), Vec::<String>::new());
-        let read = self.read().expect("the leader answers");
+        // The first request to a broker that has restarted fails on the old connection.
+        let read = (0..5).find_map(|_| self.read()).expect("the leader answers");
         assert!(self.acknowledged.iter().all(|record| read.contains(record)), "{read:?}");
     }
 }
