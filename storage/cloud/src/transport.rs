@@ -15,8 +15,7 @@ use object_store::client::{
     HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
+use wire::client::ServiceTrust;
 
 use crate::connector::Connector;
 use crate::credentials::Expiry;
@@ -50,23 +49,16 @@ impl Transport {
         ca_file: Option<&str>,
         proxies: Proxies,
     ) -> Result<Transport, String> {
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        if let Some(path) = ca_file {
-            let certificates = CertificateDer::pem_file_iter(path).into_iter().flatten().flatten();
-            if roots.add_parsable_certificates(certificates).0 == 0 {
-                return Err(format!(
-                    "cannot read a certificate from {path}: set AWS_CA_BUNDLE to a PEM file"
-                ));
-            }
-        }
-        let tls = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let tls =
+            ServiceTrust { file: ca_file, with_system: true, takes_weak: false }.client_config().map_err(
+                |why| format!("cannot read a certificate from {why}: set AWS_CA_BUNDLE to a PEM file"),
+            )?;
         let proxies = Arc::new(proxies);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(HttpsConnector::from((Connector(Arc::clone(&proxies)), Arc::new(tls))));
+            .build(HttpsConnector::from((Connector(Arc::clone(&proxies)), tls)));
         Ok(Transport { client, endpoint, proxies, allows_http: true, expiry: Expiry::default() })
     }
 

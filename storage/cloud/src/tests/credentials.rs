@@ -20,10 +20,14 @@ async fn sent(bucket: &Bucket, mock: &Mock, name: &str) -> String {
 
 /// Puts TLS in front of a mock. Returns the URL and the file with the self-signed certificate.
 pub(super) async fn behind_tls(mock: &Mock, dir: &Path) -> (String, String) {
-    let own = rcgen::generate_simple_self_signed(["127.0.0.1", "store.invalid"].map(str::to_owned)).unwrap();
-    let key = own.signing_key.serialize_der().try_into().unwrap();
+    // `openssl req -x509` marks a certificate as a CA, and Kafka's clients accept it from a server.
+    let mut params =
+        rcgen::CertificateParams::new(["127.0.0.1", "store.invalid"].map(str::to_owned)).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let (own, key) = (params.self_signed(&key).unwrap(), key.serialize_der().try_into().unwrap());
     let config = rustls::ServerConfig::builder().with_no_client_auth();
-    let config = config.with_single_cert(vec![own.cert.der().clone()], key).unwrap();
+    let config = config.with_single_cert(vec![own.der().clone()], key).unwrap();
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (url, port) = (format!("https://{}", listener.local_addr().unwrap()), mock.port);
@@ -34,7 +38,7 @@ pub(super) async fn behind_tls(mock: &Mock, dir: &Path) -> (String, String) {
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
         }
     });
-    (url, write(dir, "ca.pem", &own.cert.pem()))
+    (url, write(dir, "ca.pem", &own.pem()))
 }
 
 /// It only opens the stores, which sends no request.
