@@ -14,6 +14,7 @@ mod balancing;
 mod cluster_quotas;
 mod cluster_time;
 mod controller;
+mod dead_letter_access;
 pub mod decide;
 mod delegation_tokens;
 pub mod dispatch;

@@ -32,7 +32,7 @@ pub async fn handle(node: Arc<Node>, cx: Context, mut request: AlterConfigsReque
     request.resources.retain(|r| {
         let changes = r.configs.iter().map(|config| (&config.name, config.value.as_ref()));
         let resource = (r.resource_type, &r.resource_name);
-        let Some(why) = super::dead_letter_access::refusal(&cx, &committed.image, resource, changes) else {
+        let Some(why) = crate::dead_letter_access::refusal(&cx, &committed.image, resource, changes) else {
             return true;
         };
         unauthorized.push(AlterConfigsResourceResponse {

@@ -43,7 +43,7 @@ pub async fn handle(
         let changes =
             r.configs.iter().map(|c| (&c.name, c.value.as_ref().filter(|_| c.config_operation != DELETE)));
         let resource = (r.resource_type, &r.resource_name);
-        let Some(why) = super::dead_letter_access::refusal(&cx, &committed.image, resource, changes) else {
+        let Some(why) = crate::dead_letter_access::refusal(&cx, &committed.image, resource, changes) else {
             return true;
         };
         unauthorized.push(AlterConfigsResourceResponse {

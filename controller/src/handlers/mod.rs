@@ -19,7 +19,6 @@ pub mod create_acls;
 pub mod create_delegation_token;
 pub mod create_partitions;
 pub mod create_topics;
-mod dead_letter_access;
 pub mod delete_acls;
 pub mod delete_topics;
 pub mod describe_acls;

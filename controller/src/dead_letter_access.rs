@@ -12,7 +12,7 @@ const COPIES_RECORDS: &str = "errors.deadletterqueue.copy.record.enable";
 
 /// The message for TOPIC_AUTHORIZATION_FAILED, if the requester may not make these changes. A value of None removes a
 /// setting.
-pub(super) fn refusal<'a>(
+pub(crate) fn refusal<'a>(
     cx: &Context,
     image: &Image,
     (kind, group): (i8, &Str),
