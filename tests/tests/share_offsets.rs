@@ -138,3 +138,36 @@ fn the_feature_levels_disable_and_enable_the_groups() {
         }
     }
 }
+
+#[test]
+fn a_dead_letter_topic_needs_the_permissions_of_a_producer() {
+    let node = Node::start(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    // The user may read `dlq.theirs` and write `dlq.mine`. It may not create topics.
+    let acl = |kind: i8, name: &str, operation: i8| {
+        json!({"resourceType": kind, "resourceName": name, "resourcePatternType": 3, "principal": "User:ANONYMOUS",
+            "host": "*", "operation": operation, "permissionType": 3})
+    };
+    let topics = ["dlq.theirs", "dlq.mine"]
+        .map(|name| json!({"name": name, "numPartitions": 1, "replicationFactor": 1}));
+    let create = json!({"topics": topics, "timeoutMs": 30_000});
+    ask_until(&node, ApiKey::CreateTopics, &create, "/topics/1/errorCode", 0);
+    let creations = [
+        acl(2, "dlq.theirs", 3),
+        acl(2, "dlq.mine", 4),
+        acl(2, "dlq.missing", 4),
+        acl(4, "kafka-cluster", 7),
+        acl(4, "kafka-cluster", 9),
+    ];
+    ask_until(&node, ApiKey::CreateAcls, &json!({"creations": creations}), "/results/0/errorCode", 0);
+    for key in [ApiKey::IncrementalAlterConfigs, ApiKey::AlterConfigs] {
+        for (topic, code) in [("dlq.theirs", 29), ("dlq.missing", 29), ("dlq.mine", 0)] {
+            let configs = json!([{"name": "errors.deadletterqueue.topic.name", "value": topic}]);
+            let resource = json!({"resourceType": 32, "resourceName": "g", "configs": configs});
+            let request = json!({"resources": [resource], "validateOnly": true});
+            ask_until(&node, key, &request, "/responses/0/errorCode", code);
+        }
+    }
+}
