@@ -136,7 +136,7 @@ fn is_own(destination: &Destination, dir: &TopicDir, entry: &TopicEntry) -> bool
 }
 
 /// With `--source`, all topics of that cluster. Otherwise this cluster's topics that are not in the metadata. If none
-/// has the name, the deleted topics of the other clusters count: they may have been deleted together with their cluster.
+/// has the name, the deleted topics of the other clusters count: they may have been deleted just before their cluster.
 async fn candidates(
     destination: &Destination,
     args: &TopicRestoreArgs,
