@@ -7,8 +7,8 @@
 //! The bucket records each step, so the next leader continues after a crash.
 //!
 //! **Invariant:** a topic counts as deleted only on evidence that neither stale metadata nor controllers from an old
-//! backup can produce: the metadata records the deletion, or the topic is listed as purged. Below `weir.version` 2, this
-//! broker must have seen the deletion.
+//! backup can produce: the metadata records the deletion, or the topic is listed as purged. Below `weir.version` 2,
+//! this broker must have seen the deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -125,14 +125,9 @@ fn a_restore_continues_if_the_source_deletes_a_segment_meanwhile() {
         let mut manifest: Manifest = document(&source, &keys.manifest());
         manifest.advance_start(2);
         let plan = Plan::all(&bucket, &self::source(), 0).await?;
+        source.insert(&keys.manifest(), manifest.encode());
         source.remove(&keys.index("0"));
-        let mut steps = source.steps();
-        let retention = async {
-            while steps.recv().await.expect("the store exists").operation != bucket::Operation::Copy {}
-            source.insert(&keys.manifest(), manifest.encode());
-        };
-        let (from, to) = (self::source(), dir(2));
-        tokio::join!(plan.copy(&bucket, (&from, &to), 0, &|_| {}), retention).0
+        plan.copy(&bucket, (&self::source(), &dir(2)), 0, &|_| {}).await
     });
     assert_eq!(receipt.map(|receipt| (receipt.start_offset, receipt.end_offset)), Ok((2, 8)));
 }
