@@ -43,12 +43,12 @@ where
         // This controller changes no settings, so the broker cannot record the id of its store.
         let id = broker.replicas.remote.as_ref().unwrap().mark(false).await.unwrap();
         let record = ConfigRecord {
-            resource_type: metadata::ResourceType::BROKER.0,
+            resource_type: ::metadata::ResourceType::BROKER.0,
             name: Str::from_static("weir.remote.storage.id"),
             value: Some(Str::from(id)),
             ..Default::default()
         };
-        controller.append(vec![metadata::Record::from(record)]);
+        controller.append(vec![::metadata::Record::from(record)]);
         test(Rig { controller, broker, controllers, node, host }, store).await;
     };
     world.block_on(Duration::from_secs(1800), run).expect("the test ends");
