@@ -120,7 +120,7 @@ test('a broker that is offline can be drained', async () => {
   const page = await suite.open();
   const stopping = suite.cluster.nodes[2].process;
   await Promise.all([once(stopping, 'exit'), stopping.kill('SIGTERM')]);
-  await shows(page, '/brokers', /Broker 3\s+\S+\s+offline/);
+  await shows(page, '/brokers', /Broker 3\s+\S+ CLIENTS\s+offline/);
   await shows(page, '/brokers/3/drain', /Planned moves.*replicated/s);
   await submit(page, 'Start drain');
   await shows(page, '/brokers', /drain of broker 3 finished.*has no replicas left/s);

@@ -41,6 +41,10 @@ fn a_group_that_moves_before_the_cut_over_goes_on_where_it_was() {
     let create =
         ["mirror", "create", "m", "--from", &from, "--topics", "orders", "--set", "forward.produce=true"];
     weir(&here, &create).out();
+    until("the copy exists", || match weir(&here, &["topic", "offsets", "orders"]) {
+        told if told.code == 0 => Ok(()),
+        told => Err(told.err),
+    });
     // Nobody has waited until its offsets are here.
     assert_eq!(read(&here, 200), (300, 499));
     // Longer than offsets take to come.
