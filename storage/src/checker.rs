@@ -6,9 +6,9 @@
 //! |---|---|
 //! | length | the CRC does not match, or the batch ends after the file |
 //! | base offset | the batch overlaps a neighbour, or lies outside of its segment |
-//! | leader epoch | it differs from the log's list of epochs, although the epochs of both neighbours match that list |
 //!
-//! A base offset that moves within a gap of a compacted log cannot be detected.
+//! A base offset that moves within a gap of a compacted log cannot be detected. Neither can a wrong leader epoch: the
+//! log's list of epochs is only a cache, and may disagree with intact batches after a crash.
 //!
 //! After damage, the checker searches byte by byte for the next intact batch. A record may contain batches as its value,
 //! so a candidate must also fit what follows it.
@@ -20,7 +20,6 @@ use host::File;
 use protocol::batch::{BatchHeader, HEADER_BYTES};
 
 use crate::damage::Damage;
-use crate::leader_epochs::epoch_in;
 use crate::scan::{BatchReader, LOOKUP_BYTES, Located, READ_BYTES, SCAN_BYTES};
 
 /// The first byte of a batch that its CRC covers.
@@ -46,13 +45,11 @@ pub(crate) struct Cursor {
     pub(crate) position: u64,
     /// The lowest valid offset of the next batch.
     pub(crate) next_offset: i64,
-    /// The previous batch has the listed leader epoch, or is unknown.
-    epoch_matched: bool,
 }
 
 impl Cursor {
     pub(crate) fn new(position: u64, next_offset: i64) -> Cursor {
-        Cursor { position, next_offset, epoch_matched: true }
+        Cursor { position, next_offset }
     }
 
     /// The start of a batch whose base offset is trusted.
@@ -94,8 +91,6 @@ pub(crate) struct Checker<'a> {
     extent: &'a Extent,
     pub(crate) reader: BatchReader,
     read_bytes: u64,
-    /// Leader epochs and their start offsets. Without any, epochs are not checked.
-    pub(crate) epochs: &'a [(i32, i64)],
     /// If false, CRCs are not checked.
     pub(crate) reads_records: bool,
     /// Where the log ended when it was flushed. The last batch of a log has no neighbour that confirms its offsets.
@@ -105,31 +100,19 @@ pub(crate) struct Checker<'a> {
     pub(crate) found: Vec<Damage>,
 }
 
-/// Whether a batch has the listed epoch. Batches that Kafka converted from an old format have none.
-pub(crate) fn has_listed_epoch(epochs: &[(i32, i64)], header: &BatchHeader) -> bool {
-    let epoch = header.leader_epoch.0;
-    epoch == -1 || epoch_in(epochs, header.base_offset.0).is_none_or(|listed| listed == epoch)
-}
-
 fn is_within(header: &BatchHeader, from: i64, to: i64) -> bool {
     header.base_offset.0 >= from && header.last_offset_delta >= 0 && header.last_offset().0 < to
 }
 
 impl<'a> Checker<'a> {
     /// Each read takes at least `read_bytes`.
-    pub(crate) fn new(
-        extent: &'a Extent,
-        epochs: &'a [(i32, i64)],
-        at: Cursor,
-        read_bytes: u64,
-    ) -> io::Result<Checker<'a>> {
+    pub(crate) fn new(extent: &'a Extent, at: Cursor, read_bytes: u64) -> io::Result<Checker<'a>> {
         // The missing end of a file is damage too.
         let reader = BatchReader::new(extent.file.clone(), extent.size_bytes.min(extent.file.len()?));
         Ok(Checker {
             extent,
             reader,
             read_bytes,
-            epochs,
             reads_records: true,
             last_batch_end: None,
             at,
@@ -177,8 +160,7 @@ impl<'a> Checker<'a> {
     }
 
     fn pass(&mut self, batch: Located) -> Located {
-        let epoch_matched = has_listed_epoch(self.epochs, &batch.header);
-        self.at = Cursor { position: batch.end(), next_offset: batch.header.next_offset().0, epoch_matched };
+        self.at = Cursor { position: batch.end(), next_offset: batch.header.next_offset().0 };
         if !self.reads_records {
             // Reading ahead pays only if one read covers several headers.
             let is_large = batch.header.size_bytes() > LOOKUP_BYTES / 2;
@@ -225,13 +207,8 @@ impl<'a> Checker<'a> {
         {
             return Ok(damaged);
         }
-        let (follows_gap, has_epoch) =
-            (header.base_offset.0 > at.next_offset, has_listed_epoch(self.epochs, header));
-        if !follows_gap && has_epoch {
-            return Ok(Verdict::Intact(batch));
-        }
-        let next = self.header(batch.end())?;
-        if follows_gap {
+        if header.base_offset.0 > at.next_offset {
+            let next = self.header(batch.end())?;
             let end_without_gap = at.next_offset + i64::from(header.last_offset_delta) + 1;
             match next.map(|next| next.header.base_offset.0) {
                 None if self.last_batch_end == Some(end_without_gap) => return Ok(damaged),
@@ -242,9 +219,7 @@ impl<'a> Checker<'a> {
                 _ => {}
             }
         }
-        let neighbours_match =
-            at.epoch_matched && next.is_none_or(|next| has_listed_epoch(self.epochs, &next.header));
-        Ok(if !has_epoch && neighbours_match { damaged } else { Verdict::Intact(batch) })
+        Ok(Verdict::Intact(batch))
     }
 
     /// The first batch of the log after the damage at the cursor.

@@ -258,7 +258,7 @@ impl Segment {
         self.damage.retain(|damage| damage.positions.end <= position);
         self.offset_index.keep_sound(fs, i64::MAX, position)?;
         let start = self.anchor(fs, i64::MAX)?;
-        let next = self.walk(fs, start, &[], |_| true)?.next_offset;
+        let next = self.walk(fs, start, |_| true)?.next_offset;
         self.end_offset = next;
         self.time_index.keep_sound(fs, next)?;
         self.txn_index.truncate(fs, next)?;
@@ -319,7 +319,7 @@ impl Segment {
             // A damaged timestamp must not decide about retention.
             max = None;
             let start = self.anchor(fs, from)?;
-            self.walk(fs, start, &[], |step| {
+            self.walk(fs, start, |step| {
                 if let Step::Batch(located) = step {
                     max = later(max, &located.header);
                 }

@@ -110,7 +110,9 @@ impl Case {
             .map(|(_, (_, at))| at.end)
             .max();
         let reach = [16, 61, first.end - first.start][self.below(3) as usize];
-        let (position, bit) = (first.start + self.below(reach), 1 << self.below(8));
+        // Brokers cannot detect a wrong leader epoch, in the bytes 12 to 15.
+        let byte = Some(self.below(reach)).filter(|byte| !(12..16).contains(byte)).unwrap_or(16);
+        let (position, bit) = (first.start + byte, 1 << self.below(8));
         self.on_disk(broker, move |fs| {
             let file = fs.open(&path, OpenMode::ReadWrite).unwrap();
             let bytes = match offsets.end - offsets.start {

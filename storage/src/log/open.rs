@@ -267,7 +267,7 @@ pub(super) fn replay_segment(
 ) -> io::Result<Vec<AbortedTransaction>> {
     let mut batches: Vec<(BatchHeader, u64)> = Vec::new();
     let start = segment.anchor(fs, from)?;
-    segment.walk(fs, start, &[], |step| {
+    segment.walk(fs, start, |step| {
         if let Step::Batch(located) = step
             && located.header.has_producer_id()
             && located.header.last_offset().0 >= from

@@ -17,7 +17,7 @@ use protocol::batch::{Attributes, Batch, BatchHeader, HEADER_BYTES, NO_SEQUENCE,
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
 use super::IntactRange;
-use crate::checker::{Checker, Cursor, Extent, has_listed_epoch};
+use crate::checker::{Checker, Cursor, Extent};
 use crate::damage::Damage;
 use crate::leader_epochs::epoch_in;
 use crate::scan::READ_BYTES;
@@ -91,8 +91,8 @@ impl Patch {
         self.pieces.values().flat_map(|piece| &piece.batches).map(|(batch, _)| batch.header)
     }
 
-    /// Takes the batches from this log's own file if they are intact except for their leader epochs, which the log
-    /// lists. The page cache may also hold a good copy of what the disk has damaged. Call it inside a disk job.
+    /// Takes the batches from this log's own file if they are intact,
+    /// because the page cache may hold a good copy of what the disk has damaged. Call it inside a disk job.
     ///
     /// # Errors
     /// When reading fails.
@@ -104,18 +104,13 @@ impl Patch {
             known: Vec::new(),
             ..self.extent.clone()
         };
-        let mut checker =
-            Checker::new(&extent, &[], Cursor::new(positions.start, offsets.start), READ_BYTES)?;
+        let mut checker = Checker::new(&extent, Cursor::new(positions.start, offsets.start), READ_BYTES)?;
         let mut batches = Vec::new();
         while checker.at.position - positions.start < PATCH_BYTES_MAX
             && let Some(located) = checker.intact()?
         {
-            let mut header = located.header;
-            if !has_listed_epoch(&self.epochs, &header) {
-                header.leader_epoch = LeaderEpoch(epoch_in(&self.epochs, header.base_offset.0).unwrap_or(-1));
-            }
             let batch = Batch {
-                header,
+                header: located.header,
                 payload: Bytes::copy_from_slice(&checker.bytes_of(&located)?[HEADER_BYTES..]),
             };
             if batch.check_crc().is_err() {
@@ -229,4 +224,10 @@ fn empty_batch(offsets: Range<i64>, leader_epoch: i32) -> Batch {
         record_count: 0,
     };
     Batch { header: header.emptied(), payload: Bytes::new() }
+}
+
+/// Whether a batch has the listed epoch. Batches that Kafka converted from an old format have none.
+fn has_listed_epoch(epochs: &[(i32, i64)], header: &BatchHeader) -> bool {
+    let epoch = header.leader_epoch.0;
+    epoch == -1 || epoch_in(epochs, header.base_offset.0).is_none_or(|listed| listed == epoch)
 }

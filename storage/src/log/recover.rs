@@ -162,14 +162,13 @@ fn read_batches(
     extent.file.drop_cache(start.position)?;
     extent.known.clear();
     segment.restart_at(fs, start.position, start.next_offset)?;
-    let mut checker = Checker::new(&extent, &stored_epochs, start, READ_BYTES)?;
+    let mut checker = Checker::new(&extent, start, READ_BYTES)?;
     checker.last_batch_end = Some(flushed_end).filter(|_| extent.end_offset == i64::MAX);
     loop {
         let step = if segment.end_offset < flushed_end {
             checker.step()?
         } else {
-            // The epochs of batches that were not flushed may be missing from the file.
-            (checker.epochs, checker.last_batch_end) = (&[], None);
+            checker.last_batch_end = None;
             checker.intact()?.map(Step::Batch)
         };
         match step {

@@ -87,21 +87,19 @@ impl Segment {
         &mut self,
         fs: &Fs,
         start: Cursor,
-        epochs: &[(i32, i64)],
         visit: impl FnMut(Step) -> bool,
     ) -> io::Result<Cursor> {
-        self.walk_by(fs, (start, 2 * LOOKUP_BYTES as u64), epochs, visit)
+        self.walk_by(fs, (start, 2 * LOOKUP_BYTES as u64), visit)
     }
 
     fn walk_by(
         &mut self,
         fs: &Fs,
         (start, read_bytes): (Cursor, u64),
-        epochs: &[(i32, i64)],
         mut visit: impl FnMut(Step) -> bool,
     ) -> io::Result<Cursor> {
         let extent = self.extent(fs)?;
-        let mut checker = Checker::new(&extent, epochs, start, read_bytes)?;
+        let mut checker = Checker::new(&extent, start, read_bytes)?;
         while checker.step()?.is_some_and(&mut visit) {}
         // Recovery decides about the last segment, whose end is not known before.
         if self.end_offset < i64::MAX {
@@ -157,7 +155,7 @@ impl Segment {
             return Ok(Found::Batch(batch));
         }
         let (start, mut found) = (self.anchor(fs, offset)?, Found::End);
-        self.walk(fs, start, &[], |step| {
+        self.walk(fs, start, |step| {
             if step.end_offset() <= offset {
                 return true;
             }
@@ -214,7 +212,7 @@ impl Segment {
             return Ok(());
         }
         // The fault may be in the header of the last batch.
-        self.walk_by(fs, (last.unwrap_or(start), READ_BYTES), &[], |step| match step {
+        self.walk_by(fs, (last.unwrap_or(start), READ_BYTES), |step| match step {
             Step::Batch(batch) if last.is_none_or(|last| batch.position > last.position) => visit(batch),
             _ => true,
         })?;
@@ -254,7 +252,7 @@ impl Segment {
     /// Checks the batches that overlap the offsets, and fails if one is damaged.
     pub(crate) fn require_intact(&mut self, fs: &Fs, offsets: Range<i64>) -> io::Result<()> {
         let start = self.anchor(fs, offsets.start)?;
-        self.walk(fs, start, &[], |step| step.end_offset() < offsets.end)?;
+        self.walk(fs, start, |step| step.end_offset() < offsets.end)?;
         self.require_no_known_damage(offsets)
     }
 
@@ -265,19 +263,13 @@ impl Segment {
     }
 
     /// Checks the batches from `first` up to a position. Returns false if that finds new damage.
-    pub(crate) fn check_listed(
-        &mut self,
-        fs: &Fs,
-        first: &Located,
-        end: u64,
-        epochs: &[(i32, i64)],
-    ) -> io::Result<bool> {
+    pub(crate) fn check_listed(&mut self, fs: &Fs, first: &Located, end: u64) -> io::Result<bool> {
         // Consecutive lists often share a large batch.
         if end <= first.position || self.listed.start <= first.position && end <= self.listed.end {
             return Ok(true);
         }
         let (known, read_bytes) = (self.damage.len(), (end - first.position).min(READ_BYTES));
-        self.walk_by(fs, (Cursor::before(first), read_bytes), epochs, |step| step.end_position() < end)?;
+        self.walk_by(fs, (Cursor::before(first), read_bytes), |step| step.end_position() < end)?;
         let is_intact = self.damage.len() == known;
         self.listed = if is_intact { first.position..end } else { 0..0 };
         Ok(is_intact)

@@ -102,16 +102,12 @@ fn a_copy_with_another_epoch_or_an_unexplained_gap_repairs_nothing() {
 }
 
 #[test]
-fn a_wrong_leader_epoch_needs_no_other_copy() {
+fn a_batch_that_disagrees_with_the_list_of_epochs_is_not_damaged() {
     on_disk(|fs| {
         write_log(fs, "t-0");
-        let before = fs.read_to_end(&segment_path("t-0", 0)).expect("read");
         change(fs, "t-0", (4, 15, 1), |old| old ^ 4);
         let mut log = reopen(fs, "t-0", true);
-        assert_eq!(scrub(fs, &mut log), [(8, 10)]);
-        let patch = patch(fs, &mut log, &mut [], false);
-        assert!(apply(fs, &mut log, patch).expect("written"));
-        assert!(fs.read_to_end(&segment_path("t-0", 0)).expect("read") == before);
+        assert_eq!(scrub(fs, &mut log), []);
     });
 }
 
