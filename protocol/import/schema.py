@@ -150,6 +150,8 @@ OWN_FIELDS = {
             ],
         )
     ],
+    "ScramCredentialUpsertion": [("StoredKey", "bytes", "0+", None), ("ServerKey", "bytes", "0+", None)],
+    "WritableTxnMarker": [("DecidedMs", "int64", "1+", "-1")],
     "StateBatch": [("Cause", "int8", "0+", "0")],
     "StreamsGroupMetadataValue": [("EmptySince", "int64", "0+", "-1")],
     "StreamsGroupTopologyValue": [("Description", "bytes", "0+", "null")],

@@ -48,8 +48,8 @@ pub struct BatchBuilder {
     /// Uncompressed records.
     records: Vec<u8>,
     count: i32,
-    /// The timestamp of the first record, if there is one.
-    base_timestamp: i64,
+    /// By default the timestamp of the first record.
+    base_timestamp: Option<i64>,
     max_timestamp: i64,
     last_offset: Offset,
 }
@@ -60,10 +60,15 @@ impl BatchBuilder {
             options,
             records: Vec::new(),
             count: 0,
-            base_timestamp: NO_TIMESTAMP,
+            base_timestamp: None,
             max_timestamp: NO_TIMESTAMP,
             last_offset: options.base_offset - 1,
         }
+    }
+
+    /// Sets the time to which the timestamps of the records are relative. Call it before the first record.
+    pub(super) fn set_base_timestamp(&mut self, timestamp: i64) {
+        self.base_timestamp = Some(timestamp);
     }
 
     /// Adds a record at the next offset, which is returned.
@@ -92,12 +97,10 @@ impl BatchBuilder {
         headers: &[RecordHeader],
     ) {
         assert!(offset > self.last_offset, "offsets in a batch must increase");
-        if self.count == 0 {
-            self.base_timestamp = timestamp;
-        }
+        let base_timestamp = *self.base_timestamp.get_or_insert(timestamp);
         let offset_delta = offset - self.options.base_offset;
         assert!(offset_delta <= i64::from(i32::MAX), "offset deltas in a batch must be below 2^31");
-        let timestamp_delta = timestamp.wrapping_sub(self.base_timestamp);
+        let timestamp_delta = timestamp.wrapping_sub(base_timestamp);
 
         let body =
             1 + varint::len(timestamp_delta) + varint::len(offset_delta) + field_len(key) + field_len(value);
@@ -184,7 +187,7 @@ impl BatchBuilder {
                 .with_transactional(options.transactional)
                 .with_control(options.control),
             last_offset_delta: (self.last_offset - options.base_offset) as i32,
-            base_timestamp: self.base_timestamp,
+            base_timestamp: self.base_timestamp.unwrap_or(NO_TIMESTAMP),
             max_timestamp: options.log_append_time.unwrap_or(self.max_timestamp),
             producer_id: options.producer_id,
             producer_epoch: options.producer_epoch,

@@ -171,6 +171,18 @@ pub fn end_transaction_batch(
     coordinator_epoch: i32,
     timestamp: i64,
 ) -> Batch {
+    decided_transaction_batch(commit, (producer_id, producer_epoch), coordinator_epoch, timestamp, timestamp)
+}
+
+/// A marker whose base timestamp is the time of the coordinator's decision. That time is the same in all partitions of
+/// the transaction. Readers add the record's delta to it, so they see only `timestamp`.
+pub fn decided_transaction_batch(
+    commit: bool,
+    (producer_id, producer_epoch): (ProducerId, i16),
+    coordinator_epoch: i32,
+    decided_ms: i64,
+    timestamp: i64,
+) -> Batch {
     let marker = EndTxnMarker { coordinator_epoch };
     let record = if commit { ControlRecord::Commit(marker) } else { ControlRecord::Abort(marker) };
     let mut batch = BatchBuilder::new(BatchOptions {
@@ -183,6 +195,7 @@ pub fn end_transaction_batch(
         ..BatchOptions::default()
     });
     let value = record.value().expect("a marker of the newest version can always be written");
+    batch.set_base_timestamp(decided_ms);
     batch.append(timestamp, Some(&record.kind().key()), Some(&value), &[]);
     batch.finish()
 }

@@ -28,7 +28,7 @@ use bytes::Bytes;
 
 pub use build::{BatchBuilder, BatchOptions};
 pub use compression::{Compression, compress, decompress};
-pub use control::{ControlRecord, ControlRecordType, end_transaction_batch};
+pub use control::{ControlRecord, ControlRecordType, decided_transaction_batch, end_transaction_batch};
 pub use header::{
     Attributes, BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC, NO_SEQUENCE, NO_TIMESTAMP,
     TimestampType, add_sequence,
