@@ -10,6 +10,7 @@ mod copy_back;
 mod deadline;
 mod follower;
 mod leader;
+mod load_backup;
 mod mark;
 mod round;
 
@@ -30,7 +31,7 @@ use crate::partition::Partition;
 use crate::replication::local_logs::LocalLogs;
 use mark::Marking;
 
-pub(crate) use mark::check_store;
+pub(crate) use mark::{check_store, store_id};
 
 /// How often the caches are trimmed and the free space is checked, if the metadata does not change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -150,5 +151,6 @@ pub(crate) fn topic_entry(image: &Image, topic: &Topic) -> TopicEntry {
         lineage: lineage(image).map(|id| id.to_string()),
         metadata_offset: image.end_offset,
         deleted_ms: None,
+        backup_ended_ms: None,
     }
 }

@@ -1,17 +1,32 @@
 //! Selects the metadata that the backup of a cluster contains.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use metadata::config_layers::definition_of;
 use metadata::configs::Values;
 use metadata::{ConfigResource, Image, ResourceType, Topic};
 use protocol::InternalTopic;
 use tiered::TopicEntry;
-use tiered::backup::{Access, ClusterState, SavedAcl, SavedQuota, SavedTopic, Settings};
+use tiered::backup::{
+    Access, BackupKey, ClusterState, SavedAcl, SavedQuota, SavedTopic, SavedUser, Settings,
+};
 
 use crate::tiering::topic_entry;
 
-pub(super) fn of(image: &Image, cluster_id: &str) -> ClusterState {
+/// Whether two images certainly have the same state.
+pub(super) fn is_same(a: &Image, b: &Image) -> bool {
+    a.topics.names() == b.topics.names()
+        && a.topics.partition_count() == b.topics.partition_count()
+        && a.features.has_weir_formats_2() == b.features.has_weir_formats_2()
+        && Arc::ptr_eq(&a.configs, &b.configs)
+        && Arc::ptr_eq(&a.acls, &b.acls)
+        && Arc::ptr_eq(&a.client_quotas, &b.client_quotas)
+        && Arc::ptr_eq(&a.scram, &b.scram)
+}
+
+/// Without a key, the state has no credentials.
+pub(super) fn of(image: &Image, cluster_id: &str, key: Option<&BackupKey>) -> ClusterState {
     let topics = image.topics.iter().filter(|topic| InternalTopic::of(&topic.name).is_none());
     let groups = image.configs.iter().filter(|(resource, _)| resource.kind == ResourceType::GROUP);
     let defaults = image.configs.values(&ConfigResource::cluster_default());
@@ -23,11 +38,11 @@ pub(super) fn of(image: &Image, cluster_id: &str) -> ClusterState {
         topics: topics.map(|topic| saved(image, topic)).collect(),
         configs,
         group_configs: groups.map(|(group, values)| (group.name.to_string(), settings(values))).collect(),
-        access: image.features.has_weir_formats_2().then(|| access(image)),
+        access: image.features.has_weir_formats_2().then(|| access(image, key)),
     }
 }
 
-fn access(image: &Image) -> Access {
+fn access(image: &Image, key: Option<&BackupKey>) -> Access {
     let acls = image.acls.iter().map(|(_, acl)| SavedAcl {
         resource_type: acl.resource_type,
         resource_name: acl.resource_name.to_string(),
@@ -44,7 +59,16 @@ fn access(image: &Image) -> Access {
             .collect(),
         limits: limits.iter().map(|(key, limit)| (key.to_string(), limit.to_string())).collect(),
     });
+    let users = image.scram.iter().map(|(mechanism, name, credential)| SavedUser {
+        name: name.to_string(),
+        mechanism,
+        iterations: credential.iterations,
+        salt: credential.salt.to_vec(),
+        stored_key: credential.stored_key.to_vec(),
+        server_key: credential.server_key.to_vec(),
+    });
     Access {
+        users: key.map(|key| key.encrypt(&users.collect::<Vec<_>>())),
         acls: acls.collect::<BTreeSet<_>>().into_iter().collect(),
         quotas: quotas.collect(),
         user_count: image.scram.iter().map(|(_, user, _)| user).collect::<BTreeSet<_>>().len(),
@@ -88,7 +112,7 @@ mod tests {
             set(ResourceType::GROUP, "g", "consumer.session.timeout.ms"),
         ]);
         let one = |name: &str| Settings::from([(name.to_owned(), "1".to_owned())]);
-        let state = of(&image, "c");
+        let state = of(&image, "c", None);
         assert_eq!(state.configs, one("log.retention.ms"));
         assert_eq!(state.group_configs, [("g".to_owned(), one("consumer.session.timeout.ms"))].into());
     }

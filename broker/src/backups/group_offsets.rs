@@ -5,9 +5,9 @@ use futures_util::future::try_join_all;
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::{ErrorCode, Str};
 use tiered::RemoteError;
-use tiered::backup::{BackupWriter, GroupOffsets, SavedGroup};
+use tiered::backup::{GroupOffsets, SavedGroup};
 
-use super::{BackupContext, Term};
+use super::{BackupContext, Term, Writers};
 use crate::coordinators::response_of;
 
 /// The groups that are read at the same time. Clients use the same queue.
@@ -16,13 +16,17 @@ const GROUPS_AT_ONCE: usize = 32;
 pub(super) async fn save(
     context: &BackupContext<'_>,
     term: Term,
-    writer: &mut BackupWriter<GroupOffsets>,
+    writers: &mut Writers<GroupOffsets>,
 ) -> Result<(), RemoteError> {
-    let stored = writer.stored(context.bucket).await?;
+    let stored = writers.newest.stored(context.bucket).await?;
     match read(context, term.partition, stored).await {
         Ok(state) => {
-            writer.save(context.bucket, context.backup(term, state)).await?;
-            writer.check_epoch(term.leader_epoch)
+            // The earlier offsets of other groups are in the backup of the shard's log.
+            let shares = state.groups.iter().filter(|(_, group)| group.is_share);
+            let groups = shares.map(|(id, group)| (id.clone(), group.clone())).collect();
+            let has_history = context.logs.metadata.applied().features.has_weir_formats_2();
+            let version = has_history.then_some(GroupOffsets { groups });
+            context.save(writers, context.backup(term, state), version).await.map(drop)
         }
         // The shard is loading or has moved. An incomplete state must not replace the backup.
         Err(error) => {

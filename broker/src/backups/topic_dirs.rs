@@ -16,12 +16,12 @@ use bucket::{Condition, StoreError};
 use futures_util::{StreamExt, stream};
 use metadata::{ConfigResource, Image, Topic};
 use protocol::Uuid;
-use protocol::config::Value;
-use tiered::backup::{PURGING, PurgedTopics, read_for_update};
+use tiered::backup::{PURGING, PurgedTopics, has_backup, read_for_update};
 use tiered::{Document, RemoteError, TopicEntry};
 use tokio::sync::Mutex;
 
-use super::{BackupContext, Term, is_tiered};
+use super::compacted_log::delete_dir;
+use super::{BackupContext, Term, is_in_bucket};
 use crate::tiering::topic_entry;
 
 const TOPICS_AT_ONCE: usize = 16;
@@ -62,7 +62,7 @@ impl TopicDirs {
         let mut known = std::mem::take(&mut self.known);
         known.retain(|id, _| ids.contains(id));
         // Creating the entry here gives it a lineage early, even if the partitions' leaders do not know that yet.
-        ids.extend(image.topics.iter().filter(|topic| is_tiered(image, topic)).map(|topic| topic.id));
+        ids.extend(image.topics.iter().filter(|topic| is_in_bucket(image, topic)).map(|topic| topic.id));
         let round = Round { context, image, term, purged: Mutex::default() };
         let visits: Vec<_> = ids.into_iter().map(|id| round.visit(id, known.remove(&id))).collect();
         let visited: Vec<_> = stream::iter(visits).buffered(TOPICS_AT_ONCE).collect().await;
@@ -98,19 +98,39 @@ impl Round<'_> {
         let wanted =
             TopicEntry { lineage, metadata_offset: self.image.end_offset, ..topic_entry(self.image, topic) };
         let is_current = |entry: &TopicEntry| {
-            *entry == TopicEntry { metadata_offset: entry.metadata_offset, ..wanted.clone() }
+            let backup_ended_ms = entry.backup_ended_ms.filter(|ms| !self.is_due(*ms));
+            *entry == TopicEntry { metadata_offset: entry.metadata_offset, backup_ended_ms, ..wanted.clone() }
         };
         if matches!(&known, Some(Known::Live(entry)) if is_current(entry)) {
             return Ok(known);
         }
         let (bucket, key) = (self.context.bucket, self.context.layout.topic_entry(topic.id));
         match read_for_update::<TopicEntry>(bucket, &key).await? {
-            (Some(entry), _) if is_current(&entry) => {}
+            (Some(entry), _) if is_current(&entry) => Ok(Some(Known::Live(entry))),
             // A broker with newer metadata wrote it.
-            (Some(entry), _) if entry.metadata_offset > self.image.end_offset => return Ok(None),
-            (_, condition) => drop(wanted.write(bucket, &key, condition).await?),
+            (Some(entry), _) if entry.metadata_offset > self.image.end_offset => Ok(None),
+            (stored, condition) => {
+                let ended = stored.filter(|_| !has_backup(&wanted.configs));
+                let entry = TopicEntry { backup_ended_ms: self.end_backup(topic.id, ended).await?, ..wanted };
+                entry.write(bucket, &key, condition).await?;
+                Ok(Some(Known::Live(entry)))
+            }
         }
-        Ok(Some(Known::Live(wanted)))
+    }
+
+    /// Deletes the backup of a compacted topic when its setting has been off for the grace period. Returns since when it
+    /// is off, unless nothing remains.
+    async fn end_backup(&self, id: Uuid, stored: Option<TopicEntry>) -> Result<Option<i64>, RemoteError> {
+        let BackupContext { bucket, layout, logs, .. } = self.context;
+        match stored {
+            Some(entry) if has_backup(&entry.configs) => {
+                Ok(Some(logs.host.clock().latest_ms().max(PURGING + 1)))
+            }
+            Some(TopicEntry { backup_ended_ms: Some(ended_ms), .. }) if self.is_due(ended_ms) => {
+                delete_dir(bucket, &layout.topic_backup_dir(id)).await.map(|()| None)
+            }
+            stored => Ok(stored.and_then(|entry| entry.backup_ended_ms)),
+        }
     }
 
     /// Takes the next step for a directory whose topic is not in the image.
@@ -204,11 +224,6 @@ impl Round<'_> {
     }
 
     fn is_due(&self, deleted_ms: i64) -> bool {
-        let logs = self.context.logs;
-        let Value::Long(retention_ms) = logs.configs(self.image).value("weir.remote.deleted.retention.ms")
-        else {
-            unreachable!("the setting is a long with a default")
-        };
-        deleted_ms == PURGING || deleted_ms.saturating_add(retention_ms) <= logs.host.clock().earliest_ms()
+        deleted_ms == PURGING || deleted_ms <= self.context.oldest_kept_ms(self.image)
     }
 }

@@ -51,7 +51,9 @@ impl Broker {
                 let store = b.replicas.remote.as_ref().expect("the store is set at the start");
                 let (logs, groups, auto_creation) = (&b.logs, &b.groups, &b.auto_creation);
                 let (bucket, layout) = (&store.bucket, &store.layout);
-                backups::run(&BackupContext { logs, groups, auto_creation, bucket, layout }).await;
+                let copied = backups::Copied::default();
+                backups::run(&BackupContext { logs, groups, auto_creation, bucket, layout, store, copied })
+                    .await;
             });
         }
         if let Some(http) = http {

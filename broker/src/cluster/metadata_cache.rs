@@ -7,7 +7,7 @@
 //! **Invariant:** images only get newer. A request reads one image from start to end.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use host::{Clock, Instant};
 use metadata::acls::Authorizer;
@@ -25,6 +25,7 @@ pub struct MetadataCache {
     applied: watch::Sender<Arc<Image>>,
     /// Every request reads this, so it must not need the lock of the image.
     has_request_time_quotas: AtomicBool,
+    confirmed_ms: AtomicI64,
     deleted_topics: DeletedTopics,
     authorizer: Arc<Authorizer>,
 }
@@ -36,6 +37,7 @@ impl Default for MetadataCache {
             published: watch::Sender::new(Arc::clone(&nothing)),
             applied: watch::Sender::new(nothing),
             has_request_time_quotas: AtomicBool::new(false),
+            confirmed_ms: AtomicI64::new(0),
             deleted_topics: DeletedTopics::default(),
             authorizer: Arc::default(),
         }
@@ -83,6 +85,16 @@ impl MetadataCache {
 
     pub fn set_applied(&self, image: Arc<Image>) {
         self.applied.send_replace(image);
+    }
+
+    /// The applied image has all changes that were made before this time. A broker that is cut off from the controllers
+    /// does not know who leads its partitions since then.
+    pub(crate) fn confirmed_ms(&self) -> i64 {
+        self.confirmed_ms.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn confirm(&self, time_ms: i64) {
+        self.confirmed_ms.store(time_ms, Ordering::Release);
     }
 
     /// Calls `take` now and after every change of configs or quotas. Never returns; cancellation is safe.

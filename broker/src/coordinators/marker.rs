@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coordinator::Producer;
-use protocol::batch::end_transaction_batch;
+use protocol::batch::decided_transaction_batch;
 use protocol::ids::ProducerId;
 use storage::{OpenTransaction, Origin};
 
@@ -14,6 +14,8 @@ use crate::settings::topic_settings::TopicSettings;
 pub struct Marker {
     pub producer: Producer,
     pub is_commit: bool,
+    /// When the coordinator decided. A restore to a point in time needs it. None if no coordinator has named it.
+    pub decided_ms: Option<i64>,
     /// The leader epoch of the shard that sends the marker. Partitions reject the markers of earlier coordinators.
     pub coordinator_epoch: i32,
     pub transaction_version: i16,
@@ -23,10 +25,12 @@ pub struct Marker {
 
 impl Marker {
     pub(crate) fn append_request(self, settings: Arc<TopicSettings>, now_ms: i64) -> AppendRequest {
-        let Marker { producer, is_commit, coordinator_epoch, transaction_version, only_for } = self;
-        let id = ProducerId(producer.id);
+        let Marker { producer, is_commit, decided_ms, coordinator_epoch, transaction_version, only_for } =
+            self;
+        let (producer, decided_ms) =
+            ((ProducerId(producer.id), producer.epoch), decided_ms.unwrap_or(now_ms));
         AppendRequest {
-            batch: end_transaction_batch(is_commit, id, producer.epoch, coordinator_epoch, now_ms),
+            batch: decided_transaction_batch(is_commit, producer, coordinator_epoch, decided_ms, now_ms),
             origin: only_for.map_or(Origin::Marker { transaction_version }, Origin::MarkerIfOpen),
             settings,
             now_ms,

@@ -61,6 +61,7 @@ fn read(requested: &WritableTxnMarker) -> (Marker, Vec<TopicPartition>) {
     let marker = Marker {
         producer: Producer { id: requested.producer_id, epoch: requested.producer_epoch },
         is_commit: requested.transaction_result,
+        decided_ms: Some(requested.decided_ms).filter(|ms| *ms >= 0),
         coordinator_epoch: requested.coordinator_epoch,
         transaction_version: i16::from(requested.transaction_version),
         only_for: None,

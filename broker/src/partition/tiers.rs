@@ -4,6 +4,7 @@
 //! **Invariant:** a segment is deleted only if a manifest lists its records with the same leader epochs. The check and
 //! the deletion are one disk job, so no truncation comes between them.
 
+mod backup;
 mod checks;
 
 use std::io;
@@ -113,7 +114,9 @@ impl State {
         let may_have_records =
             self.tiering().is_some_and(|tiering| tiering.is_restored || self.membership.leader_epoch > 0);
         let is_known = !self.tiers.is_unverified || !is_empty(log);
-        may_have_records && !is_known && self.context.remote.is_some()
+        // An earlier leader may have loaded only a part of a compacted log.
+        let is_loaded = self.settings().and_then(|settings| settings.backup).is_some_and(|it| it.is_restored);
+        (is_loaded || may_have_records && !is_known) && self.context.remote.is_some()
     }
 
     fn view(&self, log: &Log) -> LocalView {

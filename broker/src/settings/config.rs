@@ -14,6 +14,7 @@ use protocol::config::{
 };
 use protocol::{ClusterId, Str};
 use security::{AuditLog, TextFetcher};
+use tiered::backup::BackupKey;
 
 use crate::settings::broken::Broken;
 use crate::settings::cordoned_dirs;
@@ -46,6 +47,17 @@ pub enum ConfigError {
     LogDirTwice(PathBuf),
     #[error("{0}")]
     CordonedLogDirs(String),
+    #[error(
+        "weir.remote.backup.key needs at least {} characters; create one with `openssl rand -base64 32`",
+        BackupKey::SECRET_CHARS_MIN
+    )]
+    BackupKey,
+}
+
+/// `weir.remote.backup.key`, unless it is empty.
+pub(crate) fn backup_secret(server: &Configs) -> Option<String> {
+    let secret = server.opt_string("weir.remote.backup.key")?;
+    Some(protocol::text_file::trim(&secret).to_owned()).filter(|secret| !secret.is_empty())
 }
 
 /// A listener and its advertised address.
@@ -132,6 +144,9 @@ impl BrokerConfig {
         let log_dirs = log_dirs(&server)?;
         if let Some(mistake) = cordoned_dirs::mistake(&server.list(cordoned_dirs::SETTING), &log_dirs) {
             return Err(ConfigError::CordonedLogDirs(mistake));
+        }
+        if backup_secret(&server).is_some_and(|secret| secret.chars().count() < BackupKey::SECRET_CHARS_MIN) {
+            return Err(ConfigError::BackupKey);
         }
         let millis = |name: &str| Duration::from_millis(server.long(name).max(1) as u64);
         Ok(BrokerConfig {

@@ -1,4 +1,6 @@
-//! The settings of a topic with `remote.storage.enable`, in parsed form.
+//! The settings of a topic with `remote.storage.enable` or `weir.remote.backup.enable`, in parsed form.
+
+use std::time::Duration;
 
 use storage::Retention;
 
@@ -18,6 +20,30 @@ pub struct Tiering {
     pub copies: bool,
     /// `weir.remote.restored.from` is set, so every partition gets a manifest from the restore.
     pub is_restored: bool,
+}
+
+/// The backup of a compacted topic, or of `__consumer_offsets`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogBackup {
+    /// The time between two copies.
+    pub interval: Duration,
+    /// `weir.remote.restored.from` is set, so every leader loads its log from the bucket.
+    pub is_restored: bool,
+}
+
+impl LogBackup {
+    const INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+    /// `regular` is `weir.remote.backup.interval.ms`. A limit leaves half of its time for the upload.
+    pub fn interval(regular: Duration, copy_delay_ms_max: Option<i64>) -> Duration {
+        let limited = copy_delay_ms_max.map(|ms| Duration::from_millis(ms.unsigned_abs() / 2));
+        limited.unwrap_or(regular).min(regular).max(LogBackup::INTERVAL_MIN)
+    }
+
+    /// Compaction leaves younger records alone, so that the backup usually gets them first.
+    pub fn compaction_lag_ms(self) -> i64 {
+        i64::try_from(self.interval.as_millis()).unwrap_or(i64::MAX).saturating_mul(3)
+    }
 }
 
 impl Tiering {

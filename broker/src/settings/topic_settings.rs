@@ -15,7 +15,7 @@ use protocol::{InternalTopic, Str, bounds};
 use storage::{CleaningLags, LogConfig, Retention};
 
 use crate::settings::throttled_partitions::ThrottledPartitions;
-use crate::settings::tiering::{self, Tiering};
+use crate::settings::tiering::{self, LogBackup, Tiering};
 
 /// When a copy of another cluster's topic ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +68,8 @@ pub struct TopicSettings {
     pub retention: Option<Retention>,
     /// None without `remote.storage.enable`, and for internal topics.
     pub tiering: Option<Tiering>,
+    /// None without `weir.remote.backup.enable`, a store, or `weir.version` 2. `__consumer_offsets` needs no setting.
+    pub backup: Option<LogBackup>,
     /// Tiering is off, and `remote.log.delete.on.disable` allows the deletion of the records in the bucket.
     pub deletes_remote: bool,
     /// `min.cleanable.dirty.ratio`
@@ -126,6 +128,8 @@ struct Lookup<'a> {
     internal: Option<InternalTopic>,
     topic: TopicConfigs<'a>,
     broker: ConfigLayers<'a>,
+    server: &'a Configs,
+    has_formats_2: bool,
     node_id: i32,
 }
 
@@ -135,6 +139,8 @@ impl<'a> Lookup<'a> {
             internal: InternalTopic::of(topic),
             topic: TopicConfigs::new(image, server, node_id, topic),
             broker: ConfigLayers::new(image, server, node_id),
+            server,
+            has_formats_2: image.features.has_weir_formats_2(),
             node_id,
         }
     }
@@ -185,17 +191,21 @@ impl<'a> Lookup<'a> {
             "LogAppendTime" => TimestampType::LogAppendTime,
             _ => TimestampType::CreateTime,
         };
+        let backup = self.backup();
         TopicSettings {
             batch_bytes_max: self.size("max.message.bytes") as usize,
             decompressed_record_bytes_max: self.size("max.decompressed.message.bytes") as usize,
             compacted: self.has_policy("compact"),
             retention: (self.internal.is_none() && self.has_policy("delete")).then(|| self.retention()),
             tiering: self.tiering(),
+            backup,
             deletes_remote: !self.is_on("remote.storage.enable")
                 && self.is_on("remote.log.delete.on.disable"),
             cleanable_ratio_min: self.double("min.cleanable.dirty.ratio"),
             cleaning_lags: CleaningLags {
-                min_ms: self.long("min.compaction.lag.ms"),
+                min_ms: self
+                    .long("min.compaction.lag.ms")
+                    .max(backup.map_or(0, LogBackup::compaction_lag_ms)),
                 max_ms: self.long("max.compaction.lag.ms"),
             },
             delete_retention_ms: self.long("delete.retention.ms"),
@@ -245,6 +255,22 @@ impl<'a> Lookup<'a> {
         (self.internal.is_none() && self.is_on("remote.storage.enable")).then(|| {
             let copies = !self.is_on("remote.log.copy.disable") && !self.has_policy("compact");
             Tiering::new(|name| self.long(name), copies, !self.text("weir.remote.restored.from").is_empty())
+        })
+    }
+
+    fn backup(&self) -> Option<LogBackup> {
+        let is_wanted = match self.internal {
+            Some(internal) => internal == InternalTopic::ConsumerOffsets,
+            None => self.is_on("weir.remote.backup.enable") && !self.is_on("remote.storage.enable"),
+        };
+        (is_wanted && self.has_formats_2 && self.server.bool("remote.log.storage.system.enable")).then(|| {
+            let regular =
+                Duration::from_millis(self.server.long("weir.remote.backup.interval.ms").unsigned_abs());
+            let copy_delay_ms_max = Some(self.long("weir.remote.copy.max.delay.ms")).filter(|ms| *ms >= 0);
+            LogBackup {
+                interval: LogBackup::interval(regular, copy_delay_ms_max),
+                is_restored: self.internal.is_none() && !self.text("weir.remote.restored.from").is_empty(),
+            }
         })
     }
 

@@ -27,7 +27,7 @@ use protocol::ids::Offset;
 use tiered::{Document, LocalView, Manifest, ManifestWriter, RemoteError};
 
 use super::round::{Next, Round, RoundError};
-use super::{check_store, deadline, mark, topic_entry, unsigned};
+use super::{check_store, deadline, load_backup, mark, topic_entry, unsigned};
 use crate::replication::isr_changes::raise_leader_epoch;
 use crate::settings::tiering::Tiering;
 
@@ -87,6 +87,9 @@ impl Leadership {
 
 /// Lets a leader with an empty log serve. It needs the store only if the log may have been lost.
 async fn start_empty_log(round: &Round<'_>) -> Result<Next, RoundError> {
+    if round.settings.backup.is_some_and(|backup| backup.is_restored) {
+        return load_backup::run(round).await;
+    }
     let is_restored = round.settings.tiering.is_some_and(|tiering| tiering.is_restored);
     if is_restored || !round.partition.is_known_empty().await? {
         return resume(round, &Claim::load(round).await?.writer).await;
@@ -125,7 +128,7 @@ async fn resume(round: &Round<'_>, writer: &ManifestWriter) -> Result<Next, Roun
 ///
 /// The request has its own task. If rounds waited for one connection together, tokio would choose the order in which
 /// they continue, and simulations could not be replayed.
-async fn raise_above(round: &Round<'_>, epoch: i32) {
+pub(super) async fn raise_above(round: &Round<'_>, epoch: i32) {
     let (link, partition) = (Arc::clone(round.link), Arc::clone(round.partition));
     let request = async move { raise_leader_epoch(&link, &partition, epoch.saturating_add(1)).await };
     let _ = round.logs.host.spawn("raise leader epoch", request).await;
@@ -273,7 +276,7 @@ impl Claim {
             partition.check_for_copy(segment.offsets.clone()).await?;
             // After a power failure this log must not end below the records in the bucket.
             partition.flush_to(segment.offsets.end, true).await?;
-            let uploaded = round.remote.upload(&segment, round.role.1, partition.disk()).await?;
+            let uploaded = round.upload(&segment).await?;
             (count, bytes) = (count + 1, bytes + uploaded.size_bytes);
             next.append(uploaded, &segment.leader_epochs);
         }

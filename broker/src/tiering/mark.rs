@@ -29,12 +29,13 @@ const OUTCOME_TIME: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Marking(Mutex<Option<(Instant, Result<(), RemoteError>)>>);
 
-fn setting(image: &Image) -> Option<&str> {
+/// The value of `weir.remote.storage.id`.
+pub(crate) fn store_id(image: &Image) -> Option<&str> {
     image.configs.value(&ConfigResource::cluster_default(), STORE_ID).map(|id| id.trim())
 }
 
 fn recorded_id<'a>(logs: &LocalLogs, image: &'a Image) -> Option<&'a str> {
-    setting(image).filter(|id| !id.is_empty() && *id != ADOPT && !logs.config.broken.ignores_store_mark)
+    store_id(image).filter(|id| !id.is_empty() && *id != ADOPT && !logs.config.broken.ignores_store_mark)
 }
 
 /// Fails if the metadata names a mark that the store lacks. Returns whether it names one.
@@ -62,7 +63,7 @@ pub(super) fn is_unrecorded(round: &Round<'_>) -> bool {
 
 /// Whether an operator has accepted the store, even if it is empty.
 pub(super) fn is_accepted(round: &Round<'_>) -> bool {
-    setting(&round.image) == Some(ADOPT)
+    store_id(&round.image) == Some(ADOPT)
 }
 
 /// Whether another round is recording the id.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use metadata::Image;
 use metadata::config_layers::Source;
 use protocol::ids::{Offset, PartitionId};
-use storage::Retention;
+use storage::{ClosedSegment, Retention};
 use tiered::{Manifest, RemoteError, RemoteLog, RemoteSegment, RemoteStore};
 
 use super::leader::Leadership;
@@ -203,6 +203,11 @@ impl Round<'_> {
     /// Whether manifests may have pages.
     pub(super) fn uses_pages(&self) -> bool {
         self.image.features.has_weir_formats_2()
+    }
+
+    pub(super) async fn upload(&self, segment: &ClosedSegment) -> Result<RemoteSegment, RemoteError> {
+        let saves_timeline = self.image.features.has_weir_formats_2();
+        Ok(self.remote.upload(segment, self.role.1, saves_timeline, self.partition.disk()).await?.0)
     }
 
     pub(super) fn is_short_of_space(&self) -> bool {

@@ -106,6 +106,7 @@ impl Check<'_> {
             let marker = Marker {
                 producer: Producer { id: open.producer_id, epoch: open.epoch },
                 is_commit,
+                decided_ms: None,
                 coordinator_epoch: open.coordinator_epoch.max(0),
                 transaction_version: 0,
                 only_for: Some(*open),

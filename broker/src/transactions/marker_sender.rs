@@ -63,8 +63,15 @@ impl MarkerSender {
     /// Cancellation is safe: partitions accept a repeated marker.
     pub(super) async fn send(&self, markers: &Markers, coordinator_epoch: i32) -> Vec<TopicPartition> {
         let Markers { producer, is_commit, transaction_version, .. } = *markers;
-        let mut marker =
-            Marker { producer, is_commit, coordinator_epoch, transaction_version, only_for: None };
+        let decided_ms = Some(markers.decided_ms);
+        let mut marker = Marker {
+            producer,
+            is_commit,
+            decided_ms,
+            coordinator_epoch,
+            transaction_version,
+            only_for: None,
+        };
         if markers.overrides_coordinator_epoch {
             marker.coordinator_epoch = i32::MAX;
             self.warn_of_override(markers);
@@ -194,6 +201,7 @@ fn request(marker: Marker, partitions: &[TopicPartition]) -> WriteTxnMarkersRequ
         producer_id: marker.producer.id,
         producer_epoch: marker.producer.epoch,
         transaction_result: marker.is_commit,
+        decided_ms: marker.decided_ms.unwrap_or(-1),
         topics: by_topic(partitions.iter().cloned()).map(topic).collect(),
         coordinator_epoch: marker.coordinator_epoch,
         transaction_version: marker.transaction_version as i8,

@@ -88,8 +88,23 @@ fn upsert(upsertion: &ScramCredentialUpsertion, keep: Keep<'_>) -> Result<Record
     if upsertion.iterations > ScramMechanism::ITERATIONS_MAX {
         return unacceptable("Too many iterations");
     }
-    let credential = keep(mechanism, upsertion);
+    // A restore has only the stored keys, from which the salted password cannot be derived.
+    let ScramCredentialUpsertion { salt, stored_key, server_key, iterations, .. } = upsertion.clone();
+    let credential = match [stored_key.len(), server_key.len()] {
+        [0, 0] => keep(mechanism, upsertion),
+        lengths if lengths == [key_bytes(mechanism); 2] => {
+            ScramCredential { salt, stored_key, server_key, iterations }
+        }
+        _ => return unacceptable("The keys do not have the length of the mechanism"),
+    };
     Ok(Record::from(scram_record(&upsertion.name, mechanism, &credential)))
+}
+
+fn key_bytes(mechanism: ScramMechanism) -> usize {
+    match mechanism {
+        ScramMechanism::Sha256 => 32,
+        ScramMechanism::Sha512 => 64,
+    }
 }
 
 /// The record that stores a user's credential.

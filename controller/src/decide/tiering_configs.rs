@@ -11,6 +11,7 @@ use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic};
 use super::{Context, Refusal, catalog, configs};
 
 const ENABLE: &str = "remote.storage.enable";
+const BACKUP: &str = "weir.remote.backup.enable";
 /// The id in the cluster's mark in the object store.
 const STORE_ID: &str = "weir.remote.storage.id";
 /// As a local retention, this value selects the total retention.
@@ -105,6 +106,30 @@ impl<'a> Effective<'a> {
         retentions.into_iter().chain(LIMITS.map(|names| self.lag_conflict(names))).flatten().collect()
     }
 
+    fn backup_conflicts(&self, context: &Context<'_>, name: &str) -> Vec<String> {
+        let conflicts = [
+            (
+                InternalTopic::of(name).is_some(),
+                "is not for internal topics: the backup always has the offsets of groups.",
+            ),
+            (
+                !self.is_compacted(),
+                "needs a compacted topic: for other topics, set remote.storage.enable=true.",
+            ),
+            (
+                !has_store(context),
+                "needs a bucket: set remote.log.storage.system.enable=true and weir.remote.storage.url on every node, \
+                 also on controllers, and restart them.",
+            ),
+            (
+                !context.image.features.has_weir_formats_2(),
+                "needs weir.version 2: finish the upgrade with `weir cluster upgrade`.",
+            ),
+        ];
+        let present = conflicts.into_iter().filter(|(is_present, _)| *is_present && self.is_on(BACKUP));
+        present.map(|(_, why)| format!("{BACKUP}=true {why}")).collect()
+    }
+
     fn topic_conflicts(&self, name: &str) -> Vec<String> {
         if !self.is_on(ENABLE) {
             return Vec::new();
@@ -117,6 +142,10 @@ impl<'a> Effective<'a> {
         let read_only = LIMITS.into_iter().filter_map(|names| self.read_only_conflict(names));
         internal.into_iter().chain(compacted).chain(self.limit_conflicts()).chain(read_only).collect()
     }
+}
+
+fn has_store(context: &Context<'_>) -> bool {
+    configs::static_value(context, "remote.log.storage.system.enable").trim().eq_ignore_ascii_case("true")
 }
 
 fn reject_new(code: ErrorCode, before: &[String], after: Vec<String>) -> Result<(), Refusal> {
@@ -134,8 +163,7 @@ pub(super) fn check_topic(
     present: &Values,
 ) -> Result<(), Refusal> {
     let (before, after) = (Effective::of_topic(context, present), Effective::of_topic(context, values));
-    let has_store = configs::static_value(context, "remote.log.storage.system.enable");
-    if after.is_on(ENABLE) && !has_store.trim().eq_ignore_ascii_case("true") {
+    if after.is_on(ENABLE) && !has_store(context) {
         let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with \
                        remote log storage. Set remote.log.storage.system.enable=true and weir.remote.storage.url \
                        on every node, also on controllers, and restart them.";
@@ -147,6 +175,11 @@ pub(super) fn check_topic(
                        remote.log.copy.disable=true instead.";
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }
+    reject_new(
+        ErrorCode::InvalidConfig,
+        &before.backup_conflicts(context, name),
+        after.backup_conflicts(context, name),
+    )?;
     reject_new(ErrorCode::InvalidConfig, &before.topic_conflicts(name), after.topic_conflicts(name))
 }
 

@@ -19,6 +19,7 @@ use protocol::batch::{BatchHeader, NO_TIMESTAMP, batches};
 use protocol::ids::Offset;
 
 use super::{Log, Retention};
+use crate::append_times::AppendMark;
 use crate::producer_state::ProducerState;
 use crate::segment::{Existing, Segment, file_name};
 use crate::txn_index::AbortedTransaction;
@@ -46,6 +47,8 @@ pub struct ClosedSegment {
     pub leader_epochs: Vec<(i32, i64)>,
     /// The checksum of its last batch, if all replicas have the same one.
     pub last_crc: Option<u32>,
+    /// When its batches were appended. The first mark is at its start.
+    pub append_marks: Vec<AppendMark>,
 }
 
 /// A segment from the bucket that will precede the first local one. The log is not locked while it is written.
@@ -161,14 +164,46 @@ impl Log {
         if at + 1 == self.segments.len() || end > upper || from.0 < self.local_log_start_offset {
             return Ok(None);
         }
+        let producer_snapshot = producer_snapshot::encode(&self.producers_before(fs, at + 1)?)?.into();
+        Ok(Some(ClosedSegment { producer_snapshot, ..self.part_of(fs, at, from..end)? }))
+    }
+
+    /// The records from `from` to the last stable offset, in one part for each segment that has some. The parts have no
+    /// producer snapshots. They keep their files open, so a later compaction does not change them.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn stable_parts(&mut self, fs: &Fs, from: Offset) -> io::Result<Vec<ClosedSegment>> {
+        let (mut from, upper) = (from.max(self.local_log_start_offset()), self.last_stable_offset());
+        let mut parts = Vec::new();
+        for at in self.segment_of(from.0)..self.segments.len() {
+            let end = upper.min(Offset(self.end_of_segment(at)));
+            if from < end {
+                let part = self.part_of(fs, at, from..end)?;
+                if part.region.length > 0 {
+                    from = end;
+                    parts.push(part);
+                }
+            }
+        }
+        Ok(parts)
+    }
+
+    /// The batches of one segment that are in `offsets`, without a producer snapshot.
+    fn part_of(&mut self, fs: &Fs, at: usize, offsets: Range<Offset>) -> io::Result<ClosedSegment> {
+        let (Range { start: from, end }, segment_end) = (offsets, self.end_of_segment(at));
         let segment = &mut self.segments[at];
-        let first = segment.locate(fs, from.0)?;
+        let end_position =
+            if end.0 >= segment_end { segment.size_bytes } else { segment.position_of(fs, end.0)? };
+        let first = segment.locate(fs, from.0.max(segment.base_offset))?;
         let position = first.map_or(segment.size_bytes, |first| first.position);
         let last_timestamp = segment.max_timestamp(fs)?.map_or(NO_TIMESTAMP, |(timestamp, _)| timestamp);
         let first_timestamp = first.map_or(last_timestamp, |first| first.header.max_timestamp);
-        let length = segment.size_bytes - position;
+        let length = end_position.saturating_sub(position);
         let region = FileRegion { file: segment.log_file(fs)?.clone(), position, length };
-        Ok(Some(ClosedSegment {
+        let mut append_marks = self.append_marks(from, usize::MAX);
+        append_marks.retain(|mark| mark.from == from || mark.from < end);
+        Ok(ClosedSegment {
             offsets: from..end,
             region,
             youngest_ms: self.youngest_ms(fs, at)?,
@@ -177,10 +212,11 @@ impl Log {
                 self.append_time(Offset(end.0 - 1)).of(last_timestamp),
             ),
             aborted: self.aborted_transactions(fs, from, end)?,
-            producer_snapshot: producer_snapshot::encode(&self.producers_before(fs, at + 1)?)?.into(),
+            producer_snapshot: Bytes::new(),
             leader_epochs: self.leader_epochs().to_vec(),
             last_crc: self.batch_crc(fs, Offset(end.0 - 1))?,
-        }))
+            append_marks,
+        })
     }
 
     /// Like `closed_segment`, but the result ends at `offsets.end` at the latest.

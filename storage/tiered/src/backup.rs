@@ -4,10 +4,23 @@
 //!     <cluster id>/backups/<lineage>/offsets-7      the groups of partition 7 of `__consumer_offsets` (`GroupOffsets`)
 //!     <cluster id>/backups/<lineage>/purged         the topics whose objects were deleted (`PurgedTopics`)
 //!
+//! A restore to a point in time also needs these, which exist from `weir.version` 2 on:
+//!
+//!     <cluster id>/backups/<lineage>/history/cluster/<time>      earlier versions of `cluster` (`History`)
+//!     <cluster id>/backups/<lineage>/history/shares-7/<time>     the same for the share groups of `offsets-7`
+//!     <cluster id>/backups/<lineage>/log/7/<generation>/...      partition 7 of `__consumer_offsets` (`Generations`)
+//!     <cluster id>/backups/<lineage>/progress/3                  how far the logs of broker 3 are copied (`Progress`)
+//!
 //! The lineage is the topic id of `__consumer_offsets`. A cluster that is created again with the same cluster id has
 //! another lineage, so it never overwrites the backup of the lost cluster.
 
 mod access;
+mod generation_writer;
+mod generations;
+mod history;
+
+mod progress;
+mod users;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
@@ -22,6 +35,11 @@ use crate::error::RemoteError;
 use crate::layout::Layout;
 
 pub use access::{Access, SavedAcl, SavedQuota};
+pub use generation_writer::GenerationWriter;
+pub use generations::{Generation, Generations};
+pub use history::{History, HistoryWriter};
+pub use progress::{Claim, Progress};
+pub use users::{BackupKey, SavedUser};
 
 /// The `deleted_ms` of a topic whose objects are being deleted. It can no longer be restored.
 pub const PURGING: i64 = 0;
@@ -32,7 +50,21 @@ pub type Settings = BTreeMap<String, String>;
 
 /// Whether a topic with these settings of its own is tiered.
 pub fn is_tiered(configs: &Settings) -> bool {
-    configs.get("remote.storage.enable").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    is_on(configs, "remote.storage.enable")
+}
+
+/// Whether it is a compacted topic that has a backup.
+pub fn has_backup(configs: &Settings) -> bool {
+    is_on(configs, "weir.remote.backup.enable") && !is_tiered(configs)
+}
+
+/// Whether the bucket has its records, in either way.
+pub fn is_in_bucket(configs: &Settings) -> bool {
+    is_tiered(configs) || has_backup(configs)
+}
+
+pub(crate) fn is_on(configs: &Settings, name: &str) -> bool {
+    configs.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// The keys of one lineage's backup.
@@ -44,6 +76,10 @@ pub struct BackupKeys {
 impl BackupKeys {
     pub fn new(layout: &Layout, lineage: &str) -> BackupKeys {
         BackupKeys { dir: format!("{}/{lineage}", layout.backups_dir()) }
+    }
+
+    pub fn lineage(&self) -> &str {
+        self.dir.rsplit_once('/').map_or("", |(_, lineage)| lineage)
     }
 
     pub fn cluster(&self) -> String {
@@ -59,13 +95,33 @@ impl BackupKeys {
         shard.is_some_and(|shard| shard.parse::<i32>().is_ok())
     }
 
+    pub fn cluster_history(&self) -> History {
+        History { dir: format!("{}/history/cluster", self.dir) }
+    }
+
+    pub fn share_history(&self, shard: i32) -> History {
+        History { dir: format!("{}/history/shares-{shard}", self.dir) }
+    }
+
+    pub fn generations(&self, shard: i32) -> Generations {
+        Generations { dir: format!("{}/log/{shard}", self.dir) }
+    }
+
+    pub fn progress_dir(&self) -> String {
+        format!("{}/progress", self.dir)
+    }
+
+    pub fn progress(&self, node_id: i32) -> String {
+        format!("{}/{node_id}", self.progress_dir())
+    }
+
     pub fn purged(&self) -> String {
         format!("{}/purged", self.dir)
     }
 }
 
 /// State that the leader of a partition of `__consumer_offsets` saves.
-pub trait State: Default + PartialEq + Serialize + DeserializeOwned + Send + Sync {
+pub trait State: Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + Sync {
     const KIND: &'static str;
 }
 

@@ -7,11 +7,14 @@
 //!     <cluster id>/topics/<topic id>/0/<offset>-<epoch>-<random>.index     `SegmentIndex`
 //!     <cluster id>/topics/<topic id>/0/<random>.page                older entries of a long manifest
 //!     <cluster id>/topics/<topic id>/0/discard                      an operator's `DiscardRequest`
+//!     <cluster id>/topics/<topic id>/backup/0/<generation>/...      the same for a compacted topic
 //!     <cluster id>/backups/...                                      what `weir cluster restore` needs
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::Uuid;
 use protocol::ids::PartitionId;
+
+use crate::backup::Generations;
 
 /// A cluster id may be any text.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
@@ -60,6 +63,15 @@ impl Layout {
 
     pub fn topic_entry(&self, topic_id: Uuid) -> String {
         format!("{}/topic", self.topic_dir(topic_id))
+    }
+
+    /// The backups of all partitions of a compacted topic.
+    pub fn topic_backup_dir(&self, topic_id: Uuid) -> String {
+        format!("{}/backup", self.topic_dir(topic_id))
+    }
+
+    pub fn generations(&self, id: PartitionId) -> Generations {
+        Generations { dir: format!("{}/{}", self.topic_backup_dir(id.topic_id), id.partition) }
     }
 
     pub fn partition(&self, id: PartitionId) -> PartitionKeys {

@@ -39,9 +39,26 @@ pub struct Manifest {
     /// Segments that were removed from the log, and since when. They stay for the grace period.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expired: Vec<(RemoteSegment, i64)>,
+    /// When the log start was last raised. None below `weir.version` 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_raised_ms: Option<i64>,
+    /// Only in the backup of a compacted log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub validity: Option<Validity>,
     /// Which entries were in pages when the manifest was read or written.
     #[serde(skip)]
     pub pages: Paging,
+}
+
+/// The points in time that one generation of a compacted log's backup can restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Validity {
+    /// Compaction has removed records that were current before this time. 0 if it has removed none.
+    pub since_ms: i64,
+    /// The generation has all records that were appended before this time.
+    pub complete_ms: i64,
+    /// A later leader's log lacks its records, so it may be their only copy.
+    pub is_set_aside: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -37,9 +37,13 @@ pub struct RemoteLog {
 
 impl RemoteLog {
     pub fn new(store: &Arc<RemoteStore>, id: PartitionId, counters: Arc<Counters>) -> Arc<RemoteLog> {
-        let (store, keys) = (Arc::clone(store), store.layout.partition(id));
+        RemoteLog::at(store, store.layout.partition(id), counters)
+    }
+
+    /// The log in any directory, such as a generation of a backup.
+    pub fn at(store: &Arc<RemoteStore>, keys: PartitionKeys, counters: Arc<Counters>) -> Arc<RemoteLog> {
         Arc::new(RemoteLog {
-            store,
+            store: Arc::clone(store),
             keys,
             counters,
             manifest: Mutex::default(),

@@ -8,15 +8,21 @@
 //! **Invariant:** the objects of the source partition are only read.
 
 mod copy;
+mod cut;
+mod log_copies;
 mod markers;
+mod point;
+mod point_offsets;
 mod sources;
 mod stored;
 
 use bucket::{Bucket, Condition, StoreError};
 use protocol::Uuid;
+use protocol::calendar::in_utc;
 use protocol::ids::PartitionId;
 use serde::{Deserialize, Serialize};
 
+use crate::backup::Generations;
 use crate::document::Document;
 use crate::error::RemoteError;
 use crate::layout::{Layout, PartitionKeys};
@@ -25,6 +31,8 @@ use crate::topic_entry::TopicEntry;
 use copy::{Blueprint, PartitionCopy};
 use stored::Stored;
 
+pub use cut::CLOCK_ERROR_MS;
+pub use point::{Found, Obstacle, Point, PointQuery, find_point};
 pub use sources::{
     ClusterSource, Entries, SavedGroups, cluster_sources, entries, group_offsets, partition_count,
     postpone_purge,
@@ -46,6 +54,10 @@ impl TopicDir {
         self.layout.partition(PartitionId { topic_id: self.id, partition })
     }
 
+    fn generations(&self, partition: i32) -> Generations {
+        self.layout.generations(PartitionId { topic_id: self.id, partition })
+    }
+
     fn receipt(&self, partition: i32) -> String {
         format!("{}/restored-{partition}", self.layout.topic_dir(self.id))
     }
@@ -62,16 +74,28 @@ impl std::fmt::Display for TopicDir {
 pub struct Source {
     pub dir: TopicDir,
     pub selection: Selection,
+    /// The point in time, if one was requested.
+    pub time_ms: Option<i64>,
+    /// The topic is compacted and has a backup. Its leaders load the restored records onto their disks.
+    pub is_compacted: bool,
+}
+
+impl Source {
+    /// Where the restored objects of a partition go.
+    fn target_keys(&self, target: &TopicDir, partition: i32) -> PartitionKeys {
+        if self.is_compacted { target.generations(partition).restored() } else { target.partition(partition) }
+    }
 }
 
 /// The value of `weir.remote.restored.from`. A restore resumes only with the same one.
 impl std::fmt::Display for Source {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.selection {
-            Selection::Live => write!(f, "{}", self.dir),
-            Selection::Expired => write!(f, "{} --expired", self.dir),
-            Selection::SetAside(number) => write!(f, "{} --set-aside {number}", self.dir),
+            Selection::Live => write!(f, "{}", self.dir)?,
+            Selection::Expired => write!(f, "{} --expired", self.dir)?,
+            Selection::SetAside(number) => write!(f, "{} --set-aside {number}", self.dir)?,
         }
+        self.time_ms.map_or(Ok(()), |time_ms| write!(f, " --time {}", in_utc(time_ms)))
     }
 }
 
@@ -98,6 +122,10 @@ pub struct Receipt {
     pub has_transactions: bool,
     /// The offsets whose objects are missing.
     pub gaps: Vec<(i64, i64)>,
+    /// The number of offsets that the bucket has after the point in time.
+    pub omitted_offsets: i64,
+    /// The number of transactions that are aborted, because they were committed after the point in time.
+    pub undone_transactions: usize,
 }
 
 impl Document for Receipt {
@@ -120,9 +148,12 @@ impl Receipt {
 impl Plan {
     /// Plans to restore every record that the bucket has. It checks that the objects exist.
     pub async fn all(bucket: &Bucket, source: &Source, partition: i32) -> Result<Plan, RemoteError> {
-        Ok(Plan {
-            stored: Stored::checked(bucket, &source.dir.partition(partition), source.selection).await?,
-        })
+        let Source { dir, selection, .. } = source;
+        let stored = match source.is_compacted {
+            true => log_copies::whole_generation(bucket, &dir.generations(partition), *selection).await?,
+            false => Stored::checked(bucket, &dir.partition(partition), *selection).await?,
+        };
+        Ok(Plan { stored })
     }
 
     /// The offsets whose objects are missing.
@@ -152,8 +183,11 @@ impl Plan {
     }
 
     fn receipt(&self, source: &Source, blueprint: &Blueprint) -> Receipt {
+        let tail = self.stored.tail.as_ref();
         Receipt {
-            cut_transactions: blueprint.commits,
+            cut_transactions: if source.time_ms.is_some() { 0 } else { blueprint.commits },
+            omitted_offsets: tail.map_or(0, |tail| tail.omitted),
+            undone_transactions: tail.map_or(0, |tail| tail.undone),
             has_transactions: blueprint.has_transactions,
             gaps: self.gaps(),
             ..Receipt::of(source, &blueprint.manifest)
@@ -168,12 +202,16 @@ impl Plan {
         partition: i32,
         copied: &(dyn Fn(u64) + Sync),
     ) -> Result<Receipt, RemoteError> {
-        if let Some(receipt) = repaired(bucket, source, target, partition).await? {
+        let copy = PartitionCopy {
+            bucket,
+            from: self.stored.keys(),
+            to: source.target_keys(target, partition),
+            copied,
+        };
+        if let Some(receipt) = repair(&copy, source, target, partition).await? {
             copied(receipt.size_bytes);
             return Ok(receipt);
         }
-        let (from, to) = (source.dir.partition(partition), target.partition(partition));
-        let copy = PartitionCopy { bucket, from, to, copied };
         let (mut plan, mut attempts) = (self.clone(), 1);
         let blueprint = loop {
             let attempt = async {
@@ -182,7 +220,7 @@ impl Plan {
             };
             match attempt.await {
                 Err(error @ (RemoteError::Store(StoreError::NotFound(_)) | RemoteError::Damaged { .. }))
-                    if attempts < ATTEMPTS_MAX =>
+                    if attempts < ATTEMPTS_MAX && plan.stored.tail.is_none() =>
                 {
                     let newer = Stored::unchecked(bucket, &copy.from, source.selection).await?.manifest;
                     // A purged topic has no manifest.
@@ -201,13 +239,14 @@ impl Plan {
     }
 }
 
-/// The receipt of a partition whose copy is complete.
+/// The receipt of a partition whose copy is complete. The leader of a compacted one may have replaced that copy.
 pub async fn receipt(
     bucket: &Bucket,
+    source: &Source,
     target: &TopicDir,
     partition: i32,
 ) -> Result<Option<Receipt>, RemoteError> {
-    if bucket.get(&target.partition(partition).manifest()).await?.is_none() {
+    if !source.is_compacted && bucket.get(&target.partition(partition).manifest()).await?.is_none() {
         return Ok(None);
     }
     stored_receipt(bucket, target, partition).await
@@ -221,7 +260,7 @@ async fn stored_receipt(
     Ok(Receipt::read(bucket, &target.receipt(partition)).await?.map(|(receipt, _)| receipt))
 }
 
-/// The receipt of a partition that has its manifest. Objects that the partition lacks are copied again.
+/// The receipt of a tiered partition that has its manifest. Objects that the partition lacks are copied again.
 pub async fn repaired(
     bucket: &Bucket,
     source: &Source,
@@ -229,8 +268,18 @@ pub async fn repaired(
     partition: i32,
 ) -> Result<Option<Receipt>, RemoteError> {
     let (from, to) = (source.dir.partition(partition), target.partition(partition));
-    let Some((manifest, _)) = Manifest::read(bucket, &to.manifest()).await? else { return Ok(None) };
-    PartitionCopy { bucket, from, to, copied: &|_| {} }.repair(&manifest).await?;
+    repair(&PartitionCopy { bucket, from, to, copied: &|_| {} }, source, target, partition).await
+}
+
+async fn repair(
+    copy: &PartitionCopy<'_>,
+    source: &Source,
+    target: &TopicDir,
+    partition: i32,
+) -> Result<Option<Receipt>, RemoteError> {
+    let bucket = copy.bucket;
+    let Some((manifest, _)) = Manifest::read(bucket, &copy.to.manifest()).await? else { return Ok(None) };
+    copy.repair(&manifest).await?;
     Ok(Some(
         stored_receipt(bucket, target, partition).await?.unwrap_or_else(|| Receipt::of(source, &manifest)),
     ))

@@ -16,6 +16,7 @@ use crate::document::Document;
 use crate::error::RemoteError;
 use crate::layout::{PartitionKeys, base_offset_of};
 use crate::manifest::RemoteSegment;
+use crate::timeline::Timeline;
 
 /// A block has at most this size, unless it is a single batch.
 pub const BLOCK_BYTES: u64 = 4 << 20;
@@ -33,6 +34,9 @@ pub struct SegmentIndex {
     /// The entry for the manifest, from which a damaged manifest is rebuilt. Indexes of earlier releases lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub segment: Option<RemoteSegment>,
+    /// None below `weir.version` 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<Timeline>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

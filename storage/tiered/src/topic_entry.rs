@@ -21,6 +21,9 @@ pub struct TopicEntry {
     pub metadata_offset: i64,
     /// When a broker found that the topic was deleted.
     pub deleted_ms: Option<i64>,
+    /// When a broker found that `weir.remote.backup.enable` was turned off. None once that backup is deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_ended_ms: Option<i64>,
 }
 
 impl Document for TopicEntry {

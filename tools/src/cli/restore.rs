@@ -66,6 +66,15 @@ pub struct ClusterRestoreArgs {
     /// Also restore the records that retention or delete-records removed within the grace period
     #[arg(long)]
     pub expired: bool,
+    /// Restore one consistent point in time: `latest`, or a time such as 2026-11-24T10:00:00Z
+    #[arg(long, value_name = "TIME")]
+    pub time: Option<String>,
+    /// With --time: restore this topic as far as the bucket has it, even if that is earlier; may be repeated
+    #[arg(long = "ignore-topic", value_name = "NAME", requires = "time")]
+    pub ignored_topics: Vec<String>,
+    /// File with the value of weir.remote.backup.key of the lost cluster. Without it, users are not restored
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<std::path::PathBuf>,
     #[command(flatten)]
     pub bucket: BucketArgs,
 }

@@ -7,8 +7,10 @@ mod access;
 pub(crate) mod cluster;
 pub(crate) mod deleted_topic;
 mod groups;
+mod point;
 mod report;
 mod topics;
+mod users;
 
 use std::collections::BTreeMap;
 

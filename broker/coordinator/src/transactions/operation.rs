@@ -15,6 +15,8 @@ pub struct Markers {
     pub transactional_id: Str,
     pub producer: Producer,
     pub is_commit: bool,
+    /// The time in the record of the decision, so every coordinator of the transaction names the same one.
+    pub decided_ms: i64,
     /// 0 or 2. With 2, the epoch is higher than that of the transaction's records.
     pub transaction_version: i16,
     /// For the log: the transaction has just exceeded its time-out. False after a load.

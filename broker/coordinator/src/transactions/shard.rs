@@ -293,6 +293,7 @@ fn markers(transactional_id: Str, prepared: &Transaction, partitions: Vec<TopicP
         transactional_id,
         producer: prepared.producer,
         is_commit: prepared.state == State::PrepareCommit,
+        decided_ms: prepared.update_ms,
         transaction_version: prepared.version(),
         is_timed_out: false,
         overrides_coordinator_epoch: false,

@@ -85,14 +85,17 @@ pub async fn follow<F: Future<Output = ()>>(
     let mut position = Position { image: Image::default(), epoch: -1, changes: Changes::default() };
     let (mut told, mut loss) = (String::new(), Loss::default());
     loop {
-        let id = link.active();
+        let (id, sent_ms) = (link.active(), link.host.clock().wall_ms());
         match step(&link, id, &mut position).await {
-            Ok(()) => {
+            Ok(committed_end) => {
                 loss = Loss::default();
                 for id in postponed() {
                     position.changes.topics.entry(id.topic_id).or_default().insert(id.partition);
                 }
                 publish(&link, &metadata, &apply, &mut position).await;
+                if metadata.applied().end_offset >= committed_end {
+                    metadata.confirm(sent_ms);
+                }
             }
             Err(error) => {
                 match &error {
@@ -158,8 +161,10 @@ async fn publish<F: Future<Output = ()>>(
     }
 }
 
-async fn step(link: &ControllerLink, id: i32, position: &mut Position) -> Result<(), Error> {
-    match link.unless_replaced(id, read(link, id, position)).await? {
+/// Returns the end of the controller's committed records, or `i64::MAX` if it is not known.
+async fn step(link: &ControllerLink, id: i32, position: &mut Position) -> Result<i64, Error> {
+    let (read, committed_end) = link.unless_replaced(id, read(link, id, position)).await?;
+    match read {
         Read::Snapshot { bytes, end_offset, epoch } => {
             let image = read_snapshot(link, bytes, end_offset)?;
             position.changes = everything(&position.image, &image);
@@ -175,7 +180,7 @@ async fn step(link: &ControllerLink, id: i32, position: &mut Position) -> Result
             position.epoch = epoch.unwrap_or(position.epoch);
         }
     }
-    Ok(())
+    Ok(committed_end)
 }
 
 /// The raw data that follows a position.
@@ -184,7 +189,7 @@ enum Read {
     Snapshot { bytes: Bytes, end_offset: i64, epoch: i32 },
 }
 
-async fn read(link: &ControllerLink, id: i32, position: &Position) -> Result<Read, MetadataLogError> {
+async fn read(link: &ControllerLink, id: i32, position: &Position) -> Result<(Read, i64), MetadataLogError> {
     let lines = link.lines(id);
     let (offset, epoch) = (position.image.end_offset, position.epoch);
     // At startup, the registration response may arrive after its record was read, with no other notification.
@@ -202,10 +207,12 @@ async fn read(link: &ControllerLink, id: i32, position: &Position) -> Result<Rea
         Ok::<_, MetadataLogError>((log, fetched))
     };
     match asking_when_silent(link, wait, fetching).await? {
-        (_, MetadataFetched::Batches { records, .. }) => Ok(Read::Batches(records)),
+        (_, MetadataFetched::Batches { records, high_watermark }) => {
+            Ok((Read::Batches(records), high_watermark))
+        }
         (log, MetadataFetched::Snapshot { end_offset, epoch }) => {
             let bytes = log.fetch_snapshot(end_offset, epoch).await?;
-            Ok(Read::Snapshot { bytes, end_offset, epoch })
+            Ok((Read::Snapshot { bytes, end_offset, epoch }, i64::MAX))
         }
     }
 }

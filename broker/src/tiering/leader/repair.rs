@@ -162,7 +162,7 @@ async fn copy_again(
     let mut copies = Vec::new();
     for part in &parts {
         partition.check_for_copy(part.offsets.clone()).await?;
-        copies.push(round.remote.upload(part, round.role.1, partition.disk()).await?);
+        copies.push(round.upload(part).await?);
     }
     Ok(Some(copies))
 }

@@ -1,4 +1,4 @@
-//! The ACLs and quotas in the backup of a cluster.
+//! The ACLs, quotas and users in the backup of a cluster.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,11 @@ use serde::{Deserialize, Serialize};
 pub struct Access {
     pub acls: Vec<SavedAcl>,
     pub quotas: Vec<SavedQuota>,
-    /// The number of users that the cluster had. Their credentials are not saved.
+    /// The number of users that the cluster had.
     pub user_count: usize,
+    /// Their credentials, encrypted by `BackupKey`. None if the brokers had no key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<String>,
 }
 
 /// The numbers are Kafka's codes.

@@ -41,7 +41,8 @@ impl Manifest {
 
     /// Only the segments of the log.
     pub fn live(&self) -> Manifest {
-        Manifest { abandoned: Vec::new(), expired: Vec::new(), pages: Default::default(), ..self.clone() }
+        let (epochs, segments) = (self.epochs.clone(), self.segments.clone());
+        Manifest { log_start: self.log_start, epochs, segments, ..Manifest::default() }
     }
 
     /// The segments of the log, and the expired ones before them.
@@ -63,6 +64,19 @@ impl Manifest {
         }
     }
 
+    /// The segments of the log, and the records that were removed from it after `time_ms`.
+    pub fn as_of(&self, time_ms: i64) -> Manifest {
+        let expired = self.expired.iter().filter(|(_, since_ms)| *since_ms > time_ms).cloned().collect();
+        let earlier = Manifest { expired, ..self.live() }.with_expired();
+        // The earlier log start is not known, so the first segment counts as a whole.
+        match self.start_raised_ms.is_some_and(|raised_ms| raised_ms > time_ms)
+            && !earlier.segments.is_empty()
+        {
+            true => Manifest { log_start: earlier.segments[0].base_offset, ..earlier },
+            false => earlier,
+        }
+    }
+
     /// What was set aside, in the order in which that happened.
     pub fn set_aside(&self) -> Vec<SetAside> {
         let runs = self.abandoned.chunk_by(|a, b| a.1 == b.1 && a.0.end_offset == b.0.base_offset);
@@ -75,6 +89,9 @@ impl Manifest {
 
     /// Raises the log start. The segments below it stay for the grace period.
     pub fn expire_below(&mut self, start: i64, now_ms: i64) {
+        if start > self.log_start {
+            self.start_raised_ms = Some(now_ms);
+        }
         let count = self.segments.len() - self.segments_from(start.max(self.log_start)).len();
         self.expired.extend(self.segments[..count].iter().map(|segment| (segment.clone(), now_ms)));
         self.advance_start(start);

@@ -142,6 +142,8 @@ impl Manifest {
             epochs: self.epochs.clone(),
             segments: self.entries().skip(self.pages.entries()).cloned().collect(),
             abandoned: self.abandoned.clone(),
+            start_raised_ms: self.start_raised_ms,
+            validity: self.validity,
             ..Manifest::default()
         };
         let expired = self.expired.chunk_by(|a, b| a.1 == b.1).map(|group| (group.len(), group[0].1));

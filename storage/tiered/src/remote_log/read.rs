@@ -117,8 +117,8 @@ impl RemoteLog {
         self: Arc<Self>,
         segment_name: String,
     ) -> Result<(SegmentIndex, u64), RemoteError> {
-        let index =
-            SegmentIndex { producers: String::new(), segment: None, ..self.load_index(&segment_name).await? };
+        let index = self.load_index(&segment_name).await?;
+        let index = SegmentIndex { producers: String::new(), segment: None, timeline: None, ..index };
         let bytes = size_of_val(&index.blocks[..]) + size_of_val(&index.aborted[..]);
         Ok((index, bytes as u64))
     }

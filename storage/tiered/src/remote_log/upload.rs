@@ -15,19 +15,26 @@ use crate::error::RemoteError;
 use crate::layout::segment_name;
 use crate::manifest::RemoteSegment;
 use crate::segment_index::{BLOCK_BYTES, Block, SegmentIndex};
+use crate::timeline::Timeline;
 
 impl RemoteLog {
+    /// Returns the entry for the manifest, and whether compaction has changed the records. Only a cluster with
+    /// `weir.version` 2 may save the timeline.
+    ///
     /// Cancellation is safe: it leaves objects that no manifest lists, and the next sweep deletes them.
     pub async fn upload(
         &self,
         segment: &ClosedSegment,
         leader_epoch: i32,
+        saves_timeline: bool,
         disk: Disk,
-    ) -> Result<RemoteSegment, RemoteError> {
+    ) -> Result<(RemoteSegment, bool), RemoteError> {
         let _slot = self.store.uploads.slots.acquire().await.expect("the semaphore is never closed");
         let name = segment_name(segment.offsets.start.0, leader_epoch, self.store.host.entropy().u64());
         let attempt = async {
-            let blocks = self.upload_records(&name, &segment.region, &disk).await?;
+            let mut timeline = Timeline::new(&segment.append_marks);
+            let blocks = self.upload_records(&name, &segment.region, &mut timeline, &disk).await?;
+            let is_compacted = timeline.is_compacted(segment.offsets.end - segment.offsets.start);
             let mut entry = RemoteSegment {
                 name: name.clone(),
                 base_offset: segment.offsets.start.0,
@@ -43,10 +50,10 @@ impl RemoteLog {
             let aborted = segment.aborted.iter().map(|a| (a.producer_id, a.first_offset, a.last_offset));
             let mut index =
                 SegmentIndex { name: name.clone(), blocks, aborted: aborted.collect(), ..Default::default() };
-            index.segment = Some(entry.clone());
+            (index.segment, index.timeline) = (Some(entry.clone()), saves_timeline.then_some(timeline));
             index.set_producer_snapshot(&segment.producer_snapshot);
             index.write(&self.store.bucket, &self.keys.index(&name), Condition::Always).await?;
-            Ok::<_, RemoteError>(entry)
+            Ok::<_, RemoteError>((entry, is_compacted))
         };
         counted((&self.counters.copy_requests, &self.counters.copy_errors), attempt).await
     }
@@ -55,6 +62,7 @@ impl RemoteLog {
         &self,
         name: &str,
         region: &FileRegion,
+        timeline: &mut Timeline,
         disk: &Disk,
     ) -> Result<Vec<Block>, RemoteError> {
         let (store, key) = (&self.store, self.keys.records(name));
@@ -66,6 +74,7 @@ impl RemoteLog {
         while position < region.length {
             let region = region.clone();
             let (block, bytes) = disk.read_slow(move |_| read_block(&region, position)).await??;
+            timeline.add(&bytes, store.host.clock().wall_ms());
             store.uploads.pace(&store.host, block.size_bytes).await;
             match &mut upload {
                 Some(upload) => upload.write(bytes).await?,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bucket::{Bucket, Condition, StoreError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use super::cut::Tail;
 use super::markers::{self, Ending, MarkerSegment};
 use super::stored::{Stored, sizes};
 use crate::document::Document;
@@ -28,8 +29,8 @@ pub(super) struct Blueprint {
     pub(super) has_transactions: bool,
     /// The segments of the source that are copied.
     copied: Vec<RemoteSegment>,
-    /// It differs from that of the source.
-    last_index: Option<SegmentIndex>,
+    /// The indexes that differ from those of the source.
+    indexes: Vec<SegmentIndex>,
     markers: Vec<MarkerSegment>,
 }
 
@@ -45,26 +46,52 @@ impl Blueprint {
             (blueprint.manifest.log_start, blueprint.manifest.epochs) = (source.manifest.start(), Vec::new());
             return Ok(blueprint);
         };
-        blueprint.manifest.epochs.retain(|(_, start)| *start < last.end_offset);
+        let tail_end = source.tail.as_ref().and_then(|tail| tail.batches.last());
+        let end = tail_end.map_or(last.end_offset, |batch| batch.header.next_offset().0);
+        blueprint.manifest.epochs.retain(|(_, start)| *start < end);
         for segment in blueprint.copied.clone() {
             blueprint.append(bucket, &keys, segment).await?;
         }
         let start = blueprint.manifest.start();
         blueprint.manifest.advance_start(start);
 
-        let mut index = SegmentIndex::load(bucket, &keys, &last.name).await?;
-        let producers = markers::producers_at_end(bucket, &keys, &blueprint.copied).await?;
-        let endings = markers::endings(&producers, &index, last.end_offset);
-        let has_markers = producers.producers().values().any(|one| one.coordinator_epoch >= 0);
-        blueprint.has_transactions = has_markers || !endings.is_empty();
-        // No producer of the source may have state in the new partition.
-        index.producers.clear();
-        blueprint.last_index = Some(index);
-        blueprint.commits = endings.iter().filter(|ending| ending.is_commit).count();
-        let endings: Vec<(i64, &Ending)> = (last.end_offset..).zip(&endings).collect();
-        let markers = markers::segment(&blueprint.manifest, &last, &endings);
+        let tail = match &source.tail {
+            Some(tail) => tail.clone(),
+            None => open_transactions(bucket, &keys, &blueprint.copied).await?,
+        };
+        blueprint.has_transactions = tail.has_transactions;
+        blueprint.commits = tail.endings.iter().filter(|ending| ending.is_commit).count();
+        let endings: Vec<(i64, &Ending)> = (end..).zip(&tail.endings).collect();
+        let markers = markers::segment(&blueprint.manifest, &last, &tail, &endings);
+        let aborted = markers.as_ref().map_or(&[][..], |markers| &markers.index.aborted);
+        blueprint.change_indexes(bucket, &keys, &last, aborted).await?;
         blueprint.add_markers(markers);
         Ok(blueprint)
+    }
+
+    /// Makes the indexes list the transactions that are aborted after `last`, instead of those that the source aborted
+    /// there.
+    async fn change_indexes(
+        &mut self,
+        bucket: &Bucket,
+        keys: &PartitionKeys,
+        last: &RemoteSegment,
+        aborted: &[(i64, i64, i64)],
+    ) -> Result<(), RemoteError> {
+        let first = aborted.iter().map(|(_, first, _)| *first).fold(last.end_offset - 1, i64::min);
+        for segment in self.copied.iter().filter(|segment| segment.end_offset > first) {
+            let mut index = SegmentIndex::load(bucket, keys, &segment.name).await?;
+            index.aborted.retain(|(.., marker)| *marker < last.end_offset);
+            index.aborted.extend(aborted.iter().filter(|(_, first, _)| *first < segment.end_offset));
+            if segment == last {
+                // No producer of the source may have state in the new partition.
+                index.producers.clear();
+                // A manifest that is rebuilt from the indexes must end here too.
+                index.segment = Some(last.clone());
+            }
+            self.indexes.push(index);
+        }
+        Ok(())
     }
 
     /// Adds a segment to the manifest. If missing ones precede it, their abort markers are written again. Consumers
@@ -90,7 +117,7 @@ impl Blueprint {
             let endings: Vec<(i64, Ending)> = lost.map(abort).collect();
             let endings: Vec<(i64, &Ending)> =
                 endings.iter().map(|(offset, ending)| (*offset, ending)).collect();
-            let markers = markers::segment(&self.manifest, before, &endings);
+            let markers = markers::segment(&self.manifest, before, &Tail::default(), &endings);
             self.add_markers(markers);
             segment.base_offset = self.manifest.end();
         }
@@ -104,6 +131,20 @@ impl Blueprint {
     }
 }
 
+/// The transactions that are open after the segments, with the outcome that they had at the source.
+async fn open_transactions(
+    bucket: &Bucket,
+    keys: &PartitionKeys,
+    segments: &[RemoteSegment],
+) -> Result<Tail, RemoteError> {
+    let Some(last) = segments.last() else { return Ok(Tail::default()) };
+    let index = SegmentIndex::load(bucket, keys, &last.name).await?;
+    let producers = markers::producers_at_end(bucket, keys, segments).await?;
+    let endings = markers::endings(&producers, &index, last.end_offset);
+    let has_markers = producers.producers().values().any(|one| one.coordinator_epoch >= 0);
+    Ok(Tail { has_transactions: has_markers || !endings.is_empty(), endings, ..Tail::default() })
+}
+
 /// The copy of one partition.
 pub(super) struct PartitionCopy<'a> {
     pub(super) bucket: &'a Bucket,
@@ -115,8 +156,7 @@ pub(super) struct PartitionCopy<'a> {
 impl PartitionCopy<'_> {
     /// Writes all objects except the manifest.
     pub(super) async fn run(&self, blueprint: &Blueprint) -> Result<(), RemoteError> {
-        for index in blueprint.last_index.iter().chain(blueprint.markers.iter().map(|markers| &markers.index))
-        {
+        for index in blueprint.indexes.iter().chain(blueprint.markers.iter().map(|markers| &markers.index)) {
             index.write(self.bucket, &self.to.index(&index.name), Condition::Always).await?;
         }
         for MarkerSegment { segment, records, .. } in &blueprint.markers {
@@ -127,6 +167,9 @@ impl PartitionCopy<'_> {
 
     /// Copies the objects that the manifest of a finished restore lists, and that only the source has.
     pub(super) async fn repair(&self, manifest: &Manifest) -> Result<(), RemoteError> {
+        if manifest.segments.is_empty() {
+            return Ok(());
+        }
         let source = sizes(self.bucket, &self.from).await?;
         let mut segments = manifest.segments.clone();
         segments.retain(|segment| source.contains_key(&self.from.records(&segment.name)));

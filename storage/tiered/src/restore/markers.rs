@@ -9,16 +9,15 @@ use protocol::batch::{Batch, end_transaction_batch};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use storage::{Marker, Producer, ProducerState};
 
+use super::cut::Tail;
 use super::stored::read_block;
 use crate::error::RemoteError;
 use crate::layout::{PartitionKeys, segment_name};
 use crate::manifest::{Manifest, RemoteSegment};
-use crate::segment_index::{Block, SegmentIndex};
-
-/// A marker has 78 bytes, so these stay below `BLOCK_BYTES`.
-const MARKERS_PER_BLOCK: usize = 50_000;
+use crate::segment_index::{BLOCK_BYTES, Block, SegmentIndex};
 
 /// A marker that a restored partition needs.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Ending {
     pub(super) producer_id: i64,
     pub(super) epoch: i16,
@@ -28,7 +27,20 @@ pub(super) struct Ending {
     pub(super) is_commit: bool,
 }
 
-/// A segment that has only markers.
+impl Ending {
+    /// The abort of a producer's open transaction. None if it has none.
+    pub(super) fn of(producer_id: i64, producer: &Producer) -> Option<Ending> {
+        Some(Ending {
+            producer_id,
+            epoch: producer.epoch,
+            coordinator_epoch: producer.coordinator_epoch.max(0),
+            first_offset: producer.transaction_first_offset?,
+            is_commit: false,
+        })
+    }
+}
+
+/// A segment that a restore writes itself. It ends with markers.
 pub(super) struct MarkerSegment {
     pub(super) segment: RemoteSegment,
     pub(super) index: SegmentIndex,
@@ -77,23 +89,20 @@ pub(super) async fn producers_at_end(
 pub(super) fn endings(producers: &ProducerState, last_index: &SegmentIndex, end: i64) -> Vec<Ending> {
     let aborted = last_index.aborted_in(end, end);
     let ending = |(id, producer): (&i64, &Producer)| {
-        Some(Ending {
-            producer_id: *id,
-            epoch: producer.epoch,
-            coordinator_epoch: producer.coordinator_epoch.max(0),
-            first_offset: producer.transaction_first_offset?,
-            is_commit: !aborted.iter().any(|transaction| transaction.producer_id == *id),
-        })
+        let is_commit = !aborted.iter().any(|transaction| transaction.producer_id == *id);
+        Some(Ending { is_commit, ..Ending::of(*id, producer)? })
     };
     producers.producers().iter().filter_map(ending).collect()
 }
 
-/// The segment that follows `last`, with one marker for each ending at the given offset. None without endings.
+/// The segment that follows `last`: the batches of `tail`, and one marker for each ending at the given offset. None if it
+/// would be empty.
 ///
 /// The result depends only on the arguments, so a repeated restore writes the same bytes.
 pub(super) fn segment(
     manifest: &Manifest,
     last: &RemoteSegment,
+    tail: &Tail,
     endings: &[(i64, &Ending)],
 ) -> Option<MarkerSegment> {
     let (base_offset, timestamp) = (last.end_offset, last.max_timestamp);
@@ -101,8 +110,8 @@ pub(super) fn segment(
         manifest.epochs.iter().rfind(|(_, start)| *start <= offset).map_or(0, |(epoch, _)| *epoch)
     };
     let name = segment_name(base_offset, epoch_at(base_offset), 0);
-    let mut index = SegmentIndex { name, ..Default::default() };
-    let mut markers: Vec<Batch> = Vec::new();
+    let mut index = SegmentIndex { name, aborted: tail.aborted.clone(), ..Default::default() };
+    let mut batches = tail.batches.clone();
     for (offset, ending) in endings {
         let Ending { producer_id, epoch, coordinator_epoch, first_offset, is_commit } = **ending;
         if !is_commit {
@@ -113,25 +122,38 @@ pub(super) fn segment(
         // The checksum covers neither field.
         marker.header.base_offset = Offset(*offset);
         marker.header.leader_epoch = LeaderEpoch(epoch_at(*offset));
-        markers.push(marker);
+        batches.push(marker);
     }
-    let mut records = Vec::new();
-    for markers in markers.chunks(MARKERS_PER_BLOCK) {
-        let bytes: Bytes = markers.iter().flat_map(Batch::to_bytes).collect();
-        index
-            .blocks
-            .push(Block::describe(&bytes, records.len() as u64).expect("the batches were just built"));
-        records.extend_from_slice(&bytes);
-    }
-    let segment = RemoteSegment {
+    index.aborted.sort_by_key(|(.., marker)| *marker);
+    let records: Bytes = batches.iter().flat_map(Batch::to_bytes).collect();
+    index.blocks = blocks(&batches, &records);
+    let mut segment = RemoteSegment {
         name: index.name.clone(),
         base_offset,
         end_offset: index.blocks.last()?.end_offset,
         size_bytes: records.len() as u64,
+        max_timestamp: index.blocks.iter().map(|block| block.max_timestamp).fold(timestamp, i64::max),
         appended_ms: (last.appended_ms.1, last.appended_ms.1),
-        epochs: vec![(epoch_at(base_offset), base_offset)],
         last_crc: None,
         ..last.clone()
     };
-    Some(MarkerSegment { segment, index, records: records.into() })
+    segment.set_epochs(&manifest.epochs);
+    Some(MarkerSegment { segment, index, records })
+}
+
+/// Divides `records`, which are the bytes of these batches.
+fn blocks(batches: &[Batch], records: &Bytes) -> Vec<Block> {
+    let (mut starts, mut position) = (Vec::new(), 0);
+    for batch in batches {
+        if starts.last().is_none_or(|start| position + batch.size_bytes() - start > BLOCK_BYTES as usize) {
+            starts.push(position);
+        }
+        position += batch.size_bytes();
+    }
+    let ends = starts.iter().skip(1).chain([&position]);
+    let describe = |(start, end): (&usize, &usize)| {
+        Block::describe(&records.slice(*start..*end), *start as u64)
+            .expect("the batches were checked or built")
+    };
+    starts.iter().zip(ends).map(describe).collect()
 }

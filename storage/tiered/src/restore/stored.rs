@@ -1,11 +1,13 @@
 //! What the bucket really has of a partition: the segments of its manifest, and which of them are missing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bucket::Bucket;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::batch::{Batch, batches};
 
+use super::cut::Tail;
 use crate::document::Document;
 use crate::error::RemoteError;
 use crate::layout::PartitionKeys;
@@ -35,6 +37,8 @@ pub(super) struct Stored {
     pub(super) manifest: Manifest,
     /// The segments whose records or index are absent or unreadable.
     pub(super) missing: BTreeSet<String>,
+    /// What follows the segments. None if they end where the source's copies end.
+    pub(super) tail: Option<Tail>,
 }
 
 impl Stored {
@@ -83,7 +87,7 @@ impl Stored {
     }
 
     /// Finds the missing segments. It compares the sizes of the records, and reads the indexes.
-    async fn check(&mut self, bucket: &Bucket) -> Result<(), RemoteError> {
+    pub(super) async fn check(&mut self, bucket: &Bucket) -> Result<(), RemoteError> {
         if self.manifest.segments.is_empty() {
             return Ok(());
         }
@@ -105,6 +109,32 @@ impl Stored {
     pub(super) fn gaps(&self) -> Vec<(i64, i64)> {
         let missing = self.manifest.segments.iter().filter(|one| !self.has(one));
         merged(missing.map(|one| (one.base_offset, one.end_offset)))
+    }
+
+    /// Downloads the batches that begin in `offsets`, and passes each to `visit` with the index of its segment.
+    pub(super) async fn visit(
+        &self,
+        bucket: &Bucket,
+        offsets: Range<i64>,
+        mut visit: impl FnMut(Batch, &SegmentIndex),
+    ) -> Result<(), RemoteError> {
+        let keys = self.keys();
+        for segment in self.manifest.segments_from(offsets.start).iter().filter(|one| self.has(one)) {
+            let own = offsets.start.max(segment.base_offset)..offsets.end.min(segment.end_offset);
+            if own.is_empty() {
+                break;
+            }
+            let index = SegmentIndex::load(bucket, &keys, &segment.name).await?;
+            let blocks =
+                index.blocks.iter().take(index.block_of(own.end - 1) + 1).skip(index.block_of(own.start));
+            for block in blocks {
+                let batches = read_block(bucket, &keys.records(&segment.name), block).await?.into_iter();
+                batches
+                    .filter(|one| own.contains(&one.header.base_offset.0))
+                    .for_each(|one| visit(one, &index));
+            }
+        }
+        Ok(())
     }
 
     /// Downloads the records. Returns the offsets of the blocks whose checksum is wrong.

@@ -69,7 +69,7 @@ fn simulate<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 }
 
 fn source() -> Source {
-    Source { dir: dir(1), selection: Selection::Live }
+    Source { dir: dir(1), selection: Selection::Live, time_ms: None, is_compacted: false }
 }
 
 async fn restore(bucket: &Bucket) -> Result<Receipt, RemoteError> {

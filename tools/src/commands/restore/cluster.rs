@@ -1,6 +1,6 @@
 //! `weir cluster restore`: rebuilds the settings, topics and group offsets of a cluster from its backup.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use admin::Remarks;
 use admin::client::Client;
@@ -8,11 +8,13 @@ use admin::configs::{self, Entity, EntityKind};
 use admin::patience::Patience;
 use protocol::calendar::in_utc;
 use tiered::Layout;
-use tiered::backup::{Backup, BackupKeys, ClusterState, PURGING, SavedTopic, Settings, is_tiered};
-use tiered::restore::{self, ClusterSource, SavedGroups, Selection, Source, TopicDir};
+use tiered::backup::{
+    Backup, BackupKeys, ClusterState, PURGING, SavedTopic, Settings, has_backup, is_in_bucket,
+};
+use tiered::restore::{self, ClusterSource, Plan, SavedGroups, Selection, Source, TopicDir};
 
 use super::topics::{self, Restored, Wanted};
-use super::{Destination, URL, access, described, groups, in_words, is_restored, report};
+use super::{Destination, URL, access, described, groups, in_words, is_restored, point, report, users};
 use crate::cli::ClusterRestoreArgs;
 use crate::output::Output;
 
@@ -26,6 +28,8 @@ struct Content {
     backup: Backup<ClusterState>,
     groups: SavedGroups,
     selection: Selection,
+    /// With `--time`: the point, and the plans of the partitions by topic id.
+    point: Option<(i64, BTreeMap<String, Vec<Plan>>)>,
 }
 
 pub(crate) async fn run(
@@ -35,15 +39,10 @@ pub(crate) async fn run(
 ) -> Result<Output, String> {
     let destination = Destination::open(client, patience, &args.bucket).await?;
     let mut remarks = Remarks::default();
-    let content = Content::read(&destination, &args).await?;
+    let content = Content::read(&destination, &args, &mut remarks).await?;
     let Content { backup, lineage, groups: saved, .. } = &content;
     let access = backup.state.access.clone().unwrap_or_default();
-    if access.user_count > 0 {
-        remarks.note(format!(
-            "the users of the source ({}) do not come back; create them again",
-            access.user_count
-        ));
-    }
+    let saved_users = users::decrypt(&access, args.key_file.as_deref(), lineage, &mut remarks)?;
     let wanted =
         backup.state.topics.iter().map(|topic| content.wanted(topic)).collect::<Result<Vec<_>, _>>()?;
     saved.errors.iter().for_each(|error| remarks.failure(format!("some group offsets are missing: {error}")));
@@ -58,33 +57,44 @@ pub(crate) async fn run(
         restore_settings(client, &backup.state, &mut remarks).await;
         results = topics::run(&destination, &wanted).await;
         group_count = groups::restore(client, &saved.groups, &wanted, &results, &mut remarks).await;
+        users::restore(client, &saved_users, &mut remarks).await;
         // ACLs and quotas come last, because they may also apply to this command.
         access::restore(client, &access, &mut remarks).await;
     }
-    content.note_inconsistencies(&wanted, &results, &mut remarks);
+    let time_ms = content.point.as_ref().map(|(time_ms, _)| *time_ms);
+    if time_ms.is_none() {
+        content.note_inconsistencies(&wanted, &results, &mut remarks);
+    }
+    groups::note_removed_records(&saved.groups, &wanted, &results, &mut remarks);
     content.note_other_topics(&destination, &mut remarks).await;
     let until = report::until(results.iter().flatten().flat_map(|topic| &topic.receipts));
     let facts = vec![
         ("source", backup.state.cluster_id.as_str().into()),
         ("lineage", lineage.as_str().into()),
         ("settings_saved", in_utc(backup.written_ms).into()),
-        ("restored_until", until),
+        ("restored_until", time_ms.map_or(until, |time_ms| in_utc(time_ms).into())),
         ("groups", group_count.into()),
         ("acls", access.acls.len().into()),
         ("quotas", access.quotas.len().into()),
+        ("users", users::count(&saved_users).into()),
     ];
     let mut output = Output::about("topics", facts, report::COLUMNS).only_in_json(2);
     output.remarks = remarks;
     report::add(&mut output, &destination, &wanted, &results);
     output.note(match backup.state.access {
-        Some(_) => "a backup has no users, delegation tokens, mirrors, secrets or settings of single brokers",
+        Some(_) => "a backup has no delegation tokens, mirrors, secrets or settings of single brokers",
         None => "a backup has no users, ACLs, quotas, mirrors, secrets or settings of single brokers",
     });
     Ok(output)
 }
 
 impl Content {
-    async fn read(destination: &Destination, args: &ClusterRestoreArgs) -> Result<Content, String> {
+    async fn read(
+        destination: &Destination,
+        args: &ClusterRestoreArgs,
+        remarks: &mut Remarks,
+    ) -> Result<Content, String> {
+        let query = point::query(args)?;
         let own_url = destination.settings.get(URL).ok_or_else(|| {
             format!(
                 "cannot read {URL} from a broker; this needs the permission DescribeConfigs on the cluster"
@@ -102,12 +112,33 @@ impl Content {
         let ClusterSource { layout, lineage, backup } = select(sources, args.source.as_deref(), own_url)?;
         // A running source continues to commit. Its offsets are read first, so that they are not ahead of the records.
         let keys = BackupKeys::new(&layout, &lineage);
+        let groups = restore::group_offsets(&destination.bucket, &keys).await.map_err(in_words)?;
+        let selection = if args.expired { Selection::Expired } else { Selection::Live };
+        let Some(query) = query else {
+            return Ok(Content {
+                backup: backup.map_err(in_words)?,
+                groups,
+                selection,
+                layout,
+                lineage,
+                point: None,
+            });
+        };
+        let found = point::find(&destination.bucket, (&layout, &lineage), &query, remarks).await?;
+        point::note_omissions(
+            &found,
+            &query,
+            (backup.as_ref().ok().map(|newest| &newest.state), &groups),
+            remarks,
+        );
+        let groups = SavedGroups { groups: found.groups, ..SavedGroups::default() };
         Ok(Content {
-            backup: backup.map_err(in_words)?,
-            groups: restore::group_offsets(&destination.bucket, &keys).await.map_err(in_words)?,
-            selection: if args.expired { Selection::Expired } else { Selection::Live },
+            backup: found.backup,
+            groups,
+            selection,
             layout,
             lineage,
+            point: Some((found.time_ms, found.plans)),
         })
     }
 
@@ -119,9 +150,11 @@ impl Content {
         let (dir, selection) = (TopicDir { layout: self.layout.clone(), id }, self.selection);
         let mut configs = topic.configs.clone();
         topics::lift_retention(&mut configs, selection);
+        let time_ms = self.point.as_ref().map(|(time_ms, _)| *time_ms);
         Ok(Wanted {
             name: topic.name.clone(),
-            source: Source { dir, selection },
+            source: Source { dir, selection, time_ms, is_compacted: has_backup(&configs) },
+            plans: self.point.as_ref().and_then(|(_, plans)| plans.get(&topic.id).cloned()),
             partitions: topic.partitions,
             replication_factor: topic.replication_factor,
             configs,
@@ -137,7 +170,7 @@ impl Content {
         remarks: &mut Remarks,
     ) {
         let (mut ends, mut transactional) = (Vec::new(), Vec::new());
-        for (topic, restored) in wanted.iter().zip(results).filter(|(topic, _)| topic.is_tiered()) {
+        for (topic, restored) in wanted.iter().zip(results).filter(|(topic, _)| topic.is_in_bucket()) {
             let Ok(Restored { receipts, .. }) = restored else { continue };
             ends.extend(receipts.iter().map(|receipt| receipt.until_ms));
             transactional
@@ -145,7 +178,7 @@ impl Content {
         }
         if !transactional.is_empty() {
             let names = report::some_of(&transactional);
-            remarks.note(format!("a transaction may come back in one partition and not in another: {names}"));
+            remarks.note(format!("a transaction may come back in one partition and not in another, unless you use --time: {names}"));
         }
         // None sorts first: the end of a partition without any record in the bucket is unknown.
         let Some(end_ms) = ends.iter().copied().min() else { return };
@@ -177,7 +210,7 @@ impl Content {
         let names = entries.iter().map(|(_, entry)| entry).filter(|entry| {
             entry.lineage.as_ref() == Some(&self.lineage)
                 && entry.deleted_ms != Some(PURGING)
-                && is_tiered(&entry.configs)
+                && is_in_bucket(&entry.configs)
         });
         let names: Vec<&str> = names.map(|entry| entry.name.as_str()).collect();
         if !names.is_empty() {

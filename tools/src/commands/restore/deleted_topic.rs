@@ -7,7 +7,7 @@ use admin::client::Client;
 use admin::patience::Patience;
 use protocol::Uuid;
 use protocol::calendar::in_utc;
-use tiered::backup::{PURGING, is_tiered};
+use tiered::backup::{PURGING, has_backup, is_in_bucket, is_tiered};
 use tiered::restore::{self, Selection, Source, TopicDir};
 use tiered::{Layout, RemoteError, TopicEntry};
 
@@ -79,14 +79,18 @@ async fn wanted(
     (dir, mut entry): (TopicDir, TopicEntry),
     selection: Selection,
 ) -> Result<Wanted, String> {
-    let source = Source { dir, selection };
+    let source = Source { dir, selection, time_ms: None, is_compacted: has_backup(&entry.configs) };
     topics::lift_retention(&mut entry.configs, selection);
     for text in &args.configs {
         let (name, value) =
             text.split_once('=').ok_or_else(|| format!("--config expects name=value, not {text:?}"))?;
         entry.configs.insert(name.trim().to_owned(), value.to_owned());
     }
-    if !is_tiered(&entry.configs) {
+    if source.is_compacted && !has_backup(&entry.configs) {
+        return Err(
+            "a restored compacted topic needs weir.remote.backup.enable=true; change it afterwards".into()
+        );
+    } else if !source.is_compacted && !is_tiered(&entry.configs) {
         return Err(
             "a restored topic needs remote.storage.enable=true, because its records are in the bucket".into(),
         );
@@ -98,6 +102,7 @@ async fn wanted(
         replication_factor: entry.replication_factor,
         configs: entry.configs,
         source,
+        plans: None,
         waits_for_objects: true,
     })
 }
@@ -152,7 +157,7 @@ async fn candidates(
         entries.found.retain(|(_, entry)| {
             args.name.as_ref().is_none_or(|name| *name == entry.name)
                 && entry.deleted_ms != Some(PURGING)
-                && is_tiered(&entry.configs)
+                && is_in_bucket(&entry.configs)
         });
         let found = entries.found.into_iter();
         all.found.extend(found.map(|(id, entry)| (TopicDir { layout: layout.clone(), id }, entry)));
@@ -216,7 +221,7 @@ fn select(name: &str, mut candidates: Candidates) -> Result<(TopicDir, TopicEntr
     candidates.found.pop().ok_or_else(|| match candidates.errors.pop() {
         Some(error) => format!("topic {name} was not found, and an entry is unreadable: {error}"),
         None => format!(
-            "the bucket has no such deleted topic {name}: only tiered topics stay \
+            "the bucket has no such deleted topic {name}: only tiered topics and those with weir.remote.backup.enable stay \
              there, for {RETENTION}; see `weir topic restore --list`, with --source for another cluster"
         ),
     })

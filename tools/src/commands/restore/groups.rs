@@ -11,6 +11,7 @@ use tiered::backup::SavedGroup;
 use tiered::restore::Receipt;
 use wire::client::{CommittedOffset, NamedPartition};
 
+use super::report;
 use super::topics::{Restored, Wanted};
 
 const GROUPS_AT_ONCE: usize = 16;
@@ -46,6 +47,33 @@ pub(super) async fn restore(
     let count = results.iter().flatten().count();
     results.into_iter().filter_map(Result::err).for_each(|why| remarks.failure(why));
     count
+}
+
+/// Names the groups that had not read records which the bucket lacks at the start of a partition.
+pub(super) fn note_removed_records(
+    groups: &BTreeMap<String, SavedGroup>,
+    wanted: &[Wanted],
+    results: &[Result<Restored, String>],
+    remarks: &mut Remarks,
+) {
+    let restored =
+        wanted.iter().zip(results).filter_map(|(topic, result)| Some((topic, result.as_ref().ok()?)));
+    let receipts: BTreeMap<String, &[Receipt]> =
+        restored.map(|(topic, restored)| (topic.source.dir.id.to_string(), &restored.receipts[..])).collect();
+    let is_behind = |(topic_id, offsets): (&String, &BTreeMap<i32, (i64, String)>)| {
+        let start = |partition: i32| {
+            Some(receipts.get(topic_id)?.get(usize::try_from(partition).ok()?)?.start_offset)
+        };
+        offsets.iter().any(|(partition, (offset, _))| *offset >= 0 && Some(*offset) < start(*partition))
+    };
+    let behind = groups.iter().filter(|(_, group)| group.offsets.iter().any(is_behind));
+    let names: Vec<&str> = behind.map(|(id, _)| id.as_str()).collect();
+    if !names.is_empty() {
+        remarks.note(format!(
+            "these groups skip records that were deleted before they had read them: {}",
+            report::some_of(&names)
+        ));
+    }
 }
 
 /// A consumer whose offset is after the end would skip new records or reset its position.

@@ -44,7 +44,9 @@ pub(super) fn add(
             Err(why) => output.failure(why),
         }
     }
-    if restored.iter().any(|(topic, _)| topic.is_tiered()) {
+    if restored.iter().any(|(topic, _)| topic.source.time_ms.is_some()) {
+        note_later_records(output, restored.iter().flat_map(|(_, receipts)| *receipts));
+    } else if restored.iter().any(|(topic, _)| topic.is_in_bucket()) {
         output.note(
             "a restore has only the segments that were copied to the bucket; later records are missing, and the \
              topic's retention applies again",
@@ -57,12 +59,21 @@ pub(super) fn add(
             output.note(format!("{text}: {}", some_of(&names)));
         }
     };
-    note("topics without tiered storage come back empty", &|topic, _| !topic.is_tiered());
+    let is_compacted =
+        |topic: &Wanted| topic.configs.get("cleanup.policy").is_some_and(|it| it.contains("compact"));
+    note("topics without tiered storage come back empty", &|topic, _| {
+        !topic.is_in_bucket() && !is_compacted(topic)
+    });
+    note("compacted topics without weir.remote.backup.enable come back empty", &|topic, _| {
+        !topic.is_in_bucket() && is_compacted(topic)
+    });
     note("the restored topics keep their records without a limit; set their retention again", &|topic, _| {
-        topic.is_tiered() && topic.source.selection != Selection::Live
+        topic.is_in_bucket() && topic.source.selection != Selection::Live
     });
     note("some partitions have no records in the bucket and come back empty", &|topic, receipts| {
-        topic.is_tiered() && receipts.iter().any(|receipt| receipt.until_ms.is_none())
+        topic.is_in_bucket()
+            && topic.source.time_ms.is_none()
+            && receipts.iter().any(|it| it.until_ms.is_none())
     });
     note("committed transactions were open at the restored end and may lack records", &|_, receipts| {
         receipts.iter().any(|receipt| receipt.cut_transactions > 0)
@@ -70,6 +81,15 @@ pub(super) fn add(
     note("the replication factor is limited to the number of brokers", &|topic, _| {
         topic.replicas_in(destination) < topic.replication_factor
     });
+}
+
+fn note_later_records<'a>(output: &mut Output, receipts: impl Iterator<Item = &'a Receipt> + Clone) {
+    let offsets = receipts.clone().fold(0i64, |sum, receipt| sum.saturating_add(receipt.omitted_offsets));
+    let undone: usize = receipts.map(|receipt| receipt.undone_transactions).sum();
+    output.note(format!(
+        "records after the point are left out (offsets in the bucket: {offsets}), transactions that were committed after \
+         it are aborted (counted in each partition: {undone}), and the topics' retention applies again"
+    ));
 }
 
 /// The first names, and the number of the others.

@@ -13,7 +13,7 @@ use admin::words::bytes_in_words;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::{Str, Uuid};
 use tiered::TopicEntry;
-use tiered::backup::{Settings, is_tiered};
+use tiered::backup::{Settings, is_in_bucket, is_tiered};
 use tiered::restore::{self, Plan, Receipt, Selection, Source, TopicDir};
 use wire::client::NamedPartition;
 
@@ -31,6 +31,8 @@ pub(super) struct Wanted {
     pub(super) partitions: i32,
     pub(super) replication_factor: i16,
     pub(super) configs: Settings,
+    /// By partition, if a point in time has determined them.
+    pub(super) plans: Option<Vec<Plan>>,
     /// The first run leaves a partition with missing objects unfinished, because they may still arrive.
     pub(super) waits_for_objects: bool,
 }
@@ -40,7 +42,7 @@ pub(super) struct Wanted {
 pub(super) struct Restored {
     /// None in a dry run.
     pub(super) id: Option<Uuid>,
-    /// By partition. Those of a topic that is not tiered are empty.
+    /// By partition. Those of a topic that is not in the bucket are empty.
     pub(super) receipts: Vec<Receipt>,
     /// The offsets whose checksum is wrong, by partition. Only a dry run finds them.
     pub(super) damage: Vec<Vec<(i64, i64)>>,
@@ -60,6 +62,10 @@ impl Meter {
 impl Wanted {
     pub(super) fn is_tiered(&self) -> bool {
         is_tiered(&self.configs)
+    }
+
+    pub(super) fn is_in_bucket(&self) -> bool {
+        is_in_bucket(&self.configs)
     }
 
     pub(super) fn replicas_in(&self, destination: &Destination) -> i16 {
@@ -82,15 +88,18 @@ impl Wanted {
 
 /// Retention would delete records at once that it has deleted before.
 pub(super) fn lift_retention(configs: &mut Settings, selection: Selection) {
-    if selection != Selection::Live && is_tiered(configs) {
+    if selection != Selection::Live && is_in_bucket(configs) {
         configs.extend(["retention.ms", "retention.bytes"].map(|name| (name.to_owned(), "-1".to_owned())));
     }
 }
 
 /// Checks which objects the bucket has.
 async fn plans(destination: &Destination, topic: &Wanted) -> Result<Vec<Plan>, String> {
+    if let Some(plans) = &topic.plans {
+        return Ok(plans.clone());
+    }
     let plan = |partition| async move {
-        match topic.is_tiered() {
+        match topic.is_in_bucket() {
             true => Plan::all(&destination.bucket, &topic.source, partition).await,
             false => Ok(Plan::default()),
         }
@@ -165,7 +174,7 @@ async fn copy(
     let Destination { client, bucket, layout, .. } = destination;
     let mut configs = topic.configs.clone();
     configs.retain(|name, _| is_restored(name));
-    if topic.is_tiered() {
+    if topic.is_in_bucket() {
         configs.insert(RESTORED_FROM.to_owned(), topic.source.to_string());
     }
     let (replication_factor, existing) =
@@ -190,7 +199,7 @@ async fn copy(
         }
     };
     plans.resize(partitions as usize, Plan::default());
-    if !topic.is_tiered() {
+    if !topic.is_in_bucket() {
         return Ok(Restored {
             id: Some(id),
             receipts: vec![Receipt::default(); plans.len()],
@@ -243,7 +252,7 @@ async fn finished_earlier(
     id: Uuid,
     partitions: i32,
 ) -> Result<Vec<Receipt>, String> {
-    if !topic.is_tiered() {
+    if !topic.is_in_bucket() {
         let ends = offsets::at(&destination.client, &topic.named_partitions(partitions), LATEST).await?;
         if partitions != topic.partitions || ends.values().any(|end| *end != 0) {
             return Err(topic.exists());
@@ -253,7 +262,9 @@ async fn finished_earlier(
     let (target, source) = (TopicDir { layout: destination.layout.clone(), id }, topic.source.to_string());
     let mut receipts = Vec::new();
     for partition in 0..partitions {
-        let receipt = restore::receipt(&destination.bucket, &target, partition).await.map_err(in_words)?;
+        let receipt = restore::receipt(&destination.bucket, &topic.source, &target, partition)
+            .await
+            .map_err(in_words)?;
         let Some(receipt) = receipt.filter(|receipt| receipt.source == source) else { break };
         receipts.push(receipt);
     }
@@ -283,7 +294,7 @@ async fn finish(
             ));
         }
     }
-    match topic.is_tiered() {
+    match topic.is_in_bucket() {
         true => configs::change(client, EntityKind::Topic, &topic.name, &[(RESTORED_FROM, None)]).await,
         false => Ok(()),
     }

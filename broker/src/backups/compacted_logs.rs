@@ -1,0 +1,106 @@
+//! Runs the backup of each compacted log that this broker leads. A long or failing copy does not delay the others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use metadata::Image;
+use protocol::ids::PartitionId;
+
+use super::compacted_log::LogCopy;
+use super::{BackupContext, MEMORY_MAX, PAUSE_MIN};
+use crate::partition::{Partition, Role};
+use crate::settings::tiering::LogBackup;
+
+/// The wait after a failure, unless the interval is shorter.
+const RETRY_WAIT: Duration = Duration::from_secs(10);
+
+pub(super) async fn run(context: &BackupContext<'_>) {
+    let (clock, metadata) = (context.logs.host.clock(), &context.logs.metadata);
+    let (mut running, mut copies) = (BTreeSet::new(), FuturesUnordered::new());
+    loop {
+        let image = metadata.applied();
+        for partition in context.logs.replicas.all() {
+            if settings(context, &partition, &image).is_some() && running.insert(partition.id) {
+                copies.push(repeat(context, partition));
+            }
+        }
+        let mut changed = std::pin::pin!(async {
+            let deadline = clock.now() + context.interval();
+            clock.sleep(PAUSE_MIN.min(context.interval())).await;
+            metadata.wait_for(clock, deadline, |next| next.end_offset != image.end_offset).await;
+        });
+        loop {
+            // Cancellation is safe: the copies continue with the next poll.
+            tokio::select! {
+                biased;
+                () = &mut changed => break,
+                Some(id) = copies.next() => drop(running.remove(&id)),
+            }
+        }
+    }
+}
+
+/// None unless this broker must copy the log now.
+fn settings(context: &BackupContext<'_>, partition: &Partition, image: &Image) -> Option<LogBackup> {
+    let leads = partition.role() == Role::Leader && !partition.is_retired() && !partition.awaits_manifest();
+    context.logs.settings(partition, image).backup.filter(|backup| leads && !backup.is_restored)
+}
+
+/// Copies one log until the leader epoch ends or the backup is turned off.
+async fn repeat(context: &BackupContext<'_>, partition: Arc<Partition>) -> PartitionId {
+    let (id, role) = (partition.id, partition.role_and_epoch());
+    context.copied.state().logs.insert(id, (None, context.logs.host.clock().now()));
+    // Cancellation is safe: the next leader deletes an unfinished generation.
+    tokio::select! {
+        biased;
+        () = partition.leaves(role) => {}
+        () = Box::pin(copy_regularly(context, &partition, role.1)) => {}
+    }
+    context.copied.state().logs.remove(&id);
+    id
+}
+
+async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>, leader_epoch: i32) {
+    let (clock, metadata) = (context.logs.host.clock(), &context.logs.metadata);
+    let (topic, index) = (&partition.topic, partition.id.partition);
+    let (mut memory, mut is_failing) = (None, false);
+    loop {
+        let image = metadata.applied();
+        let Some(LogBackup { interval, .. }) = settings(context, partition, &image) else { return };
+        // The objects are checked again from time to time, and when the operator has accepted another store.
+        let period = (
+            clock.now().since_start().as_secs() / MEMORY_MAX.as_secs(),
+            crate::tiering::store_id(&image).map(str::to_owned),
+        );
+        let earlier = memory.take().filter(|(earlier, _)| *earlier == period).map(|(_, copy)| copy);
+        // The logs of a broker are copied together, so that one write of the progress covers them.
+        let mut wait = interval
+            - Duration::from_nanos((clock.now().since_start().as_nanos() % interval.as_nanos()) as u64);
+        let next = clock.now() + wait;
+        match LogCopy::round(context, (partition, leader_epoch), &image, earlier).await {
+            Ok((copy, claim)) => {
+                context.copied.state().logs.insert(partition.id, (Some(claim), clock.now()));
+                context.copied.has_changed.notify_one();
+                if std::mem::take(&mut is_failing) {
+                    tracing::info!(%topic, partition = index, "the backup of a compacted log works again");
+                }
+                (memory, wait) = (Some((period, copy)), next.saturating_since(clock.now()));
+            }
+            Err(error) => {
+                if !std::mem::replace(&mut is_failing, true) {
+                    tracing::warn!(%topic, partition = index, %error, "cannot back up a compacted log; retrying");
+                }
+                wait = interval.min(RETRY_WAIT);
+            }
+        }
+        let deadline = clock.now() + wait;
+        let has_changed = |next: &Arc<Image>| {
+            !Arc::ptr_eq(&next.configs, &image.configs)
+                && settings(context, partition, next).is_none_or(|backup| backup.interval != interval)
+        };
+        metadata.wait_for(clock, deadline, has_changed).await;
+    }
+}

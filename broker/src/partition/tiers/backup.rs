@@ -1,0 +1,99 @@
+//! Reads a compacted log for its backup, and loads a restored one.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol::batch::batches;
+use protocol::ids::Offset;
+use storage::{AppendError, ClosedSegment, LogConfig};
+use tiered::Manifest;
+
+use crate::partition::{Partition, Role};
+
+/// The records of a log from an offset to its last stable offset.
+#[derive(Debug)]
+pub struct StableRecords {
+    pub log_start: Offset,
+    pub parts: Vec<ClosedSegment>,
+    /// When the first record after the parts was appended. None if there is none.
+    pub next_appended_ms: Option<i64>,
+    pub log_bytes: u64,
+}
+
+impl Partition {
+    pub async fn stable_records(self: &Arc<Self>, from: Offset) -> io::Result<StableRecords> {
+        self.inspect(move |_, fs, log| {
+            let parts = log.stable_parts(fs, from)?;
+            let next_appended_ms =
+                log.first_appended_ms(fs, parts.last().map_or(from, |last| last.offsets.end))?;
+            Ok(StableRecords {
+                log_start: log.log_start_offset(),
+                parts,
+                next_appended_ms,
+                log_bytes: log.size_bytes(),
+            })
+        })
+        .await
+    }
+
+    /// When the first record from `from` on was appended. None if there is none.
+    pub async fn first_appended_ms(self: &Arc<Self>, from: Offset) -> io::Result<Option<i64>> {
+        self.inspect(move |_, fs, log| log.first_appended_ms(fs, from)).await
+    }
+
+    /// Whether this log has or had the records of a backup.
+    pub async fn continues(self: &Arc<Self>, backup: Arc<Manifest>) -> io::Result<bool> {
+        self.inspect(move |_, fs, log| {
+            let Some(last) = backup.segments.last() else {
+                return Ok(backup.end() <= log.log_end_offset().0);
+            };
+            let crcs = last.last_crc.zip(log.batch_crc(fs, Offset(last.end_offset - 1))?);
+            let has_epochs =
+                backup.common_end(log.leader_epochs(), log.log_end_offset().0) == last.end_offset;
+            // Compaction also changes a whole batch, when it gives its tombstones a delete horizon.
+            let is_cleaned = log.cleaned_to().0 >= last.end_offset;
+            Ok(has_epochs && (is_cleaned || crcs.is_none_or(|(saved, local)| saved == local)))
+        })
+        .await
+    }
+
+    /// Appends the batches of a restored block that end in `offsets` and that the log lacks, at their own offsets. An
+    /// empty log begins at `offsets.start`.
+    pub async fn append_restored(
+        self: &Arc<Self>,
+        leader_epoch: i32,
+        (block, offsets): (Bytes, std::ops::Range<i64>),
+        config: LogConfig,
+        now_ms: i64,
+    ) -> io::Result<()> {
+        self.change((Role::Leader, leader_epoch), move |partition, fs, log| {
+            if !partition.awaits_manifest() {
+                return Ok(());
+            }
+            let (from, mut skipped_bytes, mut size_bytes) = (offsets.start.max(log.log_end_offset().0), 0, 0);
+            let mut start = Offset(offsets.start);
+            for batch in batches(block.clone()) {
+                let header = batch.map_err(io::Error::other)?.header;
+                if header.next_offset().0 <= from {
+                    skipped_bytes += header.size_bytes();
+                } else if header.base_offset.0 < offsets.end {
+                    (start, size_bytes) = (start.min(header.base_offset), size_bytes + header.size_bytes());
+                }
+            }
+            if log.size_bytes() == 0 && start > log.log_end_offset() {
+                log.truncate_fully_and_start_at(fs, start)?;
+            }
+            match log.append_as_mirror(
+                fs,
+                block.slice(skipped_bytes..skipped_bytes + size_bytes),
+                now_ms,
+                &config,
+            ) {
+                Err(AppendError::Io(error) | AppendError::AfterWrite(error)) => Err(error),
+                result => result.map(drop).map_err(io::Error::other),
+            }
+        })
+        .await
+    }
+}

@@ -1,0 +1,111 @@
+//! A leader's hold on one generation of the backup of a compacted log.
+//!
+//! After a failure the stored manifest is unknown, so the caller must drop the writer.
+
+use std::sync::Arc;
+
+use host::Disk;
+use storage::ClosedSegment;
+
+use crate::error::RemoteError;
+use crate::layout::PartitionKeys;
+use crate::manifest::{Manifest, Validity};
+use crate::manifest_writer::ManifestWriter;
+use crate::remote_log::RemoteLog;
+
+/// Each object counts as this many bytes more, because it costs requests in a restore and an entry in the manifest.
+const OBJECT_COST_BYTES: u64 = 256 << 10;
+/// A smaller generation is not worth replacing.
+const COST_BYTES_MIN: u64 = 64 << 20;
+
+#[derive(Debug)]
+pub struct GenerationWriter {
+    log: Arc<RemoteLog>,
+    writer: ManifestWriter,
+    /// Its `complete_ms` may be later than the stored one.
+    validity: Validity,
+}
+
+impl GenerationWriter {
+    /// Opens an existing generation, or the empty directory of a new one.
+    pub async fn open(log: Arc<RemoteLog>, leader_epoch: i32) -> Result<GenerationWriter, RemoteError> {
+        let writer = ManifestWriter::load(&log, leader_epoch, false).await?;
+        Ok(GenerationWriter { validity: writer.manifest().validity.unwrap_or_default(), log, writer })
+    }
+
+    pub fn keys(&self) -> &PartitionKeys {
+        &self.log.keys
+    }
+
+    pub fn manifest(&self) -> &Arc<Manifest> {
+        self.writer.manifest()
+    }
+
+    pub fn validity(&self) -> Validity {
+        self.validity
+    }
+
+    /// Whether all its objects exist.
+    pub async fn is_complete(&self) -> Result<bool, RemoteError> {
+        let objects = self.log.list().await?;
+        Ok(self.writer.exists()
+            && self.manifest().segments.iter().all(|one| self.log.is_complete_in(&objects, one)))
+    }
+
+    /// Whether a new copy of a log of this size would be less than half as large.
+    pub fn is_wasteful(&self, log_bytes: u64) -> bool {
+        let manifest = self.manifest();
+        let expired_bytes: u64 = manifest.expired.iter().map(|(segment, _)| segment.size_bytes).sum();
+        let objects = (manifest.segments.len() + manifest.expired.len()) as u64;
+        manifest.size_bytes() + expired_bytes + objects * OBJECT_COST_BYTES
+            > log_bytes.saturating_mul(2) + COST_BYTES_MIN
+    }
+
+    /// Adds the next records of the log, or all of them to a new generation. They were read at `read_ms`, and include
+    /// all that were appended before `complete_ms`.
+    ///
+    /// Returns false and lists nothing if the records do not continue the generation, or compaction has changed them.
+    pub async fn extend(
+        &mut self,
+        (log_start, parts): (i64, &[ClosedSegment]),
+        (read_ms, complete_ms): (i64, i64),
+        disk: &Disk,
+    ) -> Result<bool, RemoteError> {
+        let (mut next, is_new) = (Manifest::clone(self.manifest()), !self.writer.exists());
+        if is_new {
+            next.log_start = log_start;
+        } else if log_start > next.end() {
+            return Ok(false);
+        }
+        for part in parts {
+            let (entry, is_compacted) =
+                self.log.upload(part, self.writer.leader_epoch(), true, disk.clone()).await?;
+            if is_compacted && !is_new {
+                return Ok(false);
+            } else if is_compacted {
+                self.validity.since_ms = read_ms;
+            }
+            next.append(entry, &part.leader_epochs);
+        }
+        next.expire_below(log_start, read_ms);
+        self.validity.complete_ms = self.validity.complete_ms.max(complete_ms);
+        if is_new || next != **self.manifest() {
+            self.commit(next).await?;
+        }
+        Ok(true)
+    }
+
+    /// Stores how far the generation is complete. It gets no more records.
+    pub async fn finish(mut self, is_set_aside: bool) -> Result<(), RemoteError> {
+        self.validity.is_set_aside = is_set_aside;
+        self.commit(Manifest::clone(self.manifest())).await
+    }
+
+    async fn commit(&mut self, mut next: Manifest) -> Result<(), RemoteError> {
+        next.validity = Some(self.validity);
+        self.writer.commit(next, true).await?;
+        // These are replaced pages. They are deleted with the generation at the latest.
+        let _ = self.writer.delete_dropped().await;
+        Ok(())
+    }
+}

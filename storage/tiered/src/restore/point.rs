@@ -1,0 +1,342 @@
+//! Finds a point in time at which the bucket has a whole cluster: its topics, their records, and the offsets of groups.
+//!
+//! Each log either ends at the point, or names an earlier time that may be possible. The search repeats with the
+//! earliest of these times until all logs agree.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bucket::Bucket;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use protocol::ids::PartitionId;
+use protocol::{InternalTopic, Uuid};
+
+use super::cut::CLOCK_ERROR_MS;
+use super::log_copies::{LogCopies, Request};
+use super::stored::Stored;
+use super::{Plan, point_offsets};
+use crate::backup::{
+    Backup, BackupKeys, Claim, ClusterState, GroupOffsets, Progress, PurgedTopics, SavedGroup, SavedTopic,
+    has_backup, is_in_bucket, is_on,
+};
+use crate::document::Document;
+use crate::error::RemoteError;
+use crate::layout::Layout;
+
+const LOGS_AT_ONCE: usize = 16;
+const PASSES_MAX: usize = 100;
+
+/// What to search for.
+#[derive(Clone, Debug, Default)]
+pub struct PointQuery {
+    /// The latest acceptable time.
+    pub time_ms: i64,
+    pub includes_expired: bool,
+    /// These topics do not limit the point. They are restored as far as the bucket has them.
+    pub ignored_topics: BTreeSet<String>,
+}
+
+/// A cluster at one point in time.
+#[derive(Debug)]
+pub struct Point {
+    pub time_ms: i64,
+    pub backup: Backup<ClusterState>,
+    pub groups: BTreeMap<String, SavedGroup>,
+    /// By topic id and partition. Topics that are not in the bucket have none.
+    pub plans: BTreeMap<String, Vec<Plan>>,
+    /// The topics that do not limit the point and may be incomplete.
+    pub ignored_topics: Vec<String>,
+    /// The topics whose grace period has ended.
+    pub purged_topics: Vec<String>,
+}
+
+/// What rules out a point.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// The brokers have never written a history.
+    NoHistory,
+    /// The history of topics and settings begins at this time.
+    HistoryBegins(i64),
+    /// It is complete only until this time.
+    HistoryEnds(i64),
+    /// The bucket lacks records of this topic and partition.
+    Log(String, i32),
+}
+
+/// The result of a search.
+#[derive(Debug)]
+pub struct Found {
+    /// The latest point that is not after the requested time.
+    pub point: Option<Point>,
+    /// Why it is not later. None if it is the requested time.
+    pub obstacle: Option<Obstacle>,
+}
+
+/// The latest time that may be possible if a point is not, and the reason.
+type Earlier = (i64, Obstacle);
+
+struct Search<'a> {
+    bucket: &'a Bucket,
+    layout: &'a Layout,
+    keys: BackupKeys,
+    query: &'a PointQuery,
+    progress: Vec<Progress>,
+    /// The times of the versions of the cluster's state.
+    versions: Vec<i64>,
+    purged: PurgedTopics,
+    /// By topic id, partition, and whether it is compacted.
+    logs: BTreeMap<(String, i32, bool), LogCopies>,
+}
+
+/// One log in one pass.
+struct Visit<'a> {
+    topic: &'a SavedTopic,
+    partition: i32,
+    request: Request,
+    /// The partition is only in a later version of the cluster's state, so it may not exist yet.
+    is_later: bool,
+}
+
+/// Only reads.
+pub async fn find_point(
+    bucket: &Bucket,
+    layout: &Layout,
+    lineage: &str,
+    query: &PointQuery,
+) -> Result<Found, RemoteError> {
+    let keys = BackupKeys::new(layout, lineage);
+    let mut progress = Vec::new();
+    for object in bucket.list(&keys.progress_dir()).await? {
+        match Progress::read(bucket, &object.key).await {
+            // Without it, the point is only earlier.
+            Err(RemoteError::Damaged { .. }) => {}
+            read => progress.extend(read?.map(|(found, _)| found)),
+        }
+    }
+    let versions = keys.cluster_history().times(bucket).await?;
+    let purged =
+        PurgedTopics::read(bucket, &keys.purged()).await?.map(|(found, _)| found).unwrap_or_default();
+    let mut search =
+        Search { bucket, layout, keys, query, progress, versions, purged, logs: BTreeMap::new() };
+    let (mut time_ms, mut obstacle) = (query.time_ms, None);
+    for _ in 0..PASSES_MAX {
+        match search.pass(time_ms).await? {
+            Ok(point) => return Ok(Found { point: Some(point), obstacle }),
+            Err((_, last @ (Obstacle::NoHistory | Obstacle::HistoryBegins(_)))) => {
+                let first = obstacle.filter(|one| matches!(one, Obstacle::Log(..)));
+                return Ok(Found { point: None, obstacle: first.or(Some(last)) });
+            }
+            Err((earlier_ms, why)) => (time_ms, obstacle) = (earlier_ms.min(time_ms - 1), Some(why)),
+        }
+    }
+    Ok(Found { point: None, obstacle })
+}
+
+impl Search<'_> {
+    async fn pass(&mut self, time_ms: i64) -> Result<Result<Point, Earlier>, RemoteError> {
+        let complete_ms = self.progress.iter().map(|one| one.history_complete_ms).max().filter(|ms| *ms > 0);
+        let (Some(first_ms), Some(complete_ms)) = (self.versions.first(), complete_ms) else {
+            return Ok(Err((0, Obstacle::NoHistory)));
+        };
+        let Some(at) = self.versions.partition_point(|ms| *ms <= time_ms).checked_sub(1) else {
+            return Ok(Err((0, Obstacle::HistoryBegins(*first_ms))));
+        };
+        if time_ms > complete_ms - CLOCK_ERROR_MS {
+            return Ok(Err((complete_ms - CLOCK_ERROR_MS, Obstacle::HistoryEnds(complete_ms))));
+        }
+        let history = self.keys.cluster_history();
+        let backup: Backup<ClusterState> = history.read(self.bucket, self.versions[at]).await?;
+        // A version follows its changes by a second, so topics of the next one may have records already.
+        let later = match self.versions.get(at + 1) {
+            Some(next_ms) => history.read::<ClusterState>(self.bucket, *next_ms).await?.state.topics,
+            None => Vec::new(),
+        };
+        let topics = with_later_topics(&backup.state.topics, later);
+        // If nothing is known about a log, the state before this version may lack it.
+        let before_ms = self.versions[at] - 1;
+        let groups = match self.groups(&topics, time_ms, before_ms).await? {
+            Ok(groups) => groups,
+            Err(earlier) => return Ok(Err(earlier)),
+        };
+        let mut point = Point {
+            time_ms,
+            backup,
+            groups,
+            plans: BTreeMap::new(),
+            ignored_topics: Vec::new(),
+            purged_topics: Vec::new(),
+        };
+        Ok(self.add_topics(&mut point, topics, before_ms).await?.map(|()| point))
+    }
+
+    fn request(&self, time_ms: i64) -> Request {
+        Request {
+            time_ms,
+            read_until: 0,
+            includes_expired: self.query.includes_expired,
+            may_be_incomplete: false,
+        }
+    }
+
+    async fn groups(
+        &mut self,
+        topics: &[SavedTopic],
+        time_ms: i64,
+        before_ms: i64,
+    ) -> Result<Result<BTreeMap<String, SavedGroup>, Earlier>, RemoteError> {
+        let (name, id) = (InternalTopic::ConsumerOffsets.name().to_owned(), self.keys.lineage().to_owned());
+        let topic = &SavedTopic { name, id, ..SavedTopic::default() };
+        let shards = self.progress.iter().map(|one| one.offset_shards).max().unwrap_or(0);
+        let request = self.request(time_ms);
+        let visits =
+            (0..shards).map(|partition| Visit { topic, partition, request, is_later: false }).collect();
+        let shards = match self.cut_all(visits, before_ms).await? {
+            Ok(shards) => shards,
+            Err(earlier) => return Ok(Err(earlier)),
+        };
+        let (bucket, keys) = (self.bucket, &self.keys);
+        let read = |(shard, stored)| async move {
+            let mut groups = point_offsets::replay(bucket, stored, topics, time_ms).await?;
+            let history = keys.share_history(shard);
+            if let Some(ms) =
+                history.times(bucket).await?.into_iter().rfind(|ms| *ms <= time_ms - CLOCK_ERROR_MS)
+            {
+                groups.extend(history.read::<GroupOffsets>(bucket, ms).await?.state.groups);
+            }
+            Ok::<_, RemoteError>(groups)
+        };
+        let reads: Vec<_> = (0..).zip(&shards).map(read).collect();
+        let groups: Vec<_> = stream::iter(reads).buffered(LOGS_AT_ONCE).try_collect().await?;
+        Ok(Ok(groups.into_iter().flatten().collect()))
+    }
+
+    /// Plans the partitions, and adds the later topics and partitions that have records to the point's state.
+    async fn add_topics(
+        &mut self,
+        point: &mut Point,
+        mut topics: Vec<SavedTopic>,
+        before_ms: i64,
+    ) -> Result<Result<(), Earlier>, RemoteError> {
+        let known: BTreeMap<String, i32> =
+            point.backup.state.topics.iter().map(|topic| (topic.id.clone(), topic.partitions)).collect();
+        let known_partitions = |topic: &SavedTopic| known.get(&topic.id).copied().unwrap_or(0);
+        let purged: BTreeSet<&String> = self.purged.ids.iter().collect();
+        point.purged_topics =
+            topics.extract_if(.., |topic| purged.contains(&topic.id)).map(|topic| topic.name).collect();
+        let (read_until, mut visits) = (read_until(&point.groups), Vec::new());
+        for topic in topics.iter().filter(|topic| is_in_bucket(&topic.configs)) {
+            let may_be_incomplete = self.is_ignored(topic);
+            point.ignored_topics.extend(may_be_incomplete.then(|| topic.name.clone()));
+            visits.extend((0..topic.partitions).map(|partition| {
+                let read_until = read_until.get(&(topic.id.as_str(), partition)).copied().unwrap_or(0);
+                let request = Request { read_until, may_be_incomplete, ..self.request(point.time_ms) };
+                Visit { topic, partition, request, is_later: partition >= known_partitions(topic) }
+            }));
+        }
+        let ids: Vec<String> = visits.iter().map(|visit| visit.topic.id.clone()).collect();
+        let cuts = match self.cut_all(visits, before_ms).await? {
+            Ok(cuts) => cuts,
+            Err(earlier) => return Ok(Err(earlier)),
+        };
+        for (id, stored) in ids.into_iter().zip(cuts) {
+            point.plans.entry(id).or_default().push(Plan { stored });
+        }
+        for topic in &mut topics {
+            let (known, mut none) = (known_partitions(topic), Vec::new());
+            let plans = point.plans.get_mut(&topic.id).unwrap_or(&mut none);
+            if plans.iter().skip(known as usize).all(|plan| plan.stored.manifest.segments.is_empty()) {
+                plans.truncate(known as usize);
+                topic.partitions = known;
+            }
+        }
+        topics.retain(|topic| topic.partitions > 0);
+        point.backup.state.topics = topics;
+        Ok(Ok(()))
+    }
+
+    /// The copy of a mirror has the times of its source, and a topic that no longer copies never becomes complete.
+    fn is_ignored(&self, topic: &SavedTopic) -> bool {
+        self.query.ignored_topics.contains(&topic.name)
+            || topic.configs.get("weir.mirror").is_some_and(|mirror| !mirror.is_empty())
+            || is_on(&topic.configs, "remote.log.copy.disable")
+    }
+
+    /// Cuts the logs. If one cannot be cut, returns the earliest time that a log names.
+    async fn cut_all(
+        &mut self,
+        visits: Vec<Visit<'_>>,
+        before_ms: i64,
+    ) -> Result<Result<Vec<Stored>, Earlier>, RemoteError> {
+        let key =
+            |visit: &Visit<'_>| (visit.topic.id.clone(), visit.partition, has_backup(&visit.topic.configs));
+        let taken: Vec<Option<LogCopies>> =
+            visits.iter().map(|visit| self.logs.remove(&key(visit))).collect();
+        let cuts: Vec<_> = visits.iter().zip(taken).map(|(visit, log)| self.cut(visit, log)).collect();
+        let results: Vec<_> = stream::iter(cuts).buffered(LOGS_AT_ONCE).try_collect().await?;
+        let (mut all, mut limits) = (Vec::new(), Vec::new());
+        for (visit, (log, cut)) in visits.iter().zip(results) {
+            self.logs.insert(key(visit), log);
+            match cut {
+                Ok(stored) => all.push(stored),
+                Err(None) if visit.is_later || visit.request.may_be_incomplete => all.push(Stored::default()),
+                Err(ms) => limits.push((
+                    ms.unwrap_or(before_ms),
+                    Obstacle::Log(visit.topic.name.clone(), visit.partition),
+                )),
+            }
+        }
+        Ok(limits.into_iter().min().map_or(Ok(all), Err))
+    }
+
+    async fn cut(
+        &self,
+        visit: &Visit<'_>,
+        log: Option<LogCopies>,
+    ) -> Result<(LogCopies, Result<Stored, Option<i64>>), RemoteError> {
+        let mut log = match log {
+            Some(log) => log,
+            None => self.load(visit.topic, visit.partition).await?,
+        };
+        let cut = log.at(self.bucket, visit.request).await?;
+        Ok((log, cut))
+    }
+
+    async fn load(&self, topic: &SavedTopic, partition: i32) -> Result<LogCopies, RemoteError> {
+        let claim = |progress: &Progress| progress.claims.get(&topic.id)?.get(&partition).copied();
+        let claims: Vec<Claim> = self.progress.iter().filter_map(claim).collect();
+        let topic_id: Uuid = topic.id.parse().map_err(|error| RemoteError::damaged(&self.keys.dir, error))?;
+        let id = PartitionId { topic_id, partition };
+        if topic.id == self.keys.lineage() {
+            LogCopies::compacted(self.bucket, &self.keys.generations(partition), claims).await
+        } else if has_backup(&topic.configs) {
+            LogCopies::compacted(self.bucket, &self.layout.generations(id), claims).await
+        } else {
+            LogCopies::tiered(self.bucket, &self.layout.partition(id), claims).await
+        }
+    }
+}
+
+/// Adds the topics and partitions of a later state, unless another topic has the name.
+fn with_later_topics(topics: &[SavedTopic], later: Vec<SavedTopic>) -> Vec<SavedTopic> {
+    let mut by_name: BTreeMap<String, SavedTopic> =
+        topics.iter().map(|topic| (topic.name.clone(), topic.clone())).collect();
+    for topic in later {
+        let (id, partitions) = (topic.id.clone(), topic.partitions);
+        let known = by_name.entry(topic.name.clone()).or_insert(topic);
+        if known.id == id {
+            known.partitions = known.partitions.max(partitions);
+        }
+    }
+    by_name.into_values().collect()
+}
+
+/// The largest offset of any group, by topic id and partition.
+fn read_until(groups: &BTreeMap<String, SavedGroup>) -> BTreeMap<(&str, i32), i64> {
+    let mut largest = BTreeMap::new();
+    for (topic_id, partitions) in groups.values().flat_map(|group| &group.offsets) {
+        for (partition, (offset, _)) in partitions {
+            let known = largest.entry((topic_id.as_str(), *partition)).or_insert(0);
+            *known = (*offset).max(*known);
+        }
+    }
+    largest
+}
