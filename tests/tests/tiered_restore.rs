@@ -3,6 +3,10 @@
 
 #[path = "tiered_restore/backups.rs"]
 mod backups;
+#[path = "tiered_restore/compacted.rs"]
+mod compacted;
+#[path = "tiered_restore/points.rs"]
+mod points;
 #[allow(dead_code)] // Other tests use the rest.
 mod weir_cli;
 

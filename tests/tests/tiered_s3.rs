@@ -1,6 +1,9 @@
 //! Tiered storage with real nodes, a real S3 server (MinIO) and librdkafka.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+#[path = "tiered_s3/point_in_time.rs"]
+mod point_in_time;
+
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};

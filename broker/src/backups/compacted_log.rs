@@ -10,18 +10,21 @@
 //! **Invariant:** a generation is deleted only while a newer one is complete, and never if the log lacks its records.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use bucket::Bucket;
 use metadata::Image;
 use protocol::InternalTopic;
 use protocol::ids::Offset;
-use tiered::backup::{BackupKeys, Claim, Generation, GenerationWriter, Generations};
+use tiered::backup::{BackupKeys, Claim, Generation, GenerationWriter, Generations, delete_dir};
 use tiered::restore::CLOCK_ERROR_MS;
-use tiered::{Document, PartitionKeys, RemoteError, RemoteLog};
+use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog};
 
 use super::BackupContext;
 use crate::partition::Partition;
 use crate::tiering::{check_store, topic_entry};
+
+/// A broker that reaches the controllers confirms its metadata within this time.
+const CONFIRMATION_WAIT: Duration = Duration::from_secs(2);
 
 /// What a leader keeps between its rounds.
 #[derive(Default)]
@@ -62,11 +65,14 @@ impl LogCopy {
             Some(copy) => copy,
             None => round.load().await?,
         };
-        let log_bytes = copy.extend(&round).await?;
-        if copy.active.last().is_none_or(|current| current.is_wasteful(log_bytes)) {
+        let log_size = copy.extend(&round).await?;
+        if copy.active.last().is_none_or(|current| current.is_wasteful(log_size)) {
             copy.active.push(round.begin().await?);
         }
         copy.delete_replaced(&round).await;
+        if partition.backup_set_aside_bytes() > 0 {
+            round.measure_set_aside().await?;
+        }
         let current = copy.active.last().expect("a generation was begun if there was none");
         let claim =
             Claim { end_offset: current.manifest().end(), complete_ms: current.validity().complete_ms };
@@ -74,13 +80,13 @@ impl LogCopy {
     }
 
     /// Returns the size of the log.
-    async fn extend(&mut self, round: &Round<'_>) -> Result<u64, RemoteError> {
+    async fn extend(&mut self, round: &Round<'_>) -> Result<(u64, usize), RemoteError> {
         let current_since_ms = self.active.last().map_or(0, |current| current.validity().since_ms);
-        let (mut log_bytes, count) = (0, self.active.len());
+        let (mut log_size, count) = ((0, 0), self.active.len());
         for (at, mut writer) in std::mem::take(&mut self.active).into_iter().enumerate() {
             let end = Offset(writer.manifest().end());
-            let (continues, size_bytes) = round.extend(&mut writer, end).await?;
-            log_bytes = size_bytes;
+            let (continues, size) = round.extend(&mut writer, end).await?;
+            log_size = size;
             let overlaps =
                 writer.validity().complete_ms > current_since_ms.saturating_add(2 * CLOCK_ERROR_MS);
             if continues && (at + 1 == count || !overlaps) {
@@ -90,7 +96,7 @@ impl LogCopy {
                 writer.finish(false).await?;
             }
         }
-        Ok(log_bytes)
+        Ok(log_size)
     }
 
     /// A store that refuses deletions must not stop the backup. The next round tries again.
@@ -105,14 +111,15 @@ impl LogCopy {
 }
 
 impl Round<'_> {
-    async fn open(&self, keys: PartitionKeys) -> Result<GenerationWriter, RemoteError> {
+    async fn open(&self, keys: PartitionKeys, leader_epoch: i32) -> Result<GenerationWriter, RemoteError> {
         let log = RemoteLog::at(self.context.store, keys, Arc::default());
-        GenerationWriter::open(log, self.leader_epoch).await
+        GenerationWriter::open(log, leader_epoch).await
     }
 
     async fn load(&self) -> Result<LogCopy, RemoteError> {
         check_store(self.context.logs, self.image).await?;
         let mut all = self.generations.list(self.context.bucket).await?;
+        self.partition.set_backup_set_aside_bytes(set_aside_bytes(&all));
         all.retain(|generation| !generation.is_set_aside());
         let mut copy = LogCopy::default();
         if let Some(newest) = all.pop_if(|newest| newest.intact().is_some()) {
@@ -133,16 +140,23 @@ impl Round<'_> {
 
     /// Continues the newest generation, or keeps it in another way.
     async fn resume(&self, newest: Generation, copy: &mut LogCopy) -> Result<(), RemoteError> {
-        let (keys, now_ms) = (newest.keys, self.context.logs.host.clock().latest_ms());
+        let (clock, metadata) = (self.context.logs.host.clock(), &self.context.logs.metadata);
         let (topic, partition) = (&self.partition.topic, self.partition.id.partition);
-        let writer = match self.open(keys.clone()).await {
+        let written_in = newest.intact().map_or(0, |manifest| manifest.leader_epoch);
+        if written_in > self.leader_epoch {
             // Either this broker is a former leader, or the controllers were restored and use earlier epochs again.
-            Err(RemoteError::Fenced(_)) if self.is_confirmed() => return Ok(()),
-            opened => opened?,
-        };
+            let found_ms = clock.wall_ms();
+            clock.sleep(CONFIRMATION_WAIT).await;
+            if metadata.confirmed_ms() <= found_ms {
+                return Err(RemoteError::Fenced(written_in));
+            }
+        }
+        let (keys, now_ms) = (newest.keys, clock.latest_ms());
+        let writer = self.open(keys.clone(), written_in.max(self.leader_epoch)).await?;
         if !self.partition.continues(Arc::clone(writer.manifest())).await? {
-            tracing::warn!(%topic, partition, dir = keys.dir, "setting a backup aside whose records this leader lacks; restore it with `weir topic restore --set-aside`, or delete the directory");
+            tracing::warn!(%topic, partition, dir = keys.dir, "setting a backup aside whose records this leader lacks; restore it with `weir topic restore --set-aside`, or discard it with `weir topic set-aside`");
             writer.finish(true).await?;
+            self.measure_set_aside().await?;
         } else if writer.is_complete().await? {
             copy.active.push(writer);
         } else {
@@ -152,9 +166,11 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Whether a controller has confirmed the leadership since the round began.
-    fn is_confirmed(&self) -> bool {
-        self.context.logs.metadata.confirmed_ms() > self.confirmed_ms
+    /// Updates the metric. An operator may have discarded the generations.
+    async fn measure_set_aside(&self) -> Result<(), RemoteError> {
+        let all = self.generations.list(self.context.bucket).await?;
+        self.partition.set_backup_set_aside_bytes(set_aside_bytes(&all));
+        Ok(())
     }
 
     async fn begin(&self) -> Result<GenerationWriter, RemoteError> {
@@ -164,14 +180,18 @@ impl Round<'_> {
         if let Some(topic) = topic.filter(|topic| InternalTopic::of(&topic.name).is_none()) {
             topic_entry(self.image, topic).create(bucket, &layout.topic_entry(topic.id)).await?;
         }
-        let mut writer =
-            self.open(self.generations.keys(logs.host.clock().wall_ms(), self.leader_epoch)).await?;
+        let keys = self.generations.keys(logs.host.clock().wall_ms(), self.leader_epoch);
+        let mut writer = self.open(keys, self.leader_epoch).await?;
         self.extend(&mut writer, Offset(0)).await?;
         Ok(writer)
     }
 
     /// Returns whether the generation has the new records, and the size of the log.
-    async fn extend(&self, writer: &mut GenerationWriter, from: Offset) -> Result<(bool, u64), RemoteError> {
+    async fn extend(
+        &self,
+        writer: &mut GenerationWriter,
+        from: Offset,
+    ) -> Result<(bool, (u64, usize)), RemoteError> {
         let (logs, partition) = (self.context.logs, self.partition);
         let records = partition.stable_records(from).await?;
         let read_ms = logs.host.clock().wall_ms();
@@ -183,14 +203,15 @@ impl Round<'_> {
         }
         let complete_ms = records.next_appended_ms.unwrap_or(i64::MAX).min(self.confirmed_ms);
         let log = (records.log_start.0, &records.parts[..]);
-        Ok((writer.extend(log, (read_ms, complete_ms), &partition.disk()).await?, records.log_bytes))
+        Ok((writer.extend(log, (read_ms, complete_ms), &partition.disk()).await?, records.log_size))
     }
 }
 
-/// Deletes the manifests first, so that no incomplete generation counts.
-pub(super) async fn delete_dir(bucket: &Bucket, dir: &str) -> Result<(), RemoteError> {
-    let keys = bucket.list(dir).await?.into_iter().map(|object| object.key);
-    let (manifests, others): (Vec<String>, Vec<String>) = keys.partition(|key| key.ends_with("/manifest"));
-    bucket.delete(&manifests).await?;
-    Ok(bucket.delete(&others).await?)
+fn set_aside_bytes(generations: &[Generation]) -> u64 {
+    generations
+        .iter()
+        .filter(|one| one.is_set_aside())
+        .filter_map(Generation::intact)
+        .map(Manifest::size_bytes)
+        .sum()
 }

@@ -46,7 +46,9 @@ pub(super) async fn run(context: &BackupContext<'_>) {
 /// None unless this broker must copy the log now.
 fn settings(context: &BackupContext<'_>, partition: &Partition, image: &Image) -> Option<LogBackup> {
     let leads = partition.role() == Role::Leader && !partition.is_retired() && !partition.awaits_manifest();
-    context.logs.settings(partition, image).backup.filter(|backup| leads && !backup.is_restored)
+    let backup = (leads && image.features.has_weir_formats_2())
+        .then(|| context.logs.settings(partition, image).backup);
+    backup.flatten().filter(|backup| !backup.is_restored)
 }
 
 /// Copies one log until the leader epoch ends or the backup is turned off.
@@ -60,6 +62,7 @@ async fn repeat(context: &BackupContext<'_>, partition: Arc<Partition>) -> Parti
         () = Box::pin(copy_regularly(context, &partition, role.1)) => {}
     }
     context.copied.state().logs.remove(&id);
+    partition.set_backup_set_aside_bytes(0);
     id
 }
 

@@ -16,11 +16,10 @@ use bucket::{Condition, StoreError};
 use futures_util::{StreamExt, stream};
 use metadata::{ConfigResource, Image, Topic};
 use protocol::Uuid;
-use tiered::backup::{PURGING, PurgedTopics, has_backup, read_for_update};
+use tiered::backup::{PURGING, PurgedTopics, delete_dir, has_backup, read_for_update};
 use tiered::{Document, RemoteError, TopicEntry};
 use tokio::sync::Mutex;
 
-use super::compacted_log::delete_dir;
 use super::{BackupContext, Term, is_in_bucket};
 use crate::tiering::topic_entry;
 

@@ -41,6 +41,7 @@ pub(super) struct Tiers {
     /// What the log's directory says: whether it is rightly empty, and where it ends then. None until it was written.
     noted_empty: Option<Option<Offset>>,
     error: Option<String>,
+    backup_set_aside_bytes: u64,
 }
 
 /// What is stored where. Followers do not know the current manifest, so only `local_start` and `error` are exact there.
@@ -85,6 +86,7 @@ impl Tiers {
             uncopied_since_ms: None,
             noted_empty: None,
             error: None,
+            backup_set_aside_bytes: 0,
         }
     }
 

@@ -68,7 +68,7 @@ pub struct TopicSettings {
     pub retention: Option<Retention>,
     /// None without `remote.storage.enable`, and for internal topics.
     pub tiering: Option<Tiering>,
-    /// None without `weir.remote.backup.enable`, a store, or `weir.version` 2. `__consumer_offsets` needs no setting.
+    /// None without `weir.remote.backup.enable` or without a store. `__consumer_offsets` needs no setting.
     pub backup: Option<LogBackup>,
     /// Tiering is off, and `remote.log.delete.on.disable` allows the deletion of the records in the bucket.
     pub deletes_remote: bool,
@@ -129,7 +129,6 @@ struct Lookup<'a> {
     topic: TopicConfigs<'a>,
     broker: ConfigLayers<'a>,
     server: &'a Configs,
-    has_formats_2: bool,
     node_id: i32,
 }
 
@@ -140,7 +139,6 @@ impl<'a> Lookup<'a> {
             topic: TopicConfigs::new(image, server, node_id, topic),
             broker: ConfigLayers::new(image, server, node_id),
             server,
-            has_formats_2: image.features.has_weir_formats_2(),
             node_id,
         }
     }
@@ -263,7 +261,7 @@ impl<'a> Lookup<'a> {
             Some(internal) => internal == InternalTopic::ConsumerOffsets,
             None => self.is_on("weir.remote.backup.enable") && !self.is_on("remote.storage.enable"),
         };
-        (is_wanted && self.has_formats_2 && self.server.bool("remote.log.storage.system.enable")).then(|| {
+        (is_wanted && self.server.bool("remote.log.storage.system.enable")).then(|| {
             let regular =
                 Duration::from_millis(self.server.long("weir.remote.backup.interval.ms").unsigned_abs());
             let copy_delay_ms_max = Some(self.long("weir.remote.copy.max.delay.ms")).filter(|ms| *ms >= 0);

@@ -123,7 +123,7 @@ impl<'a> Effective<'a> {
             ),
             (
                 !context.image.features.has_weir_formats_2(),
-                "needs weir.version 2: finish the upgrade with `weir cluster upgrade`.",
+                "needs weir.version 2: run `weir cluster features set weir.version=2`.",
             ),
         ];
         let present = conflicts.into_iter().filter(|(is_present, _)| *is_present && self.is_on(BACKUP));

@@ -36,7 +36,7 @@ use crate::layout::Layout;
 
 pub use access::{Access, SavedAcl, SavedQuota};
 pub use generation_writer::GenerationWriter;
-pub use generations::{Generation, Generations};
+pub use generations::{Generation, Generations, delete_dir};
 pub use history::{History, HistoryWriter};
 pub use progress::{Claim, Progress};
 pub use users::{BackupKey, SavedUser};

@@ -19,6 +19,7 @@
 mod aimed;
 mod clocks;
 mod faults;
+pub mod restores;
 pub mod shares;
 pub mod streams;
 pub mod tiered;

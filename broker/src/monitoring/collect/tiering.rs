@@ -15,8 +15,7 @@ use crate::partition::{RemoteStatus, Role};
 type Value = fn(&RemoteStatus) -> u64;
 
 /// Only leaders know the current manifest.
-const OF_LEADERS: [(&Name, Value); 7] = [
-    (&names::REMOTE_SET_ASIDE, |status| status.set_aside_bytes),
+const OF_LEADERS: [(&Name, Value); 6] = [
     (&names::REMOTE_SIZE, |status| status.remote_bytes),
     (&names::REMOTE_SEGMENTS, |status| status.remote_segments as u64),
     (&names::REMOTE_COPY_LAG_BYTES, |status| status.uncopied_closed_bytes),
@@ -34,17 +33,22 @@ pub(super) async fn write(sources: &BrokerSources, pages: &mut Pages) -> Result<
     }
     remote::write(&sources.metrics, pages).await?;
     let (mut led, mut failing) = (BTreeMap::<Str, Vec<RemoteStatus>>::new(), BTreeMap::<Str, u64>::new());
+    let mut set_aside = BTreeMap::<Str, u64>::new();
     for (at, partition) in sources.logs.replicas.all().into_iter().enumerate() {
         if let Some(status) = partition.remote_status() {
             *failing.entry(partition.topic.clone()).or_default() += u64::from(status.error.is_some());
             if partition.role() == Role::Leader {
+                *set_aside.entry(partition.topic.clone()).or_default() += status.set_aside_bytes;
                 led.entry(partition.topic.clone()).or_default().push(status);
             }
+        } else if let bytes @ 1.. = partition.backup_set_aside_bytes() {
+            *set_aside.entry(partition.topic.clone()).or_default() += bytes;
         }
         if at % 256 == 255 {
             pages.pause().await;
         }
     }
+    write_family(pages, &names::REMOTE_SET_ASIDE, set_aside).await?;
     for (name, value) in OF_LEADERS {
         let sums = led.iter().map(|(topic, all)| (topic.clone(), all.iter().map(value).sum())).collect();
         write_family(pages, name, sums).await?;

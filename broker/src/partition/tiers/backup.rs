@@ -18,7 +18,8 @@ pub struct StableRecords {
     pub parts: Vec<ClosedSegment>,
     /// When the first record after the parts was appended. None if there is none.
     pub next_appended_ms: Option<i64>,
-    pub log_bytes: u64,
+    /// The bytes and the segments of the whole log.
+    pub log_size: (u64, usize),
 }
 
 impl Partition {
@@ -31,10 +32,19 @@ impl Partition {
                 log_start: log.log_start_offset(),
                 parts,
                 next_appended_ms,
-                log_bytes: log.size_bytes(),
+                log_size: (log.size_bytes(), log.segment_count()),
             })
         })
         .await
+    }
+
+    /// The size of the generations of the backup that this leader has set aside.
+    pub fn backup_set_aside_bytes(&self) -> u64 {
+        self.state().tiers.backup_set_aside_bytes
+    }
+
+    pub fn set_backup_set_aside_bytes(&self, bytes: u64) {
+        self.state().tiers.backup_set_aside_bytes = bytes;
     }
 
     /// When the first record from `from` on was appended. None if there is none.

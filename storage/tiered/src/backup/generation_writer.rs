@@ -52,13 +52,13 @@ impl GenerationWriter {
             && self.manifest().segments.iter().all(|one| self.log.is_complete_in(&objects, one)))
     }
 
-    /// Whether a new copy of a log of this size would be less than half as large.
-    pub fn is_wasteful(&self, log_bytes: u64) -> bool {
-        let manifest = self.manifest();
-        let expired_bytes: u64 = manifest.expired.iter().map(|(segment, _)| segment.size_bytes).sum();
-        let objects = (manifest.segments.len() + manifest.expired.len()) as u64;
-        manifest.size_bytes() + expired_bytes + objects * OBJECT_COST_BYTES
-            > log_bytes.saturating_mul(2) + COST_BYTES_MIN
+    /// Whether a new copy of a log with this size and this number of segments would be less than half as large.
+    pub fn is_wasteful(&self, (log_bytes, segment_count): (u64, usize)) -> bool {
+        let cost = |bytes: u64, objects: usize| bytes + objects as u64 * OBJECT_COST_BYTES;
+        let Manifest { segments, expired, .. } = &**self.manifest();
+        let all = segments.iter().chain(expired.iter().map(|(segment, _)| segment));
+        let own = cost(all.map(|segment| segment.size_bytes).sum(), segments.len() + expired.len());
+        own > 2 * cost(log_bytes, segment_count) + COST_BYTES_MIN
     }
 
     /// Adds the next records of the log, or all of them to a new generation. They were read at `read_ms`, and include

@@ -80,3 +80,11 @@ impl Generation {
         self.validity().is_some_and(|validity| validity.is_set_aside)
     }
 }
+
+/// Deletes generations. The manifests go first, so that no incomplete one counts.
+pub async fn delete_dir(bucket: &Bucket, dir: &str) -> Result<(), RemoteError> {
+    let keys = bucket.list(dir).await?.into_iter().map(|object| object.key);
+    let (manifests, others): (Vec<String>, Vec<String>) = keys.partition(|key| key.ends_with("/manifest"));
+    bucket.delete(&manifests).await?;
+    Ok(bucket.delete(&others).await?)
+}

@@ -123,7 +123,7 @@ impl Chaos {
     }
 
     /// Selects the behaviour of the store for one round.
-    fn disturb_store(&mut self, healthy: &Faults) {
+    pub(super) fn disturb_store(&mut self, healthy: &Faults) {
         let store = &self.cluster.store;
         let mut faults = Faults {
             delay_max: Duration::from_millis(2 << self.below(5)),

@@ -92,7 +92,7 @@ impl Chaos {
     }
 
     /// Waits for a request, and strikes its receiver or the transaction's coordinator. The producer may die too.
-    fn aim(&mut self, workload: &Workload) {
+    pub(super) fn aim(&mut self, workload: &Workload) {
         // EndTxn causes the most steps, so it gets more than half of the faults.
         let key = STEPS.get(self.below(2 * STEPS.len() as u64) as usize).copied().unwrap_or(ApiKey::EndTxn);
         let Some(step) = self.next_step(workload, key) else { return };

@@ -5,11 +5,12 @@ use admin::client::Client;
 use admin::patience::Patience;
 use bucket::Condition;
 use futures_util::{StreamExt, stream};
-use protocol::Uuid;
 use protocol::calendar::in_utc;
 use protocol::ids::PartitionId;
+use protocol::{InternalTopic, Uuid};
 use serde_json::Value;
-use tiered::{DiscardRequest, Document, Manifest, RemoteError};
+use tiered::backup::{BackupKeys, delete_dir};
+use tiered::{DiscardRequest, Document, Manifest, RemoteError, RemoteSegment, SetAside};
 
 use crate::cli::BucketArgs;
 use crate::commands::restore::Destination;
@@ -38,19 +39,26 @@ pub(super) async fn run(
     }
     let (mut places, mut reads) = (Vec::new(), Vec::new());
     for (topic, (topic_id, count)) in &destination.topics {
-        if name.is_none_or(|name| name == topic) && stored.contains(topic_id) {
+        if name.is_none_or(|name| name == topic)
+            && (stored.contains(topic_id) || InternalTopic::of(topic) == Some(InternalTopic::ConsumerOffsets))
+        {
             for partition in 0..*count {
                 places.push((topic.as_str(), partition));
-                reads.push(visit(&destination, PartitionId { topic_id: *topic_id, partition }, discards));
+                reads.push(visit(
+                    &destination,
+                    topic,
+                    PartitionId { topic_id: *topic_id, partition },
+                    discards,
+                ));
             }
         }
     }
-    let manifests: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
+    let results: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
     let mut output = Output::new(COLUMNS);
-    for ((topic, partition), manifest) in places.into_iter().zip(manifests) {
-        match manifest {
-            Ok(manifest) => {
-                for cells in rows(&manifest, !discards) {
+    for ((topic, partition), result) in places.into_iter().zip(results) {
+        match result {
+            Ok(rows) => {
+                for cells in rows {
                     output.row([vec![topic.into(), partition.into()], cells].concat());
                 }
             }
@@ -63,19 +71,37 @@ pub(super) async fn run(
     Ok(output)
 }
 
-/// Reads the manifest of a partition. With `discards`, it asks the leader to delete what the manifest has set aside.
-async fn visit(destination: &Destination, id: PartitionId, discards: bool) -> Result<Manifest, RemoteError> {
-    let (bucket, keys) = (&destination.bucket, destination.layout.partition(id));
+/// The cells after the topic and the partition. With `discards`, it asks the leader to delete what the manifest has set
+/// aside. No leader writes the generations of a compacted log's backup that were set aside, so it deletes them itself.
+async fn visit(
+    destination: &Destination,
+    topic: &str,
+    id: PartitionId,
+    discards: bool,
+) -> Result<Vec<Vec<Value>>, RemoteError> {
+    let (bucket, layout) = (&destination.bucket, &destination.layout);
+    let keys = layout.partition(id);
     let manifest = Manifest::read(bucket, &keys.manifest()).await?.unwrap_or_default().0;
-    let since_ms: Vec<i64> = manifest.set_aside().iter().map(|run| run.since_ms).collect();
-    if discards && !since_ms.is_empty() {
+    let mut runs = manifest.set_aside();
+    if discards && !runs.is_empty() {
+        let since_ms = runs.iter().map(|run| run.since_ms).collect();
         DiscardRequest { since_ms }.write(bucket, &keys.discard_request(), Condition::Always).await?;
     }
-    Ok(manifest)
+    let generations = match InternalTopic::of(topic) {
+        Some(_) => BackupKeys::new(layout, &id.topic_id.to_string()).generations(id.partition),
+        None => layout.generations(id),
+    };
+    for generation in generations.list(bucket).await?.into_iter().filter(|one| one.is_set_aside()) {
+        let since_ms = generation.validity().unwrap_or_default().complete_ms;
+        runs.extend(generation.intact().map(|manifest| SetAside { since_ms, manifest: manifest.live() }));
+        if discards {
+            delete_dir(bucket, &generation.keys.dir).await?;
+        }
+    }
+    Ok(rows(&runs, if discards { &[] } else { &manifest.expired }))
 }
 
-/// The cells after the topic and the partition.
-fn rows(manifest: &Manifest, includes_expired: bool) -> Vec<Vec<Value>> {
+fn rows(set_aside: &[SetAside], expired: &[(RemoteSegment, i64)]) -> Vec<Vec<Value>> {
     let row = |kind: &str,
                number: Option<usize>,
                (start, end): (i64, i64),
@@ -85,13 +111,13 @@ fn rows(manifest: &Manifest, includes_expired: bool) -> Vec<Vec<Value>> {
         vec![kind.into(), number.into(), start.into(), end.into(), bytes.into(), in_utc(since_ms).into()]
     };
     let mut rows = Vec::new();
-    for (number, run) in (1..).zip(manifest.set_aside()) {
+    for (number, run) in (1..).zip(set_aside) {
         let offsets = (run.manifest.start(), run.manifest.end());
         rows.push(row("set-aside", Some(number), offsets, run.manifest.size_bytes(), run.since_ms));
     }
-    let ends = manifest.expired.first().zip(manifest.expired.last());
-    if let Some(((first, since_ms), (last, _))) = ends.filter(|_| includes_expired) {
-        let bytes = manifest.expired.iter().map(|(segment, _)| segment.size_bytes).sum();
+    let ends = expired.first().zip(expired.last());
+    if let Some(((first, since_ms), (last, _))) = ends {
+        let bytes = expired.iter().map(|(segment, _)| segment.size_bytes).sum();
         rows.push(row("expired", None, (first.base_offset, last.end_offset), bytes, *since_ms));
     }
     rows

@@ -1,0 +1,282 @@
+//! Runs one seed with the transactional clients of `transactions.rs` on a topic that is in the bucket, and restores it
+//! to several points in time.
+//!
+//! After each round of faults, the run finds the latest point, as if the cluster had been lost then. At the end it adds
+//! random earlier points and a final one. It restores each as a new topic, and reads that through the brokers. The clocks
+//! of the brokers differ by up to 380 ms.
+//!
+//! `aimed::layout` selects the cluster. For the seeds with `/ 2 % 2`, the topic is compacted instead of tiered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bucket::sim::Faults;
+use protocol::Uuid;
+use tiered::restore::{Point, PointQuery, Selection, Source, TopicDir, find_point};
+
+use super::transactions::STATE_TOPIC;
+use super::{Chaos, GROUP_TOPIC, LIMIT, Outcome, RECOVERY_MAX, SECOND, aimed};
+use crate::group_sim::member::Protocol;
+use crate::group_sim::{PARTITIONS, TOPIC};
+use crate::history::transactions::{Event, FinalState};
+use crate::sim::connections::Endpoints;
+use crate::sim::findings::Findings;
+use crate::sim::invariants::tiered_logs;
+use crate::sim::tiered::ENABLED;
+use crate::sim::tiered::requests::{self, OF_TOPIC};
+use crate::sim::transactions::consumer::final_state;
+use crate::sim::transactions::workload::{GROUPS, Workload};
+use crate::sim::{Broken, Cluster, Layout};
+
+pub const RESTORED: &str = "a point in time was restored";
+const UNDONE: &str = "a restore aborted a transaction that was committed later";
+const REFUSED: &str = "the bucket lacked a requested point";
+/// The beginning of the findings about transactions that are not whole.
+pub const TORN: &str = "a transaction is torn";
+
+const SETTINGS: &[(&str, &str)] = &[
+    ENABLED,
+    ("remote.log.manager.task.interval.ms", "400"),
+    ("weir.remote.backup.interval.ms", "700"),
+    ("weir.remote.copy.max.delay.ms", "1500"),
+    ("transaction.state.log.num.partitions", "2"),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "300"),
+    ("offsets.topic.num.partitions", "1"),
+    ("group.min.session.timeout.ms", "1000"),
+];
+const ROUNDS: u32 = 4;
+const RANDOM_POINTS: u32 = 8;
+
+pub fn run(seed: u64, broken: Broken) -> Outcome {
+    let layout = Layout { compacts: seed / 2 % 2 == 1, expires: false, ..aimed::layout(seed, SETTINGS) };
+    let mut chaos = Chaos::with_aimed_faults(Cluster::start(seed, layout, broken));
+    let skews_ms: Vec<i64> = chaos.cluster.brokers.iter().map(|_| chaos.below(380) as i64 - 190).collect();
+    chaos.skew_clocks(&skews_ms);
+    let (endpoints, topic_id) = (Endpoints::of(&chaos.cluster), chaos.create_topic(TOPIC, PARTITIONS));
+    let (node, configs) = (chaos.client.any(), [chaos.bucket_setting()]);
+    let configure = async move { requests::configure(&node, (OF_TOPIC, TOPIC), &configs).await };
+    assert_eq!(chaos.cluster.world.block_on(LIMIT, configure), Ok(Ok(())));
+    chaos.let_pass(3 * SECOND);
+    chaos.move_replicas(&[(TOPIC, PARTITIONS), (STATE_TOPIC, 2), (GROUP_TOPIC, 1)]);
+    let workload = Workload::start(endpoints, topic_id, Protocol::Classic, false);
+    chaos.let_pass(4 * SECOND);
+    let (begun_ms, mut points) = (chaos.now_ms(), Vec::new());
+    let healthy = Faults { reset_after: Some(2 * SECOND), ..Faults::default() };
+    for _ in 0..ROUNDS {
+        chaos.disturb_store(&healthy);
+        chaos.aim(&workload);
+        chaos.let_pass(chaos.millis(2500));
+        chaos.fault();
+        // This undoes a fault of the clocks before any time has passed.
+        chaos.skew_clocks(&skews_ms);
+        chaos.let_pass(chaos.millis(1000));
+        chaos.cluster.store.set_faults(healthy.clone());
+        chaos.cluster.store.end_outages();
+        points.extend(chaos.find_point(i64::MAX));
+        chaos.cluster.world.heal_all();
+        while chaos.bring_back() {}
+        chaos.let_pass(chaos.millis(3000));
+    }
+    chaos.check_points(&workload, (begun_ms, points))
+}
+
+impl Chaos {
+    fn bucket_setting(&self) -> (&'static str, &'static str) {
+        (
+            if self.cluster.layout.compacts { "weir.remote.backup.enable" } else { "remote.storage.enable" },
+            "true",
+        )
+    }
+
+    fn skew_clocks(&mut self, skews_ms: &[i64]) {
+        self.set_clocks_right();
+        for ((_, machine), skew_ms) in self.cluster.brokers.iter().zip(skews_ms) {
+            machine.set_drift_ppm(0);
+            machine.set_skew_ms(*skew_ms);
+        }
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.cluster.world.host().clock().wall_ms()
+    }
+
+    /// The latest point that is not after this time.
+    fn find_point(&self, time_ms: i64) -> Option<Point> {
+        let lineage = self.cluster.committed()?.image.topics.id(GROUP_TOPIC)?.to_string();
+        let bucket = self.cluster.store.bucket(&self.cluster.world.host());
+        let query = PointQuery { time_ms, ..PointQuery::default() };
+        let find = async move { find_point(&bucket, &tiered_logs::layout(), &lineage, &query).await };
+        self.cluster.world.block_on(LIMIT, find).expect("the search ends").expect("the store works").point
+    }
+
+    fn check_points(
+        &mut self,
+        workload: &Arc<Workload>,
+        (begun_ms, mut points): (i64, Vec<Point>),
+    ) -> Outcome {
+        let mut findings = Findings { broken: self.recover(), ..Findings::default() };
+        findings.happened.extend([RESTORED, UNDONE, REFUSED].map(|what| (what, 0)));
+        workload.stop();
+        self.let_pass(2 * SECOND);
+        findings.broken.extend(self.wait(RECOVERY_MAX, Chaos::open_transactions));
+        let ended_ms = self.now_ms();
+        findings.broken.extend(self.with_whole_disks(|chaos| {
+            let is_complete = |chaos: &Chaos| {
+                chaos.find_point(ended_ms + 1000).is_some_and(|it| it.time_ms > ended_ms + 500)
+            };
+            chaos.wait(RECOVERY_MAX, |chaos| {
+                Vec::from_iter((!is_complete(chaos)).then(|| "the backup stays incomplete".to_owned()))
+            })
+        }));
+        for _ in 0..RANDOM_POINTS {
+            let time_ms = begun_ms + self.below((ended_ms - begun_ms) as u64) as i64;
+            let found = self.find_point(time_ms);
+            let is_refused = found.as_ref().is_none_or(|point| point.time_ms != time_ms);
+            *findings.happened.entry(REFUSED).or_default() += usize::from(is_refused);
+            points.extend(found);
+        }
+        points.extend(self.find_point(i64::MAX));
+        if findings.broken.is_empty() {
+            let broken = self.compare(workload, points, &mut findings.happened);
+            findings.broken.extend(broken.err());
+        }
+        // Only the faults that this kind of run aims are certain to happen.
+        self.struck.retain(|_, count| *count > 0);
+        self.outcome(findings)
+    }
+
+    /// The last point must have everything.
+    fn compare(
+        &mut self,
+        workload: &Workload,
+        points: Vec<Point>,
+        happened: &mut BTreeMap<&'static str, usize>,
+    ) -> Result<(), String> {
+        let truth = self.read(workload, TOPIC, &GROUPS)?;
+        let mut restored = FinalState::default();
+        for (number, point) in points.into_iter().enumerate() {
+            let (name, time_ms) = (&*format!("restored-{number}").leak(), point.time_ms);
+            let offsets = offsets_of(&point, workload.topic_id);
+            let undone = self.restore(point, workload.topic_id, name)?;
+            restored = FinalState { offsets, ..self.read(workload, name, &[])? };
+            check(&workload.notes().events, &truth, &restored)
+                .map_err(|why| format!("{why}, at {time_ms} in {name}"))?;
+            *happened.entry(RESTORED).or_default() += 1;
+            *happened.entry(UNDONE).or_default() += undone;
+        }
+        if restored.logs == truth.logs { Ok(()) } else { Err("the latest point lacks records".to_owned()) }
+    }
+
+    fn read(
+        &mut self,
+        workload: &Workload,
+        topic: &'static str,
+        groups: &'static [&'static str],
+    ) -> Result<FinalState, String> {
+        let state = std::cell::RefCell::new(None);
+        let errors = self.with_whole_disks(|chaos| {
+            let reading = final_state(workload.endpoints.clone(), topic, PARTITIONS, groups);
+            let read =
+                chaos.cluster.world.block_on(LIMIT, reading).unwrap_or_else(|stuck| Err(stuck.to_string()));
+            read.map(|read| state.replace(Some(read))).err().into_iter().collect()
+        });
+        state.into_inner().ok_or_else(|| format!("{topic} is unreadable: {errors:?}"))
+    }
+
+    /// Does what `weir cluster restore` does for one topic. Returns the number of transactions that it has undone.
+    fn restore(&mut self, mut point: Point, topic_id: Uuid, name: &'static str) -> Result<usize, String> {
+        let (client, layout) = (self.client.clone(), tiered_logs::layout());
+        let bucket = self.cluster.store.bucket(&self.cluster.world.host());
+        let configs = [self.bucket_setting(), ("weir.remote.restored.from", "source")];
+        let dir = TopicDir { layout: layout.clone(), id: topic_id };
+        let source = Source {
+            dir,
+            selection: Selection::Live,
+            time_ms: Some(point.time_ms),
+            is_compacted: self.cluster.layout.compacts,
+        };
+        let plans = point.plans.remove(&topic_id.to_string()).ok_or("a point lacks the topic")?;
+        let copy = async move {
+            let replicas = vec![&[11, 12, 13][..]; PARTITIONS as usize];
+            let created = requests::create_topic(&client.any(), name, &replicas, &configs).await;
+            let target =
+                TopicDir { layout, id: created.map_err(|code| format!("cannot create {name}: {code:?}"))? };
+            let mut receipts = Vec::new();
+            for (plan, partition) in plans.iter().zip(0..) {
+                receipts.push(
+                    plan.copy(&bucket, (&source, &target), partition, &|_| {})
+                        .await
+                        .map_err(|it| it.to_string())?,
+                );
+            }
+            Ok::<_, String>(receipts)
+        };
+        let receipts = self.cluster.world.block_on(LIMIT, copy).map_err(|stuck| stuck.to_string())??;
+        let unloaded = self.wait(RECOVERY_MAX, |chaos| {
+            let replicas =
+                chaos.cluster.live_brokers().into_values().flat_map(|broker| broker.replicas.all());
+            let is_loaded = |replica: &Arc<broker::partition::Partition>| {
+                *replica.topic == *name
+                    && !replica.awaits_manifest()
+                    && replica.offsets().high_watermark.0
+                        == receipts[replica.id.partition as usize].end_offset
+            };
+            let count = replicas.filter(is_loaded).count();
+            Vec::from_iter(
+                (count < 3 * receipts.len())
+                    .then(|| format!("only {count} replicas of {name} reach the end")),
+            )
+        });
+        unloaded
+            .into_iter()
+            .next()
+            .map_or(Ok(receipts.iter().map(|receipt| receipt.undone_transactions).sum()), Err)
+    }
+}
+
+fn offsets_of(point: &Point, topic_id: Uuid) -> BTreeMap<(String, i32), Option<i64>> {
+    let mut offsets = BTreeMap::new();
+    for (id, group) in &point.groups {
+        for (partition, (offset, _)) in group.offsets.get(&topic_id.to_string()).into_iter().flatten() {
+            offsets.insert((id.clone(), *partition), Some(*offset));
+        }
+    }
+    offsets
+}
+
+/// The restored topic must have whole committed transactions, and the groups exactly their offsets.
+fn check(events: &[Event], truth: &FinalState, restored: &FinalState) -> Result<(), String> {
+    let records = |state: &FinalState| -> BTreeSet<(i32, i64, String)> {
+        let logs = state.logs.iter();
+        logs.flat_map(|(partition, log)| {
+            log.iter().map(|(offset, value)| (*partition, *offset, value.clone()))
+        })
+        .collect()
+    };
+    let transaction_of = |value: &str| value.split('.').next().unwrap_or_default().to_owned();
+    let (all, found) = (records(truth), records(restored));
+    if let Some(record) = found.difference(&all).next() {
+        return Err(format!("a restore has {record:?}, which was not committed"));
+    }
+    let counted: BTreeSet<String> = found.iter().map(|(.., value)| transaction_of(value)).collect();
+    if let Some(record) = all.difference(&found).find(|(.., value)| counted.contains(&transaction_of(value)))
+    {
+        return Err(format!("{TORN}: it lacks {record:?}"));
+    }
+    let mut expected = BTreeMap::new();
+    for event in events {
+        if let Event::Consumed { transaction, group, record } = event
+            && counted.contains(transaction)
+        {
+            let offset = expected.entry((group.clone(), record.partition)).or_insert(None);
+            *offset = Some(record.offset + 1).max(*offset);
+        }
+    }
+    if restored.offsets != expected {
+        return Err(format!("{TORN}: the offsets are {:?} instead of {expected:?}", restored.offsets));
+    }
+    match expected.iter().find(|((_, partition), offset)| **offset > Some(restored.ends[partition].1)) {
+        Some(late) => Err(format!("a restore lacks the input of a transaction: {late:?}")),
+        None => Ok(()),
+    }
+}

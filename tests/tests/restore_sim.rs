@@ -1,0 +1,19 @@
+//! Simulates restores to points in time under random faults. `sim::chaos::restores` describes a run.
+//!
+//! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG=info` shows its faults. `WEIR_SIM_SEEDS` sets the number of seeds.
+
+use tests::sim::chaos::restores::{RESTORED, TORN, run};
+use tests::sim::seeds;
+
+const SEEDS: u64 = 12;
+const POINTS_PER_SEED_MIN: usize = 8;
+
+#[test]
+fn sim_a_restored_point_has_whole_transactions_with_their_offsets() {
+    seeds::check(run, SEEDS, &[RESTORED], POINTS_PER_SEED_MIN);
+}
+
+#[test]
+fn sim_finds_markers_without_the_time_of_the_decision() {
+    seeds::find(run, SEEDS, broker::Broken { omits_decision_times: true, ..Default::default() }, TORN);
+}

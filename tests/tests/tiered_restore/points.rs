@@ -1,0 +1,139 @@
+//! Tests `weir cluster restore --time`, and the users in a backup.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use super::*;
+
+const QUICK: &str = "weir.remote.copy.max.delay.ms=500";
+const KEY: &str = "0123456789abcdef0123456789abcdef";
+
+/// A time that is clearly after all that has happened, and before all that follows.
+pub(super) fn moment() -> String {
+    let pause = || std::thread::sleep(Duration::from_millis(1200));
+    pause();
+    let now_ms = UNIX_EPOCH.elapsed().unwrap().as_millis();
+    pause();
+    format!("@{now_ms}")
+}
+
+pub(super) fn wait_for_point(site: &Site, time: &str) {
+    wait_until("the bucket has the point", || {
+        site.cli.run(&format!("cluster restore --dry-run --time {time}")).code == 0
+    });
+}
+
+#[test]
+fn an_earlier_point_has_deleted_topics_expired_records_and_the_offsets_of_that_time() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    let (kept, deleted) = (lost.create("kept", &format!("-p 2 {TIERED}")), lost.create("deleted", TIERED));
+    lost.fill("kept", 0, 3);
+    lost.fill("deleted", 0, 2);
+    lost.weir("group reset-offsets billing -t kept:0 --to-offset 1 --execute");
+    let (before, late) =
+        (Transaction::begin(&lost, "kept", "before"), Transaction::begin(&lost, "kept", "late"));
+    before.end(true);
+    let records = [lost.records("kept", "-p 0"), lost.records("deleted", "")];
+    let time = moment();
+    late.end(true);
+    lost.fill("kept", 0, 1);
+    lost.weir("group reset-offsets billing -t kept:0 --to-latest --execute");
+    lost.weir("group reset-offsets new -t kept:0 --to-latest --execute");
+    lost.create("later", "-p 1");
+    wait_for_copy(&kept, 0, 8);
+    wait_for_point(&site, &time);
+    lost.weir("config set topic kept retention.ms=1");
+    lost.weir("topic delete deleted");
+    wait_for_deleted_ms(&deleted);
+    wait_until("retention has run", || read::<Manifest>(&kept.join("0/manifest")).unwrap().start() == 8);
+    lost.wait_for_backup(2, 2);
+    drop(lost);
+
+    site.cli.assert_fails("cluster restore --time 2099-01-01", "The latest point before it is --time 20");
+    site.cli.assert_fails("cluster restore --time 2001-01-01", "the history in the bucket begins at 20");
+    site.cli.assert_fails("cluster restore --time soon", "is not a valid time");
+    let report = site.cli.run(&format!("cluster restore --time {time}"));
+    assert_eq!(report.code, 0, "{report:?}");
+    for note in
+        ["after the point and do not come back: later", "before they start: new", "in each partition: 1)"]
+    {
+        assert!(report.err.contains(note), "{note}: {report:?}");
+    }
+    assert_eq!([site.records("kept", "-p 0"), site.records("deleted", "")], records);
+    assert_eq!(site.committed_offsets("kept"), [0, 1, 2, 3]);
+    assert_eq!(site.cli.rows("group lag billing", &["committed"]), json!([[1]]));
+    assert_eq!(site.cli.run(&format!("cluster restore --time {time}")).code, 0);
+}
+
+#[test]
+fn a_partition_with_uncopied_records_limits_the_point_unless_it_is_ignored() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    lost.create("slow", TIERED);
+    lost.create("quick", &format!("{TIERED} -c {QUICK}"));
+    lost.create("local", "-p 1");
+    lost.fill("local", 0, 1);
+    lost.fill("quick", 0, 1);
+    let early = moment();
+    lost.fill("slow", 0, 1);
+    lost.fill("quick", 0, 1);
+    let late = moment();
+    wait_for_point(&site, &format!("{late} --ignore-topic slow"));
+    wait_for_point(&site, &early);
+    drop(lost);
+
+    site.cli
+        .assert_fails(&format!("cluster restore --time {late}"), "partition 0 of slow (--ignore-topic slow");
+    let ends = |options: &str| {
+        let report =
+            site.cli.run(&format!("cluster restore --dry-run -o json --time latest {options}")).out();
+        let topics = serde_json::from_str::<Value>(&report).unwrap()["topics"].take();
+        topics
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|topic| topic["end_offsets"][0].as_i64().unwrap())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!([ends(""), ends("--ignore-topic slow")], [[0, 1, 0], [0, 2, 0]]);
+}
+
+#[test]
+fn users_come_back_only_with_the_right_key_and_the_bucket_hides_them() {
+    let (bucket, files_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, &format!("weir.remote.backup.key={KEY}")]);
+    lost.weir("user set alice");
+    lost.weir("user set bob");
+    lost.create("t", TIERED);
+    lost.wait_for_backup(1, 0);
+    let users = lost.weir("user list");
+    drop(lost);
+    let has_name = |path: &PathBuf| String::from_utf8_lossy(&std::fs::read(path).unwrap()).contains("alice");
+    assert!(!files(bucket.path()).keys().any(has_name));
+
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    let key_file = files_dir.path().join("key");
+    let restore = format!("cluster restore --key-file {}", key_file.display());
+    site.cli.assert_fails(&restore, "--key-file");
+    std::fs::write(&key_file, KEY.to_uppercase()).unwrap();
+    site.cli.assert_fails(&restore, "the key does not decrypt the users");
+    assert_eq!(site.cli.rows("topic list", &["topic"]), json!([]));
+    assert!(
+        site.cli
+            .run("cluster restore")
+            .err
+            .contains("(2) do not come back; run the command again with --key-file")
+    );
+    site.weir("user set bob");
+    let utf_16: Vec<u8> = format!("\u{feff}{KEY}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(&key_file, utf_16).unwrap();
+    let report = site.cli.run(&restore);
+    assert!(report.code == 0 && report.err.contains("keep their passwords: bob"), "{report:?}");
+    wait_until("the users are the same", || site.weir("user list") == users);
+
+    let node = Node::unstarted(1, &["weir.remote.backup.key=short"]).remove(0);
+    let refusal = tests::process::runtimes::told(node.command(), b"");
+    assert!(refusal.code != 0 && refusal.err.contains("needs at least 32 characters"), "{}", refusal.err);
+}
