@@ -30,7 +30,7 @@ use protocol::config::Value;
 use protocol::ids::PartitionId;
 use protocol::{InternalTopic, Str, Uuid};
 use tiered::backup::{
-    Backup, BackupKey, BackupKeys, BackupWriter, Claim, ClusterState, HistoryWriter, State,
+    Backup, BackupKey, BackupKeys, BackupWriter, ClusterState, Coverage, HistoryWriter, State,
 };
 use tiered::{Layout, RemoteError, RemoteStore};
 use tokio::sync::Notify;
@@ -76,8 +76,8 @@ pub(crate) struct Copied {
 struct CopiedState {
     /// The image whose state is the newest in the history.
     image: Option<Arc<Image>>,
-    /// For each compacted log that this broker copies: its last claim, and when a copy last succeeded.
-    logs: BTreeMap<PartitionId, (Option<Claim>, Instant)>,
+    /// For each compacted log that this broker copies: its last coverage, and when a copy last succeeded.
+    logs: BTreeMap<PartitionId, (Option<Coverage>, Instant)>,
 }
 
 impl Copied {

@@ -68,6 +68,11 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, u64> {
     found
 }
 
+/// Without the progress, which brokers write regularly.
+fn lasting_files(dir: &Path) -> BTreeMap<PathBuf, u64> {
+    files(dir).into_iter().filter(|(path, _)| !path.parent().unwrap().ends_with("progress")).collect()
+}
+
 fn plant(path: &Path, bytes: &[u8]) {
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     let draft = path.with_extension("draft");
@@ -410,7 +415,7 @@ fn two_clusters_share_a_bucket_and_a_drill_does_not_change_its_source() {
     one.create_filled("taken");
     one.wait_for_backup(2, 0);
     one.cli.assert_fails("cluster restore", "no backup of another cluster");
-    let source = files(&one.dir);
+    let source = lasting_files(&one.dir);
     other.create_filled("taken");
     other.purge_a_topic();
 
@@ -424,7 +429,11 @@ fn two_clusters_share_a_bucket_and_a_drill_does_not_change_its_source() {
     other.weir("topic delete t");
     let copy = other.dir.join("topics").join(copy[0][0].as_str().unwrap());
     wait_until("the copy is deleted", || files(&copy).is_empty());
-    assert_eq!(files(&one.dir), source, "an idle cluster writes nothing, and the other one only reads");
+    assert_eq!(
+        lasting_files(&one.dir),
+        source,
+        "an idle cluster writes only its progress, and the other one only reads"
+    );
 
     let third = Site::start(1, bucket.path(), &["cluster.id=dGhpcmQtY2x1c3Rlci1pZA"]);
     third.cli.assert_fails("cluster restore", "the backups of several clusters");

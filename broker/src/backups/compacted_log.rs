@@ -15,7 +15,7 @@ use std::time::Duration;
 use metadata::Image;
 use protocol::InternalTopic;
 use protocol::ids::Offset;
-use tiered::backup::{BackupKeys, Claim, Generation, GenerationWriter, Generations, delete_dir};
+use tiered::backup::{BackupKeys, Coverage, Generation, GenerationWriter, Generations, delete_dir};
 use tiered::restore::CLOCK_ERROR_MS;
 use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog};
 
@@ -53,7 +53,7 @@ impl LogCopy {
         (partition, leader_epoch): (&Arc<Partition>, i32),
         image: &Image,
         earlier: Option<LogCopy>,
-    ) -> Result<(LogCopy, Claim), RemoteError> {
+    ) -> Result<(LogCopy, Coverage), RemoteError> {
         let generations = match InternalTopic::of(&partition.topic) {
             Some(_) => BackupKeys::new(context.layout, &partition.id.topic_id.to_string())
                 .generations(partition.id.partition),
@@ -74,9 +74,9 @@ impl LogCopy {
             round.measure_set_aside().await?;
         }
         let current = copy.active.last().expect("a generation was begun if there was none");
-        let claim =
-            Claim { end_offset: current.manifest().end(), complete_ms: current.validity().complete_ms };
-        Ok((copy, claim))
+        let coverage =
+            Coverage { end_offset: current.manifest().end(), complete_ms: current.validity().complete_ms };
+        Ok((copy, coverage))
     }
 
     /// Returns the size of the log.

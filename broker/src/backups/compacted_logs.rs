@@ -84,8 +84,8 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
             - Duration::from_nanos((clock.now().since_start().as_nanos() % interval.as_nanos()) as u64);
         let next = clock.now() + wait;
         match LogCopy::round(context, (partition, leader_epoch), &image, earlier).await {
-            Ok((copy, claim)) => {
-                context.copied.state().logs.insert(partition.id, (Some(claim), clock.now()));
+            Ok((copy, coverage)) => {
+                context.copied.state().logs.insert(partition.id, (Some(coverage), clock.now()));
                 context.copied.has_changed.notify_one();
                 if std::mem::take(&mut is_failing) {
                     tracing::info!(%topic, partition = index, "the backup of a compacted log works again");

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, stream};
 use metadata::Image;
 use protocol::Uuid;
 use protocol::ids::{Offset, PartitionId};
-use tiered::backup::{BackupKeys, Claim, Progress, read_for_update};
+use tiered::backup::{BackupKeys, Coverage, Progress, read_for_update};
 use tiered::{Document, RemoteError};
 
 use super::{BackupContext, COMPACTED, PAUSE_MIN, PROGRESS, Warning, cluster_state};
@@ -17,7 +17,7 @@ use crate::settings::tiering::LogBackup;
 use crate::tiering::{check_store, lineage};
 
 const LOGS_AT_ONCE: usize = 32;
-/// A stalled disk must not delay the claims about the logs on other disks.
+/// A stalled disk must not delay the coverages about the logs on other disks.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(context: &BackupContext<'_>) {
@@ -57,7 +57,7 @@ async fn save(
     let (logs, bucket) = (context.logs, context.bucket);
     let key = BackupKeys::new(context.layout, &lineage.to_string()).progress(logs.config.node_id);
     check_store(logs, &logs.metadata.applied()).await?;
-    // The claims about the logs that this broker led earlier count until their new leaders have written theirs.
+    // The coverages about the logs that this broker led earlier count until their new leaders have written theirs.
     let mut progress = match memory.take().filter(|(earlier, _)| *earlier == lineage) {
         Some((_, progress)) => progress,
         None => read_for_update::<Progress>(bucket, &key).await?.0.unwrap_or_default(),
@@ -67,23 +67,24 @@ async fn save(
     let image = logs.metadata.applied();
     progress.forget_before(context.oldest_kept_ms(&image));
     progress.offset_shards = image.topics.by_id(lineage).map_or(0, |topic| topic.partitions.len() as i32);
-    let mut claims: Vec<(PartitionId, Claim)> = {
+    let mut coverages: Vec<(PartitionId, Coverage)> = {
         let copied = context.copied.state();
         if copied.image.as_ref().is_some_and(|saved| cluster_state::is_same(saved, &image)) {
             progress.history_complete_ms = confirmed_ms;
         }
-        copied.logs.iter().filter_map(|(id, (claim, _))| Some((*id, (*claim)?))).collect()
+        copied.logs.iter().filter_map(|(id, (coverage, _))| Some((*id, (*coverage)?))).collect()
     };
     let mut reads = Vec::new();
     for partition in logs.replicas.all().into_iter().filter(|partition| partition.role() == Role::Leader) {
         if let Some(tiering) = logs.settings(&partition, &image).tiering {
             *interval = LogBackup::interval(*interval, tiering.copy_delay_ms_max);
-            reads.push(tiered_claim(context, partition, confirmed_ms));
+            reads.push(tiered_coverage(context, partition, confirmed_ms));
         }
     }
-    claims.extend(stream::iter(reads).buffered(LOGS_AT_ONCE).collect::<Vec<_>>().await.into_iter().flatten());
-    for (id, claim) in claims {
-        progress.claims.entry(id.topic_id.to_string()).or_default().insert(id.partition, claim);
+    coverages
+        .extend(stream::iter(reads).buffered(LOGS_AT_ONCE).collect::<Vec<_>>().await.into_iter().flatten());
+    for (id, coverage) in coverages {
+        progress.coverages.entry(id.topic_id.to_string()).or_default().insert(id.partition, coverage);
     }
     let written = progress.write(bucket, &key, Condition::Always).await;
     *memory = Some((lineage, progress));
@@ -91,11 +92,11 @@ async fn save(
 }
 
 /// None if the leader does not know what the bucket has.
-async fn tiered_claim(
+async fn tiered_coverage(
     context: &BackupContext<'_>,
     partition: Arc<Partition>,
     confirmed_ms: i64,
-) -> Option<(PartitionId, Claim)> {
+) -> Option<(PartitionId, Coverage)> {
     let end_offset = partition.remote()?.manifest().map_or(0, |manifest| manifest.end());
     let offsets = partition.offsets();
     let is_elsewhere = partition.local_start() > offsets.log_start.max(Offset(end_offset));
@@ -110,5 +111,5 @@ async fn tiered_claim(
         }
         false => None,
     };
-    Some((partition.id, Claim { end_offset, complete_ms: next_ms.unwrap_or(i64::MAX).min(confirmed_ms) }))
+    Some((partition.id, Coverage { end_offset, complete_ms: next_ms.unwrap_or(i64::MAX).min(confirmed_ms) }))
 }

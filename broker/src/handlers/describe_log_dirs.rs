@@ -13,7 +13,7 @@ use wire::{Context, Operation, Reply, Resource};
 use crate::broker::Broker;
 use crate::disks::log_dirs::Dir;
 use crate::maintenance::storage_autoscaling::{GrowthDecision, GrowthPolicy, GrowthRecord};
-use crate::partition::Partition;
+use crate::partition::{Partition, Role};
 use crate::settings::cordoned_dirs::absolute;
 
 pub async fn handle(
@@ -117,7 +117,12 @@ fn tier_fields(partition: &Partition) -> DescribeLogDirsPartition {
     let fetched =
         if status.new_replicas_skip_copied { status.uncopied_bytes } else { measure.log.size_bytes };
     DescribeLogDirsPartition {
-        remote_bytes: bytes(status.remote_bytes),
+        // -1 means that the topic is not tiered.
+        remote_bytes: if status.is_known || partition.role() != Role::Leader {
+            bytes(status.remote_bytes)
+        } else {
+            -2
+        },
         uncopied_bytes: bytes(status.uncopied_bytes),
         new_replica_bytes: bytes(fetched),
         local_start_offset: status.local_start.0,

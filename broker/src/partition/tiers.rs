@@ -47,6 +47,8 @@ pub(super) struct Tiers {
 /// What is stored where. Followers do not know the current manifest, so only `local_start` and `error` are exact there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoteStatus {
+    /// False if the bucket may have records, but the manifest was not read. The sizes in the bucket are 0 then.
+    pub is_known: bool,
     pub remote_bytes: u64,
     pub remote_segments: usize,
     /// The local bytes that the bucket lacks, including the active segment.
@@ -168,12 +170,14 @@ impl Partition {
             return None;
         }
         let local_bytes = self.measure().log.size_bytes;
-        let manifest = self.remote().and_then(|remote| remote.manifest()).unwrap_or_default();
-        let state = self.state();
+        let manifest = self.remote().and_then(|remote| remote.manifest());
+        let is_known = manifest.is_some() || !(self.has_remote_records() || self.awaits_manifest());
+        let (manifest, state) = (manifest.unwrap_or_default(), self.state());
         let undeleted = &manifest.segments
             [..manifest.segments.len() - manifest.segments_from(state.offsets.log_start.0).len()];
         let no_store = self.remote.is_none().then(|| tiered::RemoteError::NoStore.to_string());
         Some(RemoteStatus {
+            is_known,
             remote_bytes: manifest.size_bytes(),
             remote_segments: manifest.segments.len(),
             uncopied_bytes: local_bytes.saturating_sub(state.tiers.copied_bytes),

@@ -38,7 +38,7 @@ pub use access::{Access, SavedAcl, SavedQuota};
 pub use generation_writer::GenerationWriter;
 pub use generations::{Generation, Generations, delete_dir};
 pub use history::{History, HistoryWriter};
-pub use progress::{Claim, Progress};
+pub use progress::{Coverage, Progress};
 pub use users::{BackupKey, SavedUser};
 
 /// The `deleted_ms` of a topic whose objects are being deleted. It can no longer be restored.

@@ -30,5 +30,6 @@ pub use manifest_writer::{ManifestWriter, Survey};
 pub use remote_log::{CacheDir, CachedBlock, FindError, RemoteLog, TimeQuery};
 pub use remote_store::{RemoteStore, TransferLimits};
 pub use segment_index::{BLOCK_BYTES, Block, SegmentIndex};
+pub use store_mark::mark_id;
 pub use timeline::Timeline;
 pub use topic_entry::TopicEntry;

@@ -42,6 +42,9 @@ pub struct Manifest {
     /// When the log start was last raised. None below `weir.version` 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_raised_ms: Option<i64>,
+    /// When it last passed records that were not copied. None below `weir.version` 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uncopied_deleted_ms: Option<i64>,
     /// Only in the backup of a compacted log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub validity: Option<Validity>,
@@ -53,7 +56,7 @@ pub struct Manifest {
 /// The points in time that one generation of a compacted log's backup can restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Validity {
-    /// Compaction has removed records that were current before this time. 0 if it has removed none.
+    /// The log had lost records that were current before this time. 0 if it had lost none.
     pub since_ms: i64,
     /// The generation has all records that were appended before this time.
     pub complete_ms: i64,

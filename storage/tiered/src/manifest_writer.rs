@@ -139,7 +139,9 @@ impl ManifestWriter {
         let (store, keys, clock) = (&log.store, &log.keys, log.store.host.clock());
         self.is_stale = true;
         next.pages = Paging::default();
-        next.start_raised_ms = next.start_raised_ms.filter(|_| uses_pages);
+        if !uses_pages {
+            (next.start_raised_ms, next.uncopied_deleted_ms) = (None, None);
+        }
         if uses_pages {
             for page in next.paginate(&self.manifest, || format!("{:016x}", store.host.entropy().u64())) {
                 page.write(&store.bucket, &keys.page(&page.name), Condition::Always).await?;

@@ -122,6 +122,12 @@ pub struct Receipt {
     pub has_transactions: bool,
     /// The offsets whose objects are missing.
     pub gaps: Vec<(i64, i64)>,
+    /// The offsets that were deleted before they were copied.
+    pub uncopied: Vec<(i64, i64)>,
+    /// Records were deleted after the point in time and before they were copied.
+    pub may_lack_records: bool,
+    /// The source also has records that were set aside.
+    pub has_set_aside: bool,
     /// The number of offsets that the bucket has after the point in time.
     pub omitted_offsets: i64,
     /// The number of transactions that are aborted, because they were committed after the point in time.
@@ -190,6 +196,9 @@ impl Plan {
             undone_transactions: tail.map_or(0, |tail| tail.undone),
             has_transactions: blueprint.has_transactions,
             gaps: self.gaps(),
+            may_lack_records: tail.is_some_and(|tail| tail.may_lack_records),
+            uncopied: self.stored.uncopied(),
+            has_set_aside: self.stored.has_set_aside,
             ..Receipt::of(source, &blueprint.manifest)
         }
     }

@@ -3,11 +3,12 @@
 
 use std::sync::MutexGuard;
 
-use bucket::Condition;
+use bucket::{Bucket, Condition};
 use serde::{Deserialize, Serialize};
 
 use crate::document::Document;
 use crate::error::RemoteError;
+use crate::layout::Layout;
 use crate::remote_store::RemoteStore;
 
 #[derive(Serialize, Deserialize)]
@@ -19,13 +20,18 @@ impl Document for StoreMark {
     const KIND: &'static str = "store";
 }
 
+/// The id in the mark of a cluster's directory. None if it has no mark.
+pub async fn mark_id(bucket: &Bucket, layout: &Layout) -> Result<Option<String>, RemoteError> {
+    Ok(StoreMark::read(bucket, &layout.mark()).await?.map(|(mark, _)| mark.id))
+}
+
 impl RemoteStore {
     fn seen_mark(&self) -> MutexGuard<'_, Option<String>> {
         self.seen_mark.lock().expect("no code that holds this lock panics")
     }
 
     async fn read_mark(&self) -> Result<Option<String>, RemoteError> {
-        let id = StoreMark::read(&self.bucket, &self.layout.mark()).await?.map(|(mark, _)| mark.id);
+        let id = mark_id(&self.bucket, &self.layout).await?;
         self.seen_mark().clone_from(&id);
         Ok(id)
     }

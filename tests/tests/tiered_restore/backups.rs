@@ -88,3 +88,74 @@ fn expired_records_and_the_deleted_topics_of_a_lost_cluster_come_back() {
     site.weir("topic restore deleted");
     assert_eq!(site.records("deleted", "-p 0"), records[1][..3]);
 }
+
+#[test]
+fn a_store_that_cannot_be_read_is_not_taken_for_an_empty_one() {
+    let (bucket, aside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut site = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    site.create("t", &format!("-p 1 {TIERED} -c local.retention.bytes=1"));
+    site.fill("t", 0, 3);
+    wait_until("the disk lacks records", || {
+        site.cli.rows("topic describe t", &["local_start_offset"]) == json!([[2]])
+    });
+    site.cli.assert_fails("topic restore --list --source typo", "the bucket has no cluster typo");
+    site.cli.assert_fails("topic restore t --set-aside --as u", "has no records that were set aside");
+    site.cli.assert_fails("topic restore t --expired --as u --dry-run -c retention.ms=abc", "retention.ms");
+    site.nodes[0].stop();
+    std::fs::rename(&site.dir, aside.path().join("cluster")).unwrap();
+    Node::launch_all(&mut site.nodes);
+    wait_until("the size is unknown", || {
+        site.cli.rows("topic describe t", &["remote_bytes"]) == json!([[null]])
+    });
+    let off = site
+        .cli
+        .run("config set topic t remote.storage.enable=false remote.log.delete.on.disable=true --dry-run");
+    assert!(off.err.contains("the amount is unknown: a leader cannot read the object store"), "{off:?}");
+    site.cli.assert_fails("topic restore --list", "lacks the mark");
+    site.cli.assert_fails("topic set-aside", "lacks the mark");
+}
+
+#[test]
+fn records_that_were_set_aside_outlast_tiering_and_are_named_by_a_restore() {
+    let bucket = tempfile::tempdir().unwrap();
+    let mut site = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    let dir = site.create("t", &format!("-p 1 {TIERED}"));
+    site.fill("t", 0, 4);
+    wait_for_copy(&dir, 0, 3);
+    let records = site.records("t", "-p 0");
+    site.nodes[0].kill();
+    let is_later = |path: &&PathBuf| {
+        path.file_stem().unwrap().to_str().unwrap().parse::<i64>().is_ok_and(|base| base > 0)
+    };
+    files(&site.nodes[0].data().join("t-0"))
+        .keys()
+        .filter(is_later)
+        .for_each(|path| std::fs::remove_file(path).unwrap());
+    Node::launch_all(&mut site.nodes);
+    let manifest = || read::<Manifest>(&dir.join("0/manifest")).unwrap();
+    wait_until("the records are set aside", || !manifest().abandoned.is_empty());
+    assert!(
+        site.cli.run("topic restore t --expired --as u --dry-run").err.contains("set aside do not come back")
+    );
+    site.weir("config set topic t remote.storage.enable=false remote.log.delete.on.disable=true");
+    wait_until("tiering is off", || manifest().segments.is_empty());
+    site.weir("topic restore t --set-aside --as lost");
+    assert_eq!(site.records("lost", "-p 0"), records[1..3]);
+}
+
+#[test]
+fn records_that_were_deleted_before_their_copy_are_reported_as_a_gap() {
+    let bucket = tempfile::tempdir().unwrap();
+    let site = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    let dir = site.create("t", &format!("-p 1 {TIERED}"));
+    site.fill("t", 0, 2);
+    wait_for_copy(&dir, 0, 1);
+    site.weir("config set topic t remote.log.copy.disable=true");
+    site.fill("t", 0, 3);
+    site.weir("topic delete-records t -p 0 --before 3");
+    site.weir("config set topic t remote.log.copy.disable=false");
+    wait_for_copy(&dir, 0, 4);
+    let report = site.cli.run("topic restore t --expired --as full");
+    assert!(report.err.contains("offsets 1 to 2 were deleted before they were copied"), "{report:?}");
+    assert_eq!(site.committed_offsets("full"), [0, 3]);
+}

@@ -37,7 +37,7 @@ fn wait_for_generation(dir: &Path, end: i64) {
 fn a_compacted_topic_comes_back_with_the_values_that_compaction_has_removed_since() {
     let bucket = tempfile::tempdir().unwrap();
     let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, CLEANER]);
-    let site = Site::start(2, bucket.path(), &[OTHER_CLUSTER_ID]);
+    let site = Site::start(3, bucket.path(), &[OTHER_CLUSTER_ID]);
     let dir = lost.create("state", &format!("-p 2 -c cleanup.policy=compact {EAGER}"));
     lost.set("state", &["a:1", "a:2", "b:1", "c:1"]);
     wait_until("the log is compacted", || lost.records("state", "-p 0").len() == 3);

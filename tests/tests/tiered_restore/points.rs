@@ -34,7 +34,7 @@ fn an_earlier_point_has_deleted_topics_expired_records_and_the_offsets_of_that_t
     let (before, late) =
         (Transaction::begin(&lost, "kept", "before"), Transaction::begin(&lost, "kept", "late"));
     before.end(true);
-    let records = [lost.records("kept", "-p 0"), lost.records("deleted", "")];
+    let records = [lost.records("kept", "-p 0"), lost.records("deleted", "-p 0")];
     let time = moment();
     late.end(true);
     lost.fill("kept", 0, 1);
@@ -60,9 +60,9 @@ fn an_earlier_point_has_deleted_topics_expired_records_and_the_offsets_of_that_t
     {
         assert!(report.err.contains(note), "{note}: {report:?}");
     }
-    assert_eq!([site.records("kept", "-p 0"), site.records("deleted", "")], records);
+    assert_eq!([site.records("kept", "-p 0"), site.records("deleted", "-p 0")], records);
     assert_eq!(site.committed_offsets("kept"), [0, 1, 2, 3]);
-    assert_eq!(site.cli.rows("group lag billing", &["committed"]), json!([[1]]));
+    assert_eq!(site.cli.rows("group describe billing", &["current_offset"]), json!([[1]]));
     assert_eq!(site.cli.run(&format!("cluster restore --time {time}")).code, 0);
 }
 
@@ -87,8 +87,7 @@ fn a_partition_with_uncopied_records_limits_the_point_unless_it_is_ignored() {
     site.cli
         .assert_fails(&format!("cluster restore --time {late}"), "partition 0 of slow (--ignore-topic slow");
     let ends = |options: &str| {
-        let report =
-            site.cli.run(&format!("cluster restore --dry-run -o json --time latest {options}")).out();
+        let report = site.cli.run(&format!("cluster restore --dry-run -o json --time {options}")).out();
         let topics = serde_json::from_str::<Value>(&report).unwrap()["topics"].take();
         topics
             .as_array()
@@ -97,7 +96,7 @@ fn a_partition_with_uncopied_records_limits_the_point_unless_it_is_ignored() {
             .map(|topic| topic["end_offsets"][0].as_i64().unwrap())
             .collect::<Vec<_>>()
     };
-    assert_eq!([ends(""), ends("--ignore-topic slow")], [[0, 1, 0], [0, 2, 0]]);
+    assert_eq!([ends("latest"), ends("latest --ignore-topic slow")], [[0, 1, 0], [0, 2, 0]]);
 }
 
 #[test]

@@ -22,7 +22,8 @@ pub struct ReplicaSize {
 /// The state of a tiered replica. On a follower, only the local offsets and the error are exact.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tier {
-    pub remote_bytes: u64,
+    /// None if the leader could not read the object store.
+    pub remote_bytes: Option<u64>,
     /// The local bytes that are not in the object store, including the active segment.
     pub uncopied_bytes: u64,
     /// The bytes that a new replica fetches from this one.
@@ -61,8 +62,8 @@ impl MoveCost {
 impl ReplicaSize {
     pub fn of(replica: &DescribeLogDirsPartition) -> ReplicaSize {
         let bytes = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
-        let tier = (replica.remote_bytes >= 0).then(|| Tier {
-            remote_bytes: bytes(replica.remote_bytes),
+        let tier = (replica.remote_bytes != -1).then(|| Tier {
+            remote_bytes: u64::try_from(replica.remote_bytes).ok(),
             uncopied_bytes: bytes(replica.uncopied_bytes),
             new_replica_bytes: bytes(replica.new_replica_bytes),
             local_start: replica.local_start_offset,
@@ -75,7 +76,14 @@ impl ReplicaSize {
 
     /// The size of the whole log. A segment that is in both tiers counts once.
     pub fn total_bytes(&self) -> u64 {
-        self.tier.as_ref().map_or(self.local_bytes, |tier| tier.remote_bytes + tier.uncopied_bytes)
+        self.tier
+            .as_ref()
+            .map_or(self.local_bytes, |tier| tier.remote_bytes.unwrap_or(0) + tier.uncopied_bytes)
+    }
+
+    /// False if `total_bytes` lacks the records in the object store.
+    pub fn is_known(&self) -> bool {
+        self.tier.as_ref().is_none_or(|tier| tier.remote_bytes.is_some())
     }
 
     /// The cost of adding replicas to this leader, without the records that are produced meanwhile.

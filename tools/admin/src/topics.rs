@@ -17,6 +17,17 @@ pub async fn create(
     replicas: i16,
     configs: &[(&str, &str)],
 ) -> Result<CreatableTopicResult, String> {
+    create_or_validate(client, name, (partitions, replicas), configs, false).await
+}
+
+/// With `validate_only`, the controller only checks that it would create the topic.
+pub async fn create_or_validate(
+    client: &Client,
+    name: &str,
+    (partitions, replicas): (i32, i16),
+    configs: &[(&str, &str)],
+    validate_only: bool,
+) -> Result<CreatableTopicResult, String> {
     let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
         name: Str::from(name.trim()),
         value: Some(Str::from(value.trim())),
@@ -29,8 +40,12 @@ pub async fn create(
         configs: configs.iter().map(config).collect(),
         ..Default::default()
     };
-    let request =
-        CreateTopicsRequest { topics: vec![topic], timeout_ms: client.timeout_ms(), ..Default::default() };
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: client.timeout_ms(),
+        validate_only,
+        ..Default::default()
+    };
     let response = client.call(&request).await?;
     let created = response.topics.into_iter().next().ok_or("the response does not contain the topic")?;
     told(&format!("topic {name} was not created"), created.error_code, created.error_message.as_ref())?;

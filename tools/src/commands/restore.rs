@@ -29,6 +29,7 @@ const ENABLE: &str = "remote.log.storage.system.enable";
 const URL: &str = "weir.remote.storage.url";
 const ENDPOINT: &str = "weir.remote.storage.endpoint";
 const REGION: &str = "weir.remote.storage.region";
+const STORE_ID: &str = "weir.remote.storage.id";
 const RETENTION: &str = "weir.remote.deleted.retention.ms";
 
 /// The cluster that receives the topics, and its bucket.
@@ -53,7 +54,7 @@ impl Destination {
         let metadata = client.metadata(None).await?;
         let broker = metadata.brokers.first().ok_or("the cluster has no live broker")?;
         let entity = Entity { kind: EntityKind::Broker, name: broker.node_id.to_string() };
-        let keys = [ENABLE, URL, ENDPOINT, REGION, RETENTION].map(Str::from_static).to_vec();
+        let keys = [ENABLE, URL, ENDPOINT, REGION, RETENTION, STORE_ID].map(Str::from_static).to_vec();
         let settings: BTreeMap<String, String> = match described(client, &entity, Some(keys)).await {
             Ok(configs) => {
                 configs.into_iter().filter_map(|c| Some((c.name.to_string(), c.value?.to_string()))).collect()
@@ -76,12 +77,24 @@ impl Destination {
         let topics = metadata.topics.iter().filter_map(|topic| {
             Some((topic.name.as_ref()?.to_string(), (topic.topic_id, topic.partitions.len() as i32)))
         });
+        let bucket = cloud::open(&store, &client.host)?;
+        let layout = Layout::new(metadata.cluster_id.as_deref().ok_or("the broker reports no cluster id")?);
+        // A wrong or unmounted store must not look like an empty one.
+        let id = setting(STORE_ID).trim().to_owned();
+        let is_own = store.url.trim_end_matches('/') == setting(URL).trim_end_matches('/');
+        if is_own
+            && !["", "adopt"].contains(&id.as_str())
+            && tiered::mark_id(&bucket, &layout).await.map_err(in_words)? != Some(id)
+        {
+            return Err(tiered::RemoteError::WrongStore(bucket.location()).to_string());
+        }
+        let brokers = metadata.brokers.len();
         Ok(Destination {
             client: client.clone(),
             patience,
-            bucket: cloud::open(&store, &client.host)?,
-            layout: Layout::new(metadata.cluster_id.as_deref().ok_or("the broker reports no cluster id")?),
-            brokers: metadata.brokers.len(),
+            bucket,
+            layout,
+            brokers,
             topics: topics.collect(),
             settings,
         })
@@ -106,7 +119,7 @@ async fn described(
 /// Mirrors and replication throttles refer to the former cluster.
 fn is_restored(setting: &str) -> bool {
     !setting.starts_with("weir.mirror")
-        && setting != "weir.remote.storage.id"
+        && setting != STORE_ID
         && !setting.contains(".replication.throttled.")
         && setting != topics::RESTORED_FROM
 }

@@ -50,7 +50,8 @@ pub(super) async fn write(sources: &BrokerSources, pages: &mut Pages) -> Result<
     }
     write_family(pages, &names::REMOTE_SET_ASIDE, set_aside).await?;
     for (name, value) in OF_LEADERS {
-        let sums = led.iter().map(|(topic, all)| (topic.clone(), all.iter().map(value).sum())).collect();
+        let known = led.iter().filter(|(_, all)| all.iter().all(|status| status.is_known));
+        let sums = known.map(|(topic, all)| (topic.clone(), all.iter().map(value).sum())).collect();
         write_family(pages, name, sums).await?;
     }
     write_ages(pages, &led, sources.logs.host.clock().wall_ms()).await?;

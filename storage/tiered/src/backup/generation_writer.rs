@@ -74,6 +74,7 @@ impl GenerationWriter {
         let (mut next, is_new) = (Manifest::clone(self.manifest()), !self.writer.exists());
         if is_new {
             next.log_start = log_start;
+            self.validity.since_ms = if log_start > 0 { read_ms } else { 0 };
         } else if log_start > next.end() {
             return Ok(false);
         }

@@ -11,7 +11,7 @@ use crate::document::Document;
 /// after the leader has changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "(i64, i64)", into = "(i64, i64)")]
-pub struct Claim {
+pub struct Coverage {
     pub end_offset: i64,
     pub complete_ms: i64,
 }
@@ -19,7 +19,7 @@ pub struct Claim {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// By topic id and partition.
-    pub claims: BTreeMap<String, BTreeMap<i32, Claim>>,
+    pub coverages: BTreeMap<String, BTreeMap<i32, Coverage>>,
     /// The history of the cluster has all changes before this time. 0 if this broker has never written it.
     pub history_complete_ms: i64,
     /// The number of partitions of `__consumer_offsets`.
@@ -32,23 +32,23 @@ impl Document for Progress {
 }
 
 impl Progress {
-    /// Drops the claims that are too old for any point that can be restored.
+    /// Drops the coverages that are too old for any point that can be restored.
     pub fn forget_before(&mut self, time_ms: i64) {
-        self.claims.retain(|_, claims| {
-            claims.retain(|_, claim| claim.complete_ms >= time_ms);
-            !claims.is_empty()
+        self.coverages.retain(|_, coverages| {
+            coverages.retain(|_, coverage| coverage.complete_ms >= time_ms);
+            !coverages.is_empty()
         });
     }
 }
 
-impl From<(i64, i64)> for Claim {
-    fn from((end_offset, complete_ms): (i64, i64)) -> Claim {
-        Claim { end_offset, complete_ms }
+impl From<(i64, i64)> for Coverage {
+    fn from((end_offset, complete_ms): (i64, i64)) -> Coverage {
+        Coverage { end_offset, complete_ms }
     }
 }
 
-impl From<Claim> for (i64, i64) {
-    fn from(claim: Claim) -> (i64, i64) {
-        (claim.end_offset, claim.complete_ms)
+impl From<Coverage> for (i64, i64) {
+    fn from(coverage: Coverage) -> (i64, i64) {
+        (coverage.end_offset, coverage.complete_ms)
     }
 }

@@ -92,6 +92,9 @@ impl Manifest {
         if start > self.log_start {
             self.start_raised_ms = Some(now_ms);
         }
+        if start > self.end() {
+            self.uncopied_deleted_ms = Some(now_ms);
+        }
         let count = self.segments.len() - self.segments_from(start.max(self.log_start)).len();
         self.expired.extend(self.segments[..count].iter().map(|segment| (segment.clone(), now_ms)));
         self.advance_start(start);
@@ -109,10 +112,10 @@ impl Manifest {
     }
 
     /// Drops the records below `log_start`, because tiering is turned off. The others stay for the grace period, so
-    /// that replicas can copy back those that they lack.
+    /// that replicas can copy back those that they lack. Segments that were set aside stay as well.
     pub fn clear(&mut self, log_start: i64, now_ms: i64) {
         self.expired.extend(self.segments.drain(..).map(|segment| (segment, now_ms)));
         self.expired.retain(|(segment, _)| segment.end_offset > log_start);
-        (self.log_start, self.epochs, self.abandoned) = (log_start, Vec::new(), Vec::new());
+        (self.log_start, self.epochs) = (log_start, Vec::new());
     }
 }

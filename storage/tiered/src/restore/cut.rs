@@ -51,6 +51,8 @@ pub(super) struct Tail {
     pub(super) undone: usize,
     /// The number of later offsets that the bucket has.
     pub(super) omitted: i64,
+    /// Records were deleted after the point and before they were copied. Some may be older than the point.
+    pub(super) may_lack_records: bool,
 }
 
 pub(super) enum Outcome {

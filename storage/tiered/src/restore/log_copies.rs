@@ -4,7 +4,7 @@ use bucket::Bucket;
 
 use super::cut::{self, CLOCK_ERROR_MS, Outcome, Target};
 use super::stored::{Selection, Stored};
-use crate::backup::{Claim, Generation, Generations};
+use crate::backup::{Coverage, Generation, Generations};
 use crate::document::Document;
 use crate::error::RemoteError;
 use crate::layout::PartitionKeys;
@@ -22,7 +22,7 @@ pub(super) struct LogCopies {
     /// The one with the newest records is last.
     candidates: Vec<Candidate>,
     is_tiered: bool,
-    claims: Vec<Claim>,
+    coverages: Vec<Coverage>,
 }
 
 /// How to end a log at a point in time.
@@ -53,34 +53,39 @@ impl Candidate {
             self.is_checked = true;
         }
         let (dir, missing) = (self.stored.dir.clone(), self.stored.missing.clone());
-        let stored = Stored { dir, manifest, missing, tail: None };
+        let stored =
+            Stored { dir, manifest, missing, tail: None, has_set_aside: !self.manifest.abandoned.is_empty() };
         Ok(match cut::find(bucket, &stored, target).await? {
-            Outcome::Cut(manifest, tail) => Ok(Stored { manifest: *manifest, tail: Some(tail), ..stored }),
+            Outcome::Cut(manifest, mut tail) => {
+                tail.may_lack_records =
+                    target.time_ms.is_some() && self.manifest.uncopied_deleted_ms > target.time_ms;
+                Ok(Stored { manifest: *manifest, tail: Some(tail), ..stored })
+            }
             Outcome::Incomplete(time_ms) => Err(time_ms),
         })
     }
 }
 
 impl LogCopies {
-    /// The claims must have been read first, because a running source continues to copy.
+    /// The coverages must have been read first, because a running source continues to copy.
     pub(super) async fn tiered(
         bucket: &Bucket,
         keys: &PartitionKeys,
-        claims: Vec<Claim>,
+        coverages: Vec<Coverage>,
     ) -> Result<LogCopies, RemoteError> {
         let manifest =
             Manifest::read(bucket, &keys.manifest()).await?.map(|(found, _)| found).unwrap_or_default();
-        Ok(LogCopies { candidates: vec![Candidate::new(keys, manifest)], is_tiered: true, claims })
+        Ok(LogCopies { candidates: vec![Candidate::new(keys, manifest)], is_tiered: true, coverages })
     }
 
     pub(super) async fn compacted(
         bucket: &Bucket,
         generations: &Generations,
-        claims: Vec<Claim>,
+        coverages: Vec<Coverage>,
     ) -> Result<LogCopies, RemoteError> {
         let candidate = |one: &Generation| Some(Candidate::new(&one.keys, one.intact()?.clone()));
         let candidates = generations.list(bucket).await?.iter().filter_map(candidate).collect();
-        Ok(LogCopies { candidates, is_tiered: false, claims })
+        Ok(LogCopies { candidates, is_tiered: false, coverages })
     }
 
     /// The log at a point in time. If the bucket lacks it, the error is the latest earlier time that may be possible,
@@ -93,12 +98,12 @@ impl LogCopies {
         let (time_ms, mut earlier_ms) = (request.time_ms, None);
         let is_old_enough = |one: &&mut Candidate| one.validity.since_ms <= time_ms - CLOCK_ERROR_MS;
         for candidate in self.candidates.iter_mut().rev().filter(is_old_enough) {
-            // The offsets of a later leader's claims mean other records than those that were set aside.
+            // The offsets of a later leader's coverages mean other records than those that were set aside.
             let end = if candidate.validity.is_set_aside { -1 } else { candidate.manifest.end() };
-            let claims = self.claims.iter().filter(|claim| claim.end_offset <= end);
-            let claimed_ms =
-                claims.map(|claim| claim.complete_ms).fold(candidate.validity.complete_ms, i64::max);
-            let complete_ms = if request.may_be_incomplete { i64::MAX } else { claimed_ms.min(i64::MAX - 1) };
+            let coverages = self.coverages.iter().filter(|coverage| coverage.end_offset <= end);
+            let covered_ms =
+                coverages.map(|coverage| coverage.complete_ms).fold(candidate.validity.complete_ms, i64::max);
+            let complete_ms = if request.may_be_incomplete { i64::MAX } else { covered_ms.min(i64::MAX - 1) };
             let target = Target {
                 time_ms: Some(time_ms),
                 complete_ms,
@@ -138,5 +143,11 @@ pub(super) async fn whole_generation(
     };
     let wanted = if selection == Selection::Expired { manifest.with_expired() } else { manifest.live() };
     let target = Target { time_ms: None, complete_ms: i64::MAX, read_until: 0, has_snapshots: false };
-    Ok(Candidate::new(keys, manifest.clone()).cut(bucket, wanted, target).await?.unwrap_or_default())
+    let stored =
+        Candidate::new(keys, manifest.clone()).cut(bucket, wanted, target).await?.unwrap_or_default();
+    let is_other = |one: &Generation| one.is_set_aside() && one.keys != *keys;
+    Ok(Stored {
+        has_set_aside: !matches!(selection, Selection::SetAside(_)) && all.iter().any(is_other),
+        ..stored
+    })
 }

@@ -15,7 +15,7 @@ use super::log_copies::{LogCopies, Request};
 use super::stored::Stored;
 use super::{Plan, point_offsets};
 use crate::backup::{
-    Backup, BackupKeys, Claim, ClusterState, GroupOffsets, Progress, PurgedTopics, SavedGroup, SavedTopic,
+    Backup, BackupKeys, ClusterState, Coverage, GroupOffsets, Progress, PurgedTopics, SavedGroup, SavedTopic,
     has_backup, is_in_bucket, is_on,
 };
 use crate::document::Document;
@@ -301,16 +301,16 @@ impl Search<'_> {
     }
 
     async fn load(&self, topic: &SavedTopic, partition: i32) -> Result<LogCopies, RemoteError> {
-        let claim = |progress: &Progress| progress.claims.get(&topic.id)?.get(&partition).copied();
-        let claims: Vec<Claim> = self.progress.iter().filter_map(claim).collect();
+        let coverage = |progress: &Progress| progress.coverages.get(&topic.id)?.get(&partition).copied();
+        let coverages: Vec<Coverage> = self.progress.iter().filter_map(coverage).collect();
         let topic_id: Uuid = topic.id.parse().map_err(|error| RemoteError::damaged(&self.keys.dir, error))?;
         let id = PartitionId { topic_id, partition };
         if topic.id == self.keys.lineage() {
-            LogCopies::compacted(self.bucket, &self.keys.generations(partition), claims).await
+            LogCopies::compacted(self.bucket, &self.keys.generations(partition), coverages).await
         } else if has_backup(&topic.configs) {
-            LogCopies::compacted(self.bucket, &self.layout.generations(id), claims).await
+            LogCopies::compacted(self.bucket, &self.layout.generations(id), coverages).await
         } else {
-            LogCopies::tiered(self.bucket, &self.layout.partition(id), claims).await
+            LogCopies::tiered(self.bucket, &self.layout.partition(id), coverages).await
         }
     }
 }

@@ -10,7 +10,7 @@ use protocol::batch::{Batch, batches};
 use super::cut::Tail;
 use crate::document::Document;
 use crate::error::RemoteError;
-use crate::layout::PartitionKeys;
+use crate::layout::{PartitionKeys, base_offset_of};
 use crate::manifest::{Manifest, RemoteSegment};
 use crate::segment_index::{Block, SegmentIndex};
 
@@ -39,6 +39,8 @@ pub(super) struct Stored {
     pub(super) missing: BTreeSet<String>,
     /// What follows the segments. None if they end where the source's copies end.
     pub(super) tail: Option<Tail>,
+    /// The partition also has records that were set aside and are not selected.
+    pub(super) has_set_aside: bool,
 }
 
 impl Stored {
@@ -51,6 +53,7 @@ impl Stored {
     ) -> Result<Stored, RemoteError> {
         let manifest =
             Manifest::read(bucket, &keys.manifest()).await?.map(|(found, _)| found).unwrap_or_default();
+        let has_set_aside = !manifest.abandoned.is_empty() && !matches!(selection, Selection::SetAside(_));
         let manifest = match selection {
             Selection::Live => manifest.live(),
             Selection::Expired => manifest.with_expired(),
@@ -59,7 +62,7 @@ impl Stored {
                 run.map(|run| run.manifest).unwrap_or_default()
             }
         };
-        Ok(Stored { dir: keys.dir.clone(), manifest, ..Stored::default() })
+        Ok(Stored { dir: keys.dir.clone(), manifest, has_set_aside, ..Stored::default() })
     }
 
     pub(super) async fn checked(
@@ -109,6 +112,13 @@ impl Stored {
     pub(super) fn gaps(&self) -> Vec<(i64, i64)> {
         let missing = self.manifest.segments.iter().filter(|one| !self.has(one));
         merged(missing.map(|one| (one.base_offset, one.end_offset)))
+    }
+
+    /// The offsets before segments whose objects begin later than their entries. Their records were deleted from the
+    /// disks before they were copied.
+    pub(super) fn uncopied(&self) -> Vec<(i64, i64)> {
+        let before = |one: &RemoteSegment| Some((one.base_offset, base_offset_of(&one.name)?));
+        self.manifest.segments.iter().filter_map(before).filter(|(from, to)| from < to).collect()
     }
 
     /// Downloads the batches that begin in `offsets`, and passes each to `visit` with the index of its segment.

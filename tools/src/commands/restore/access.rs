@@ -22,6 +22,15 @@ pub(super) async fn restore(client: &Client, access: &Access, remarks: &mut Rema
     }
 }
 
+/// Fails a dry run if the cluster cannot have ACLs.
+pub(super) async fn check(client: &Client, access: &Access, remarks: &mut Remarks) {
+    if !access.acls.is_empty()
+        && let Err(why) = acls::all(client).await
+    {
+        remarks.failure(format!("ACLs cannot be restored: {why}"));
+    }
+}
+
 async fn add_quotas(client: &Client, access: &Access, remarks: &mut Remarks) -> Result<(), String> {
     if access.quotas.is_empty() {
         return Ok(());

@@ -51,6 +51,7 @@ pub(crate) async fn run(
     if args.dry_run {
         results = topics::preview(&destination, &wanted, !args.skip_checksums).await;
         group_count = saved.groups.len();
+        access::check(client, &access, &mut remarks).await;
         remarks.note("this is a dry run; nothing was changed");
     } else {
         // The defaults come first: retention must not delete restored records under other ones.

@@ -47,6 +47,13 @@ pub(crate) async fn run(
     let (dir, entry) = select(name, candidates)?;
     let (is_own, lineage) = (is_own(&destination, &dir, &entry), entry.lineage.clone().unwrap_or_default());
     let wanted = [wanted(&destination, &args, (dir, entry), selection).await?];
+    if let Selection::SetAside(number) = selection
+        && !topics::has_records(&destination, &wanted[0]).await?
+    {
+        return Err(format!(
+            "topic {name} has no records that were set aside with the number {number}; see `weir topic set-aside`"
+        ));
+    }
     let (dir, now_ms) = (&wanted[0].source.dir, client.host.clock().wall_ms());
     let mut results = if args.dry_run {
         topics::preview(&destination, &wanted, true).await
@@ -79,6 +86,14 @@ async fn wanted(
     (dir, mut entry): (TopicDir, TopicEntry),
     selection: Selection,
 ) -> Result<Wanted, String> {
+    if !is_in_bucket(&entry.configs) {
+        let name = if entry.backup_ended_ms.is_some() {
+            "weir.remote.backup.enable"
+        } else {
+            "remote.storage.enable"
+        };
+        entry.configs.insert(name.to_owned(), "true".to_owned());
+    }
     let source = Source { dir, selection, time_ms: None, is_compacted: has_backup(&entry.configs) };
     topics::lift_retention(&mut entry.configs, selection);
     for text in &args.configs {
@@ -136,6 +151,11 @@ async fn copy(destination: &Destination, wanted: &[Wanted; 1]) -> Result<Restore
     if has_empty && !postpone().await.map_err(in_words)? { Err(ended) } else { Ok(restored) }
 }
 
+/// Whether tiering or the backup was turned off. The bucket may still have records.
+fn was_in_bucket(entry: &TopicEntry) -> bool {
+    entry.backup_ended_ms.is_some() || entry.configs.contains_key("remote.log.delete.on.disable")
+}
+
 fn is_own(destination: &Destination, dir: &TopicDir, entry: &TopicEntry) -> bool {
     dir.layout == destination.layout && (entry.lineage.is_none() || entry.lineage == destination.lineage())
 }
@@ -157,7 +177,7 @@ async fn candidates(
         entries.found.retain(|(_, entry)| {
             args.name.as_ref().is_none_or(|name| *name == entry.name)
                 && entry.deleted_ms != Some(PURGING)
-                && is_in_bucket(&entry.configs)
+                && (is_in_bucket(&entry.configs) || selection != Selection::Live && was_in_bucket(entry))
         });
         let found = entries.found.into_iter();
         all.found.extend(found.map(|(id, entry)| (TopicDir { layout: layout.clone(), id }, entry)));
@@ -169,8 +189,14 @@ async fn candidates(
     if let Some(source) = &args.source {
         let roots = roots().await?;
         let full_name = source.rsplit_once('/').filter(|(root, _)| roots.iter().any(|one| one == root));
-        read(full_name.map_or_else(|| Layout::new(source), |(root, _)| Layout::of_dir(root)), &mut all)
-            .await?;
+        let layout = full_name.map_or_else(|| Layout::new(source), |(root, _)| Layout::of_dir(root));
+        if !roots.iter().any(|root| root == layout.root()) {
+            return Err(format!(
+                "--source: the bucket has no cluster {source}; it has: {}",
+                roots.join(", ")
+            ));
+        }
+        read(layout, &mut all).await?;
         all.found.retain(|(_, entry)| {
             full_name.is_none_or(|(_, lineage)| entry.lineage.as_deref() == Some(lineage))
         });

@@ -61,12 +61,11 @@ pub(super) fn add(
     };
     let is_compacted =
         |topic: &Wanted| topic.configs.get("cleanup.policy").is_some_and(|it| it.contains("compact"));
-    note("topics without tiered storage come back empty", &|topic, _| {
-        !topic.is_in_bucket() && !is_compacted(topic)
-    });
-    note("compacted topics without weir.remote.backup.enable come back empty", &|topic, _| {
-        !topic.is_in_bucket() && is_compacted(topic)
-    });
+    note("topics without tiered storage come back empty", &|topic, _| !topic.is_in_bucket());
+    note(
+        "these compacted topics had no backup, which weir.remote.backup.enable=true turns on",
+        &|topic, _| !topic.is_in_bucket() && is_compacted(topic),
+    );
     note("the restored topics keep their records without a limit; set their retention again", &|topic, _| {
         topic.is_in_bucket() && topic.source.selection != Selection::Live
     });
@@ -78,6 +77,10 @@ pub(super) fn add(
     note("committed transactions were open at the restored end and may lack records", &|_, receipts| {
         receipts.iter().any(|receipt| receipt.cut_transactions > 0)
     });
+    note(
+        "records that were set aside do not come back; see `weir topic restore NAME --set-aside`",
+        &|_, receipts| receipts.iter().any(|receipt| receipt.has_set_aside),
+    );
     note("the replication factor is limited to the number of brokers", &|topic, _| {
         topic.replicas_in(destination) < topic.replication_factor
     });
@@ -110,6 +113,14 @@ fn note_objects(output: &mut Output, topic: &Wanted, restored: &Restored) {
             ranges(&receipt.gaps)
         );
         if restored.id.is_none() { output.failure(text) } else { output.note(text) }
+    }
+    for (partition, receipt) in
+        restored.receipts.iter().enumerate().filter(|(_, one)| !one.uncopied.is_empty())
+    {
+        output.note(format!(
+            "partition {partition} of {name} has a gap: offsets {} were deleted before they were copied to the bucket",
+            ranges(&receipt.uncopied)
+        ));
     }
     for (partition, damaged) in restored.damage.iter().enumerate().filter(|(_, one)| !one.is_empty()) {
         output.failure(format!(

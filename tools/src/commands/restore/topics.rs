@@ -72,6 +72,23 @@ impl Wanted {
         self.replication_factor.min(i16::try_from(destination.brokers).unwrap_or(i16::MAX))
     }
 
+    fn new_configs(&self) -> Settings {
+        let mut configs = self.configs.clone();
+        configs.retain(|name, _| is_restored(name));
+        configs.extend(self.is_in_bucket().then(|| (RESTORED_FROM.to_owned(), self.source.to_string())));
+        configs
+    }
+
+    /// Returns the id of the new topic.
+    async fn create(&self, destination: &Destination, only_validates: bool) -> Result<Uuid, String> {
+        let configs = self.new_configs();
+        let configs: Vec<_> = configs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        let size = (self.partitions, self.replicas_in(destination));
+        Ok(topics::create_or_validate(&destination.client, &self.name, size, &configs, only_validates)
+            .await?
+            .topic_id)
+    }
+
     fn named_partitions(&self, count: i32) -> Vec<NamedPartition> {
         let name = Str::from(self.name.as_str());
         (0..count).map(|partition| (name.clone(), partition)).collect()
@@ -108,6 +125,10 @@ async fn plans(destination: &Destination, topic: &Wanted) -> Result<Vec<Plan>, S
     plans.map_err(|error| format!("topic {} cannot be restored: {error}", topic.name))
 }
 
+pub(super) async fn has_records(destination: &Destination, topic: &Wanted) -> Result<bool, String> {
+    Ok(plans(destination, topic).await?.iter().any(|plan| plan.size_bytes() > 0 || !plan.gaps().is_empty()))
+}
+
 /// What a restore would bring back. It changes nothing.
 pub(super) async fn preview(
     destination: &Destination,
@@ -124,10 +145,10 @@ async fn preview_topic(
     topic: &Wanted,
     reads_records: bool,
 ) -> Result<Restored, String> {
-    if let Some(&(id, partitions)) = destination.topics.get(&topic.name)
-        && !is_unfinished(destination, topic).await?
-    {
-        finished_earlier(destination, topic, id, partitions).await?;
+    match destination.topics.get(&topic.name) {
+        Some(_) if is_unfinished(destination, topic).await? => {}
+        Some(&(id, partitions)) => drop(finished_earlier(destination, topic, id, partitions).await?),
+        None => drop(topic.create(destination, true).await?),
     }
     let (bucket, source, plans) = (&destination.bucket, &topic.source, plans(destination, topic).await?);
     let read = |plan| async move {
@@ -171,14 +192,8 @@ async fn copy(
     mut plans: Vec<Plan>,
     meter: &Meter,
 ) -> Result<Restored, String> {
-    let Destination { client, bucket, layout, .. } = destination;
-    let mut configs = topic.configs.clone();
-    configs.retain(|name, _| is_restored(name));
-    if topic.is_in_bucket() {
-        configs.insert(RESTORED_FROM.to_owned(), topic.source.to_string());
-    }
-    let (replication_factor, existing) =
-        (topic.replicas_in(destination), destination.topics.get(&topic.name));
+    let Destination { bucket, layout, .. } = destination;
+    let existing = destination.topics.get(&topic.name);
     let (id, partitions) = match existing {
         Some(&(id, partitions)) if is_unfinished(destination, topic).await? => (id, partitions),
         Some(&(id, partitions)) => {
@@ -191,12 +206,7 @@ async fn copy(
             }
             return Ok(Restored { id: Some(id), receipts, ..Restored::default() });
         }
-        None => {
-            let configs: Vec<_> =
-                configs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-            let created = topics::create(client, &topic.name, topic.partitions, replication_factor, &configs);
-            (created.await?.topic_id, topic.partitions)
-        }
+        None => (topic.create(destination, false).await?, topic.partitions),
     };
     plans.resize(partitions as usize, Plan::default());
     if !topic.is_in_bucket() {
@@ -208,7 +218,8 @@ async fn copy(
     }
     let target = &TopicDir { layout: layout.clone(), id };
     // A broker adds the lineage and the offset. Until then, no broker deletes the directory unless it saw the deletion.
-    let name = topic.name.clone();
+    let (name, replication_factor, configs) =
+        (topic.name.clone(), topic.replicas_in(destination), topic.new_configs());
     let entry = TopicEntry { name, partitions, replication_factor, configs, ..Default::default() };
     restore::begin(bucket, target, &entry).await.map_err(|error| topic.failed(error))?;
     let copied = &|bytes| meter.add(bytes);

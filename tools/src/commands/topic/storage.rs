@@ -36,7 +36,7 @@ impl Storage {
         let mut led: BTreeMap<_, _> = reports.into_iter().map(|(_, key, report)| (key, report)).collect();
         // A follower that cannot reach the store keeps all its segments, so its error matters too.
         let mut followers = Vec::new();
-        for (key, p) in partitions().filter(|(key, _)| led.get(key).is_some_and(|led| led.remote_bytes >= 0))
+        for (key, p) in partitions().filter(|(key, _)| led.get(key).is_some_and(|led| led.remote_bytes != -1))
         {
             let is_asked = |id: &&i32| **id != p.leader_id && !p.offline_replicas.contains(id);
             followers.extend(p.replica_nodes.iter().filter(is_asked).map(|id| (*id, key.clone())));
@@ -68,7 +68,7 @@ impl Storage {
         let report = self.0.get(key);
         let mut cells = vec![report.map(|report| report.dirty_bytes).filter(|bytes| *bytes >= 0).into()];
         if let Some(ReplicaSize { local_bytes, tier: Some(tier) }) = report.map(ReplicaSize::of) {
-            cells.extend([local_bytes, tier.remote_bytes, tier.uncopied_bytes].map(Value::from));
+            cells.extend([local_bytes.into(), tier.remote_bytes.into(), tier.uncopied_bytes.into()]);
             cells.extend([tier.local_start.into(), tier.copied_end.into(), tier.error.into()]);
         }
         cells

@@ -106,6 +106,9 @@ async fn of_leaders(client: &Client, topic: &str, bytes: impl Fn(&ReplicaSize) -
         let (leaders, mut estimate) = partitions(client, topic).await?;
         let sizes = replica_sizes::read(client, &leaders).await;
         for leader in &leaders {
+            if sizes.get(leader).is_some_and(|size| !size.is_known()) {
+                estimate.gap.get_or_insert_with(|| "a leader cannot read the object store".to_owned());
+            }
             estimate.add(sizes.get(leader).map(&bytes));
         }
         Ok(estimate)

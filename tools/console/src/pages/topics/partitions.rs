@@ -96,6 +96,8 @@ fn tiers(sizes: &BTreeMap<i32, ReplicaSize>, partition_count: usize) -> Markup {
     let total = |bytes: u64| format!("{bound}{}", format::bytes(bytes));
     let tiers = || sizes.iter().filter_map(|(index, size)| Some((index, size.tier.as_ref()?)));
     let sum = |bytes: fn(&Tier) -> u64| total(tiers().map(|(_, tier)| bytes(tier)).sum());
+    let is_known = sizes.values().all(ReplicaSize::is_known);
+    let remote = if is_known { sum(|tier| tier.remote_bytes.unwrap_or(0)) } else { "unknown".to_owned() };
     let local_bytes: u64 = sizes.values().map(|size| size.local_bytes).sum();
     let errors: Vec<_> = tiers().filter_map(|(index, tier)| Some((index, tier.error.as_ref()?))).collect();
     html! {
@@ -107,7 +109,7 @@ fn tiers(sizes: &BTreeMap<i32, ReplicaSize>, partition_count: usize) -> Markup {
         }
         @if tiers().next().is_some() {
             div.stats {
-                (widgets::stat("In the object store", sum(|tier| tier.remote_bytes), "shared by all replicas"))
+                (widgets::stat("In the object store", remote, "shared by all replicas"))
                 (widgets::stat("On disk", total(local_bytes), "of the leaders"))
                 (widgets::stat("Not copied yet", sum(|tier| tier.uncopied_bytes), "including active segments"))
             }
@@ -136,13 +138,15 @@ fn table<'a>(visit: &'a Visit, topic: &'a Topic, rows: Vec<Row<'a>>) -> Markup {
         .column(Column::new("Replicas", |row: &Row<'a>| replicas(row.partition)))
         .column(numbers("Start offset", format::count, |row: &Row<'a>| row.start))
         .column(numbers("End offset", format::count, |row: &Row<'a>| row.end))
-        .column(numbers("Size", format::bytes, |row: &Row<'a>| Some(row.size?.total_bytes() as i64)));
+        .column(numbers("Size", format::bytes, |row: &Row<'a>| {
+            Some(row.size.filter(|size| size.is_known())?.total_bytes() as i64)
+        }));
     if !is_tiered {
         return table.render();
     }
     table
         .column(numbers("On disk", format::bytes, |row: &Row<'a>| Some(row.size?.local_bytes as i64)))
-        .column(numbers("In store", format::bytes, |row: &Row<'a>| Some(row.tier()?.remote_bytes as i64)))
+        .column(numbers("In store", format::bytes, |row: &Row<'a>| Some(row.tier()?.remote_bytes? as i64)))
         .column(numbers("Not copied", format::bytes, |row: &Row<'a>| Some(row.tier()?.uncopied_bytes as i64)))
         .column(numbers("Local start", format::count, |row: &Row<'a>| Some(row.tier()?.local_start)))
         .render()
