@@ -17,7 +17,7 @@ use crate::settings::tiering::LogBackup;
 use crate::tiering::{check_store, lineage};
 
 const LOGS_AT_ONCE: usize = 32;
-/// A stalled disk must not delay the coverages about the logs on other disks.
+/// A stalled disk must not delay the coverage of the logs on other disks.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(context: &BackupContext<'_>) {
@@ -57,7 +57,7 @@ async fn save(
     let (logs, bucket) = (context.logs, context.bucket);
     let key = BackupKeys::new(context.layout, &lineage.to_string()).progress(logs.config.node_id);
     check_store(logs, &logs.metadata.applied()).await?;
-    // The coverages about the logs that this broker led earlier count until their new leaders have written theirs.
+    // The coverage of the logs that this broker led earlier counts until their new leaders have written theirs.
     let mut progress = match memory.take().filter(|(earlier, _)| *earlier == lineage) {
         Some((_, progress)) => progress,
         None => read_for_update::<Progress>(bucket, &key).await?.0.unwrap_or_default(),

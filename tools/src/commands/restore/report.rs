@@ -81,6 +81,10 @@ pub(super) fn add(
         "records that were set aside do not come back; see `weir topic restore NAME --set-aside`",
         &|_, receipts| receipts.iter().any(|receipt| receipt.has_set_aside),
     );
+    note(
+        "some records were deleted after the point and before their copy, so earlier ones may be missing",
+        &|_, receipts| receipts.iter().any(|receipt| receipt.may_lack_records),
+    );
     note("the replication factor is limited to the number of brokers", &|topic, _| {
         topic.replicas_in(destination) < topic.replication_factor
     });
