@@ -1,6 +1,7 @@
 //! Runs a real `weir server` process on free ports. A test can kill it, and it stops when the test ends.
 
 mod client;
+mod console;
 pub mod requests;
 
 use std::io::{Read, Write};

@@ -1,8 +1,14 @@
 //! Tests that this version reads all data written by released versions of Weir.
 //!
 //! `tests/released/RELEASE/` has an archive of each kind of directory, with a description of its contents. `make
-//! released RELEASE=name` creates them with the current binary. Run it for each release that changes a format.
+//! released RELEASE=name` creates them with the current binary. Run it for each release that changes a format. With
+//! `RELEASED_WEIR=path`, the nodes run that binary instead.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
+
+#[path = "released/groups.rs"]
+mod groups;
+#[path = "released/log_ins.rs"]
+mod log_ins;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,6 +30,15 @@ struct Kind {
     end: fn(&mut Node),
     /// The archive also has a bucket with remote records.
     is_tiered: bool,
+    /// The archive also has a share group, a streams group and log-ins of the console.
+    has_sessions: bool,
+}
+
+/// Runs `weir ARGS` against a node and returns its output.
+fn weir(node: &Node, args: &[&str], input: &str) -> String {
+    let mut command = Command::new(weir_binary());
+    command.env("WEIR_BOOTSTRAP", node.bootstrap()).args(args);
+    runtimes::run(command, input.as_bytes())
 }
 
 impl Kind {
@@ -37,15 +52,29 @@ impl Kind {
             "weir.remote.backup.interval.ms=200",
             "weir.remote.deleted.retention.ms=9000000000000",
         ];
-        Node::unstarted(self.nodes, &[SETTINGS, if self.is_tiered { &tiering } else { &[] }].concat())
+        let mut nodes =
+            Node::unstarted(self.nodes, &[SETTINGS, if self.is_tiered { &tiering } else { &[] }].concat());
+        for node in nodes.iter_mut().filter(|_| self.has_sessions) {
+            node.add_settings(groups::SETTINGS.map(str::to_owned));
+            log_ins::require(node);
+        }
+        nodes
     }
 }
 
+const STOPPED: Kind = Kind {
+    name: "one",
+    nodes: 1,
+    end: |node| assert_eq!(node.stop(), Some(0)),
+    is_tiered: false,
+    has_sessions: false,
+};
 const KINDS: &[Kind] = &[
-    Kind { name: "one", nodes: 1, end: |node| assert_eq!(node.stop(), Some(0)), is_tiered: false },
-    Kind { name: "killed", nodes: 1, end: Node::kill, is_tiered: false },
-    Kind { name: "three", nodes: 3, end: |node| assert_eq!(node.stop(), Some(0)), is_tiered: false },
-    Kind { name: "tiered", nodes: 1, end: Node::kill, is_tiered: true },
+    STOPPED,
+    Kind { name: "killed", end: Node::kill, ..STOPPED },
+    Kind { name: "three", nodes: 3, ..STOPPED },
+    Kind { name: "tiered", end: Node::kill, is_tiered: true, ..STOPPED },
+    Kind { name: "sessions", end: Node::kill, is_tiered: true, has_sessions: true, ..STOPPED },
 ];
 
 #[test]
@@ -53,15 +82,57 @@ fn directories_of_released_versions_open_whole() {
     if let Ok(release) = std::env::var("RELEASED") {
         return KINDS.iter().for_each(|kind| write(&root().join("tests/released").join(&release), kind));
     }
-    let mut opened = 0;
-    for release in std::fs::read_dir(root().join("tests/released")).expect("directories are kept") {
-        let release = release.expect("it can be listed").path();
-        for kind in KINDS.iter().filter(|kind| archive(&release, kind).exists()) {
-            open(&release, kind);
-            opened += 1;
-        }
+    KINDS.iter().for_each(|kind| releases_with(kind).iter().for_each(|release| open(release, kind)));
+}
+
+#[test]
+fn buckets_of_released_versions_restore_a_lost_cluster() {
+    for kind in KINDS.iter().filter(|kind| kind.is_tiered) {
+        releases_with(kind).iter().for_each(|release| restore(release, kind));
     }
-    assert!(opened >= KINDS.len(), "{opened} directories were opened");
+}
+
+fn releases_with(kind: &Kind) -> Vec<PathBuf> {
+    let all = std::fs::read_dir(root().join("tests/released")).expect("directories are kept");
+    let mut releases: Vec<PathBuf> = all.map(|release| release.expect("it can be listed").path()).collect();
+    releases.retain(|release| archive(release, kind).exists());
+    assert!(!releases.is_empty(), "no release has the archive {}", kind.name);
+    releases
+}
+
+/// What clients found in the archive, and the value of `sessions` if it has them.
+fn description(release: &Path, kind: &Kind) -> (Value, Option<Value>) {
+    let text = std::fs::read_to_string(release.join(format!("{}.json", kind.name))).expect("it exists");
+    let mut contents: Value = serde_json::from_str(&text).expect("JSON");
+    let sessions = contents.as_object_mut().expect("an object").remove("sessions");
+    assert_eq!(sessions.is_some(), kind.has_sessions);
+    (contents, sessions)
+}
+
+/// Starts an empty node beside the bucket of an archive.
+fn restore(release: &Path, kind: &Kind) {
+    let what = format!("{} of {}", kind.name, release.display());
+    let (expected, _) = description(release, kind);
+    let bucket = tempfile::tempdir().expect("a temporary directory");
+    unpack(&archive(release, kind), Some("bucket"), bucket.path());
+    let mut nodes = kind.unstarted(bucket.path());
+    Node::launch_all(&mut nodes);
+    weir(&nodes[0], &["cluster", "restore", "--from", &format!("file://{}", bucket.path().display())], "");
+
+    let found = contents(&nodes[0]);
+    let column = |rows: &Value, field: &str| -> Vec<Value> {
+        rows.as_array().expect("rows").iter().map(|row| row[field].clone()).collect()
+    };
+    let shape = |all: &Value| -> BTreeMap<String, Value> {
+        let names = column(&all["topics"], "topic").into_iter().map(|name| name.to_string());
+        names.zip(column(&all["topics"], "partitions")).collect()
+    };
+    assert_eq!(shape(&found), shape(&expected), "{what}");
+    let [records, all] = [&found, &expected].map(|it| it["records"]["tiered"].as_array().expect("records"));
+    assert!(records.len() >= 4 && all.starts_with(records), "{what}: {records:?}");
+    if kind.has_sessions {
+        groups::check_restored(&nodes[0]);
+    }
 }
 
 fn archive(release: &Path, kind: &Kind) -> PathBuf {
@@ -71,9 +142,7 @@ fn archive(release: &Path, kind: &Kind) -> PathBuf {
 /// Opens a stored directory twice: what the first start rewrote must open as well.
 fn open(release: &Path, kind: &Kind) {
     let what = format!("{} of {}", kind.name, release.display());
-    let expected =
-        std::fs::read_to_string(release.join(format!("{}.json", kind.name))).expect("what was in it");
-    let expected: Value = serde_json::from_str(&expected).expect("JSON");
+    let (expected, sessions) = description(release, kind);
     let bucket = tempfile::tempdir().expect("a temporary directory");
     if kind.is_tiered {
         unpack(&archive(release, kind), Some("bucket"), bucket.path());
@@ -86,6 +155,13 @@ fn open(release: &Path, kind: &Kind) {
     for start in ["first", "second"] {
         Node::launch_all(&mut nodes);
         assert_eq!(contents(&nodes[0]), expected, "{what}, after its {start} start");
+        if let Some(sessions) = &sessions {
+            assert_eq!(groups::describe(&nodes[0]), sessions["groups"], "{what}, after its {start} start");
+            log_ins::check(&nodes[0], &sessions["cookies"]);
+            if start == "second" {
+                groups::resume(&nodes[0], &sessions["groups"]);
+            }
+        }
         if start == "first" {
             finalize(&nodes[0]);
         } else if kind.is_tiered {
@@ -104,7 +180,7 @@ fn open(release: &Path, kind: &Kind) {
 fn finalize(node: &Node) {
     let latest = format!("metadata.version={}", metadata::MetadataVersion::LATEST.level());
     let deadline = Instant::now() + Duration::from_secs(60);
-    for level in [&latest, "transaction.version=2", "transaction.version=1"] {
+    for level in [&latest, "weir.version=2", "transaction.version=2", "transaction.version=1"] {
         // A controller may not have registered the features of this release yet.
         loop {
             let output = node.weir(&["cluster", "features", "set", level]);
@@ -122,30 +198,49 @@ fn write(release: &Path, kind: &Kind) {
     let bucket = all.path().join("bucket");
     std::fs::create_dir(&bucket).expect("it is new");
     let mut nodes = kind.unstarted(&bucket);
+    if let Some(binary) = std::env::var_os("RELEASED_WEIR") {
+        nodes.iter_mut().for_each(|node| node.binary = PathBuf::from(&binary));
+    }
     Node::launch_all(&mut nodes);
     fill(&nodes[0], kind.nodes);
     if kind.is_tiered {
         fill_bucket(&nodes[0]);
     }
-    let contents = serde_json::to_string_pretty(&contents(&nodes[0])).expect("it is JSON");
+    let sessions = kind.has_sessions.then(|| {
+        groups::fill(&nodes[0]);
+        await_backup(&nodes[0], &bucket);
+        json!({"groups": groups::describe(&nodes[0]), "cookies": log_ins::fill(&nodes[0])})
+    });
+    let mut contents = contents(&nodes[0]);
+    contents.as_object_mut().expect("an object").extend(sessions.map(|it| ("sessions".to_owned(), it)));
+    let contents = serde_json::to_string_pretty(&contents).expect("it is JSON");
     std::fs::write(release.join(format!("{}.json", kind.name)), contents + "\n").expect("it can be written");
     nodes.iter_mut().for_each(kind.end);
     for node in &nodes {
         let to = all.path().join(format!("node-{}", node.id()));
         std::fs::create_dir(&to).expect("it is new");
+        // RocksDB's messages name the temporary directory.
+        drop(std::fs::remove_file(node.data().join("__cluster_metadata-0/weir/LOG")));
         std::fs::rename(node.data(), to.join("data")).expect("both are temporary directories");
     }
     pack(all.path(), &archive(release, kind));
 }
 
+/// Returns after a whole backup that began after the call.
+fn await_backup(node: &Node, bucket: &Path) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    for group in ["first-mark", "second-mark"] {
+        weir(node, &["group", "reset-offsets", group, "-t", "tiered", "--to-offset", "1", "--execute"], "");
+        while !Command::new("grep").args(["-rqs", group]).arg(bucket).status().expect("grep runs").success() {
+            assert!(Instant::now() < deadline, "the bucket lacks the offsets of {group}");
+        }
+    }
+}
+
 /// Gives a node everything that a release keeps: records of every compression with keys and headers, by both kinds of time,
 /// in several segments, deleted ones, a deleted topic, configs of all kinds, offsets and members of groups.
 fn fill(node: &Node, replicas: u32) {
-    let do_it = |args: &[&str], input: &str| {
-        let mut command = Command::new(weir_binary());
-        command.env("WEIR_BOOTSTRAP", node.bootstrap()).args(args);
-        runtimes::run(command, input.as_bytes())
-    };
+    let do_it = |args: &[&str], input: &str| weir(node, args, input);
     let replicas = replicas.to_string();
     let create = |topic: &str, partitions: &str, config: &str| {
         let shape = ["--partitions", partitions, "--replication-factor", &replicas, "--config", config];
@@ -182,11 +277,7 @@ fn fill(node: &Node, replicas: u32) {
 
 /// Creates two topics whose first records are only in the bucket, and deletes one of them.
 fn fill_bucket(node: &Node) {
-    let weir = |args: &[&str], input: &str| {
-        let mut command = Command::new(weir_binary());
-        command.env("WEIR_BOOTSTRAP", node.bootstrap()).args(args);
-        runtimes::run(command, input.as_bytes())
-    };
+    let weir = |args: &[&str], input: &str| weir(node, args, input);
     let deadline = Instant::now() + Duration::from_secs(60);
     for topic in ["tiered", "tiered-gone"] {
         let configs = ["remote.storage.enable=true", "local.retention.bytes=1", "segment.bytes=1048576"];
@@ -208,10 +299,8 @@ fn fill_bucket(node: &Node) {
 /// What clients find, in the fields that every release tells.
 fn contents(node: &Node) -> Value {
     let lines = |args: &[&str]| -> Vec<Value> {
-        let mut command = Command::new(weir_binary());
-        command.env("WEIR_BOOTSTRAP", node.bootstrap()).args(args).args(["-o", "json"]);
-        let told = runtimes::run(command, b"");
-        let values = serde_json::Deserializer::from_str(&told).into_iter::<Value>();
+        let output = weir(node, &[args, &["-o", "json"]].concat(), "");
+        let values = serde_json::Deserializer::from_str(&output).into_iter::<Value>();
         values
             .flat_map(|value| match value.expect("JSON") {
                 Value::Array(rows) => rows,
@@ -243,6 +332,8 @@ fn contents(node: &Node) -> Value {
     let configs = kinds.flat_map(|kind| {
         rows(&["config", "describe", kind], &["entity", "name", "config", "value", "source"])
     });
+    // A broker records this id when `weir.version` reaches 2.
+    let configs = configs.filter(|row| row["config"] != "weir.remote.storage.id");
     let configs: Vec<Value> = configs.filter(is_stored).collect();
     json!({
         "topics": topics,
