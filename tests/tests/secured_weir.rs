@@ -3,6 +3,8 @@
 
 #[path = "secured_weir/requests.rs"]
 mod requests;
+#[path = "secured_weir/weak_certificates.rs"]
+mod weak_certificates;
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};

@@ -103,6 +103,8 @@ pub(crate) struct Inputs {
     pub(crate) location: BucketLocation,
     pub(crate) environment: Variables,
     pub(crate) caller: Caller,
+    /// `weir.ssl.weak.certificates.enable`
+    pub(crate) takes_weak: bool,
 }
 
 /// The forms of a client, its endpoint, and the name of its credentials.
@@ -118,7 +120,7 @@ impl Inputs {
     }
 
     fn transport(&self, endpoint: &Endpoint, ca_file: Option<&str>) -> Result<Transport, String> {
-        Transport::new(endpoint.clone(), ca_file, Proxies::new(&self.environment))
+        Transport::new(endpoint.clone(), ca_file, self.takes_weak, Proxies::new(&self.environment))
     }
 
     /// None if the setting is not set.

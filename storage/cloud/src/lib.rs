@@ -65,18 +65,21 @@ enum Caller {
 }
 
 /// Checks the settings and reads the credentials. It sends no request and does not access a `file://` directory.
+/// `takes_weak` is `weir.ssl.weak.certificates.enable`.
 pub fn open_for_broker(
     settings: &StoreSettings,
+    takes_weak: bool,
     upload_memory_bytes: u64,
     host: &Host,
 ) -> Result<Bucket, String> {
-    open_with(settings, Variables::of_process(), Caller::Broker, Budget::new(upload_memory_bytes), host)
+    let budget = Budget::new(upload_memory_bytes);
+    open_with(settings, takes_weak, Variables::of_process(), Caller::Broker, budget, host)
 }
 
 /// The same for a command. Errors name its options, and every request outlasts throttling, because a command has no
 /// next round.
 pub fn open(settings: &StoreSettings, host: &Host) -> Result<Bucket, String> {
-    open_with(settings, Variables::of_process(), Caller::Command, Budget::default(), host)
+    open_with(settings, false, Variables::of_process(), Caller::Command, Budget::default(), host)
 }
 
 /// Checks what it can without credentials, for a machine that does not have them yet.
@@ -90,6 +93,7 @@ pub fn check_without_credentials(settings: &StoreSettings) -> Result<(), String>
 
 fn open_with(
     settings: &StoreSettings,
+    takes_weak: bool,
     environment: Variables,
     caller: Caller,
     budget: Budget,
@@ -99,7 +103,7 @@ fn open_with(
     let store: Arc<dyn ObjectStore> = match Location::parse(&settings.url)? {
         Location::Directory(root) => Arc::new(Directory::new(root, entropy)?),
         Location::Bucket(location) => {
-            let inputs = Inputs { settings: settings.clone(), location, environment, caller };
+            let inputs = Inputs { settings: settings.clone(), location, environment, caller, takes_weak };
             Arc::new(Remote::new(inputs, budget, entropy)?)
         }
     };

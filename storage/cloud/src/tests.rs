@@ -32,7 +32,7 @@ fn open_in(settings: &StoreSettings, environment: &[(&str, &str)]) -> Result<Buc
 
 fn open_as(caller: Caller, settings: &StoreSettings, environment: &[(&str, &str)]) -> Result<Bucket, String> {
     let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    open_with(settings, environment.collect(), caller, Budget::default(), &host::real::host())
+    open_with(settings, false, environment.collect(), caller, Budget::default(), &host::real::host())
 }
 
 /// The mock has the bucket `logs`.

@@ -47,12 +47,13 @@ impl Transport {
     pub(crate) fn new(
         endpoint: Endpoint,
         ca_file: Option<&str>,
+        takes_weak: bool,
         proxies: Proxies,
     ) -> Result<Transport, String> {
         let tls =
-            ServiceTrust { file: ca_file, with_system: true, takes_weak: false }.client_config().map_err(
-                |why| format!("cannot read a certificate from {why}: set AWS_CA_BUNDLE to a PEM file"),
-            )?;
+            ServiceTrust { file: ca_file, with_system: true, takes_weak }.client_config().map_err(|why| {
+                format!("cannot read a certificate from {why}: set AWS_CA_BUNDLE to a PEM file")
+            })?;
         let proxies = Arc::new(proxies);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())

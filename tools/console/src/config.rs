@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use protocol::config::{Configs, parse_listeners};
 
+pub(crate) const WEAK_CERTIFICATES: &str = "weir.ssl.weak.certificates.enable";
+
 /// `weir.console.remote.access`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RemoteAccess {

@@ -30,7 +30,8 @@ fn settings(configs: &Configs) -> Option<StoreSettings> {
 
 fn open_store(settings: &StoreSettings, configs: &Configs, host: &Host) -> Result<Bucket, String> {
     let memory_bytes = configs.long("weir.remote.upload.memory.bytes");
-    cloud::open_for_broker(settings, u64::try_from(memory_bytes).unwrap_or(0), host)
+    let takes_weak = configs.bool("weir.ssl.weak.certificates.enable");
+    cloud::open_for_broker(settings, takes_weak, u64::try_from(memory_bytes).unwrap_or(0), host)
 }
 
 /// Notes about a broker's settings that are ignored.

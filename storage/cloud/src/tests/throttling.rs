@@ -70,7 +70,8 @@ async fn uploads_share_one_budget_and_all_finish() {
         [("GOOGLE_SERVICE_ACCOUNT_KEY".to_owned(), GOOGLE_KEY.to_owned())].into_iter().collect();
     let (settings, budget) = (settings("gs://logs", mock.port), Budget::new(32 << 20));
     let bucket =
-        open_with(&settings, environment, Caller::Broker, budget.clone(), &host::real::host()).unwrap();
+        open_with(&settings, false, environment, Caller::Broker, budget.clone(), &host::real::host())
+            .unwrap();
     let bytes = pattern(2 * PART_BYTES + 1);
     let uploads = join_all(["a", "b", "c", "d"].map(|key| upload(&bucket, key, bytes.clone())));
     let release = async {

@@ -12,6 +12,7 @@ use security::console::Secret;
 use serde_json::Value;
 
 use crate::cluster::gateway::Visitor;
+use crate::config::WEAK_CERTIFICATES;
 use crate::http::cookies::Cookie;
 use crate::http::incoming::Incoming;
 use crate::http::response;
@@ -176,7 +177,9 @@ async fn call(request: &Incoming, outgoing: Builder, body: String) -> Result<Val
     let url = outgoing.uri().to_string();
     // The same truststore as for the provider's signing keys.
     let jaas = request.console.config.properties.iter().filter(|(name, _)| name.ends_with(JAAS));
-    let settings = jaas.map(|(_, options)| (JAAS.to_owned(), options.clone())).collect();
+    let weak =
+        (WEAK_CERTIFICATES.to_owned(), request.console.config.server.bool(WEAK_CERTIFICATES).to_string());
+    let settings = jaas.map(|(_, options)| (JAAS.to_owned(), options.clone())).chain([weak]).collect();
     let trust = wire::provider_access(&settings, &url).map_err(|error| error.to_string())?;
     let (status, body) = (request.console.http_client)(outgoing, trust).await?;
     let json: Value = serde_json::from_slice(&body).unwrap_or_default();

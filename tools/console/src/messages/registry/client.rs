@@ -10,6 +10,7 @@ use protocol::config::Configs;
 use serde_json::Value;
 use wire::client::ClientSecurity;
 
+use crate::config::WEAK_CERTIFICATES;
 use crate::messages::decode::Schema;
 use crate::prelude::*;
 use crate::url::encoded;
@@ -53,6 +54,7 @@ fn security(settings: &Configs) -> Result<Option<ClientSecurity>, String> {
         return Ok(None);
     }
     let mut options = BTreeMap::from([("security.protocol".to_owned(), "SSL".to_owned())]);
+    options.insert(WEAK_CERTIFICATES.to_owned(), settings.bool(WEAK_CERTIFICATES).to_string());
     let truststore = Some(settings.string(TRUSTSTORE)).filter(|path| !path.is_empty());
     options.extend(truststore.map(|path| ("ssl.truststore.location".to_owned(), path)));
     ClientSecurity::of(&options).map_err(|error| format!("check `{TRUSTSTORE}`: {error}"))
