@@ -52,7 +52,7 @@ impl Groups {
             serves_consumers: serves("consumer"),
             serves_streams: serves("streams"),
             metadata: Arc::clone(&logs.metadata),
-            share_calls: ShareCalls { host: logs.host.clone(), client: Arc::clone(share_state) },
+            share_calls: ShareCalls::new(&logs.host, share_state),
             logged_as_disabled: Mutex::default(),
         }
     }

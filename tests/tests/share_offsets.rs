@@ -2,11 +2,12 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use protocol::{ApiKey, ErrorCode};
 use serde_json::{Value, json};
 use tests::process::requests::ask_until;
-use tests::process::{Node, runtimes, weir_binary};
+use tests::process::{CLUSTER_ID, Node, runtimes, weir_binary};
 
 const COUNTS: &str = "kafka_server_group_coordinator_metrics";
 
@@ -118,6 +119,38 @@ fn deleting_offsets_the_group_or_the_topic_deletes_the_share_state() {
         json!([0, 1]),
     );
     await_partition(&node, "startOffset", -1);
+}
+
+#[test]
+fn an_offline_partition_of_the_share_state_delays_only_its_own_partitions() {
+    let settings = [
+        CLUSTER_ID,
+        "offsets.topic.num.partitions=1",
+        "offsets.topic.replication.factor=3",
+        "share.coordinator.state.topic.num.partitions=3",
+        "share.coordinator.state.topic.replication.factor=1",
+        "share.coordinator.state.topic.min.isr=1",
+        "share.coordinator.write.timeout.ms=60000",
+    ];
+    let mut nodes = Node::cluster(3, &settings);
+    let created: Value =
+        serde_json::from_str(&weir(&nodes[0], "topic create jobs -p 30 -o json", "")).unwrap();
+    let coordinator = |key_type: i8, key: String| {
+        let request = json!({"keyType": key_type, "coordinatorKeys": [key]});
+        let found = ask_until(&nodes[0], ApiKey::FindCoordinator, &request, "/coordinators/0/errorCode", 0);
+        found["coordinators"][0]["nodeId"].as_u64().unwrap() as usize - 1
+    };
+    let (of_group, topic_id) = (coordinator(0, "g".to_owned()), created[0]["id"].as_str().unwrap());
+    let of_state: Vec<usize> = (0..30).map(|index| coordinator(2, format!("g:{topic_id}:{index}"))).collect();
+    let stopped = *of_state.iter().find(|node| **node != of_group).unwrap();
+    let online: Vec<usize> = (0..30).filter(|index| of_state[*index] != stopped).collect();
+    nodes[stopped].stop();
+
+    let (assigned, began) = ("/assignment/topicPartitions/0/partitions", Instant::now());
+    ask_until(&nodes[of_group], ApiKey::ShareGroupHeartbeat, &share_join(), assigned, online);
+    assert!(began.elapsed() < Duration::from_secs(15), "the group has waited for the time-out of its calls");
+    nodes[stopped].launch();
+    ask_until(&nodes[of_group], ApiKey::ShareGroupHeartbeat, &share_join(), assigned, Vec::from_iter(0..30));
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! The group coordinator's calls to the share coordinator, for many partitions at once.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use coordinator::share_state::{ShareKey, StateResult};
 use coordinator::{PartitionErrors, ShareStateChange};
 use futures_util::future::join_all;
-use host::Host;
+use host::{Host, Instant};
 use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str};
 
@@ -16,10 +16,13 @@ use crate::share_state::StateClient;
 const CALLS_MAX: usize = 1024;
 /// The time limit for all partitions of a change or a request. It is below the default time-out of clients.
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// Groups retry a failed change twice per second.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct ShareCalls {
-    pub(super) host: Host,
-    pub(super) client: Arc<StateClient>,
+    host: Host,
+    client: Arc<StateClient>,
+    last_warning: Mutex<Option<Instant>>,
 }
 
 pub(crate) fn share_key(group: &Str, PartitionId { topic_id, partition }: PartitionId) -> ShareKey {
@@ -27,6 +30,10 @@ pub(crate) fn share_key(group: &Str, PartitionId { topic_id, partition }: Partit
 }
 
 impl ShareCalls {
+    pub(super) fn new(host: &Host, client: &Arc<StateClient>) -> ShareCalls {
+        ShareCalls { host: host.clone(), client: Arc::clone(client), last_warning: Mutex::default() }
+    }
+
     /// Makes one attempt at a change.
     pub(super) async fn change(&self, change: &ShareStateChange) -> PartitionErrors {
         let ids: Vec<PartitionId> = change.initialize.keys().chain(&change.delete).copied().collect();
@@ -34,7 +41,9 @@ impl ShareCalls {
         let errors: PartitionErrors =
             ids.iter().zip(results).filter_map(|(id, result)| Some((*id, result.err()?))).collect();
         // The share coordinator's broker may not know a new topic yet.
-        if let Some(error) = errors.values().find(|error| **error != ErrorCode::UnknownTopicOrPartition) {
+        if let Some(error) = errors.values().find(|error| **error != ErrorCode::UnknownTopicOrPartition)
+            && (change.has_caller || self.is_warning_due())
+        {
             tracing::warn!(
                 group = %change.group_id,
                 partitions = errors.len(),
@@ -45,8 +54,22 @@ impl ShareCalls {
         errors
     }
 
+    fn is_warning_due(&self) -> bool {
+        let now = self.host.clock().now();
+        let mut last = self.last_warning.lock().expect("no code that holds this lock panics");
+        let is_due = last.is_none_or(|last| now >= last + WARNING_INTERVAL);
+        if is_due {
+            *last = Some(now);
+        }
+        is_due
+    }
+
     async fn change_one(&self, change: &ShareStateChange, id: PartitionId) -> Result<(), ErrorCode> {
         let key = share_key(&change.group_id, id);
+        // Waiting for a leader would delay the assignment of the other partitions.
+        if !change.has_caller && self.client.is_offline(&key) {
+            return Err(ErrorCode::CoordinatorNotAvailable);
+        }
         match change.initialize.get(&id) {
             Some(start_offset) => self.client.initialize(&key, change.state_epoch, *start_offset).await,
             None => match self.client.delete(&key).await {

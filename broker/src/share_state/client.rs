@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::share_state::{CallKind, ShareKey, ShareState, StateCall, StateResult};
+use metadata::NO_LEADER;
 use protocol::{ErrorCode, InternalTopic, Str};
 use wire::client::ClientSecurity;
 
@@ -72,6 +73,12 @@ impl StateClient {
     /// Returns the state without its batches. The start offset is -1 if there is no state.
     pub(crate) async fn summary(&self, key: &ShareKey) -> StateResult {
         self.call(CallKind::Summary, key, ShareState::default()).await
+    }
+
+    /// Whether the partition of `__share_group_state` for this key exists and has no leader.
+    pub(crate) fn is_offline(&self, key: &ShareKey) -> bool {
+        locate(&self.logs.metadata.current(), InternalTopic::ShareGroupState, &key.to_string())
+            .is_some_and(|location| location.leader == NO_LEADER)
     }
 
     async fn call(&self, kind: CallKind, key: &ShareKey, arguments: ShareState) -> StateResult {

@@ -47,6 +47,8 @@ pub struct ShareStateChange {
     pub state_epoch: i32,
     pub initialize: StartOffsets,
     pub delete: Vec<PartitionId>,
+    /// Whether an administrator waits for the outcome. Otherwise the group retries the partitions that fail.
+    pub has_caller: bool,
 }
 
 impl ShareStateChange {

@@ -45,7 +45,7 @@ impl ShareGroup {
         let missing = subscribed
             .flat_map(|id| partitions_of(topics, id))
             .filter(|id| self.state_topics.needs_state(*id));
-        let initialize: StartOffsets = missing.map(|id| (id, self.first_offset(id.topic_id))).collect();
+        let initialize: StartOffsets = missing.map(|id| (id, self.first_offset(id))).collect();
         let deleting = self
             .state_topics
             .0
@@ -59,8 +59,8 @@ impl ShareGroup {
 
     /// A partition that is added to a topic of the group starts at 0. Otherwise `share.auto.offset.reset=latest` would
     /// skip the records that are written before its first fetch.
-    fn first_offset(&self, topic: Uuid) -> i64 {
-        self.state_topics.partitions(topic).next().map_or(ShareStateChange::NO_OFFSET, |_| 0)
+    fn first_offset(&self, id: PartitionId) -> i64 {
+        if self.state_topics.is_added(id) { 0 } else { ShareStateChange::NO_OFFSET }
     }
 
     pub(super) fn begin_change(
@@ -83,7 +83,8 @@ impl ShareGroup {
         let delete = delete.iter().flat_map(|id| partitions_of(topics, *id)).collect();
         self.write_state_topics(turn, &state_topics);
         let (group_id, state_epoch) = (self.id.clone(), self.epoch);
-        turn.effects.actions.push(ShareStateChange { group_id, state_epoch, initialize, delete });
+        let has_caller = !matches!(purpose, Purpose::Update);
+        turn.effects.actions.push(ShareStateChange { group_id, state_epoch, initialize, delete, has_caller });
     }
 
     /// Records the outcome of the running change and responds to its caller. Returns true if the shard must now delete
@@ -95,18 +96,17 @@ impl ShareGroup {
         mut errors: PartitionErrors,
     ) -> bool {
         let purpose = self.running.take().expect("only the running change has an outcome");
-        let mut retried = BTreeSet::new();
         if matches!(purpose, Purpose::Update) {
             // Such state exists: a delayed request of a deleted group with the same id has created it.
             errors.retain(|_, error| *error != ErrorCode::FencedStateEpoch);
-            // An update retries whole topics, so that a failed partition does not look like an added one.
-            retried.extend(errors.keys().map(|id| id.topic_id));
         }
         let mut state_topics = self.state_topics.clone();
-        for id in
-            change.initialize.keys().filter(|id| !errors.contains_key(id) && !retried.contains(&id.topic_id))
-        {
+        for id in change.initialize.keys().filter(|id| !errors.contains_key(id)) {
             state_topics.finish_initializing(*id);
+        }
+        // A partition whose reset has failed must not skip to the end of its log.
+        for id in errors.keys().filter(|id| change.initialize.get(id).is_some_and(|offset| *offset >= 0)) {
+            state_topics.count_as_added(*id);
         }
         let mut deleted: DeletedTopics =
             change.delete.iter().map(|id| (id.topic_id, ErrorCode::None)).collect();

@@ -1,7 +1,7 @@
 //! The partitions for which a share group has state at the share coordinator.
 //!
-//! **Invariant:** a partition is listed before its state is created, and until its state is deleted. Deleting the group
-//! therefore leaves no state behind.
+//! **Invariant:** a topic is listed before the state of any of its partitions is created, and until all of it is deleted.
+//! Deleting the group therefore leaves no state behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +13,7 @@ use protocol::{Str, Uuid};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct StateTopic {
     pub(super) name: Str,
+    /// The partitions with which the group has begun the topic, until they have state. Added ones are never listed.
     initializing: BTreeSet<i32>,
     pub(super) initialized: BTreeSet<i32>,
     pub(super) is_deleting: bool,
@@ -74,11 +75,25 @@ impl StateTopics {
             .is_none_or(|topic| !topic.is_deleting && !topic.initialized.contains(&id.partition))
     }
 
+    /// Whether a partition without state is not one of those with which the group has begun its topic.
+    pub(super) fn is_added(&self, id: PartitionId) -> bool {
+        self.0
+            .get(&id.topic_id)
+            .is_some_and(|topic| !topic.initialized.is_empty() && !topic.initializing.contains(&id.partition))
+    }
+
+    /// Has no effect before a partition of the topic has state, because the topic must stay listed.
+    pub(super) fn count_as_added(&mut self, id: PartitionId) {
+        if let Some(topic) = self.0.get_mut(&id.topic_id).filter(|topic| !topic.initialized.is_empty()) {
+            topic.initializing.remove(&id.partition);
+        }
+    }
+
     /// An initialized partition stays initialized. Otherwise a fail-over during AlterShareGroupOffsets would reset it.
     pub(super) fn begin_initializing(&mut self, id: PartitionId, name: &Str) {
         let topic = self.entry(id.topic_id, name);
         topic.is_deleting = false;
-        if !topic.initialized.contains(&id.partition) {
+        if topic.initialized.is_empty() {
             topic.initializing.insert(id.partition);
         }
     }

@@ -108,10 +108,34 @@ fn a_partition_is_assigned_only_after_its_state_exists_and_failures_are_retried(
     assert_eq!(bench.subscribe_share("a", &["t"]), []);
     assert_eq!(bench.subscribe_share("a", &["t"]), []);
     assert_eq!(bench.finish_change(&[partition("t", 1)]).initialize.len(), 2);
-    assert_eq!(bench.subscribe_share("a", &["t"]), []);
-    assert_eq!(bench.finish_change(&[]).initialize, [0, 1].map(|index| (partition("t", index), -1)).into());
+    assert_eq!(bench.subscribe_share("a", &["t"]), [partition("t", 0)]);
+    assert_eq!(bench.finish_change(&[]).initialize, [(partition("t", 1), -1)].into());
     assert_eq!(bench.subscribe_share("a", &["t"]).len(), 2);
     assert_eq!(bench.actions, []);
+}
+
+#[test]
+fn failed_partitions_keep_their_start_offsets_through_a_fail_over() {
+    let mut bench = cluster(&[("t", 2)]);
+    let (first, added) = (partition("t", 1), partition("t", 2));
+    bench.subscribe_share("a", &["t"]);
+    bench.finish_change(&[first]);
+    bench.show(&topics(&[("t", 3)]));
+    bench.subscribe_share("a", &["t"]);
+    for _ in 0..2 {
+        assert_eq!(bench.finish_change(&[first, added]).initialize, [(first, -1), (added, 0)].into());
+        bench.reload_share_compacted();
+    }
+}
+
+#[test]
+fn a_partition_whose_first_reset_has_failed_starts_at_0() {
+    let mut bench = cluster(&[("t", 2)]);
+    let offsets = [(partition("t", 0), 5), (partition("t", 1), 7)].into();
+    bench.ask(|ticket| GroupOperation::Share(ShareOperation::AlterOffsets(GROUP.into(), offsets, ticket)));
+    assert!(bench.finish_change(&[partition("t", 1)]).has_caller);
+    bench.subscribe_share("a", &["t"]);
+    assert_eq!(bench.finish_change(&[]).initialize, [(partition("t", 1), 0)].into());
 }
 
 #[test]
