@@ -75,8 +75,16 @@ fn share_and_streams_groups_keep_their_offsets_through_a_cut_over_and_a_rollback
     commit(&there, "20");
     visit_streams_group(&kafka);
     set_start_offset(&kafka, "queue", 30);
+    // Kafka's start offset stays before the last fetch of a group that has accepted everything.
+    let settings = ["share.auto.offset.reset=earliest", "share.isolation.level=read_committed"];
+    weir(&there, &[&["config", "set", "group", "finished"][..], &settings].concat()).out();
+    for count in ["60", "40"] {
+        weir(&there, &["consume", "orders", "--share", "finished", "-n", count]).out();
+    }
 
     let from = source_file(node.dir.path(), &there);
+    let plan = weir(&here, &["mirror", "plan", "--from", &from, "--topics", "orders"]);
+    assert!([&plan.out, &plan.err].iter().any(|text| text.contains(settings[1])), "{}{}", plan.out, plan.err);
     weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "orders"]).out();
     until("the topic is copied", || is_copied(&here, "m", 1));
     await_committed(&node, 20);
@@ -92,6 +100,7 @@ fn share_and_streams_groups_keep_their_offsets_through_a_cut_over_and_a_rollback
     weir(&here, &["mirror", "cutover", "m", "--from", &from, "--still", "1"]).out();
     await_start_offset(&node, "queue", 50);
     await_start_offset(&node, "early", 41);
+    await_start_offset(&node, "finished", 100);
     visit_streams_group(&node);
     await_committed(&node, 20);
 
