@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::ResourceType;
+use metadata::{ConfigResource, Image, ResourceType};
 use protocol::{ErrorCode, Str};
+use security::denial;
 use wire::{Context, Operation, Resource};
 
+use crate::dead_letter_access;
 use crate::writer::Error;
 
 /// Rejects a requester that lacks this permission on the cluster.
@@ -42,15 +44,45 @@ pub(crate) fn take_refused<T>(
     refused
 }
 
-/// Resources that occur more than once in a request.
-pub(crate) fn named_twice<'a>(all: impl Iterator<Item = (i8, &'a Str)>) -> BTreeSet<(i8, Str)> {
+/// One setting in an AlterConfigs or IncrementalAlterConfigs request.
+pub(crate) struct ConfigChange<'a> {
+    pub(crate) name: &'a Str,
+    pub(crate) value: Option<&'a Str>,
+    pub(crate) is_deletion: bool,
+}
+
+/// Removes the resources whose configs the requester may not change in this way. Returns each with its error code and
+/// message.
+pub(crate) fn take_refused_configs<T>(
+    cx: &Context,
+    image: &Image,
+    resources: &mut Vec<T>,
+    id: fn(&T) -> ConfigResource,
+    changes: fn(&T) -> Vec<ConfigChange<'_>>,
+) -> Vec<(ConfigResource, (i16, Option<Str>))> {
     let mut seen = BTreeSet::new();
-    all.filter(|one| !seen.insert(*one)).map(|(kind, name)| (kind, name.clone())).collect()
+    let repeated: BTreeSet<_> = resources.iter().map(id).filter(|id| !seen.insert(id.clone())).collect();
+    let refusal = |id: &ConfigResource, changes: &[ConfigChange<'_>]| {
+        let names = changes.iter().map(|it| (it.name, it.value.is_some() || it.is_deletion));
+        if let Some(code) = refusal_to_configure(cx, (id.kind.0, &id.name), names) {
+            let code = if repeated.contains(id) { ErrorCode::InvalidRequest } else { code };
+            return Some((code.code(), denial(code).or(Some(Str::from_static("Invalid config resource.")))));
+        }
+        let values = changes.iter().map(|it| (it.name, it.value.filter(|_| !it.is_deletion)));
+        let why = dead_letter_access::refusal(cx, image, (id.kind.0, &id.name), values)?;
+        Some((ErrorCode::TopicAuthorizationFailed.code(), Some(why)))
+    };
+    let mut refused = Vec::new();
+    resources.retain(|resource| {
+        let id = id(resource);
+        refusal(&id, &changes(resource)).map(|error| refused.push((id, error))).is_none()
+    });
+    refused
 }
 
 /// The error if this requester may not change the resource's configs. An invalid resource is rejected as invalid
 /// regardless of permissions. `configs` yields each name and whether it has the value that it needs.
-pub(crate) fn refusal_to_configure<'a>(
+fn refusal_to_configure<'a>(
     cx: &Context,
     (kind, name): (i8, &str),
     configs: impl Iterator<Item = (&'a Str, bool)>,

@@ -29,18 +29,8 @@ fn take_local(
     request: &mut IncrementalAlterConfigsRequest,
 ) -> Option<LocalPart<IncrementalAlterConfigsRequest>> {
     let mut responses = broker.local_configs.take_incremental(cx, &broker.metadata.current(), request);
-    if let Some((resources, why)) =
-        cordoned_dirs::take_refused(&broker.config, &mut request.resources, id, new_cordons)
-    {
-        let refused = refuse(
-            &IncrementalAlterConfigsRequest { resources, ..Default::default() },
-            ErrorCode::InvalidRequest,
-            0,
-        );
-        let explained =
-            |refused| AlterConfigsResourceResponse { error_message: Some(why.clone()), ..refused };
-        responses.extend(refused.responses.into_iter().map(explained));
-    }
+    let refused = cordoned_dirs::take_refused(&broker.config, &mut request.resources, id, new_cordons);
+    responses.extend(refused.into_iter().map(|(id, why)| refusal(id, ErrorCode::InvalidRequest, why)));
     (!responses.is_empty()).then(|| LocalPart {
         response: IncrementalAlterConfigsResponse { responses, ..Default::default() },
         is_whole: request.resources.is_empty(),
@@ -60,18 +50,18 @@ fn id(resource: &AlterConfigsResource) -> ConfigResource {
     ConfigResource { kind: ResourceType(resource.resource_type), name: resource.resource_name.clone() }
 }
 
+fn refusal(id: ConfigResource, error: ErrorCode, why: Str) -> AlterConfigsResourceResponse {
+    let (resource_type, resource_name, error_message) = (id.kind.0, id.name, Some(why));
+    AlterConfigsResourceResponse { error_code: error.code(), error_message, resource_type, resource_name }
+}
+
 fn refuse(
     request: &IncrementalAlterConfigsRequest,
     error: ErrorCode,
     _version: i16,
 ) -> IncrementalAlterConfigsResponse {
-    let result = |resource: &AlterConfigsResource| AlterConfigsResourceResponse {
-        error_code: error.code(),
-        resource_type: resource.resource_type,
-        resource_name: resource.resource_name.clone(),
-        ..Default::default()
-    };
-    let responses = request.resources.iter().map(result).collect();
+    let responses =
+        request.resources.iter().map(|resource| refusal(id(resource), error, Str::default())).collect();
     IncrementalAlterConfigsResponse { responses, ..Default::default() }
 }
 

@@ -66,22 +66,16 @@ pub(crate) fn take_refused<T>(
     resources: &mut Vec<T>,
     id: impl Fn(&T) -> ConfigResource,
     new_value: impl Fn(&T) -> Option<&Str>,
-) -> Option<(Vec<T>, Str)> {
+) -> Vec<(ConfigResource, Str)> {
     let own = ConfigResource::broker(config.node_id);
-    let mut why = None;
-    let is_refused = |resource: &mut T| {
-        let value = new_value(resource).filter(|_| id(resource) == own);
-        let mistake = value.and_then(|value| {
-            let entries =
-                value.split(',').map(|entry| entry.trim().to_owned()).filter(|entry| !entry.is_empty());
-            mistake(&entries.collect::<Vec<_>>(), &config.log_dirs)
-        });
-        let is_mistaken = mistake.is_some();
-        why = mistake.or(why.take());
-        is_mistaken
-    };
-    let refused = resources.extract_if(.., is_refused).collect();
-    why.map(|why| (refused, Str::from(why)))
+    let mut refused = Vec::new();
+    resources.retain(|resource| {
+        let Some(value) = new_value(resource).filter(|_| id(resource) == own) else { return true };
+        let entries = value.split(',').map(|entry| entry.trim().to_owned()).filter(|entry| !entry.is_empty());
+        let why = mistake(&entries.collect::<Vec<_>>(), &config.log_dirs);
+        why.map(|why| refused.push((own.clone(), Str::from(why)))).is_none()
+    });
+    refused
 }
 
 #[cfg(test)]

@@ -2,65 +2,49 @@
 
 use std::sync::Arc;
 
+use metadata::{ConfigResource, ResourceType};
+use protocol::Str;
+use protocol::messages::alter_configs_request::AlterConfigsResource;
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
-use protocol::{ErrorCode, Str};
-use security::denial;
 use wire::Context;
 
-use crate::authorization::{named_twice, refusal_to_configure};
+use crate::authorization::{ConfigChange, take_refused_configs};
 use crate::decide;
 use crate::node::{Node, told};
 
 pub async fn handle(node: Arc<Node>, cx: Context, mut request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let mut unauthorized = Vec::new();
-    let twice = named_twice(request.resources.iter().map(|r| (r.resource_type, &r.resource_name)));
-    request.resources.retain(|r| {
-        let configs = r.configs.iter().map(|config| (&config.name, config.value.is_some()));
-        let refusal = refusal_to_configure(&cx, (r.resource_type, &r.resource_name), configs);
-        let is_twice = twice.contains(&(r.resource_type, r.resource_name.clone()));
-        let refusal = refusal.map(|code| if is_twice { ErrorCode::InvalidRequest } else { code });
-        unauthorized.extend(refusal.as_ref().map(|code| AlterConfigsResourceResponse {
-            resource_type: r.resource_type,
-            resource_name: r.resource_name.clone(),
-            error_code: code.code(),
-            error_message: denial(*code).or(Some(Str::from_static("Invalid config resource."))),
-        }));
-        refusal.is_none()
-    });
     let committed = node.publisher.committed();
-    request.resources.retain(|r| {
-        let changes = r.configs.iter().map(|config| (&config.name, config.value.as_ref()));
-        let resource = (r.resource_type, &r.resource_name);
-        let Some(why) = crate::dead_letter_access::refusal(&cx, &committed.image, resource, changes) else {
-            return true;
-        };
-        unauthorized.push(AlterConfigsResourceResponse {
-            resource_type: r.resource_type,
-            resource_name: r.resource_name.clone(),
-            error_code: ErrorCode::TopicAuthorizationFailed.code(),
-            error_message: Some(why),
-        });
-        false
+    let refused = take_refused_configs(&cx, &committed.image, &mut request.resources, id, changes);
+    let mut responses = node.local_configs.take_replacing(&cx, &committed.image, &mut request);
+    responses.extend(refused.into_iter().map(|(id, error)| response(id, error)));
+    let ids: Vec<_> = request.resources.iter().map(id).collect();
+    let decided = node.perform(move |context, _| Ok(decide::alter_configs(context, &request))).await;
+    let mut whole = decided.unwrap_or_else(|error| AlterConfigsResponse {
+        responses: ids.into_iter().map(|id| response(id, told(&error))).collect(),
+        ..Default::default()
     });
-    let local = node.local_configs.take_replacing(&cx, &committed.image, &mut request);
-    let resources: Vec<_> =
-        request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
-    let mut answer = match node.perform(move |context, _| Ok(decide::alter_configs(context, &request))).await
-    {
-        Ok(answer) => answer,
-        Err(error) => {
-            let (error_code, error_message) = told(&error);
-            let refused = |(resource_type, resource_name)| {
-                let error_message = error_message.clone();
-                AlterConfigsResourceResponse { resource_type, resource_name, error_code, error_message }
-            };
-            AlterConfigsResponse {
-                responses: resources.into_iter().map(refused).collect(),
-                ..Default::default()
-            }
-        }
-    };
-    answer.responses.extend(local.into_iter().chain(unauthorized));
-    answer
+    whole.responses.extend(responses);
+    whole
+}
+
+fn id(resource: &AlterConfigsResource) -> ConfigResource {
+    ConfigResource { kind: ResourceType(resource.resource_type), name: resource.resource_name.clone() }
+}
+
+fn changes(resource: &AlterConfigsResource) -> Vec<ConfigChange<'_>> {
+    let configs = resource.configs.iter();
+    configs.map(|it| ConfigChange { name: &it.name, value: it.value.as_ref(), is_deletion: false }).collect()
+}
+
+fn response(
+    id: ConfigResource,
+    (error_code, error_message): (i16, Option<Str>),
+) -> AlterConfigsResourceResponse {
+    AlterConfigsResourceResponse {
+        resource_type: id.kind.0,
+        resource_name: id.name,
+        error_code,
+        error_message,
+    }
 }
