@@ -6,20 +6,23 @@
 //! |---|---|
 //! | length | the CRC does not match, or the batch ends after the file |
 //! | base offset | the batch overlaps a neighbour, or lies outside of its segment |
+//! | leader epoch | it differs from the log's list of epochs, although the epochs of both neighbours match that list |
 //!
-//! A base offset that moves within a gap of a compacted log cannot be detected. Neither can a wrong leader epoch: the
-//! log's list of epochs is only a cache, and may disagree with intact batches after a crash.
+//! A base offset that moves within a gap of a compacted log cannot be detected. If a leader epoch differs, the list may
+//! be the damaged one. The repair decides that (`log/patch/epochs.rs`).
 //!
 //! After damage, the checker searches byte by byte for the next intact batch. A record may contain batches as its value,
 //! so a candidate must also fit what follows it.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use host::File;
 use protocol::batch::{BatchHeader, HEADER_BYTES};
 
 use crate::damage::Damage;
+use crate::leader_epochs::has_listed_epoch;
 use crate::scan::{BatchReader, LOOKUP_BYTES, Located, READ_BYTES, SCAN_BYTES};
 
 /// The first byte of a batch that its CRC covers.
@@ -45,11 +48,13 @@ pub(crate) struct Cursor {
     pub(crate) position: u64,
     /// The lowest valid offset of the next batch.
     pub(crate) next_offset: i64,
+    /// The previous batch has the listed leader epoch, or is unknown.
+    epoch_matched: bool,
 }
 
 impl Cursor {
     pub(crate) fn new(position: u64, next_offset: i64) -> Cursor {
-        Cursor { position, next_offset }
+        Cursor { position, next_offset, epoch_matched: true }
     }
 
     /// The start of a batch whose base offset is trusted.
@@ -91,6 +96,10 @@ pub(crate) struct Checker<'a> {
     extent: &'a Extent,
     pub(crate) reader: BatchReader,
     read_bytes: u64,
+    /// Leader epochs and their start offsets. Without any, epochs are not checked.
+    pub(crate) epochs: &'a [(i32, i64)],
+    /// The list may lack the epochs from this offset on.
+    pub(crate) epochs_end: i64,
     /// If false, CRCs are not checked.
     pub(crate) reads_records: bool,
     /// Where the log ended when it was flushed. The last batch of a log has no neighbour that confirms its offsets.
@@ -113,6 +122,8 @@ impl<'a> Checker<'a> {
             extent,
             reader,
             read_bytes,
+            epochs: &[],
+            epochs_end: i64::MAX,
             reads_records: true,
             last_batch_end: None,
             at,
@@ -129,15 +140,16 @@ impl<'a> Checker<'a> {
         let damage = match self.extent.known.iter().find(|known| known.positions.contains(&position)) {
             Some(known) => known.clone(),
             None => match self.judge(self.at)? {
+                Verdict::Intact(batch) if self.has_wrong_epoch(&batch)? => {
+                    let offsets = batch.header.base_offset.0..batch.header.next_offset().0;
+                    self.note(position..batch.end(), offsets)
+                }
                 Verdict::Intact(batch) => return Ok(Some(Step::Batch(self.pass(batch)))),
                 Verdict::Damaged(last) => {
                     let next = self.next_intact(last + 1)?;
                     let next = next.map(|next| (next.position, next.header.base_offset.0));
                     let (end, end_offset) = next.unwrap_or_else(|| self.limits());
-                    let (positions, offsets) = (position..end, next_offset..end_offset.max(next_offset));
-                    let damage = Damage { file: self.extent.path.clone(), positions, offsets };
-                    self.found.push(damage.clone());
-                    damage
+                    self.note(position..end, next_offset..end_offset.max(next_offset))
                 }
             },
         };
@@ -145,11 +157,17 @@ impl<'a> Checker<'a> {
         Ok(Some(Step::Damage(damage)))
     }
 
+    fn note(&mut self, positions: Range<u64>, offsets: Range<i64>) -> Damage {
+        let damage = Damage { file: self.extent.path.clone(), positions, offsets };
+        self.found.push(damage.clone());
+        damage
+    }
+
     /// The next batch, if it is intact.
     pub(crate) fn intact(&mut self) -> io::Result<Option<Located>> {
         Ok(match self.judge(self.at)? {
-            Verdict::Intact(batch) => Some(self.pass(batch)),
-            Verdict::Damaged(_) => None,
+            Verdict::Intact(batch) if !self.has_wrong_epoch(&batch)? => Some(self.pass(batch)),
+            _ => None,
         })
     }
 
@@ -160,13 +178,26 @@ impl<'a> Checker<'a> {
     }
 
     fn pass(&mut self, batch: Located) -> Located {
-        self.at = Cursor { position: batch.end(), next_offset: batch.header.next_offset().0 };
+        let epoch_matched = self.matches_epochs(&batch.header);
+        self.at = Cursor { position: batch.end(), next_offset: batch.header.next_offset().0, epoch_matched };
         if !self.reads_records {
             // Reading ahead pays only if one read covers several headers.
             let is_large = batch.header.size_bytes() > LOOKUP_BYTES / 2;
             self.read_bytes = if is_large { HEADER_BYTES } else { SCAN_BYTES } as u64;
         }
         batch
+    }
+
+    fn matches_epochs(&self, header: &BatchHeader) -> bool {
+        header.last_offset().0 >= self.epochs_end || has_listed_epoch(self.epochs, header)
+    }
+
+    /// Whether the batch at the cursor alone disagrees with the list. If its neighbours do too, the list is wrong.
+    fn has_wrong_epoch(&mut self, batch: &Located) -> io::Result<bool> {
+        if self.matches_epochs(&batch.header) || !self.at.epoch_matched {
+            return Ok(false);
+        }
+        Ok(self.header(batch.end())?.is_none_or(|next| self.matches_epochs(&next.header)))
     }
 
     /// The position and offset at which the next known damage begins, or the segment ends.

@@ -12,9 +12,11 @@
 //! Invariant: epochs and start offsets ascend strictly.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use host::Fs;
+use protocol::batch::BatchHeader;
 
 use crate::checkpoint;
 use crate::segment::Segment;
@@ -25,11 +27,19 @@ pub(crate) struct LeaderEpochs {
     entries: Vec<(i32, i64)>,
     /// The file is out of date.
     dirty: bool,
+    /// The base offset of the last batch for `assign_stored`.
+    last_stored: Option<i64>,
 }
 
 /// The epoch of an offset in a list of epochs and their start offsets.
 pub(crate) fn epoch_in(entries: &[(i32, i64)], offset: i64) -> Option<i32> {
     entries[..entries.partition_point(|(_, start)| *start <= offset)].last().map(|(epoch, _)| *epoch)
+}
+
+/// Whether a batch has the listed epoch, or none is listed. Batches that Kafka converted from an old format have none.
+pub(crate) fn has_listed_epoch(entries: &[(i32, i64)], header: &BatchHeader) -> bool {
+    let epoch = header.leader_epoch.0;
+    epoch == -1 || epoch_in(entries, header.base_offset.0).is_none_or(|listed| listed == epoch)
 }
 
 impl LeaderEpochs {
@@ -42,7 +52,7 @@ impl LeaderEpochs {
                 entries.push(entry);
             }
         }
-        Ok(LeaderEpochs { path: path.to_owned(), entries, dirty: false })
+        Ok(LeaderEpochs { path: path.to_owned(), entries, dirty: false, last_stored: None })
     }
 
     /// Rebuilds the epochs below `end` from the batches if there are none, because the file was lost or damaged.
@@ -54,7 +64,7 @@ impl LeaderEpochs {
             segment.scan(fs, segment.base_offset, |located| {
                 let (epoch, start) = (located.header.leader_epoch.0, located.header.base_offset.0);
                 if start < end {
-                    self.assign(epoch, start);
+                    self.assign_stored(epoch, start);
                 }
                 start < end
             })?;
@@ -81,13 +91,39 @@ impl LeaderEpochs {
         &self.entries
     }
 
-    /// Records that `epoch` begins at `start`, and drops conflicting entries.
+    /// Records that the offsets from `start` on have `epoch`. Does nothing if an earlier offset has a later epoch.
     pub(crate) fn assign(&mut self, epoch: i32, start: i64) {
-        if epoch < 0 || self.latest().is_some_and(|latest| latest >= epoch) {
+        if epoch < 0 || self.latest() == Some(epoch) || self.epoch_of(start - 1) > Some(epoch) {
             return;
         }
-        self.entries.retain(|(_, s)| *s < start);
-        self.entries.push((epoch, start));
+        self.truncate_from_end(start);
+        if self.latest() != Some(epoch) {
+            self.entries.push((epoch, start));
+            self.dirty = true;
+        }
+    }
+
+    /// Like `assign`, for consecutive batches from the disk, whose CRC does not cover the epoch. One batch with a later
+    /// epoch than its successor is left out. It would hide all following epochs, and then no check could find it.
+    pub(crate) fn assign_stored(&mut self, epoch: i32, start: i64) {
+        if let Some(previous) = self.last_stored.replace(start)
+            && self.entries.last().is_some_and(|(latest, from)| *latest > epoch && *from == previous)
+        {
+            let before = self.epoch_of(previous - 1).unwrap_or(epoch);
+            if (0..=epoch).contains(&before) {
+                self.assign(before, previous);
+            }
+        }
+        self.assign(epoch, start);
+    }
+
+    /// Gives `epoch` to the offsets of a batch, and drops the entries that contradict it.
+    pub(crate) fn correct(&mut self, epoch: i32, offsets: Range<i64>) {
+        let mut later: Vec<_> = self.epoch_of(offsets.end).map(|e| (e, offsets.end)).into_iter().collect();
+        later.extend(self.entries.iter().filter(|(_, start)| *start > offsets.end));
+        self.entries.retain(|(e, start)| *e <= epoch && *start < offsets.start);
+        self.assign(epoch, offsets.start);
+        later.into_iter().for_each(|(epoch, start)| self.assign(epoch, start));
         self.dirty = true;
     }
 

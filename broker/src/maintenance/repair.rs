@@ -170,7 +170,7 @@ impl Repairer {
     fn report(&self, partition: &Partition, damage: &Damage, is_repaired: bool, discarded: &[Range<i64>]) {
         let (topic, index, place) = (&partition.topic, partition.id.partition, partition.place());
         let log_dir = place.log_dir.display();
-        if is_repaired {
+        if is_repaired || discarded.is_empty() {
             let (first_offset, last_offset) = (damage.offsets.start, damage.offsets.end - 1);
             let is_left = |left: &Damage| damage.offsets.contains(&left.offsets.start);
             let complete = discarded.is_empty() && !partition.damage().iter().any(is_left);
@@ -210,6 +210,9 @@ impl Repairer {
         let has_original_size = damage.positions.end - damage.positions.start != HEADER_BYTES as u64;
         if with_gaps.is_exact() && has_original_size || self.logs.settings(partition, &image).compacted {
             *patch = with_gaps;
+        }
+        if unasked.is_none() {
+            patch.confirm_own();
         }
         unasked
     }

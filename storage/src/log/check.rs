@@ -51,6 +51,7 @@ impl CheckPoint {
 #[derive(Debug)]
 pub struct Check {
     extent: Extent,
+    epochs: Vec<(i32, i64)>,
     version: u64,
     from: i64,
     start: Cursor,
@@ -151,6 +152,7 @@ impl Check {
             Depth::Disk => self.bytes.min(UNCACHED_READ_BYTES),
         };
         let mut checker = Checker::new(&self.extent, self.start, read_bytes)?;
+        checker.epochs = &self.epochs;
         checker.reader.is_uncached = self.depth == Depth::Disk;
         checker.reads_records = self.depth != Depth::Headers;
         Ok(checker)
@@ -245,8 +247,8 @@ impl Log {
         bytes: u64,
         depth: Depth,
     ) -> io::Result<Check> {
-        let extent = self.segments[at].extent(fs)?;
-        Ok(Check { extent, version: self.version(), from, start, bytes, depth })
+        let (extent, epochs) = (self.segments[at].extent(fs)?, self.leader_epochs.entries().to_vec());
+        Ok(Check { extent, epochs, version: self.version(), from, start, bytes, depth })
     }
 
     /// Remembers the damage that a check has found, and returns the point at which the next check continues. That is

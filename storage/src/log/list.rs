@@ -77,7 +77,7 @@ impl Log {
             let (next_offset, end) = last.unwrap_or((from.0, first.position));
             // A gap after the last batch depends on the header of the next one.
             let end = end + u64::from(list.end.0 > next_offset);
-            if segment.check_listed(fs, &first, end)? {
+            if segment.check_listed(fs, &first, end, self.leader_epochs.entries())? {
                 segment.listed_end = last;
                 return Ok(list);
             }

@@ -125,9 +125,9 @@ impl Log {
         let is_clean = files.clean && (leader_epochs.latest().is_some() || !has_records);
         let doubt = if is_clean { None } else { Doubt::read(fs, &dir, files.recovery_point)? };
         let recovery_point = doubt.map_or(files.recovery_point, |doubt| files.recovery_point.min(doubt.from));
-        leader_epochs.find_lost(fs, &mut segments, recovery_point)?;
         let lost_aborts_from = Segment::find_damaged_txn_indexes(fs, &mut segments)?;
         let durable_end = durable_end(files, recovery_point, &names, &segments, &unflushed);
+        leader_epochs.find_lost(fs, &mut segments, recovery_point.max(durable_end))?;
         let place = recover::Place { dir: &dir, recovery_point, durable_end, unflushed: &unflushed };
         let recover = if is_clean { recover::load_active } else { recover::recover };
         let recovery = recover(fs, place, &mut segments, &mut leader_epochs, config)?;

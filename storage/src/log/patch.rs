@@ -5,8 +5,10 @@
 //!   replica 2    |100 ... 110|   damaged too  |120 .. 130|
 //!   replica 3                |110 ........ 120|
 //! ```
-//! **Invariant:** a batch is accepted only if its CRC is valid and it has the leader epoch that this log lists for its
-//! offsets. An offset and an epoch identify a record, so a replica that has diverged contributes nothing.
+//! **Invariant:** a batch is accepted only if its CRC is valid and this log confirms its leader epoch (`epochs`). An
+//! offset and an epoch identify a record, so a replica that has diverged contributes nothing.
+
+mod epochs;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,10 +18,11 @@ use bytes::Bytes;
 use protocol::batch::{Attributes, Batch, BatchHeader, HEADER_BYTES, NO_SEQUENCE, NO_TIMESTAMP, batches};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
+pub(super) use self::epochs::KnownEpochs;
 use super::IntactRange;
 use crate::checker::{Checker, Cursor, Extent};
 use crate::damage::Damage;
-use crate::leader_epochs::epoch_in;
+use crate::leader_epochs::{epoch_in, has_listed_epoch};
 use crate::scan::READ_BYTES;
 use crate::txn_index::AbortedTransaction;
 
@@ -35,7 +38,9 @@ pub struct Patch {
     pub(super) damage: Damage,
     pub(super) extent: Extent,
     pub(super) version: u64,
-    pub(super) epochs: Vec<(i32, i64)>,
+    pub(super) epochs: KnownEpochs,
+    /// The damaged batch, if it is intact except that its leader epoch is not the listed one.
+    pub(super) own: Option<Batch>,
     /// Offsets below the log start need no replacement.
     pub(super) first_offset: i64,
     /// This log's aborted transactions among the damaged offsets.
@@ -91,8 +96,8 @@ impl Patch {
         self.pieces.values().flat_map(|piece| &piece.batches).map(|(batch, _)| batch.header)
     }
 
-    /// Takes the batches from this log's own file if they are intact,
-    /// because the page cache may hold a good copy of what the disk has damaged. Call it inside a disk job.
+    /// Takes the batches from this log's own file if they are intact, because the page cache may hold a good copy of
+    /// what the disk has damaged. Call it inside a disk job.
     ///
     /// # Errors
     /// When reading fails.
@@ -118,10 +123,29 @@ impl Patch {
             }
             batches.push((batch, false));
         }
-        if checker.at.position == positions.end {
+        if checker.at.position != positions.end {
+            return Ok(());
+        }
+        if batches.iter().all(|(batch, _)| has_listed_epoch(&self.epochs.listed, &batch.header)) {
             self.pieces = BTreeMap::from([(self.first_offset, Piece { end_offset: offsets.end, batches })]);
+        } else if batches.len() == 1 {
+            self.own = batches.pop().map(|(batch, _)| batch);
         }
         Ok(())
+    }
+
+    /// Keeps a batch whose leader epoch is in doubt, if its neighbours confirm an epoch. Call it only after all sources
+    /// were asked, because a neighbour may be the damaged one.
+    pub fn confirm_own(&mut self) {
+        self.keep_own(self.own.as_ref().and_then(|own| self.epochs.confirmed(&own.header)));
+    }
+
+    fn keep_own(&mut self, epoch: Option<i32>) {
+        if let (Some(mut batch), Some(epoch), true) = (self.own.clone(), epoch, self.pieces.is_empty()) {
+            batch.header.leader_epoch = LeaderEpoch(epoch);
+            let piece = Piece { end_offset: self.damage.offsets.end, batches: vec![(batch, false)] };
+            self.pieces.insert(self.first_offset, piece);
+        }
     }
 
     /// Takes what is missing from another copy. With `allows_gaps`, it also believes that offsets have no records.
@@ -142,7 +166,9 @@ impl Patch {
                 let is_next = base == piece.end_offset
                     || piece.batches.is_empty() && (lowest..start).contains(&base)
                     || base > piece.end_offset && believes_gap(base);
-                let is_valid = header.last_offset_delta >= 0 && has_listed_epoch(&self.epochs, header);
+                let own = self.own.as_ref().map(|own| &own.header);
+                let is_valid =
+                    header.last_offset_delta >= 0 && self.epochs.accepts(header, range.committed_end, own);
                 let is_wanted = base < end && next <= missing.end && (allows_gaps || header.record_count > 0);
                 if !is_next || !is_valid || !is_wanted || batch.check_crc().is_err() {
                     gap_end = if base >= end { end } else { piece.end_offset };
@@ -161,8 +187,14 @@ impl Patch {
         }
     }
 
-    /// Replaces the missing offsets within a range by empty batches. Returns those offsets.
+    /// Replaces the missing offsets within a range by empty batches. Returns those offsets. A batch with intact records
+    /// is kept instead, with the listed leader epoch.
     pub fn discard(&mut self, within: &Range<i64>) -> Vec<Range<i64>> {
+        if within.start <= self.first_offset && self.damage.offsets.end <= within.end {
+            self.keep_own(
+                self.own.as_ref().and_then(|own| epoch_in(&self.epochs.listed, own.header.base_offset.0)),
+            );
+        }
         // Part of a damaged range may be part of a batch, which could not be repaired later.
         let mut discarded = self.missing();
         discarded.retain(|missing| within.start <= missing.start && missing.end <= within.end);
@@ -170,9 +202,10 @@ impl Patch {
             let (mut base, mut batches) = (offsets.start, Vec::new());
             let span = (offsets.end - offsets.start) / EMPTY_BATCHES_MAX + 1;
             while base < offsets.end {
-                let next_epoch = self.epochs.iter().map(|(_, start)| *start).find(|start| *start > base);
+                let listed = &self.epochs.listed;
+                let next_epoch = listed.iter().map(|(_, start)| *start).find(|start| *start > base);
                 let end = base.saturating_add(span).min(offsets.end).min(next_epoch.unwrap_or(i64::MAX));
-                batches.push((empty_batch(base..end, epoch_in(&self.epochs, base).unwrap_or(-1)), false));
+                batches.push((empty_batch(base..end, epoch_in(listed, base).unwrap_or(-1)), false));
                 base = end;
             }
             self.pieces.insert(offsets.start, Piece { end_offset: offsets.end, batches });
@@ -224,10 +257,4 @@ fn empty_batch(offsets: Range<i64>, leader_epoch: i32) -> Batch {
         record_count: 0,
     };
     Batch { header: header.emptied(), payload: Bytes::new() }
-}
-
-/// Whether a batch has the listed epoch. Batches that Kafka converted from an old format have none.
-fn has_listed_epoch(epochs: &[(i32, i64)], header: &BatchHeader) -> bool {
-    let epoch = header.leader_epoch.0;
-    epoch == -1 || epoch_in(epochs, header.base_offset.0).is_none_or(|listed| listed == epoch)
 }

@@ -53,6 +53,19 @@ pub(super) struct Place<'a> {
     pub(super) unflushed: &'a Unflushed,
 }
 
+/// The list of leader epochs that recovery rebuilds, and its entries from before the recovery.
+struct Epochs<'a> {
+    rebuilt: &'a mut LeaderEpochs,
+    /// Complete for the batches that were durable. Each segment truncates `rebuilt`, so that cannot take its place.
+    stored: Vec<(i32, i64)>,
+}
+
+impl Epochs<'_> {
+    fn of(rebuilt: &mut LeaderEpochs) -> Epochs<'_> {
+        Epochs { stored: rebuilt.entries().to_vec(), rebuilt }
+    }
+}
+
 /// Recovers a log after an unclean shutdown.
 pub(super) fn recover(
     fs: &Fs,
@@ -68,6 +81,7 @@ pub(super) fn recover(
     let base_offset = segments[first].base_offset;
     let mut found =
         Recovery { from: base_offset, log_end_offset: base_offset, checked_bytes: 0, is_cut: false };
+    let epochs = &mut Epochs::of(epochs);
     for at in first..segments.len() {
         let segment = &mut segments[at];
         let is_lost = found.is_cut || unflushed.contains(segment.base_offset);
@@ -117,7 +131,7 @@ fn recover_segment(
     fs: &Fs,
     segment: &mut Segment,
     (from, flushed_end): (i64, i64),
-    epochs: &mut LeaderEpochs,
+    epochs: &mut Epochs<'_>,
     config: &LogConfig,
 ) -> io::Result<Recovery> {
     let length = segment.size_bytes;
@@ -153,16 +167,16 @@ fn read_batches(
     segment: &mut Segment,
     start: Cursor,
     flushed_end: i64,
-    epochs: &mut LeaderEpochs,
+    Epochs { rebuilt, stored }: &mut Epochs<'_>,
     config: &LogConfig,
 ) -> io::Result<bool> {
-    let stored_epochs = epochs.entries().to_vec();
-    epochs.truncate_from_end(start.next_offset);
+    rebuilt.truncate_from_end(start.next_offset);
     let mut extent = segment.extent(fs)?;
     extent.file.drop_cache(start.position)?;
     extent.known.clear();
     segment.restart_at(fs, start.position, start.next_offset)?;
     let mut checker = Checker::new(&extent, start, READ_BYTES)?;
+    (checker.epochs, checker.epochs_end) = (stored.as_slice(), flushed_end);
     checker.last_batch_end = Some(flushed_end).filter(|_| extent.end_offset == i64::MAX);
     loop {
         let step = if segment.end_offset < flushed_end {
@@ -174,15 +188,15 @@ fn read_batches(
         match step {
             None => return Ok(true),
             Some(Step::Batch(Located { header, .. })) => {
-                epochs.assign(header.leader_epoch.0, header.base_offset.0);
+                rebuilt.assign_stored(header.leader_epoch.0, header.base_offset.0);
                 segment.note(fs, &header, config.index_interval_bytes)?;
             }
             Some(Step::Damage(mut damage)) => {
                 let is_whole = damage.offsets.end <= flushed_end;
                 damage.offsets.end = damage.offsets.end.min(flushed_end);
-                for (epoch, start) in stored_epochs.iter().filter(|(_, start)| damage.offsets.contains(start))
-                {
-                    epochs.assign(*epoch, *start);
+                let unread = segment.end_offset..damage.offsets.end;
+                for (epoch, start) in stored.iter().filter(|(_, start)| unread.contains(start)) {
+                    rebuilt.assign(*epoch, *start);
                 }
                 (segment.size_bytes, segment.end_offset) = (damage.positions.end, damage.offsets.end);
                 segment.note_damage(damage);
@@ -231,7 +245,7 @@ pub(super) fn load_active(
     if !sound || end != length || place.durable_end > base_offset && next != place.durable_end {
         // The producer snapshot and the aborted transactions stay valid if only batches are damaged.
         let from = if sound { place.durable_end.max(base_offset) } else { base_offset };
-        return recover_segment(fs, segment, (from, place.durable_end), epochs, config);
+        return recover_segment(fs, segment, (from, place.durable_end), &mut Epochs::of(epochs), config);
     }
     segment.end_offset = next;
     segment.load_timestamps(fs)?;

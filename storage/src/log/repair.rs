@@ -9,7 +9,7 @@
 //! The size differs if replicas are compacted differently, or if offsets are missing or discarded. The damaged bytes are
 //! then saved in `<first offset>.damaged`, until retention deletes their segment.
 //!
-//! **Invariant:** a repair changes no offset, no leader epoch and no intact batch, also if a crash interrupts it.
+//! **Invariant:** a repair changes no offset and no intact batch, also if a crash interrupts it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,9 +19,11 @@ use std::path::{Path, PathBuf};
 use host::{File, Fs, OpenMode, lasting};
 use protocol::ids::Offset;
 
+use super::patch::KnownEpochs;
 use super::{Log, Patch};
 use crate::damage::Damage;
-use crate::segment::{SEGMENT_BYTES_MAX, file_name, keep_modified};
+use crate::leader_epochs::has_listed_epoch;
+use crate::segment::{Found, SEGMENT_BYTES_MAX, file_name, keep_modified};
 
 const SAVED_SUFFIX: &str = "damaged";
 const COPY_BYTES: u64 = 1 << 20;
@@ -107,16 +109,30 @@ impl Log {
         });
         let Some((at, damage)) = found else { return Ok(None) };
         let Range { start, end } = damage.offsets;
+        let epochs = KnownEpochs {
+            listed: self.leader_epochs.entries().to_vec(),
+            previous: self.neighbour_epoch(fs, start - 1, &(i64::MIN..start))?,
+            next: self.neighbour_epoch(fs, end, &(end..i64::MAX))?,
+        };
         let patch = Patch {
             extent: self.segments[at].extent(fs)?,
             version: self.version(),
-            epochs: self.leader_epochs.entries().to_vec(),
+            epochs,
+            own: None,
             first_offset: start.max(self.local_log_start_offset),
             aborted: self.aborted_transactions(fs, Offset(start), Offset(end))?,
             pieces: BTreeMap::new(),
             damage: damage.clone(),
         };
         Ok(Some((damage, patch)))
+    }
+
+    /// The leader epoch of the batch at or next after an offset, if it begins `within` a range and agrees with the list.
+    fn neighbour_epoch(&mut self, fs: &Fs, offset: i64, within: &Range<i64>) -> io::Result<Option<i32>> {
+        let at = self.segment_of(offset);
+        let Found::Batch(batch) = self.segments[at].find(fs, offset)? else { return Ok(None) };
+        let (epoch, base) = (batch.header.leader_epoch.0, batch.header.base_offset.0);
+        Ok(self.leader_epochs.epoch_of(base).filter(|listed| *listed == epoch && within.contains(&base)))
     }
 
     /// The segment of a patch, unless the files have changed since its start.
@@ -178,6 +194,13 @@ impl Log {
 
     fn after_repair(&mut self, fs: &Fs, at: usize, patch: &Patch) -> io::Result<()> {
         self.repairs += 1;
+        for header in patch.headers() {
+            if !has_listed_epoch(self.leader_epochs.entries(), &header) {
+                self.leader_epochs
+                    .correct(header.leader_epoch.0, header.base_offset.0..header.next_offset().0);
+                self.leader_epochs.write(fs)?;
+            }
+        }
         self.segments[at].note_repaired(fs, patch.headers())?;
         if self.lacks_producer_batches && patch.headers().any(|header| header.has_producer_id()) {
             let first = self.damage().first().map_or(i64::MAX, |damage| damage.offsets.start);

@@ -5,6 +5,7 @@ mod cleaning;
 mod cleaning_cases;
 mod crashes;
 mod damaged_batches;
+mod damaged_epochs;
 mod damaged_files;
 mod golden;
 mod model;

@@ -89,17 +89,19 @@ impl Segment {
         start: Cursor,
         visit: impl FnMut(Step) -> bool,
     ) -> io::Result<Cursor> {
-        self.walk_by(fs, (start, 2 * LOOKUP_BYTES as u64), visit)
+        self.walk_by(fs, (start, 2 * LOOKUP_BYTES as u64), &[], visit)
     }
 
     fn walk_by(
         &mut self,
         fs: &Fs,
         (start, read_bytes): (Cursor, u64),
+        epochs: &[(i32, i64)],
         mut visit: impl FnMut(Step) -> bool,
     ) -> io::Result<Cursor> {
         let extent = self.extent(fs)?;
         let mut checker = Checker::new(&extent, start, read_bytes)?;
+        checker.epochs = epochs;
         while checker.step()?.is_some_and(&mut visit) {}
         // Recovery decides about the last segment, whose end is not known before.
         if self.end_offset < i64::MAX {
@@ -212,7 +214,7 @@ impl Segment {
             return Ok(());
         }
         // The fault may be in the header of the last batch.
-        self.walk_by(fs, (last.unwrap_or(start), READ_BYTES), |step| match step {
+        self.walk_by(fs, (last.unwrap_or(start), READ_BYTES), &[], |step| match step {
             Step::Batch(batch) if last.is_none_or(|last| batch.position > last.position) => visit(batch),
             _ => true,
         })?;
@@ -263,13 +265,19 @@ impl Segment {
     }
 
     /// Checks the batches from `first` up to a position. Returns false if that finds new damage.
-    pub(crate) fn check_listed(&mut self, fs: &Fs, first: &Located, end: u64) -> io::Result<bool> {
+    pub(crate) fn check_listed(
+        &mut self,
+        fs: &Fs,
+        first: &Located,
+        end: u64,
+        epochs: &[(i32, i64)],
+    ) -> io::Result<bool> {
         // Consecutive lists often share a large batch.
         if end <= first.position || self.listed.start <= first.position && end <= self.listed.end {
             return Ok(true);
         }
         let (known, read_bytes) = (self.damage.len(), (end - first.position).min(READ_BYTES));
-        self.walk_by(fs, (Cursor::before(first), read_bytes), |step| step.end_position() < end)?;
+        self.walk_by(fs, (Cursor::before(first), read_bytes), epochs, |step| step.end_position() < end)?;
         let is_intact = self.damage.len() == known;
         self.listed = if is_intact { first.position..end } else { 0..0 };
         Ok(is_intact)

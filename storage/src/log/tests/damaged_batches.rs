@@ -87,8 +87,7 @@ fn every_flipped_bit_damages_exactly_its_batch() {
         write_log(fs, "t-0");
         // The first and last of a segment, of an epoch and of the log, and one that the index names.
         for number in [0, 3, 9, 15, 16, 20, 50, 58, 59] {
-            // Nothing confirms the leader epoch in the bytes 12 to 15.
-            for byte in (0..12).chain(16..64).chain([stored(0).len() as u64 - 1]) {
+            for byte in (0..64).chain([stored(0).len() as u64 - 1]) {
                 for bit in [0, 3, 7] {
                     change(fs, "t-0", (number, byte, 1), |old| old ^ (1 << bit));
                     let (mut log, what) =
@@ -123,8 +122,8 @@ fn a_read_or_list_at_an_unreadable_header_fails_without_an_earlier_check() {
 }
 
 #[test]
-fn a_list_ends_before_a_batch_with_a_wrong_record_or_offset() {
-    for byte in [7, 70] {
+fn a_list_ends_before_a_batch_with_a_wrong_record_offset_or_epoch() {
+    for byte in [7, 15, 70] {
         on_disk(move |fs| {
             write_log(fs, "t-0");
             change(fs, "t-0", (4, byte, 1), |old| old ^ 0x10);

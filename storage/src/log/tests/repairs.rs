@@ -12,7 +12,7 @@ fn copy(fs: &Fs, log: &mut Log, from: i64, to: i64) -> IntactRange {
 }
 
 /// A patch for the first damage, with all that the sources have.
-fn patch(fs: &Fs, log: &mut Log, sources: &mut [Log], allows_gaps: bool) -> Patch {
+pub(super) fn patch(fs: &Fs, log: &mut Log, sources: &mut [Log], allows_gaps: bool) -> Patch {
     let (damage, mut patch) = log.begin_repair(fs, 0).expect("begun").expect("it is damaged");
     patch.take_own().expect("read");
     for source in sources {
@@ -26,7 +26,7 @@ fn patch(fs: &Fs, log: &mut Log, sources: &mut [Log], allows_gaps: bool) -> Patc
     patch
 }
 
-fn apply(fs: &Fs, log: &mut Log, mut patch: Patch) -> io::Result<bool> {
+pub(super) fn apply(fs: &Fs, log: &mut Log, mut patch: Patch) -> io::Result<bool> {
     if patch.is_exact() {
         return log.repair_in_place(fs, &patch);
     }
@@ -98,16 +98,6 @@ fn a_copy_with_another_epoch_or_an_unexplained_gap_repairs_nothing() {
         patch.take(&gap(12), true);
         assert!(apply(fs, &mut log, patch).expect("written"));
         assert_eq!(values(&mut log, fs, 0), [records(0..4), records(6..BATCHES)].concat());
-    });
-}
-
-#[test]
-fn a_batch_that_disagrees_with_the_list_of_epochs_is_not_damaged() {
-    on_disk(|fs| {
-        write_log(fs, "t-0");
-        change(fs, "t-0", (4, 15, 1), |old| old ^ 4);
-        let mut log = reopen(fs, "t-0", true);
-        assert_eq!(scrub(fs, &mut log), []);
     });
 }
 
