@@ -1,9 +1,15 @@
 //! Simulates disks that flip bits and zero blocks. No acknowledged record is lost or changed while one intact copy exists.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stdout, clippy::unwrap_used)]
 
+#[path = "damage_sim/readers.rs"]
+mod readers;
+#[path = "damage_sim/sources.rs"]
+mod sources;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use host::sim::CrashKind;
@@ -15,6 +21,7 @@ use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::stored_batches::{DAMAGED, DISCARD, DISCARD_FORCED, DISCARDED, REPAIRED, VERIFY};
 use tests::sim::client::Client;
 use tests::sim::invariants::{equal_logs, in_sync};
+use tests::sim::tiered::requests;
 use tests::sim::{Broken, Cluster, Layout, seeds};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -22,6 +29,9 @@ const LIMIT: Duration = Duration::from_secs(240);
 const TOPIC: &str = "t";
 const BROKERS: [i32; 3] = [11, 12, 13];
 const FREQUENT_SCRUB: &[(&str, &str)] = &[("weir.log.scrub.interval.ms", "2000")];
+/// The last byte of a batch's leader epoch, and a byte of its first record.
+const EPOCH_BYTE: u64 = 15;
+const RECORD_BYTE: u64 = 66;
 
 /// Where a replica stores the batch of an offset.
 type Places = BTreeMap<i64, (PathBuf, Range<u64>)>;
@@ -34,12 +44,45 @@ struct Case {
 
 impl Case {
     fn start(seed: u64, settings: &'static [(&str, &str)]) -> Case {
-        let layout = Layout { controllers: 1, brokers: 3, settings, ..Layout::default() };
-        let cluster = Cluster::start(seed, layout, Broken::default());
-        let client = Client::new(cluster.world.host(), cluster.addresses());
-        let case = Case { cluster, client: client.clone(), acknowledged: Vec::new() };
+        let case = Case::without_topic(seed, Layout { brokers: 3, settings, ..Layout::default() });
+        let client = case.client.clone();
         assert!(case.run(async move { client.create_topic(TOPIC, 1, (3, 2), LIMIT / 4).await }));
         case
+    }
+
+    /// Starts a cluster in which every broker has a replica. Broker 11 is the leader, and needs no follower.
+    fn with_topic(layout: Layout, configs: &[(&'static str, &'static str)]) -> Case {
+        let case = Case::without_topic(seeds::selected(1).start, layout);
+        case.cluster.world.run_for(3 * SECOND);
+        let (node, configs) = (case.client.any(), [configs, &[("min.insync.replicas", "1")]].concat());
+        let replicas = [&BROKERS[..layout.brokers as usize]];
+        case.run(async move { requests::create_topic(&node, TOPIC, &replicas, &configs).await }).unwrap();
+        case
+    }
+
+    fn without_topic(seed: u64, layout: Layout) -> Case {
+        let cluster = Cluster::start(seed, Layout { controllers: 1, ..layout }, Broken::default());
+        let client = Client::new(cluster.world.host(), cluster.addresses());
+        Case { cluster, client, acknowledged: Vec::new() }
+    }
+
+    fn configure(&self, resource: (i8, &'static str), name: &'static str, value: &'static str) {
+        let node = self.client.any();
+        self.run(async move { requests::configure(&node, resource, &[(name, value)]).await }).unwrap();
+    }
+
+    /// Reads how many damaged ranges a broker has found and repaired, in the log dir that has the replica now.
+    fn counter(&self, broker: i32) -> impl Fn() -> (u64, u64) + use<> {
+        let broker = self.cluster.live_brokers().remove(&broker).unwrap();
+        let dir = broker.replicas.all().iter().find(|p| *p.topic == *TOPIC).unwrap().dir_damage();
+        move || {
+            assert!(broker.log_dirs.all().all(|dir| !dir.is_offline()));
+            (dir.found.load(Ordering::Relaxed), dir.repaired.load(Ordering::Relaxed))
+        }
+    }
+
+    fn counts(&self, broker: i32) -> (u64, u64) {
+        self.counter(broker)()
     }
 
     fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
@@ -81,9 +124,16 @@ impl Case {
 
     /// Reads the files of a replica directly. Panics if a batch is damaged.
     fn places(&self, broker: i32) -> Places {
-        self.on_disk(broker, |fs| {
-            let dir =
-                ["/data/t-0", "/other/t-0"].map(Path::new).into_iter().find(|dir| fs.is_dir(dir)).unwrap();
+        let places = self.places_in(broker, "t-0");
+        assert!(places.keys().copied().eq(0..places.len() as i64), "{:?}", places.keys());
+        places
+    }
+
+    /// Like `places`, for a log that may have gaps.
+    fn places_in(&self, broker: i32, log: &'static str) -> Places {
+        self.on_disk(broker, move |fs| {
+            let dirs = ["/data", "/other"].map(|dir| Path::new(dir).join(log));
+            let dir = dirs.iter().find(|dir| fs.is_dir(dir)).unwrap();
             let mut places = Places::new();
             for name in fs.list(dir).unwrap().iter().filter(|name| name.ends_with(".log")) {
                 let (bytes, mut position) = (fs.read_to_end(&dir.join(name)).unwrap(), 0);
@@ -96,9 +146,18 @@ impl Case {
                 }
                 assert_eq!(position, length);
             }
-            assert!(places.keys().copied().eq(0..places.len() as i64), "{:?}", places.keys());
             places
         })
+    }
+
+    /// Flips a bit in one byte of a batch.
+    fn flip(&self, broker: i32, (path, place): &(PathBuf, Range<u64>), byte: u64) {
+        let (path, position) = (path.clone(), place.start + byte);
+        self.on_disk(broker, move |fs| {
+            let file = fs.open(&path, OpenMode::ReadWrite).unwrap();
+            let flipped = file.read_to_end().unwrap()[position as usize] ^ 64;
+            file.write_all_at(&[flipped], position).and_then(|()| file.sync()).unwrap();
+        });
     }
 
     /// Flips one bit of a batch, mostly in its header, or zeroes a block that begins in it and covers the next ones.
@@ -110,9 +169,7 @@ impl Case {
             .map(|(_, (_, at))| at.end)
             .max();
         let reach = [16, 61, first.end - first.start][self.below(3) as usize];
-        // Brokers cannot detect a wrong leader epoch, in the bytes 12 to 15.
-        let byte = Some(self.below(reach)).filter(|byte| !(12..16).contains(byte)).unwrap_or(16);
-        let (position, bit) = (first.start + byte, 1 << self.below(8));
+        let (position, bit) = (first.start + self.below(reach), 1 << self.below(8));
         self.on_disk(broker, move |fs| {
             let file = fs.open(&path, OpenMode::ReadWrite).unwrap();
             let bytes = match offsets.end - offsets.start {
@@ -154,7 +211,7 @@ impl Case {
 
     fn check(&self) {
         self.settle();
-        BROKERS.iter().for_each(|broker| drop(self.places(*broker)));
+        self.cluster.brokers.iter().for_each(|(broker, _)| drop(self.places(*broker)));
         assert_eq!(self.run(equal_logs::check(&self.cluster)), Vec::<String>::new());
         // The first request to a broker that has restarted fails on the old connection.
         let read = (0..5).find_map(|_| self.read()).expect("the leader answers");

@@ -30,7 +30,8 @@ const SUSPECTS_MAX: usize = 256;
 const READ_WAIT: Duration = Duration::from_secs(2);
 /// The size of one step of a long check.
 pub const CHECK_STEP_BYTES: u64 = 4 << 20;
-/// A failed upload is retried often. Its segment is checked again only after this time.
+/// A failed upload is retried often. Until this time has passed, only the headers of its segment are checked again;
+/// the upload verifies the CRCs itself.
 const COPY_RECHECK_AFTER: Duration = Duration::from_secs(600);
 
 /// The work and the counters of each log directory.
@@ -288,12 +289,12 @@ impl Partition {
     pub async fn check_for_copy(self: &Arc<Self>, offsets: Range<Offset>) -> io::Result<()> {
         let now = self.state().context.clock.now();
         let checked = self.state().damages.checked_for_copy.clone();
-        if checked.is_some_and(|(checked, since)| checked == offsets && now - since < COPY_RECHECK_AFTER) {
-            return Ok(());
-        }
+        let is_recent =
+            checked.is_some_and(|(checked, since)| checked == offsets && now - since < COPY_RECHECK_AFTER);
+        let depth = if is_recent { Depth::Headers } else { Depth::Records };
         let (mut point, Range { start, end }) = (CheckPoint::at(offsets.start.0), offsets);
         while point.offset < end.0
-            && let Some(step) = self.check(point, CHECK_STEP_BYTES, Depth::Records).await?
+            && let Some(step) = self.check(point, CHECK_STEP_BYTES, depth).await?
         {
             if let Some(damage) =
                 step.damage.into_iter().find(|d| d.offsets.end > start.0 && d.offsets.start < end.0)
@@ -302,7 +303,9 @@ impl Partition {
             }
             point = step.next;
         }
-        self.state().damages.checked_for_copy = Some((start..end, now));
+        if !is_recent {
+            self.state().damages.checked_for_copy = Some((start..end, now));
+        }
         Ok(())
     }
 }

@@ -1,0 +1,57 @@
+//! Repairs from the bucket, from a replica that is compacted further, and from the neighbours of a batch.
+
+use tests::sim::tiered::ENABLED;
+use tests::sim::tiered::requests::OF_TOPIC;
+
+use super::*;
+
+pub(super) const TIERED: &[(&str, &str)] = &[ENABLED, ("remote.log.manager.task.interval.ms", "500")];
+
+#[test]
+fn the_only_replica_is_repaired_from_the_bucket() {
+    let layout = Layout { brokers: 1, settings: TIERED, ..Layout::default() };
+    let mut case = Case::with_topic(layout, &[("remote.storage.enable", "true")]);
+    case.write(16);
+    case.cluster.world.run_for(3 * SECOND);
+    case.damage(11, &case.places(11), 2..5);
+    assert_eq!(case.ask(11, VERIFY), Ok(vec![(REPAIRED.to_owned(), 2, 4)]));
+    case.check();
+}
+
+#[test]
+fn a_replica_is_repaired_from_one_that_has_compacted_the_damaged_offsets() {
+    let layout = Layout { brokers: 2, compacts: true, ..Layout::default() };
+    let mut case = Case::with_topic(layout, &[("cleanup.policy", "delete")]);
+    case.write(6);
+    // A value is also the key, so these records replace the offsets 2 and 4.
+    for (_, value) in [4, 2].map(|at| case.acknowledged.remove(at)) {
+        let (client, sent) = (case.client.clone(), value.clone());
+        let (error, offset) = case.run(async move { client.produce(TOPIC, 0, &sent).await }).unwrap();
+        assert_eq!(error, ErrorCode::None);
+        case.acknowledged.push((offset, value));
+    }
+    case.write(10);
+    let (world, cluster) = (&case.cluster.world, &case.cluster);
+    world.partition(cluster.machine(11), cluster.machine(12));
+    case.damage(12, &case.places(12), 2..5);
+    case.configure((OF_TOPIC, TOPIC), "cleanup.policy", "compact");
+    world.run_for(20 * SECOND);
+    let offsets = |broker| case.places_in(broker, "t-0").into_keys().collect::<Vec<i64>>();
+    assert_eq!((&offsets(11)[..4], case.counts(12)), (&[0, 1, 3, 5][..], (1, 0)));
+    world.heal_all();
+    world.run_for(30 * SECOND);
+    case.settle();
+    assert_eq!((offsets(12), case.counts(12)), (offsets(11), (1, 1)));
+    assert_eq!(case.run(equal_logs::check(cluster)), Vec::<String>::new());
+    assert_eq!(case.read(), Some(case.acknowledged.clone()));
+}
+
+#[test]
+fn the_only_replica_repairs_a_leader_epoch_that_its_neighbours_contradict() {
+    let mut case = Case::with_topic(Layout { brokers: 1, ..Layout::default() }, &[]);
+    case.write(4);
+    case.flip(11, &case.places(11)[&2], EPOCH_BYTE);
+    assert_eq!(case.ask(11, VERIFY), Ok(vec![(REPAIRED.to_owned(), 2, 2)]));
+    assert_eq!(case.ask(11, VERIFY), Ok(vec![]));
+    case.check();
+}
