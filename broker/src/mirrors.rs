@@ -28,7 +28,8 @@ mod topics;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use host::{Instant, Task};
+use futures_util::future::{join, join_all};
+use host::{Disk, Host, Instant, Task};
 use metadata::configs::Values;
 use metadata::{Image, Mirror};
 use protocol::ids::PartitionId;
@@ -60,7 +61,7 @@ struct RunningMirror {
     producer: Option<Arc<SourceProducer>>,
     /// Lives as long as the task.
     copying: Weak<Copying>,
-    _task: OwnedTask,
+    task: OwnedTask,
 }
 
 /// The running mirrors, by name.
@@ -102,7 +103,20 @@ impl Mirrors {
                 }
             };
             let task = OwnedTask(context.host.spawn("mirror", run));
-            running.insert(name, RunningMirror { values, status, producer, copying: weak, _task: task });
+            running.insert(name, RunningMirror { values, status, producer, copying: weak, task });
+        }
+    }
+
+    /// Replaces the tasks of all mirrors whenever a disk stalls. A task that waits for it also serves other disks.
+    async fn restart_at_stalls(&self, host: &Host, disk: &Disk) {
+        loop {
+            disk.until_stalled(true).await;
+            for mirror in self.running().values_mut() {
+                if let Some(copying) = mirror.copying.upgrade() {
+                    mirror.task = OwnedTask(host.spawn("mirror", copying::run(copying)));
+                }
+            }
+            disk.until_stalled(false).await;
         }
     }
 
@@ -175,5 +189,6 @@ impl std::fmt::Debug for Mirrors {
 /// Runs until the broker stops.
 pub(crate) async fn run(mirrors: &Mirrors, context: Arc<MirrorContext>) {
     let follow = |image: &Image| mirrors.follow(&context, image);
-    context.metadata.follow_configs(context.host.clock(), follow).await;
+    let stalls = context.log_dirs.all().map(|dir| mirrors.restart_at_stalls(&context.host, &dir.disk));
+    join(context.metadata.follow_configs(context.host.clock(), follow), join_all(stalls)).await;
 }

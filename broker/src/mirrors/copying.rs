@@ -29,6 +29,7 @@ const RATE_WINDOWS: usize = 5;
 const LOOK_RETRY_MAX: Duration = Duration::from_secs(3);
 
 const FORWARDING: &str = "records forwarded to the source have not been copied back yet";
+const STALLED: &str = "its log dir is stalled: the disk does not respond";
 
 /// A copy that this broker leads, and the leader epoch.
 pub(super) type LedCopy = (Arc<Partition>, i32);
@@ -196,6 +197,7 @@ impl Copying {
             };
             let state = match may_end {
                 Ok(()) if end.is_return() => rested(partition),
+                Ok(()) if partition.is_stalled() => CopyState::Waiting(STALLED.to_owned()),
                 Ok(()) => self.end_copy(partition, *epoch, end).await,
                 Err(why) => CopyState::Waiting(why),
             };

@@ -1,19 +1,22 @@
-//! Simulates a broker with two log dirs, of which one hangs.
+//! Simulates a broker with two log dirs, of which one hangs, and a controller whose disk hangs.
 
 use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use host::sim::DiskFaults;
+use host::sim::{CrashKind, DiskFaults};
 use protocol::ErrorCode;
 use tests::sim::client::Client;
+use tests::sim::tiered::requests;
 use tests::sim::{Broken, Cluster, Layout};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const SECOND: Duration = Duration::from_secs(1);
 const BROKER: i32 = 11;
 const HUNG_DIR: &str = "/other";
+const METADATA_LOG: &str = "/data/__cluster_metadata-0";
 const PARTITIONS: i32 = 12;
+const OF_MIRROR: i8 = 100;
 /// Lagging followers stay in the ISR for longer than the test waits.
 const SETTINGS: &[(&str, &str)] = &[
     ("weir.log.dir.stall.timeout.ms", "1000"),
@@ -134,4 +137,92 @@ fn sim_a_broker_with_a_hung_log_dir_shuts_down() {
     let broker = scene.cluster.live_brokers().remove(&BROKER).unwrap();
     let stop = scene.cluster.machine(BROKER).host().spawn("stop", async move { broker.stop().await });
     assert_eq!(scene.cluster.world.block_on(LIMIT, stop), Ok(Ok(())));
+}
+
+#[test]
+fn sim_a_mirror_continues_in_the_other_log_dir() {
+    let settings = &[("min.insync.replicas", "1")];
+    let layout = Layout { controllers: 1, brokers: 1, flushes: true, settings, ..Layout::default() };
+    let mut cluster = Cluster::start(0, layout, Broken::default());
+    let source = Client::new(cluster.world.host(), cluster.addresses());
+    // The source keeps running, and `cluster` describes the destination from here on.
+    cluster.controllers = vec![(2, cluster.world.node("c2"))];
+    cluster.brokers = vec![(21, cluster.world.node("b21"))];
+    [2, 21].into_iter().for_each(|id| cluster.run(id));
+    let (world, client) = (&cluster.world, source.clone());
+    world.run_for(3 * SECOND);
+    let destination = Client::new(world.host(), cluster.addresses()).any();
+    let set_up = async move {
+        assert!(client.create_topic("t", 2, (1, 1), LIMIT).await);
+        requests::configure(&destination, (OF_MIRROR, "m"), &[("bootstrap.servers", "b11:9092")]).await
+    };
+    assert_eq!(world.block_on(LIMIT, set_up), Ok(Ok(())));
+    world.run_for(8 * SECOND);
+    let mut copies = cluster.live_brokers()[&21].replicas.all();
+    copies.retain(|copy| *copy.topic == *"t");
+    let (hung, other): (Vec<_>, Vec<_>) =
+        copies.iter().partition(|p| p.place().log_dir == Path::new(HUNG_DIR));
+    let ends = || [hung[0], other[0]].map(|copy| copy.offsets().high_watermark.0);
+    let write = |index| {
+        let client = source.clone();
+        drop(world.host().spawn("writer", async move { client.produce("t", index, "v").await }));
+    };
+
+    // The disk hangs between the append of the fetcher and its flush.
+    write(hung[0].id.partition);
+    while hung[0].offsets().log_end.0 == 0 {
+        assert!(world.now() < LIMIT, "the record is not copied");
+        world.run_for(Duration::from_micros(20));
+    }
+    let faults = DiskFaults { hung_dir: Some(HUNG_DIR.into()), ..DiskFaults::default() };
+    cluster.machine(21).set_disk_faults(faults);
+    [hung[0], other[0]].iter().for_each(|copy| write(copy.id.partition));
+    world.run_for(3 * SECOND);
+    assert_eq!(ends(), [0, 1]);
+    cluster.machine(21).set_disk_faults(DiskFaults::default());
+    world.run_for(8 * SECOND);
+    assert_eq!(ends(), [2, 1]);
+}
+
+#[test]
+fn sim_a_hung_metadata_disk_stops_neither_partitions_nor_elections() {
+    for is_active in [false, true] {
+        let scene = Scene::start(0);
+        scene.create("t", (3, 2));
+        let (cluster, active) = (&scene.cluster, scene.cluster.active_controller());
+        let machine = cluster.machine(if is_active { active } else { active % 3 + 1 }).clone();
+        machine.set_disk_faults(DiskFaults { hung_dir: Some(METADATA_LOG.into()), ..DiskFaults::default() });
+        let client = scene.client.clone();
+        let create = async move { client.create_topic("during", 1, (3, 2), 10 * SECOND).await };
+        assert_eq!(cluster.world.block_on(LIMIT, create), Ok(true), "active: {is_active}");
+        cluster.crash(BROKER, CrashKind::Process);
+        cluster.world.run_for(5 * SECOND);
+        let client = Client::new(cluster.world.host(), cluster.addresses().split_off(1));
+        let scene = Scene { client, ..scene };
+        assert_eq!(scene.failing("t"), [0; 0], "active: {is_active}");
+        let cluster = &scene.cluster;
+        cluster.restart(BROKER);
+        machine.set_disk_faults(DiskFaults::default());
+        scene.create("after", (3, 2));
+        assert_eq!((scene.out_of_sync("t"), scene.failing("after")), (vec![], vec![]), "active: {is_active}");
+        assert_eq!(cluster.take_failed(), []);
+    }
+}
+
+#[test]
+fn sim_hung_metadata_disks_of_a_majority_stop_only_metadata_changes() {
+    let scene = Scene::start(0);
+    scene.create("t", (3, 2));
+    let (cluster, active) = (&scene.cluster, scene.cluster.active_controller());
+    let machines = [active, active % 3 + 1].map(|id| cluster.machine(id));
+    let faults = DiskFaults { hung_dir: Some(METADATA_LOG.into()), ..DiskFaults::default() };
+    machines.iter().for_each(|machine| machine.set_disk_faults(faults.clone()));
+    let client = scene.client.clone();
+    let create = async move { client.create_topic("during", 1, (3, 2), 5 * SECOND).await };
+    assert_eq!(cluster.world.block_on(LIMIT, create), Ok(false));
+    cluster.world.run_for(5 * SECOND);
+    assert_eq!(scene.failing("t"), [0; 0]);
+    machines.iter().for_each(|machine| machine.set_disk_faults(DiskFaults::default()));
+    scene.create("after", (3, 2));
+    assert_eq!((scene.out_of_sync("t"), scene.failing("after")), (vec![], vec![]));
 }
