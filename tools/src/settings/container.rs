@@ -29,6 +29,9 @@ pub(super) const VARIABLE: &str = "WEIR_CONTAINER";
 /// The longer prefix must come first.
 const PREFIXES: [&str; 2] = ["KAFKA_CFG_", "KAFKA_"];
 
+/// The prefixes of settings that contain a name which the operator chooses.
+const FAMILIES: [&str; 2] = ["listener.name.", "config.providers."];
+
 /// Listen on all interfaces, because published ports are forwarded to the container's address.
 const DEFAULTS: [(&str, &str); 2] =
     [("listeners", "PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"), ("weir.http.address", "0.0.0.0:9644")];
@@ -63,7 +66,10 @@ pub(super) fn translate(
     bitnami_users::translate(&mut setup)?;
     let used = setup.used.into_inner();
     let is_ignored = |name: &&String| {
-        is_for_kafka_scripts(name) && setting_of_kafkas(name).is_none() && !used.contains(*name)
+        name.starts_with("KAFKA_")
+            && !is_of_kubernetes_service(name, &environment[*name])
+            && setting_of_kafkas(name).is_none()
+            && !used.contains(*name)
     };
     let ignored = environment.keys().filter(is_ignored);
     settings.notes.extend(ignored.map(|name| format!("{name} is ignored: it is not a broker setting")));
@@ -86,8 +92,9 @@ fn secret(setup: &Setup<'_>, variable: &str) -> Result<Option<String>, String> {
 /// The setting for a variable of a Kafka image, or `None` for other variables such as `KAFKA_HEAP_OPTS`.
 pub(super) fn setting_of_kafkas(variable: &str) -> Option<String> {
     let rest = PREFIXES.iter().find_map(|prefix| variable.strip_prefix(prefix))?;
-    let is_setting =
-        |name: &String| config::server().get(name).is_some() || name.starts_with("listener.name.");
+    let is_setting = |name: &String| {
+        config::server().get(name).is_some() || FAMILIES.iter().any(|it| name.starts_with(it))
+    };
     let name = setting_of(rest)?;
     // These listener names would need a double underscore, but Bitnami's image accepts a single one.
     let joined = |name: String, protocol: &str| {
@@ -102,10 +109,14 @@ pub(super) fn setting_of_kafkas(variable: &str) -> Option<String> {
         .filter(is_setting)
 }
 
-/// Whether a variable is meant for the scripts of a Kafka image. Kubernetes sets `KAFKA_PORT...` and
-/// `KAFKA_SERVICE_...` for a service named kafka.
-fn is_for_kafka_scripts(variable: &str) -> bool {
-    variable.starts_with("KAFKA_") && !variable.contains("_PORT") && !variable.contains("_SERVICE_")
+/// Whether Kubernetes sets this variable for a service, such as `KAFKA_PORT=tcp://...` for one named kafka.
+fn is_of_kubernetes_service(variable: &str, value: &str) -> bool {
+    let words: Vec<&str> = variable.split('_').collect();
+    let is_of_port = |words: &[&str]| matches!(words, ["PORT", number, "TCP" | "UDP" | "SCTP"] if number.parse::<u16>().is_ok());
+    variable.ends_with("_SERVICE_HOST")
+        || variable.contains("_SERVICE_PORT")
+        || variable.ends_with("_PORT") && value.contains("://")
+        || words.windows(3).any(is_of_port)
 }
 
 /// Fills in the defaults of a node without a config file.

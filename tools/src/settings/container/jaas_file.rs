@@ -11,6 +11,8 @@ use std::path::PathBuf;
 use super::setup::{Listener, Setup, exists, read_text};
 
 const OPTION: &str = "-Djava.security.auth.login.config=";
+/// The variables with options for Java. The first takes precedence.
+const VARIABLES: [&str; 3] = ["KAFKA_OPTS", "EXTRA_ARGS", "JAVA_TOOL_OPTIONS"];
 const BITNAMI_FILES: [&str; 2] =
     ["/bitnami/kafka/config/kafka_jaas.conf", "/opt/bitnami/kafka/config/kafka_jaas.conf"];
 
@@ -37,11 +39,18 @@ pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), String> {
         }
         Err(why) => return Err(why),
     };
+    let (properties, file) = (system_properties(setup), path.display().to_string());
     for listener in &listeners {
         let modules = sections.get(&format!("{}.KafkaServer", listener.name)).or(sections.get("KafkaServer"));
         for mechanism in setup.mechanisms(listener) {
-            if let Some(module) = modules.into_iter().flatten().find(|module| is_for(module, &mechanism)) {
-                setup.fill_in_login(listener, &mechanism, module, &path.display().to_string());
+            let module = modules.into_iter().flatten().find(|module| is_for(module, &mechanism));
+            if let Some(module) = module.filter(|_| !setup.has_login(listener, &mechanism)) {
+                let module = expand(module, &properties).map_err(|name| {
+                    format!(
+                        "{file}: the system property {name} is not defined: add -D{name}=VALUE to KAFKA_OPTS"
+                    )
+                })?;
+                setup.fill_in_login(listener, &mechanism, &module, &file);
             }
         }
     }
@@ -50,7 +59,7 @@ pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), String> {
 
 /// The file, and what names it.
 fn find(setup: &Setup<'_>) -> Option<(PathBuf, &'static str)> {
-    let named = ["KAFKA_OPTS", "EXTRA_ARGS", "JAVA_TOOL_OPTIONS"].into_iter().find_map(|variable| {
+    let named = VARIABLES.into_iter().find_map(|variable| {
         let options = setup.variable(variable)?.split_whitespace().rev();
         let path =
             options.map(|option| option.trim_matches(['"', '\''])).find_map(|it| it.strip_prefix(OPTION))?;
@@ -59,6 +68,58 @@ fn find(setup: &Setup<'_>) -> Option<(PathBuf, &'static str)> {
     });
     let mounted = || BITNAMI_FILES.into_iter().map(|file| setup.path(file)).find(|path| exists(path));
     named.or_else(|| Some((mounted()?, "the mounted JAAS file")))
+}
+
+/// The `-Dname=value` options.
+fn system_properties(setup: &Setup<'_>) -> BTreeMap<String, String> {
+    let mut properties = BTreeMap::from([("/".to_owned(), "/".to_owned())]);
+    for variable in VARIABLES.into_iter().rev() {
+        // Java removes the quotes in its own variable. Kafka's scripts only split theirs at spaces.
+        let has_quotes = variable == "JAVA_TOOL_OPTIONS";
+        let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+        let text = setup.variable(variable).unwrap_or_default();
+        let unquoted = text.strip_prefix('"').and_then(|it| it.strip_suffix('"')).filter(|_| !has_quotes);
+        for c in unquoted.unwrap_or(text).chars().chain([' ']) {
+            match quote {
+                None if c.is_whitespace() => words.push(std::mem::take(&mut word)),
+                None if has_quotes && matches!(c, '"' | '\'') => quote = Some(c),
+                Some(open) if c == open => quote = None,
+                _ => word.push(c),
+            }
+        }
+        for option in words.iter().filter_map(|word| word.strip_prefix("-D")) {
+            let (name, value) = option.split_once('=').unwrap_or((option, ""));
+            properties.insert(name.to_owned(), value.to_owned());
+        }
+    }
+    properties
+}
+
+/// Replaces `${name}` in the quoted values of a module, as Java does. The error is the name of an undefined property.
+fn expand<'a>(mut module: &'a str, properties: &BTreeMap<String, String>) -> Result<String, &'a str> {
+    let mut text = String::new();
+    let is_enabled = properties.get("policy.expandProperties").is_none_or(|value| value != "false");
+    while let Some((at, quote)) = module.char_indices().find(|(_, c)| is_enabled && matches!(c, '"' | '\'')) {
+        let Some(length) = quoted_length(&module[at..], quote) else { break };
+        let (before, mut quoted) = (&module[..at], &module[at..at + length]);
+        module = &module[at + length..];
+        text.push_str(before);
+        while let Some((start, rest)) = quoted.split_once("${").filter(|_| before.trim_end().ends_with('=')) {
+            // Java keeps `${{name}}`, and a placeholder that is not closed.
+            let end = if rest.starts_with('{') { "}}" } else { "}" };
+            let Some((name, after)) = rest.split_once(end) else { break };
+            text.push_str(start);
+            if rest.starts_with('{') {
+                text.extend(["${", name, end]);
+            } else {
+                let value = properties.get(name).ok_or(name)?;
+                text.push_str(&value.replace('\\', "\\\\").replace(quote, &format!("\\{quote}")));
+            }
+            quoted = after;
+        }
+        text.push_str(quoted);
+    }
+    Ok(text + module)
 }
 
 fn is_for(module: &str, mechanism: &str) -> bool {

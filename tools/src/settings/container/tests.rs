@@ -196,3 +196,88 @@ fn variables_of_other_images_are_told_from_those_of_their_scripts() {
         assert_eq!(setting_of_kafkas(other), None, "{other}");
     }
 }
+
+const OWN_KEY: &str = "KAFKA_CFG_LISTENERS=SSL://:1 KAFKA_CFG_SSL_KEYSTORE_LOCATION=/own.jks";
+
+#[test]
+fn bitnami_requires_client_certificates_also_with_a_key_store_of_the_operator() {
+    let own = format!("{OWN_KEY} KAFKA_CFG_SSL_TRUSTSTORE_LOCATION=/trusted.jks");
+    for (variable, name, expected) in [
+        ("", "ssl.client.auth", "required"),
+        ("KAFKA_TLS_CLIENT_AUTH=required", "ssl.client.auth", "required"),
+        ("KAFKA_TLS_CLIENT_AUTH=none", "ssl.client.auth", "none"),
+        ("KAFKA_TLS_SSL_CLIENT_AUTH=requested", "listener.name.ssl.ssl.client.auth", "requested"),
+        ("KAFKA_CERTIFICATE_PASSWORD=word", "ssl.keystore.password", "word"),
+        ("", "ssl.keystore.location", "/own.jks"),
+    ] {
+        for container in [Container::with(&[]), Container::with(&[FORMATTED])] {
+            let settings = container.read(&format!("{own} {variable}")).unwrap();
+            assert_eq!((settings.values[name].as_str(), settings.notes), (expected, vec![]), "{variable}");
+        }
+    }
+    let both = format!("{own} KAFKA_TLS_CLIENT_AUTH=required KAFKA_CFG_SSL_CLIENT_AUTH=none");
+    assert!(read(&both).unwrap_err().contains("conflicts with ssl.client.auth=none"));
+}
+
+#[test]
+fn the_mounted_stores_of_bitnami_complete_those_of_the_operator() {
+    let container = Container::with(&[
+        ("bitnami/kafka/config/certs/kafka.keystore.jks", ""),
+        ("bitnami/kafka/config/certs/kafka.truststore.jks", ""),
+    ]);
+    let values = container.read(OWN_KEY).unwrap().values;
+    assert!(values["ssl.truststore.location"].ends_with("certs/kafka.truststore.jks"));
+    let one_of_two = "KAFKA_CFG_LISTENERS=A://:1,B://:2 KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=A:SSL,B:SSL \
+                      KAFKA_CFG_LISTENER_NAME_A_SSL_KEYSTORE_LOCATION=/own.jks";
+    let values = container.read(one_of_two).unwrap().values;
+    assert_eq!(values["listener.name.a.ssl.keystore.location"], "/own.jks");
+    assert!(values["listener.name.b.ssl.keystore.location"].ends_with("kafka.keystore.jks"));
+
+    assert_eq!(read(OWN_KEY).unwrap().values["ssl.client.auth"], "required");
+    let formatted = Container::with(&[FORMATTED]).read(OWN_KEY).unwrap();
+    assert!(
+        !formatted.values.contains_key("ssl.client.auth") && formatted.notes[0].contains("no truststore")
+    );
+}
+
+#[test]
+fn system_properties_in_a_jaas_file_are_expanded() {
+    let file = r#"KafkaServer { a.PlainLoginModule required user_a="<${a.pw}${/}${b}>" user_b="${{b}}${"; };
+                  Client { a.Other required password="${unused}"; };"#;
+    let variables = "KAFKA_LISTENERS=SASL_PLAINTEXT://:1 KAFKA_SASL_ENABLED_MECHANISMS=PLAIN \
+                     EXTRA_ARGS=-Djava.security.auth.login.config=/jaas JAVA_TOOL_OPTIONS=-Db='2'";
+    for files in [&[("jaas", file)][..], &[("jaas", file), FORMATTED]] {
+        let container = Container::with(files);
+        let values = container.read(&format!(r#"{variables} KAFKA_OPTS=-Da.pw=x="\${{b}}"#)).unwrap().values;
+        assert_eq!(
+            values["listener.name.sasl_plaintext.plain.sasl.jaas.config"],
+            r#"a.PlainLoginModule required user_a="<x=\"\\${b}/2>" user_b="${{b}}${";"#
+        );
+        assert!(container.read(variables).unwrap_err().ends_with("add -Da.pw=VALUE to KAFKA_OPTS"));
+    }
+}
+
+#[test]
+fn variables_define_config_providers() {
+    let container = Container::with(&[("values", "rack=north\n")]);
+    for prefix in ["KAFKA", "KAFKA_CFG"] {
+        let variables = format!(
+            "{prefix}_CONFIG_PROVIDERS=f {prefix}_BROKER_RACK=${{f:{}/values:rack}} \
+             {prefix}_CONFIG_PROVIDERS_F_CLASS=org.apache.kafka.common.config.provider.FileConfigProvider",
+            container.0.path().display()
+        );
+        let settings = container.read(&variables).unwrap();
+        assert_eq!((settings.values["broker.rack"].as_str(), settings.notes), ("north", vec![]));
+    }
+}
+
+#[test]
+fn ignored_variables_are_named_except_those_of_kubernetes_services() {
+    let of_services = "KAFKA_PORT=tcp://10.0.0.1:9092 KAFKA_SERVICE_HOST=10.0.0.1 KAFKA_SERVICE_PORT=9092 \
+                       KAFKA_UI_SERVICE_PORT_HTTP=80 KAFKA_PORT_9092_TCP=tcp://10.0.0.1:9092 KAFKA_0_PORT_9092_TCP_PORT=9092";
+    assert_eq!(read(of_services).unwrap().notes, [""; 0]);
+    for name in ["KAFKA_ADVERTISED_PORT", "KAFKA_JMX_PORT", "KAFKA_PORT", "KAFKA_MY_SERVICE_NAME"] {
+        let notes = read(&format!("{name}=1")).unwrap().notes;
+        assert_eq!(notes, [format!("{name} is ignored: it is not a broker setting")]);
+    }
+}
