@@ -107,6 +107,11 @@ impl SettingsTrial {
             if groups.iter().any(|group| group.contains("ssl.")) {
                 self.check_handshakes(name, used, &new, true).map_err(refused)?;
             }
+            // An expired certificate must not block the change of another setting.
+            if used.is_served && is_named("ssl.keystore.location") {
+                let usable = used.listener(&new).and_then(|listener| listener.check_certificates());
+                usable.map_err(|why| refused(format!("clients could not connect: {why}")))?;
+            }
         }
         Ok(())
     }
@@ -168,11 +173,14 @@ impl SettingsTrial {
 }
 
 impl Use {
+    fn listener(&self, settings: &Settings) -> Result<ListenerSecurity, String> {
+        ListenerSecurity::of(settings, self.protocol, Arc::new(NoCredentials), &TokenKeys::default())
+            .map_err(|error| error.to_string())
+    }
+
     fn build(&self, settings: &Settings) -> Result<(), String> {
         if self.is_served {
-            let built =
-                ListenerSecurity::of(settings, self.protocol, Arc::new(NoCredentials), &TokenKeys::default());
-            built.map_err(|error| error.to_string())?;
+            self.listener(settings)?;
             if let Some(url) = keys_url(settings) {
                 provider_access(settings, url).map_err(|error| error.to_string())?;
             }

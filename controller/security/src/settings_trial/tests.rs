@@ -48,9 +48,18 @@ impl Site {
                 ("-renamed", "other", "kafka", 4000),
                 ("-elsewhere", "node", "elsewhere", 4000),
                 ("-expired", "node", "kafka", 2000),
+                ("-future", "node", "kafka", 4000),
+                ("-client", "node", "kafka", 4000),
             ] {
                 let (mut params, key) = (named(subject, &[host]), KeyPair::generate().expect("a key"));
                 params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+                match suffix {
+                    "-future" => params.not_before = rcgen::date_time_ymd(3000, 1, 1),
+                    "-client" => {
+                        params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth]
+                    }
+                    _ => {}
+                }
                 let certificate = params.signed_by(&key, &issuer).expect("signed");
                 write(&format!("{authority}{suffix}"), &(key.serialize_pem() + &certificate.pem()));
             }
@@ -120,6 +129,20 @@ fn a_change_that_would_separate_the_nodes_is_refused() {
         let refusal = site.attempt(&node, files).expect_err(why);
         assert!(refusal.contains(why), "{files:?}: {refusal}");
     }
+}
+
+#[test]
+fn a_certificate_that_clients_would_reject_is_refused() {
+    let site = Site::new();
+    let node = site.start("a", "a.crt").expect("valid");
+    for (file, why) in
+        [("b-expired", "expired on"), ("b-future", "not valid before"), ("b-client", "serverAuth")]
+    {
+        let refusal = site.attempt(&node, &[(OF_CLIENTS, file)]).expect_err(why);
+        assert!(refusal.contains("listener EXT") && refusal.contains(why), "{refusal}");
+    }
+    let expired = site.start("a-expired", "a.crt").expect("valid");
+    assert_eq!(site.attempt(&expired, &[("listener.name.ext.ssl.truststore.location", "both.crt")]), Ok(()));
 }
 
 #[test]

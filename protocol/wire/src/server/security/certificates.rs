@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use x509_parser::parse_x509_certificate;
 
 use crate::security::stores::{Identity, certified};
 
@@ -36,6 +37,27 @@ impl Certificates {
         // With only one certificate, the name is not checked.
         let named = name.filter(|_| self.0.len() > 1).and_then(|name| self.valid_for(name));
         named.or(self.0.first()).cloned()
+    }
+
+    /// Finds what every client would reject, whichever CAs it trusts.
+    pub(super) fn check(&self, now: UnixTime) -> Result<(), String> {
+        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        for (at, key) in self.0.iter().enumerate() {
+            let Some(Ok((_, own))) = key.cert.first().map(|it| parse_x509_certificate(it)) else { continue };
+            let (subject, dates) = (own.subject(), own.validity());
+            let usage = own.extended_key_usage().ok().flatten();
+            if dates.not_after.timestamp() < now {
+                return Err(format!("the certificate {subject} expired on {}", dates.not_after));
+            }
+            if now < dates.not_before.timestamp() {
+                return Err(format!("the certificate {subject} is not valid before {}", dates.not_before));
+            }
+            // A later key may be one that the node uses only as a client.
+            if at == 0 && usage.is_some_and(|it| !it.value.server_auth && !it.value.any) {
+                return Err(format!("the certificate {subject} lacks the extended key usage serverAuth"));
+            }
+        }
+        Ok(())
     }
 }
 

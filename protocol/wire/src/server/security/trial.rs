@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use protocol::access::Principal;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConnection};
 use x509_parser::extensions::GeneralName;
 
-use super::Tls;
 use super::settings::tls;
+use super::{ListenerSecurity, Tls};
 use crate::client::{ClientSecurity, handshake_failure};
 use crate::security::settings::Settings;
 
@@ -75,6 +75,16 @@ impl TlsEnds {
         let common = certificate.subject().iter_common_name().last().and_then(|it| it.as_str().ok());
         let name = alternative.or(common.map(|name| name.replace('*', "any")));
         name.filter(|name| ServerName::try_from(name.as_str()).is_ok())
+    }
+}
+
+impl ListenerSecurity {
+    /// Checks the dates and the purpose of the listener's own certificates, by the clock that handshakes use.
+    ///
+    /// # Errors
+    /// Why clients would reject a certificate.
+    pub fn check_certificates(&self) -> Result<(), String> {
+        self.tls.as_ref().map_or(Ok(()), |tls| tls.own.check(UnixTime::now()))
     }
 }
 
