@@ -20,6 +20,15 @@ use super::{Context, Decision, Refusal, catalog, code_and_message};
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_LEADER_ELECTION_ENABLE: &str = "unclean.leader.election.enable";
 
+/// Dynamic configs that the releases before `weir.version` 2 do not know. After a roll-back, they would ignore such a
+/// config of a broker, and reject every change of a topic that has one.
+const OF_WEIR_VERSION_2: [&str; 4] = [
+    "weir.log.scrub.bytes.per.second",
+    "weir.log.scrub.interval.ms",
+    "weir.remote.copy.max.delay.ms",
+    "weir.remote.storage.id",
+];
+
 /// Kafka's `AlterConfigOp.OpType`.
 const OPERATIONS: [i8; 4] = [SET, DELETE, APPEND, SUBTRACT];
 const SET: i8 = 0;
@@ -78,7 +87,23 @@ pub(super) fn check_creation_configs(
         }
     }
     catalog::check(context, &ConfigResource::topic(&topic.name), &values, &Values::new())?;
+    check_weir_version(context, &values, &Values::new())?;
     Ok(values)
+}
+
+/// A stored value may stay or be deleted at any level.
+fn check_weir_version(context: &Context<'_>, values: &Values, present: &Values) -> Result<(), Refusal> {
+    let is_set = |name: &&str| values.get(*name).is_some_and(|value| present.get(*name) != Some(value));
+    match OF_WEIR_VERSION_2.into_iter().find(is_set) {
+        Some(name) if !context.image.features.has_weir_formats_2() => {
+            let message = format!(
+                "{name} cannot be set dynamically while the upgrade can be rolled back: first run `weir cluster \
+                 features set weir.version=2`."
+            );
+            Err(Refusal::new(ErrorCode::InvalidConfig, message))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Rejects a cleanup policy that would delete a coordinator's state from its internal topic.
@@ -318,6 +343,7 @@ fn alter(
         };
     }
     catalog::check(context, resource, &values, &present)?;
+    check_weir_version(context, &values, &present)?;
     check_exists(context, resource)?;
     // Write broker configs even if unchanged, so that the broker reloads files such as keystores (KAFKA-14136).
     let is_broker = resource.kind == ResourceType::BROKER;

@@ -3,10 +3,11 @@
 use metadata::features::{SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, WEIR_VERSION};
 use protocol::ErrorCode::{ControllerIdNotRegistered, InvalidRequest, UnsupportedVersion};
 use protocol::messages::create_acls_request::AclCreation;
+use protocol::messages::create_topics_request::CreatableTopicConfig;
 use protocol::messages::register_controller_record::ControllerFeature;
 use protocol::messages::{CreateAclsRequest, RegisterControllerRecord};
 
-use super::configs::update;
+use super::configs::{alter, change, ok, update};
 use super::*;
 
 /// A cluster with the levels of the last release without transactions.
@@ -120,4 +121,39 @@ fn only_an_unsafe_downgrade_lowers_the_level_of_weirs_formats() {
     world.set_level(WEIR_VERSION, 1);
     assert!(update(&world, WEIR_VERSION, 0, 2).is_ok());
     assert!(update(&world, WEIR_VERSION, 2, 1).is_ok());
+}
+
+#[test]
+fn configs_that_earlier_releases_do_not_know_need_weir_version_2() {
+    const DELAY: &str = "weir.remote.copy.max.delay.ms";
+    const ADVICE: &str = "`weir cluster features set weir.version=2`";
+    let mut world = World::new().with_brokers(1);
+    world.create("t", &[&[1]]);
+    for (kind, resource, name) in [
+        (2, "t", DELAY),
+        (4, "", DELAY),
+        (4, "1", "weir.log.scrub.interval.ms"),
+        (4, "", "weir.log.scrub.bytes.per.second"),
+        (4, "", "weir.remote.storage.id"),
+    ] {
+        let set = change(kind, resource, &[(name, 0, Some("5000"))]);
+        world.set_level(WEIR_VERSION, 1);
+        assert!(alter(&mut world, &set).1.contains(ADVICE), "{name}");
+        world.set_level(WEIR_VERSION, 2);
+        assert_eq!(alter(&mut world, &set), ok());
+    }
+    world.set_level(WEIR_VERSION, 1);
+    assert_eq!(world.set_config(2, "t", "retention.ms", "9000"), 0);
+    assert_eq!(alter(&mut world, &change(2, "t", &[(DELAY, 1, None)])), ok());
+    let configs =
+        vec![CreatableTopicConfig { name: DELAY.into(), value: Some("1".into()), ..Default::default() }];
+    let topic = CreatableTopic {
+        name: "u".into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        configs,
+        ..Default::default()
+    };
+    let created = world.create_topics(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+    assert!(created.topics[0].error_message.as_deref().is_some_and(|why| why.contains(ADVICE)));
 }
