@@ -1,6 +1,8 @@
 //! Tests a secured cluster: authentication, authorization, and changes while clients are connected.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+#[path = "secured_weir/few_permissions.rs"]
+mod few_permissions;
 #[path = "secured_weir/requests.rs"]
 mod requests;
 #[path = "secured_weir/weak_certificates.rs"]

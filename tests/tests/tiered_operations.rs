@@ -346,3 +346,37 @@ fn records_that_an_old_disk_lacks_are_listed_restored_and_discarded() {
     until(set_aside_bytes, |bytes| *bytes == Some(0.0));
     assert_eq!(shown(node, "topic set-aside"), json!([]));
 }
+
+#[test]
+fn verify_names_the_topics_whose_bucket_it_has_not_checked() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    create_tiered(node, SEGMENT_BYTES);
+    fill(node, SEGMENT_BYTES);
+    weir(node, "topic create local -p 1");
+    let tiered = run(node, "partition verify", "").err;
+    assert!(tiered.contains("`weir topic restore t --expired --as OTHER --dry-run`"), "{tiered}");
+    assert_eq!(run(node, "partition verify local", "").err.trim(), "checked 0 bytes");
+}
+
+#[test]
+fn a_shorter_grace_period_has_a_warning() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    for (change, value, is_shorter) in [
+        ("set broker default", "=0 --dry-run", true),
+        ("set broker default", "=43200000 --dry-run", false),
+        ("set broker default", "=99000000", false),
+        ("set broker 1", "=50000000 --dry-run", true),
+        ("delete broker default", " --dry-run", true),
+        ("delete broker 1", " --dry-run", false),
+    ] {
+        let notes = || run(node, &format!("config {change} weir.remote.deleted.retention.ms{value}"), "");
+        let warning = "deletes deleted topics, expired segments and earlier backups";
+        let notes = until(
+            || Some(notes()).filter(|it| it.code == 0).map(|it| it.err),
+            |notes| notes.as_ref().is_some_and(|notes| notes.contains(warning) == is_shorter),
+        );
+        assert!(!notes.unwrap().contains("unknown"));
+    }
+}

@@ -10,7 +10,7 @@ use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-use crate::group_lag;
+use crate::group_lag::{self, Verdict};
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -52,12 +52,27 @@ async fn add_lag(broker: &Broker, cx: &Context, groups: &mut [ListedGroup], name
     for group in groups {
         let Some(lag) = by_id.get(&group.group_id) else { continue };
         group.members = i32::try_from(lag.members).unwrap_or(i32::MAX);
-        group.verdict = Str::from_static(lag.verdict().name());
         let may_see = |lag: &&group_lag::PartitionLag| {
             cx.allowed(Operation::Describe, Resource::topic(&lag.partition.0))
         };
-        group.lags =
-            lag.partitions.iter().filter(may_see).map(|lag| partition_lag(lag, lags.now_ms)).collect();
+        let visible: Vec<_> = lag.partitions.iter().filter(may_see).collect();
+        group.lags = visible.iter().map(|lag| partition_lag(lag, lags.now_ms)).collect();
+        let mut verdict = lag.verdict();
+        if visible.len() < lag.partitions.len() {
+            verdict = visible.iter().map(|lag| lag.verdict).fold(Verdict::Unknown, Verdict::max);
+            group.lags.push(hidden_partitions());
+        }
+        group.verdict = Str::from_static(verdict.name());
+    }
+}
+
+/// One entry without a topic stands for all partitions that the client may not describe, so that its totals are unknown.
+fn hidden_partitions() -> PartitionLag {
+    PartitionLag {
+        partition_index: -1,
+        obstacle: Str::from_static("the Describe permission on some of its topics is missing"),
+        verdict: Str::from_static(Verdict::Unknown.name()),
+        ..partition_lag(&group_lag::PartitionLag::default(), 0)
     }
 }
 

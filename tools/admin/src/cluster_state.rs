@@ -140,10 +140,7 @@ impl ClusterState {
             }
         };
         if names.is_some() {
-            for topic in &topics {
-                let name = topic.name.as_deref().unwrap_or_default();
-                told(&format!("topic {name}"), topic.error_code, None)?;
-            }
+            check_topics(&topics)?;
         }
         ClusterState::of(client, brokers, topics).await
     }
@@ -160,6 +157,13 @@ impl ClusterState {
     pub async fn without_configs(client: &Client) -> Result<ClusterState, String> {
         let brokers = brokers(client).await?;
         Ok(ClusterState::new(brokers, &client.metadata(None).await?.topics, &BTreeMap::new()))
+    }
+
+    /// Like `without_configs`, for the given topics, which must exist.
+    pub async fn named_without_configs(client: &Client, names: &[String]) -> Result<ClusterState, String> {
+        let (brokers, topics) = (brokers(client).await?, client.metadata(Some(names)).await?.topics);
+        check_topics(&topics)?;
+        Ok(ClusterState::new(brokers, &topics, &BTreeMap::new()))
     }
 
     async fn of(
@@ -230,6 +234,12 @@ pub fn share(state: &ClusterState, broker: i32) -> Share {
 pub fn registered(state: &ClusterState, id: i32) -> Result<&BrokerState, String> {
     let unknown = || format!("broker {id} is not registered; see `weir broker list`");
     state.brokers.get(&id).ok_or_else(unknown)
+}
+
+fn check_topics(topics: &[MetadataResponseTopic]) -> Result<(), String> {
+    topics.iter().try_for_each(|topic| {
+        told(&format!("topic {}", topic.name.as_deref().unwrap_or_default()), topic.error_code, None)
+    })
 }
 
 fn partitions_of(topic: &MetadataResponseTopic, min_isrs: &BTreeMap<Str, usize>) -> Vec<PartitionState> {

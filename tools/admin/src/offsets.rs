@@ -12,6 +12,8 @@ pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
 /// Selects the first offset on the broker's disk. Earlier records are in tiered storage.
 pub const EARLIEST_LOCAL: i64 = -4;
+/// Selects the last offset in tiered storage, or -1 if there is none.
+pub const LATEST_TIERED: i64 = -5;
 
 pub type Offsets = BTreeMap<NamedPartition, i64>;
 

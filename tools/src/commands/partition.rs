@@ -26,14 +26,26 @@ pub async fn run(client: Client, patience: Patience, command: PartitionCommand) 
     }
 }
 
+/// What a command needs to know about partitions.
+#[derive(Clone, Copy)]
+enum Detail {
+    Metadata,
+    /// Needs the DescribeConfigs permission.
+    MinIsr,
+}
+
 /// Reads the state of the given partitions, or of all partitions if none is given.
-async fn read(client: &Client, named: &[String]) -> Result<ClusterState, String> {
+async fn read(client: &Client, named: &[String], detail: Detail) -> Result<ClusterState, String> {
     let wanted: Vec<(String, Option<Vec<i32>>)> =
         named.iter().map(|text| topic_and_partitions(text)).collect::<Result<_, _>>()?;
     let topics: BTreeSet<&String> = wanted.iter().map(|(topic, _)| topic).collect();
     let topics: Vec<String> = topics.into_iter().cloned().collect();
     let names = (!named.is_empty()).then_some(topics.as_slice());
-    let mut state = ClusterState::read(client, names, None).await?;
+    let mut state = match (detail, names) {
+        (Detail::MinIsr, _) => ClusterState::read(client, names, None).await?,
+        (Detail::Metadata, Some(names)) => ClusterState::named_without_configs(client, names).await?,
+        (Detail::Metadata, None) => ClusterState::without_configs(client).await?,
+    };
     for (topic, partitions) in &wanted {
         let absent = partitions.iter().flatten().find(|index| state.partition(topic, **index).is_none());
         if let Some(absent) = absent {
@@ -53,7 +65,7 @@ async fn read(client: &Client, named: &[String]) -> Result<ClusterState, String>
 }
 
 async fn list(client: &Client, args: &PartitionListArgs) -> Result<Output, String> {
-    let mut state = read(client, &args.topics).await?;
+    let mut state = read(client, &args.topics, Detail::MinIsr).await?;
     // The other columns are available without an active controller.
     let reassignments = client.aside(state.add_reassignments(client)).await;
     let known = |replicas: &Vec<i32>| reassignments.is_ok().then(|| replicas.clone());
@@ -104,7 +116,8 @@ async fn elect(client: &Client, args: &ElectArgs) -> Result<Output, String> {
         (Some(path), _) => Some(reassign::file::partitions(&reassign::file::read(client, path).await?)?),
         (None, true) => None,
         (None, false) => {
-            Some(read(client, &args.topics).await?.partitions.iter().map(PartitionState::key).collect())
+            let state = read(client, &args.topics, Detail::Metadata).await?;
+            Some(state.partitions.iter().map(PartitionState::key).collect())
         }
     };
     let election = match args.election {

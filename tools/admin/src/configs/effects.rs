@@ -3,6 +3,7 @@
 //! **Invariant:** a change that may delete records has a note, also if the estimate fails.
 
 mod estimates;
+mod grace_period;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,11 +79,13 @@ pub async fn of_change(client: &Client, entity: &Entity, changes: &[AlterableCon
         let topics_own = |change: &AlterableConfig| OF_BROKERS.iter().find(|(name, _)| change.name == **name);
         let of_topics: BTreeSet<&str> =
             changes.iter().filter_map(topics_own).map(|(_, name)| *name).collect();
+        let of_bucket = grace_period::note(client, entity, changes).await;
         return of_topics
             .iter()
             .map(|name| {
                 format!("this change affects which records are deleted in all topics that do not set {name}")
             })
+            .chain(of_bucket)
             .collect();
     }
     let is_relevant = |change: &AlterableConfig| OF_TOPICS.contains(&change.name.as_str());

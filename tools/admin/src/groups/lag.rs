@@ -69,6 +69,11 @@ pub fn records(lag: &PartitionLag) -> Option<i64> {
     (lag.end_offset >= 0).then(told)
 }
 
+/// Whether an entry stands for the partitions of the topics that the user may not describe.
+pub fn is_hidden(lag: &PartitionLag) -> bool {
+    lag.topic.is_empty()
+}
+
 /// Names one of `count` partitions.
 fn place(lag: &PartitionLag, count: usize) -> String {
     let others = match count {
@@ -81,6 +86,9 @@ fn place(lag: &PartitionLag, count: usize) -> String {
 
 /// Says which partitions of a group could not be measured, if any.
 pub fn missing(group: &ListedGroup) -> Option<String> {
+    if let Some(hidden) = group.lags.iter().find(|lag| is_hidden(lag)) {
+        return Some(format!("the lag of {} is unknown: {}", group.group_id, hidden.obstacle));
+    }
     let unknown = || group.lags.iter().filter(|lag| lag.verdict == *UNKNOWN || records(lag).is_none());
     let first = unknown().max_by_key(|lag| !lag.obstacle.is_empty())?;
     let why = match first.obstacle.as_str() {

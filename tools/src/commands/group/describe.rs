@@ -88,6 +88,10 @@ async fn offsets(client: &Client, names: &[String], groups: &[Described]) -> Res
         let mut positions = positions::read(client, group, &mut output.remarks).await?;
         let lags = reported.of(client, group.coordinator, names, &group.name).await;
         positions::add_lag(client, &mut positions, lags, &mut output.remarks).await;
+        if let Some(hidden) = lags.iter().find(|lag| lag::is_hidden(lag)) {
+            output
+                .note(format!("some partitions of group {} are not shown: {}", group.name, hidden.obstacle));
+        }
         for ((topic, index), position) in positions {
             // The partitions of a share group have no single owner.
             let owner = position.members.first().filter(|_| group.kind != GroupType::Share);

@@ -91,7 +91,7 @@ fn partitions(groups: &[ListedGroup]) -> Output {
     let mut output = Output::new(&columns);
     let tenths = |rate: f64| (rate * 10.0).round() / 10.0;
     for group in groups {
-        for lag in &group.lags {
+        for lag in group.lags.iter().filter(|lag| !lag::is_hidden(lag)) {
             output.row(vec![
                 group.group_id.as_str().into(),
                 lag.topic.as_str().into(),

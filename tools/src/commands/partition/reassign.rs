@@ -130,7 +130,12 @@ async fn named(
             return Ok(Vec::new());
         }
     }
-    Ok(super::read(client, &topics).await?.partitions.iter().map(PartitionState::key).collect())
+    Ok(super::read(client, &topics, super::Detail::Metadata)
+        .await?
+        .partitions
+        .iter()
+        .map(PartitionState::key)
+        .collect())
 }
 
 /// Reads the plan and its log directories from the file, or computes a new plan.

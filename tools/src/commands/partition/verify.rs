@@ -1,15 +1,18 @@
 //! `weir partition verify` and `weir partition discard-damaged`: checks the stored batches of every replica.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use admin::client::{Client, told};
 use admin::cluster_state::PartitionState;
+use admin::offsets::{self, LATEST_TIERED};
 use futures_util::future::join_all;
 use protocol::messages::DescribeProducersRequest;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::{DamagedRange, PartitionResponse};
 use protocol::stored_batches::{DAMAGED, DISCARD, DISCARD_FORCED, DISCARDED, VERIFY};
 
+use super::Detail;
 use crate::cli::{DiscardDamagedArgs, PartitionVerifyArgs};
 use crate::output::Output;
 
@@ -117,7 +120,8 @@ fn is_damaged(range: &DamagedRange) -> bool {
 
 pub(super) async fn verify(client: &Client, args: &PartitionVerifyArgs) -> Result<Output, String> {
     let (mut output, mut bytes) = (Output::new(&COLUMNS), 0_u64);
-    for partition in &super::read(client, &args.topics).await?.partitions {
+    let partitions = super::read(client, &args.topics, Detail::Metadata).await?.partitions;
+    for partition in &partitions {
         let replicas = verify_replicas(client, partition, &args.brokers).await;
         for (replica, verified) in &replicas {
             replica.report(&mut output, verified);
@@ -137,28 +141,54 @@ pub(super) async fn verify(client: &Client, args: &PartitionVerifyArgs) -> Resul
         );
     }
     output.note(format!("checked {bytes} bytes"));
+    note_bucket(client, &partitions, &mut output).await;
     Ok(output)
 }
 
+/// Names the topics that have records in the bucket, which brokers do not check.
+async fn note_bucket(client: &Client, partitions: &[PartitionState], output: &mut Output) {
+    let advice =
+        |topic: &str| format!("`weir topic restore {topic} --expired --as OTHER --dry-run` checks them");
+    let online: Vec<_> = partitions.iter().filter(|p| p.is_available()).map(PartitionState::key).collect();
+    let ends = client.aside(offsets::at(client, &online, LATEST_TIERED)).await;
+    let tiered: BTreeSet<_> =
+        ends.iter().flatten().filter(|(_, end)| **end >= 0).map(|(key, _)| &key.0).collect();
+    for topic in tiered {
+        output.note(format!("the records of {topic} in the bucket were not checked; {}", advice(topic)));
+    }
+    if ends.is_err() || online.len() < partitions.len() {
+        output
+            .note(format!("if a topic has records in the bucket, they were not checked; {}", advice("NAME")));
+    }
+}
+
 pub(super) async fn discard(client: &Client, args: &DiscardDamagedArgs) -> Result<Output, String> {
-    let (mut output, mut is_any_damaged) = (Output::new(&COLUMNS), false);
+    let (mut output, mut damaged_before, mut damaged_after) = (Output::new(&COLUMNS), 0, 0);
+    let mut is_complete = true;
+    let count = |verified: &Verified| verified.damage.iter().filter(|range| is_damaged(range)).count();
     let action = if args.force { DISCARD_FORCED } else { DISCARD };
-    for partition in &super::read(client, &args.topics).await?.partitions {
+    for partition in &super::read(client, &args.topics, Detail::Metadata).await?.partitions {
         for (replica, mut verified) in verify_replicas(client, partition, &[]).await {
-            is_any_damaged |= verified.damage.iter().any(is_damaged);
+            damaged_before += count(&verified);
+            is_complete &= verified.failure.is_none();
             if args.execute {
                 for range in std::mem::take(&mut verified.damage) {
                     let ranges = discard_range(replica, action, range, &mut output).await;
                     verified.damage.extend(ranges);
                 }
             }
+            damaged_after += count(&verified);
             replica.report(&mut output, &verified);
         }
     }
-    output.note(match (is_any_damaged, args.execute) {
-        (false, _) => "found no damaged records to discard",
-        (true, false) => "this was a dry run; --execute gives up the records in the state `damaged` for ever",
-        (true, true) => "consumers skip the discarded offsets",
+    output.note(match (damaged_before, damaged_after) {
+        (0, _) if is_complete => "found no damaged records to discard",
+        (0, _) => "nothing was discarded; some replicas could not be checked",
+        _ if !args.execute => {
+            "this was a dry run; --execute gives up the records in the state `damaged` for ever"
+        }
+        (_, 0) => "consumers skip the discarded offsets",
+        _ => "the records in the state `damaged` were not discarded",
     });
     Ok(output)
 }

@@ -48,7 +48,8 @@ pub(super) async fn show(visit: Visit) -> Outcome {
 fn totals(group: &Described, report: &ListedGroup) -> Markup {
     let total = Total::of(&report.lags);
     let rate = |of: fn(&PartitionLag) -> f64| {
-        optional(report.lags.iter().map(of).reduce(|a, b| a + b).map(format::rate))
+        let sum = report.lags.iter().map(of).reduce(|a, b| a + b);
+        optional(sum.filter(|_| !report.lags.iter().any(lag::is_hidden)).map(format::rate))
     };
     let forecast = match total.drain_seconds.filter(|seconds| *seconds > 0.0) {
         Some(seconds) if seconds.is_infinite() => "not catching up".to_owned(),
