@@ -25,6 +25,7 @@ mod scan;
 mod segment;
 mod time_index;
 mod txn_index;
+mod txn_index_check;
 mod verification;
 
 pub use append_times::{AppendMark, AppendTime};

@@ -19,6 +19,7 @@ mod clean;
 mod find;
 mod flush;
 mod list;
+mod lost_markers;
 mod open;
 mod patch;
 mod read;

@@ -29,6 +29,7 @@ use crate::offset_index::OffsetIndex;
 use crate::scan::{self, Located};
 use crate::time_index::TimeIndex;
 use crate::txn_index::TxnIndex;
+use crate::txn_index_check::TxnIndexCheck;
 
 /// A position in a segment is an i32 in Kafka's index.
 pub(crate) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
@@ -80,6 +81,8 @@ pub(crate) struct Segment {
     pub(crate) walked: Range<u64>,
     /// The damage that was found since the log was opened, in the order of the file.
     pub(crate) damage: Vec<Damage>,
+    /// The state of a scrub that has begun at the start of this segment.
+    pub(crate) txn_index_check: Option<Box<TxnIndexCheck>>,
 }
 
 /// Which of a segment's files exist.
@@ -135,6 +138,7 @@ impl Segment {
             inherited_bytes: 0,
             walked: 0..0,
             damage: Vec::new(),
+            txn_index_check: None,
         }
     }
 

@@ -133,6 +133,9 @@ impl Repairer {
         while let Some((damage, mut patch)) = partition.begin_repair(offset).await.map_err(PatchError::Log)? {
             let unasked = self.fill(partition, &damage, &mut patch).await;
             let (is_full, is_repaired) = (patch.is_full(), patch.is_useful());
+            if discard.is_some() && !is_full && !patch.missing().is_empty() {
+                patch = partition.find_lost_markers(patch).await.map_err(PatchError::Log)?;
+            }
             let discarded =
                 discard.filter(|_| !is_full).map_or_else(Vec::new, |discard| patch.discard(&discard.offsets));
             if let Some(unasked) =
@@ -214,7 +217,10 @@ impl Repairer {
         if unasked.is_none() {
             patch.confirm_own();
         }
-        unasked
+        let mirror = self.logs.settings(partition, &image).mirror.clone();
+        unasked.or(mirror.map(|mirror| {
+            format!("the source of mirror {mirror} may have these records, and Weir cannot ask it")
+        }))
     }
 
     async fn take_from(

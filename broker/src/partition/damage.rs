@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use host::{Fs, Instant};
 use protocol::ids::{Offset, PartitionId};
-use storage::{Check, CheckPoint, Damage, Depth, Log};
+use storage::{Check, CheckPoint, Damage, Depth, Log, Patch};
 use tokio::sync::{Notify, watch};
 
 use super::Partition;
@@ -279,10 +279,30 @@ impl Partition {
         };
         let checked = self.disk().read_slow(move |_| check.run()).await.map_err(io::Error::other)?;
         let bytes = checked.size_bytes();
-        self.examine(move |_, log| {
-            Ok(Some(CheckedStep { next: log.finish_check(checked)?, bytes, damage: log.damage() }))
-        })
-        .await
+        let finish = move |fs: &Fs, log: &mut Log| {
+            let next = log.finish_check(checked)?;
+            let corrected = log.correct_txn_index(fs, from.offset)?;
+            Ok((CheckedStep { next, bytes, damage: log.damage() }, corrected))
+        };
+        let (step, corrected) = self.examine(finish).await?;
+        if let Some(file) = corrected {
+            let (topic, partition, file) = (&self.topic, self.id.partition, file.display());
+            tracing::warn!(%topic, partition, %file, "corrected a damaged transaction index");
+            for count in [&self.dir_damage().found, &self.dir_damage().repaired] {
+                count.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        Ok(Some(step))
+    }
+
+    /// Makes the next `check_for_copy` read the records again, because an upload could not.
+    pub fn distrust_check_for_copy(&self) {
+        self.state().damages.checked_for_copy = None;
+    }
+
+    /// Prepares a patch whose missing offsets will be discarded.
+    pub async fn find_lost_markers(self: &Arc<Self>, mut patch: Patch) -> io::Result<Patch> {
+        self.examine(move |fs, log| log.find_lost_markers(fs, &mut patch).map(|()| patch)).await
     }
 
     /// Checks a segment before it is copied to the bucket. Fails if it is damaged.

@@ -207,7 +207,11 @@ impl Round<'_> {
 
     pub(super) async fn upload(&self, segment: &ClosedSegment) -> Result<RemoteSegment, RemoteError> {
         let saves_timeline = self.image.features.has_weir_formats_2();
-        Ok(self.remote.upload(segment, self.role.1, saves_timeline, self.partition.disk()).await?.0)
+        let uploaded = self.remote.upload(segment, self.role.1, saves_timeline, self.partition.disk()).await;
+        if let Err(RemoteError::Local(_)) = uploaded {
+            self.partition.distrust_check_for_copy();
+        }
+        Ok(uploaded?.0)
     }
 
     pub(super) fn is_short_of_space(&self) -> bool {

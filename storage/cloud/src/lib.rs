@@ -78,8 +78,8 @@ pub fn open_for_broker(
 
 /// The same for a command. Errors name its options, and every request outlasts throttling, because a command has no
 /// next round.
-pub fn open(settings: &StoreSettings, host: &Host) -> Result<Bucket, String> {
-    open_with(settings, false, Variables::of_process(), Caller::Command, Budget::default(), host)
+pub fn open(settings: &StoreSettings, takes_weak: bool, host: &Host) -> Result<Bucket, String> {
+    open_with(settings, takes_weak, Variables::of_process(), Caller::Command, Budget::default(), host)
 }
 
 /// Checks what it can without credentials, for a machine that does not have them yet.

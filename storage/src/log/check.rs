@@ -8,16 +8,20 @@
 
 use std::io;
 use std::ops::Range;
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use host::Fs;
+use protocol::batch::Batch;
 use protocol::ids::Offset;
 
-use super::{Log, Slice};
+use super::{Log, Slice, marker_of};
 use crate::checker::{Checker, Cursor, Extent, Step};
 use crate::damage::Damage;
-use crate::scan::{LOOKUP_BYTES, READ_BYTES};
+use crate::producer_snapshot;
+use crate::scan::{LOOKUP_BYTES, Located, READ_BYTES};
 use crate::txn_index::AbortedTransaction;
+use crate::txn_index_check::{TransactionalBatch, TxnIndexCheck};
 
 /// The read size without the page cache, where the kernel does not read ahead.
 const UNCACHED_READ_BYTES: u64 = 1 << 20;
@@ -65,6 +69,8 @@ pub struct Checked {
     check: Check,
     /// Where the check ended, and the new damage.
     result: io::Result<(Cursor, Vec<Damage>)>,
+    /// Only with `Depth::Disk`.
+    transactional: Vec<TransactionalBatch>,
 }
 
 /// All batches that one copy of a log has in a range of offsets.
@@ -77,7 +83,30 @@ pub struct IntactRange {
     pub aborted: Vec<AbortedTransaction>,
 }
 
+/// None for a batch outside of transactions, and for one that compaction has emptied.
+fn transactional_batch(checker: &mut Checker<'_>, batch: &Located) -> io::Result<Option<TransactionalBatch>> {
+    let header = &batch.header;
+    if !header.is_transactional() || header.record_count == 0 {
+        return Ok(None);
+    }
+    let mut is_commit = None;
+    if header.is_control() {
+        let read = Batch::read(&Bytes::copy_from_slice(checker.bytes_of(batch)?));
+        let Ok(Some(marker)) = read.and_then(|batch| marker_of(&batch)) else { return Ok(None) };
+        is_commit = Some(marker.commit);
+    }
+    Ok(Some(TransactionalBatch {
+        producer_id: header.producer_id.0,
+        offset: header.base_offset.0,
+        is_commit,
+    }))
+}
+
 impl Checked {
+    fn new(check: Check, result: io::Result<(Cursor, Vec<Damage>)>) -> Checked {
+        Checked { check, result, transactional: Vec::new() }
+    }
+
     pub fn size_bytes(&self) -> u64 {
         self.result.as_ref().map_or(0, |(end, _)| end.position - self.check.start.position)
     }
@@ -94,15 +123,20 @@ impl Check {
             match self.follow_headers() {
                 // The first wrong header may be the result of a wrong length before it.
                 Ok(None) => self.depth = Depth::Records,
-                Ok(Some(end)) => return Checked { check: self, result: Ok((end, Vec::new())) },
-                Err(error) => return Checked { check: self, result: Err(error) },
+                Ok(Some(end)) => return Checked::new(self, Ok((end, Vec::new()))),
+                Err(error) => return Checked::new(self, Err(error)),
             }
         }
+        let mut transactional = Vec::new();
         let result = self.checker().and_then(|mut checker| {
             // The index entry may be far before the offset.
             let mut until = self.start.position.saturating_add(self.bytes);
             while checker.at.position < until || checker.at.next_offset <= self.from {
-                match checker.step()? {
+                let step = checker.step()?;
+                if let Some(Step::Batch(batch)) = step.as_ref().filter(|_| self.depth == Depth::Disk) {
+                    transactional.extend(transactional_batch(&mut checker, batch)?);
+                }
+                match step {
                     Some(step) if step.end_offset() <= self.from => {
                         until = step.end_position().saturating_add(self.bytes)
                     }
@@ -112,7 +146,7 @@ impl Check {
             }
             Ok((checker.at, checker.found))
         });
-        Checked { check: self, result }
+        Checked { check: self, result, transactional }
     }
 
     /// Like `run`, but also returns the first run of intact batches that begin below `to`.
@@ -140,7 +174,7 @@ impl Check {
             Ok((checker.at, checker.found))
         });
         (
-            Checked { check: self, result },
+            Checked::new(self, result),
             IntactRange { offsets, batches: batches.into(), ..IntactRange::default() },
         )
     }
@@ -256,7 +290,10 @@ impl Log {
     ///
     /// # Errors
     /// When the check could not read the file.
-    pub fn finish_check(&mut self, Checked { check, result }: Checked) -> io::Result<CheckPoint> {
+    pub fn finish_check(
+        &mut self,
+        Checked { check, result, transactional }: Checked,
+    ) -> io::Result<CheckPoint> {
         let (version, at) = (self.version(), self.segment_of(check.extent.base_offset));
         let segment = &mut self.segments[at];
         if version != check.version || segment.base_offset != check.extent.base_offset {
@@ -264,6 +301,17 @@ impl Log {
         }
         let (end, found) = result?;
         found.into_iter().for_each(|damage| segment.note_damage(damage));
+        if check.depth == Depth::Disk && check.start.position == 0 {
+            segment.txn_index_check = Some(Box::new(TxnIndexCheck::new(version)));
+        }
+        if let Some(compared) = &mut segment.txn_index_check
+            && (check.depth, check.start.position, version)
+                == (Depth::Disk, compared.position, compared.version)
+        {
+            transactional.into_iter().for_each(|batch| compared.add(batch));
+            (compared.position, compared.is_complete) =
+                (end.position, end.position >= check.extent.size_bytes);
+        }
         let (start, walked) = (check.start.position, &mut segment.walked);
         *walked = match walked.start <= end.position && start <= walked.end {
             true => walked.start.min(start)..walked.end.max(end.position),
@@ -273,6 +321,39 @@ impl Log {
             true => CheckPoint { offset: end.next_offset, place: Some((version, end)) },
             false => CheckPoint::at(check.extent.end_offset),
         })
+    }
+
+    /// Corrects the index of aborted transactions of the segment with this offset, if checks from the disk have just read
+    /// the whole segment. Returns the file if it was wrong.
+    ///
+    /// # Errors
+    /// When reading or writing fails.
+    pub fn correct_txn_index(&mut self, fs: &Fs, offset: i64) -> io::Result<Option<PathBuf>> {
+        let (at, version) = (self.segment_of(offset.max(self.local_log_start_offset)), self.version());
+        let segment = &mut self.segments[at];
+        let Some(compared) = segment.txn_index_check.take_if(|compared| compared.is_complete) else {
+            return Ok(None);
+        };
+        if !compared.has_aborts() || compared.version != version || !segment.damage.is_empty() {
+            return Ok(None);
+        }
+        let base_offset = segment.base_offset;
+        let has_snapshot = fs.exists(&producer_snapshot::path(&self.dir, base_offset));
+        let before = if has_snapshot { producer_snapshot::read(fs, &self.dir, base_offset)? } else { None };
+        let stored = segment.txn_index.entries(fs)?;
+        let Some(mut entries) = compared.decide(&stored, (base_offset, before.as_ref()), self.cleaned_to > 0)
+        else {
+            return Ok(None);
+        };
+        // The active segment may have grown since the check.
+        let checked_end = segment
+            .batch_at(fs, compared.position)?
+            .map_or(segment.end_offset, |next| next.header.base_offset.0);
+        entries.extend(
+            stored.iter().filter(|entry| (checked_end..segment.end_offset).contains(&entry.last_offset)),
+        );
+        segment.txn_index.replace(fs, &entries)?;
+        Ok(Some(segment.txn_index.path()))
     }
 
     /// Completes the result of [`Check::copy`]. Returns None if the files have changed meanwhile.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use host::{Fs, OpenMode};
 use protocol::Uuid;
-use protocol::batch::{Batch, BatchHeader};
+use protocol::batch::{Batch, BatchHeader, HEADER_BYTES};
 use protocol::ids::Offset;
 
 use super::append::marker_of;
@@ -127,6 +127,7 @@ impl Log {
         let recovery_point = doubt.map_or(files.recovery_point, |doubt| files.recovery_point.min(doubt.from));
         let lost_aborts_from = Segment::find_damaged_txn_indexes(fs, &mut segments)?;
         let durable_end = durable_end(files, recovery_point, &names, &segments, &unflushed);
+        mark_emptied_segments(fs, &mut segments, durable_end)?;
         leader_epochs.find_lost(fs, &mut segments, recovery_point.max(durable_end))?;
         let place = recover::Place { dir: &dir, recovery_point, durable_end, unflushed: &unflushed };
         let recover = if is_clean { recover::load_active } else { recover::recover };
@@ -307,6 +308,25 @@ fn durable_end(
     let end = flushed.max(closed).map_or(recovery_point, |end| end.max(recovery_point));
     // A recovery point at the log start does not mean that anything was flushed.
     if end > files.log_start_offset { end } else { 0 }
+}
+
+/// An empty segment looks like a result of compaction, unless its time index shows that it had batches. Such a file gets
+/// an unreadable header, so that readers find damage and the broker repairs it.
+fn mark_emptied_segments(fs: &Fs, segments: &mut [Segment], durable_end: i64) -> io::Result<()> {
+    let closed = segments.len() - 1;
+    for segment in
+        segments[..closed].iter_mut().filter(|one| one.size_bytes == 0 && one.end_offset <= durable_end)
+    {
+        let time_index = segment.path().with_extension("timeindex");
+        if fs.exists(&time_index) && fs.read_to_end(&time_index)?.iter().any(|byte| *byte != 0) {
+            let file = fs.open(&segment.path(), OpenMode::ReadWrite)?;
+            file.write_all_at(&[0; HEADER_BYTES], 0)?;
+            file.sync()?;
+            (segment.size_bytes, segment.inherited_bytes) = (HEADER_BYTES as u64, HEADER_BYTES as u64);
+            segment.mark_durable(segment.size_bytes);
+        }
+    }
+    Ok(())
 }
 
 /// Loads the existing segments. `names` is the sorted listing of the log's directory.

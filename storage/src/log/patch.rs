@@ -47,6 +47,8 @@ pub struct Patch {
     pub(super) aborted: Vec<AbortedTransaction>,
     /// By the first offset that each covers.
     pub(super) pieces: BTreeMap<i64, Piece>,
+    /// The markers that `discard` writes instead of empty batches, by offset.
+    pub(super) lost_markers: BTreeMap<i64, Batch>,
 }
 
 #[derive(Clone, Debug)]
@@ -205,8 +207,15 @@ impl Patch {
                 let listed = &self.epochs.listed;
                 let next_epoch = listed.iter().map(|(_, start)| *start).find(|start| *start > base);
                 let end = base.saturating_add(span).min(offsets.end).min(next_epoch.unwrap_or(i64::MAX));
-                batches.push((empty_batch(base..end, epoch_in(listed, base).unwrap_or(-1)), false));
-                base = end;
+                let mut batch = match self.lost_markers.range(base..end).next() {
+                    Some((offset, marker)) if *offset == base => marker.clone(),
+                    next => empty_batch(base..next.map_or(end, |(offset, _)| *offset)),
+                };
+                // The checksum covers neither field.
+                batch.header.base_offset = Offset(base);
+                batch.header.leader_epoch = LeaderEpoch(epoch_in(listed, base).unwrap_or(-1));
+                base = batch.header.next_offset().0;
+                batches.push((batch, false));
             }
             self.pieces.insert(offsets.start, Piece { end_offset: offsets.end, batches });
         }
@@ -241,11 +250,11 @@ impl Patch {
 }
 
 /// A batch without records, like those that compaction leaves.
-fn empty_batch(offsets: Range<i64>, leader_epoch: i32) -> Batch {
+fn empty_batch(offsets: Range<i64>) -> Batch {
     let header = BatchHeader {
         base_offset: Offset(offsets.start),
         length: 0,
-        leader_epoch: LeaderEpoch(leader_epoch),
+        leader_epoch: LeaderEpoch::NONE,
         crc: 0,
         attributes: Attributes::default(),
         last_offset_delta: i32::try_from(offsets.end - offsets.start - 1).unwrap_or(i32::MAX),

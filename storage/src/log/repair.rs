@@ -122,6 +122,7 @@ impl Log {
             first_offset: start.max(self.local_log_start_offset),
             aborted: self.aborted_transactions(fs, Offset(start), Offset(end))?,
             pieces: BTreeMap::new(),
+            lost_markers: BTreeMap::new(),
             damage: damage.clone(),
         };
         Ok(Some((damage, patch)))

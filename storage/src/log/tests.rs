@@ -7,6 +7,7 @@ mod crashes;
 mod damaged_batches;
 mod damaged_epochs;
 mod damaged_files;
+mod damaged_transactions;
 mod golden;
 mod model;
 mod partial_batches;

@@ -354,7 +354,7 @@ impl Log {
     }
 
     /// The producer state at the base offset of a segment. Replays earlier segments if its snapshot is lost.
-    fn producers_before(&mut self, fs: &Fs, at: usize) -> io::Result<ProducerState> {
+    pub(super) fn producers_before(&mut self, fs: &Fs, at: usize) -> io::Result<ProducerState> {
         let (mut state, mut from) = (ProducerState::default(), 0);
         for earlier in (0..=at).rev() {
             let base_offset = self.segments[earlier].base_offset;

@@ -30,6 +30,7 @@ const URL: &str = "weir.remote.storage.url";
 const ENDPOINT: &str = "weir.remote.storage.endpoint";
 const REGION: &str = "weir.remote.storage.region";
 const STORE_ID: &str = "weir.remote.storage.id";
+const WEAK_CERTIFICATES: &str = "weir.ssl.weak.certificates.enable";
 const RETENTION: &str = "weir.remote.deleted.retention.ms";
 
 /// The cluster that receives the topics, and its bucket.
@@ -54,7 +55,9 @@ impl Destination {
         let metadata = client.metadata(None).await?;
         let broker = metadata.brokers.first().ok_or("the cluster has no live broker")?;
         let entity = Entity { kind: EntityKind::Broker, name: broker.node_id.to_string() };
-        let keys = [ENABLE, URL, ENDPOINT, REGION, RETENTION, STORE_ID].map(Str::from_static).to_vec();
+        let keys = [ENABLE, URL, ENDPOINT, REGION, RETENTION, STORE_ID, WEAK_CERTIFICATES]
+            .map(Str::from_static)
+            .to_vec();
         let settings: BTreeMap<String, String> = match described(client, &entity, Some(keys)).await {
             Ok(configs) => {
                 configs.into_iter().filter_map(|c| Some((c.name.to_string(), c.value?.to_string()))).collect()
@@ -77,7 +80,7 @@ impl Destination {
         let topics = metadata.topics.iter().filter_map(|topic| {
             Some((topic.name.as_ref()?.to_string(), (topic.topic_id, topic.partitions.len() as i32)))
         });
-        let bucket = cloud::open(&store, &client.host)?;
+        let bucket = cloud::open(&store, setting(WEAK_CERTIFICATES) == "true", &client.host)?;
         let layout = Layout::new(metadata.cluster_id.as_deref().ok_or("the broker reports no cluster id")?);
         // A wrong or unmounted store must not look like an empty one.
         let id = setting(STORE_ID).trim().to_owned();

@@ -102,6 +102,25 @@ fn a_copy_with_another_epoch_or_an_unexplained_gap_repairs_nothing() {
 }
 
 #[test]
+fn a_segment_that_has_lost_all_its_bytes_is_damaged_and_repaired() {
+    on_disk(|fs| {
+        write_log(fs, "a-0");
+        write_log(fs, "b-0");
+        let source = reopen(fs, "b-0", true);
+        let (base, end) = (source.segments[1].base_offset, source.segments[1].end_offset);
+        let path = source.segments[1].path().to_string_lossy().replace("b-0", "a-0");
+        fs.open(Path::new(&path), host::OpenMode::ReadWrite)
+            .and_then(|file| file.set_len(0))
+            .expect("emptied");
+        let mut log = reopen(fs, "a-0", true);
+        assert_eq!(scrub(fs, &mut log), [(base, end)]);
+        let patch = patch(fs, &mut log, &mut [source], false);
+        assert!(apply(fs, &mut log, patch).expect("written"));
+        assert_eq!(values(&mut log, fs, 0), records(0..BATCHES));
+    });
+}
+
+#[test]
 fn a_patch_from_before_a_truncation_is_not_written() {
     on_disk(|fs| {
         let mut log = zeroed(fs, "a-0", 4, 4);

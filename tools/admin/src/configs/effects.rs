@@ -23,8 +23,9 @@ const TOMBSTONES_MS: &str = "delete.retention.ms";
 const COMPACTION_LAG_MS: &str = "min.compaction.lag.ms";
 const TIERING: &str = "remote.storage.enable";
 const UNCLEAN: &str = "unclean.leader.election.enable";
-const OF_TOPICS: [&str; 7] =
-    [POLICY, RETENTION_MS, RETENTION_BYTES, TOMBSTONES_MS, COMPACTION_LAG_MS, TIERING, UNCLEAN];
+const BACKUP: &str = "weir.remote.backup.enable";
+const OF_TOPICS: [&str; 8] =
+    [POLICY, RETENTION_MS, RETENTION_BYTES, TOMBSTONES_MS, COMPACTION_LAG_MS, TIERING, BACKUP, UNCLEAN];
 
 /// Broker settings that affect deletion, with the topic configs for which they are the default.
 const OF_BROKERS: [(&str, &str); 8] = [
@@ -49,6 +50,7 @@ struct Rules {
     tombstones_ms: i64,
     compaction_lag_ms: i64,
     is_tiered: bool,
+    has_backup: bool,
     elects_unclean: bool,
 }
 
@@ -68,6 +70,7 @@ impl Rules {
             tombstones_ms: number(TOMBSTONES_MS)?,
             compaction_lag_ms: number(COMPACTION_LAG_MS).unwrap_or(0),
             is_tiered: is_on(TIERING),
+            has_backup: is_on(BACKUP),
             elects_unclean: is_on(UNCLEAN),
         })
     }
@@ -199,6 +202,11 @@ async fn of_topic(client: &Client, topic: &str, before: &Rules, after: &Rules) -
     if after.compacts && before.compacts && after.compaction_lag_ms < before.compaction_lag_ms {
         let time = time_in_words(after.compaction_lag_ms);
         told.push(format!("compaction deletes the replaced records of a key that are older than {time}"));
+    }
+    if before.has_backup && !after.has_backup {
+        told.push(
+            "deletes the topic's backup from the bucket after weir.remote.deleted.retention.ms".to_owned(),
+        );
     }
     if after.elects_unclean && !before.elects_unclean {
         told.push(

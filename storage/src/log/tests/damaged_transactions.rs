@@ -1,0 +1,77 @@
+//! Damages markers and the index of aborted transactions.
+
+use super::damaged_batches::*;
+use super::repairs::{apply, patch};
+use super::*;
+
+/// Writes transactions of one record each. They commit, abort, commit and abort, so the markers have odd offsets.
+fn write_transactions(fs: &Fs) -> Log {
+    let (files, config) = (LogFiles { recovery_point: 0, ..files_of("a-0", false) }, LogConfig::default());
+    let mut log = Log::open(fs, &files, &config, 0).expect("it opens");
+    for (sequence, is_commit) in (0..).zip([true, false, true, false]) {
+        let options = BatchOptions {
+            transactional: true,
+            producer_id: ProducerId(9),
+            producer_epoch: 0,
+            base_sequence: sequence,
+            ..Default::default()
+        };
+        let mut batch = BatchBuilder::new(options);
+        batch.append(1, None, Some(b"value"), &[]);
+        append(&mut log, fs, &batch.finish().to_bytes(), &config);
+        let marker = end_transaction_batch(is_commit, ProducerId(9), 0, 3, 1);
+        log.append_own(fs, marker, LeaderEpoch(0), 1, &config).expect("appended");
+    }
+    log.set_high_watermark(Offset(8));
+    log.flush(fs).expect("flushed");
+    log
+}
+
+fn aborted(fs: &Fs, log: &Log) -> Vec<(i64, i64, i64)> {
+    let all = log.aborted_transactions(fs, Offset(0), Offset(8)).expect("read");
+    all.iter().map(|one| (one.producer_id, one.first_offset, one.last_offset)).collect()
+}
+
+#[test]
+fn a_discarded_marker_is_written_again() {
+    for offset in [1, 3, 5, 7] {
+        on_disk(move |fs| {
+            let mut log = write_transactions(fs);
+            let position = log.segments[0].position_of(fs, offset).expect("read");
+            change(fs, "a-0", (0, position + 65, 1), |old| old ^ 1);
+            assert_eq!(scrub(fs, &mut log), [(offset, offset + 1)]);
+            let mut patch = patch(fs, &mut log, &mut [], false);
+            log.find_lost_markers(fs, &mut patch).expect("read");
+            assert_eq!(patch.discard(&(0..8)).len(), 1);
+            assert!(apply(fs, &mut log, patch).expect("written"));
+            // A new replica has only the batches.
+            let bytes = fs.read_to_end(&segment_path("a-0", 0)).expect("read").into();
+            let files = LogFiles { recovery_point: 0, ..files_of("b-0", false) };
+            let mut replica = Log::open(fs, &files, &config(), 0).expect("it opens");
+            replica.append_as_mirror(fs, bytes, 0, &LogConfig::default()).expect("appended");
+            assert_eq!(aborted(fs, &replica), [(9, 2, 3), (9, 6, 7)], "{offset}");
+            assert_eq!(replica.producers().open_transaction_count(), 0);
+        });
+    }
+}
+
+#[test]
+fn a_scrub_corrects_each_field_of_the_index_of_aborted_transactions() {
+    // The last bytes of the producer id, the first offset and the marker's offset of both entries.
+    for (position, mask) in [(9, 1), (17, 2), (25, 4), (43, 1), (51, 2), (59, 8), (33, 16)] {
+        on_disk(move |fs| {
+            let mut log = write_transactions(fs);
+            let correct = |log: &mut Log| {
+                assert_eq!(scrub(fs, log), []);
+                log.correct_txn_index(fs, 0).expect("written").is_some()
+            };
+            assert!(!correct(&mut log));
+            let path = log.segments[0].txn_index.path();
+            let mut bytes = fs.read_to_end(&path).expect("read");
+            bytes[position] ^= mask;
+            fs.atomic_write(&path, &bytes).expect("written");
+            assert!(correct(&mut log) && !correct(&mut log), "{position}");
+            assert_eq!(aborted(fs, &log), [(9, 2, 3), (9, 6, 7)], "{position}");
+        });
+    }
+}
