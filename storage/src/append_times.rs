@@ -7,12 +7,14 @@
 //!
 //! The error of a producer's clock changes slowly, so one line covers many batches. Without any line, the append time
 //! is the batch's timestamp. Results are accurate to `EXACT_MS`. If producers with different clocks alternate, the
-//! lines hold absolute times, and the oldest of them are thinned out beyond `MARKS_MAX`.
+//! lines hold absolute times, and the oldest of them are thinned out beyond `MARKS_MAX`. Their batches then seem older
+//! than they are, never younger.
 //!
 //! The log does not depend on this file. New lines are appended periodically, and never synced. A damaged file is
 //! ignored.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use host::{Fs, OpenMode};
@@ -21,7 +23,10 @@ use protocol::ids::Offset;
 const VERSION: &str = "1";
 const EXACT_MS: i64 = 100;
 const MARKS_MAX: usize = 512;
-/// A larger file is replaced by the marks in memory, which take at most 24 KB.
+/// This many more are kept for records that are about to be copied to the bucket. They cover 13 minutes or more.
+const UNCOPIED_MARKS_MAX: usize = 8192;
+const LINE_BYTES_MAX: u64 = 48;
+/// A larger file is replaced by the marks in memory, unless these would fill half of it.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 /// The minimum interval between writes of the file while the log is being appended to.
 const WRITTEN_EVERY_MS: i64 = 1000;
@@ -56,6 +61,10 @@ pub struct AppendMark {
 pub(crate) struct AppendTimes {
     /// Sorted by offset.
     marks: Vec<AppendMark>,
+    /// The marks from this offset on are not thinned out.
+    uncopied_from: Option<Offset>,
+    /// The marks below this offset were dropped, so timestamps stand in for the append times.
+    dropped_below: Option<Offset>,
     /// The minimum and maximum delay from timestamp to append since the last mark. None if there are no batches or one
     /// has no timestamp.
     delays: Option<(i64, i64)>,
@@ -123,26 +132,60 @@ impl AppendTimes {
         self.limit_marks();
     }
 
+    /// The number of leading marks that count for `MARKS_MAX`.
+    fn limited_count(&self) -> usize {
+        let uncopied = self.uncopied_from.map_or(0, |from| {
+            self.marks.len() - self.marks.partition_point(|mark| mark.from <= from).saturating_sub(1)
+        });
+        self.marks.len() - uncopied.min(UNCOPIED_MARKS_MAX)
+    }
+
     fn limit_marks(&mut self) {
-        while self.marks.len() > MARKS_MAX {
-            let count = self.marks.len();
-            self.thin_out();
-            if self.marks.len() == count {
+        while let count = self.limited_count()
+            && count > MARKS_MAX
+        {
+            self.thin_out(count / 2);
+            if self.limited_count() == count {
                 self.marks.drain(..count - MARKS_MAX);
+                self.dropped_below = self.marks.first().map(|first| first.from);
             }
         }
     }
 
-    /// Drops every second absolute time in the older half. The previous mark then covers its batches.
-    fn thin_out(&mut self) {
-        let half = self.marks.len() / 2;
-        let is_moment = |mark: &AppendMark| matches!(mark.time, AppendTime::At { .. });
-        let (mut at, mut was_kept) = (0, false);
+    /// Drops every second absolute time among the oldest marks. The previous one then covers its batches. It must be
+    /// absolute too, because a delay does not fit the timestamps of other batches.
+    fn thin_out(&mut self, count: usize) {
+        let (mut at, mut follows_moment) = (0, false);
         self.marks.retain(|mark| {
             at += 1;
-            was_kept = !(was_kept && is_moment(mark) && at <= half);
-            was_kept
+            let is_moment = matches!(mark.time, AppendTime::At { .. });
+            let is_dropped = follows_moment && is_moment && at <= count;
+            follows_moment = is_moment && !is_dropped;
+            !is_dropped
         });
+    }
+
+    /// Keeps the marks from an offset on exact, because a restore to a point in time will need them.
+    pub(crate) fn keep_from(&mut self, offset: Option<Offset>) {
+        self.uncopied_from = offset;
+        self.limit_marks();
+        if self.marks.capacity() > 4 * self.marks.len().max(MARKS_MAX) {
+            self.marks.shrink_to_fit();
+        }
+    }
+
+    /// The marks of these offsets. No batch seems younger by them than it is.
+    pub(crate) fn earliest(&self, offsets: Range<Offset>) -> Vec<AppendMark> {
+        let count = self
+            .marks
+            .iter()
+            .filter(|mark| offsets.contains(&mark.from) && mark.from > offsets.start)
+            .count();
+        let mut marks = self.from(offsets.start, count + 1);
+        if self.dropped_below.is_some_and(|below| offsets.start < below) {
+            marks[0].time = AppendTime::At { ms: 0 };
+        }
+        marks
     }
 
     /// The rule for the append time of the batch at an offset.
@@ -217,7 +260,8 @@ fn path(dir: &Path) -> PathBuf {
 fn write(fs: &Fs, path: &Path, marks: &[AppendMark], saved: Option<Saved>) -> io::Result<Saved> {
     let file = fs.open(path, OpenMode::Create)?;
     let length = file.len()?;
-    let (position, text) = match saved.filter(|saved| saved.bytes == length && length < FILE_BYTES_MAX) {
+    let length_max = FILE_BYTES_MAX.max(2 * LINE_BYTES_MAX * marks.len() as u64);
+    let (position, text) = match saved.filter(|saved| saved.bytes == length && length < length_max) {
         Some(saved) => (length, lines(&marks[marks.partition_point(|mark| mark.from <= saved.last)..])),
         None => {
             file.set_len(0)?;

@@ -106,7 +106,7 @@ async fn tiered_coverage(
     }
     let next_ms = match offsets.log_end.0 > end_offset {
         true => {
-            let read = partition.first_appended_ms(Offset(end_offset));
+            let read = partition.earliest_appended_ms(Offset(end_offset));
             context.logs.host.clock().timeout(READ_TIMEOUT, read).await.ok()?.ok()?
         }
         false => None,

@@ -155,6 +155,7 @@ impl Partition {
             }
         } else {
             log.forget_empty_epochs();
+            log.keep_append_times_from(None);
             state.replication.followers.clear();
             state.membership.pending = None;
             state.unreadable_bytes = 0;

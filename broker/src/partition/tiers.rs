@@ -288,7 +288,11 @@ impl Partition {
         self.inspect(move |partition, fs, log| {
             let uncopied = log.remainder(fs, copied_end)?;
             let since_ms = log.first_appended_ms(fs, copied_end)?;
-            let tiers = &mut partition.state().tiers;
+            let mut state = partition.state();
+            let has_deadline =
+                state.tiering().is_some_and(|tiering| tiering.copies && tiering.copy_delay_ms_max.is_some());
+            log.keep_append_times_from(has_deadline.then_some(copied_end));
+            let tiers = &mut state.tiers;
             tiers.uncopied_since_ms = since_ms;
             (tiers.copied_bytes, tiers.uncopied) = (log.size_bytes() - uncopied.bytes, uncopied);
             Ok(uncopied)

@@ -169,3 +169,22 @@ fn the_largest_timestamp_followed_by_zero_gets_the_time_of_the_append() {
         assert_eq!(times.at(Offset(offset)).of(timestamp), START_MS);
     }
 }
+
+#[test]
+fn unordered_timestamps_never_make_a_batch_younger_and_uncopied_ones_stay_exact() {
+    const START_MS: i64 = 1_800_000_000_000;
+    let jitters: [fn(i64) -> i64; 3] =
+        [|n| n * 7919 % 3_600_000, |n| n % 2 * 30_000, |n| -(n * 104_729 % 600_000)];
+    for (jitter, pause_ms) in jitters.into_iter().flat_map(|jitter| [(jitter, 110), (jitter, 1100)]) {
+        let (mut times, appended_ms) = (AppendTimes::default(), |n: i64| START_MS + n * pause_ms);
+        times.keep_from(Some(Offset(2000)));
+        (0..5000).for_each(|n| times.note(Offset(n), appended_ms(n) - jitter(n), appended_ms(n)));
+        for n in (0..5000).step_by(7) {
+            let found_ms = times.earliest(Offset(n)..Offset(n + 1))[0].time.of(appended_ms(n) - jitter(n));
+            let least_ms = if n < 2000 { 0 } else { appended_ms(n) - EXACT_MS };
+            assert!((least_ms..=appended_ms(n) + EXACT_MS).contains(&found_ms), "{n} {pause_ms}");
+        }
+        times.keep_from(None);
+        assert!(times.marks.len() <= MARKS_MAX);
+    }
+}

@@ -201,8 +201,6 @@ impl Log {
         let first_timestamp = first.map_or(last_timestamp, |first| first.header.max_timestamp);
         let length = end_position.saturating_sub(position);
         let region = FileRegion { file: segment.log_file(fs)?.clone(), position, length };
-        let mut append_marks = self.append_marks(from, usize::MAX);
-        append_marks.retain(|mark| mark.from == from || mark.from < end);
         Ok(ClosedSegment {
             offsets: from..end,
             region,
@@ -215,7 +213,7 @@ impl Log {
             producer_snapshot: Bytes::new(),
             leader_epochs: self.leader_epochs().to_vec(),
             last_crc: self.batch_crc(fs, Offset(end.0 - 1))?,
-            append_marks,
+            append_marks: self.append_times.earliest(from..end),
         })
     }
 
@@ -276,6 +274,24 @@ impl Log {
             Some(header) => self.append_time(from).of(header.max_timestamp),
             None => self.segments[at].modified_ms(fs)?,
         }))
+    }
+
+    /// Like `first_appended_ms`, but 0 instead of an estimate that may be too late.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn earliest_appended_ms(&mut self, fs: &Fs, from: Offset) -> io::Result<Option<i64>> {
+        let from = from.max(self.local_log_start_offset());
+        if from.0 >= self.log_end_offset {
+            return Ok(None);
+        }
+        let time = self.append_times.earliest(from..from)[0].time;
+        Ok(Some(self.header_at(fs, from)?.map_or(0, |header| time.of(header.max_timestamp))))
+    }
+
+    /// Keeps the append times from an offset on exact. None ends that.
+    pub fn keep_append_times_from(&mut self, offset: Option<Offset>) {
+        self.append_times.keep_from(offset);
     }
 
     /// The base offset of the local segment that holds `offset`, or of the nearest one.

@@ -42,7 +42,10 @@ pub struct Manifest {
     /// When the log start was last raised. None below `weir.version` 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_raised_ms: Option<i64>,
-    /// When it last passed records that were not copied. None below `weir.version` 2.
+    /// Earlier log starts that were inside a segment: from when, until when, and the offset.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_starts: Vec<(i64, i64, i64)>,
+    /// When the log start last passed records that were not copied. None below `weir.version` 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uncopied_deleted_ms: Option<i64>,
     /// Only in the backup of a compacted log.

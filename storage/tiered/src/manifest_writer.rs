@@ -140,7 +140,7 @@ impl ManifestWriter {
         self.is_stale = true;
         next.pages = Paging::default();
         if !uses_pages {
-            (next.start_raised_ms, next.uncopied_deleted_ms) = (None, None);
+            (next.start_raised_ms, next.earlier_starts, next.uncopied_deleted_ms) = (None, Vec::new(), None);
         }
         if uses_pages {
             for page in next.paginate(&self.manifest, || format!("{:016x}", store.host.entropy().u64())) {

@@ -261,6 +261,11 @@ pub async fn receipt(
     stored_receipt(bucket, target, partition).await
 }
 
+/// The source from which a topic was restored, as in `weir.remote.restored.from`. None if it was not restored.
+pub async fn restored_source(bucket: &Bucket, target: &TopicDir) -> Result<Option<String>, RemoteError> {
+    Ok(stored_receipt(bucket, target, 0).await?.map(|receipt| receipt.source))
+}
+
 async fn stored_receipt(
     bucket: &Bucket,
     target: &TopicDir,

@@ -15,6 +15,8 @@ pub struct Timeline {
     /// The number of records, without those whose batch has a delete horizon.
     #[serde(skip)]
     record_count: i64,
+    #[serde(skip)]
+    last_marker_ms: i64,
 }
 
 impl Timeline {
@@ -28,13 +30,16 @@ impl Timeline {
 
     /// Adds the next block, whose batches are intact.
     ///
-    /// A log forgets its oldest marks, and the timestamps of producers then stand in for the append times. No block
+    /// Without marks, as in the copy of a mirror, the timestamps of producers stand in for the append times. No block
     /// therefore counts as later than the next one, or than `now_ms`.
     pub(crate) fn add(&mut self, block: &Bytes, now_ms: i64) {
         let (mut last_ms, mut has_transactions) = (now_ms, false);
         for header in batches(block.clone()).map_while(Result::ok).map(|batch| batch.header) {
             last_ms = self.marked_ms(&header).min(now_ms);
             has_transactions |= header.is_transactional();
+            if header.is_control() {
+                self.last_marker_ms = self.last_marker_ms.max(header.max_timestamp.min(now_ms));
+            }
             if !header.attributes.has_delete_horizon() {
                 self.record_count += i64::from(header.record_count);
             }
@@ -53,9 +58,19 @@ impl Timeline {
         }
     }
 
-    /// When a batch of the block with this number was appended.
+    /// When a batch of the block with this number was appended. The marks may give too early a time, but a marker has
+    /// its leader's time as its timestamp.
     pub(crate) fn appended_ms(&self, number: usize, header: &BatchHeader) -> i64 {
-        self.marked_ms(header).min(self.block(number).0)
+        if header.is_control() {
+            header.max_timestamp
+        } else {
+            self.marked_ms(header).min(self.block(number).0)
+        }
+    }
+
+    /// When the last marker of the blocks that were added was appended, or 0.
+    pub(crate) fn last_marker_ms(&self) -> i64 {
+        self.last_marker_ms
     }
 
     /// When the last batch of a block was appended, and whether the block has batches of transactions.

@@ -136,3 +136,48 @@ fn users_come_back_only_with_the_right_key_and_the_bucket_hides_them() {
     let refusal = tests::process::runtimes::told(node.command(), b"");
     assert!(refusal.code != 0 && refusal.err.contains("needs at least 32 characters"), "{}", refusal.err);
 }
+
+#[test]
+fn a_point_has_the_log_start_of_its_time_also_after_tiering_was_turned_off() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    let dir = lost.create("t", &format!("-p 1 {TIERED} -c local.retention.ms=100"));
+    lost.weir("produce t -v 0 -v 1 -v 2 -v 3");
+    wait_for_copy(&dir, 0, 4);
+    let manifest = || read::<Manifest>(&dir.join("0/manifest")).unwrap();
+    let delete_before = |offset: i64| {
+        lost.weir(&format!("topic delete-records t -p 0 --before {offset}"));
+        wait_until("the bucket has the log start", || manifest().start() == offset);
+    };
+    delete_before(1);
+    let time = moment();
+    wait_for_point(&site, &time);
+    delete_before(2);
+    lost.weir("config set topic t remote.storage.enable=false remote.log.delete.on.disable=true");
+    wait_until("tiering is off", || manifest().segments.is_empty());
+    site.weir(&format!("cluster restore --time {time}"));
+    assert_eq!(site.committed_offsets("t"), [1, 2, 3]);
+}
+
+#[test]
+fn the_latest_point_precedes_a_topic_that_is_not_copied_yet_and_stays_for_a_second_run() {
+    let bucket = tempfile::tempdir().unwrap();
+    let source = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    source.create("old", "-p 1");
+    source.fill("old", 0, 1);
+    source.create("t", &format!("-p 1 {TIERED} -c {QUICK}"));
+    source.fill("t", 0, 1);
+    wait_for_point(&site, &moment());
+    source.weir("config set topic old remote.storage.enable=true");
+    source.fill("t", 0, 1);
+    wait_for_point(&site, &format!("{} --ignore-topic old", moment()));
+    let until = |options: &str| {
+        let report = site.weir(&format!("cluster restore -o json --time {options}"));
+        serde_json::from_str::<Value>(&report).unwrap()["restored_until"].take()
+    };
+    let first = until("latest");
+    assert_eq!(site.committed_offsets("t")[0], 0);
+    assert_eq!(until("latest --ignore-topic old"), first);
+}

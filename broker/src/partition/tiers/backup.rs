@@ -26,8 +26,9 @@ impl Partition {
     pub async fn stable_records(self: &Arc<Self>, from: Offset) -> io::Result<StableRecords> {
         self.inspect(move |_, fs, log| {
             let parts = log.stable_parts(fs, from)?;
+            log.keep_append_times_from(Some(from));
             let next_appended_ms =
-                log.first_appended_ms(fs, parts.last().map_or(from, |last| last.offsets.end))?;
+                log.earliest_appended_ms(fs, parts.last().map_or(from, |last| last.offsets.end))?;
             Ok(StableRecords {
                 log_start: log.log_start_offset(),
                 parts,
@@ -48,8 +49,8 @@ impl Partition {
     }
 
     /// When the first record from `from` on was appended. None if there is none.
-    pub async fn first_appended_ms(self: &Arc<Self>, from: Offset) -> io::Result<Option<i64>> {
-        self.inspect(move |_, fs, log| log.first_appended_ms(fs, from)).await
+    pub async fn earliest_appended_ms(self: &Arc<Self>, from: Offset) -> io::Result<Option<i64>> {
+        self.inspect(move |_, fs, log| log.earliest_appended_ms(fs, from)).await
     }
 
     /// Whether this log has or had the records of a backup.

@@ -11,6 +11,9 @@ use storage::Retention;
 use super::{Manifest, RemoteSegment};
 use crate::document::Document;
 
+/// For an older point in time, a restore brings back the whole first segment.
+const EARLIER_STARTS_MAX: usize = 64;
+
 /// Contiguous segments that were set aside together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetAside {
@@ -67,14 +70,29 @@ impl Manifest {
     /// The segments of the log, and the records that were removed from it after `time_ms`.
     pub fn as_of(&self, time_ms: i64) -> Manifest {
         let expired = self.expired.iter().filter(|(_, since_ms)| *since_ms > time_ms).cloned().collect();
-        let earlier = Manifest { expired, ..self.live() }.with_expired();
-        // The earlier log start is not known, so the first segment counts as a whole.
-        match self.start_raised_ms.is_some_and(|raised_ms| raised_ms > time_ms)
-            && !earlier.segments.is_empty()
-        {
-            true => Manifest { log_start: earlier.segments[0].base_offset, ..earlier },
-            false => earlier,
+        let mut earlier = Manifest { expired, ..self.live() }.with_expired();
+        if let Some(first) = earlier.segments.first() {
+            let inside = self
+                .earlier_starts
+                .iter()
+                .find(|(from_ms, until_ms, _)| (*from_ms..*until_ms).contains(&time_ms));
+            let start = match self.start_raised_ms {
+                Some(raised_ms) if raised_ms > time_ms => inside.map_or(0, |(.., start)| *start),
+                _ => earlier.log_start,
+            };
+            earlier.log_start = first.base_offset;
+            earlier.advance_start(start);
         }
+        earlier
+    }
+
+    /// Records that the log start is about to rise.
+    fn note_start(&mut self, now_ms: i64) {
+        if self.segments.first().is_some_and(|first| first.base_offset < self.log_start) {
+            self.earlier_starts.push((self.start_raised_ms.unwrap_or(0), now_ms, self.log_start));
+            self.earlier_starts.drain(..self.earlier_starts.len().saturating_sub(EARLIER_STARTS_MAX));
+        }
+        self.start_raised_ms = Some(now_ms);
     }
 
     /// What was set aside, in the order in which that happened.
@@ -90,7 +108,7 @@ impl Manifest {
     /// Raises the log start. The segments below it stay for the grace period.
     pub fn expire_below(&mut self, start: i64, now_ms: i64) {
         if start > self.log_start {
-            self.start_raised_ms = Some(now_ms);
+            self.note_start(now_ms);
         }
         if start > self.end() {
             self.uncopied_deleted_ms = Some(now_ms);
@@ -108,14 +126,17 @@ impl Manifest {
             retention.age_ms_max.is_some_and(|max| now_ms.saturating_sub(segment.youngest_ms) > max)
         };
         self.expired.retain(|(_, since_ms)| !is_over(*since_ms));
+        self.earlier_starts.retain(|(_, until_ms, _)| !is_over(*until_ms));
         self.abandoned.retain(|(segment, since_ms)| !(is_over(*since_ms) && is_old(segment)));
     }
 
-    /// Drops the records below `log_start`, because tiering is turned off. The others stay for the grace period, so
-    /// that replicas can copy back those that they lack. Segments that were set aside stay as well.
+    /// Removes all segments from the log, because tiering is turned off. They stay for the grace period, also so that
+    /// replicas can copy back those that they lack.
     pub fn clear(&mut self, log_start: i64, now_ms: i64) {
+        if !self.segments.is_empty() {
+            self.note_start(now_ms);
+        }
         self.expired.extend(self.segments.drain(..).map(|segment| (segment, now_ms)));
-        self.expired.retain(|(segment, _)| segment.end_offset > log_start);
         (self.log_start, self.epochs) = (log_start, Vec::new());
     }
 }

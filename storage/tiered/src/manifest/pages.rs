@@ -143,6 +143,7 @@ impl Manifest {
             segments: self.entries().skip(self.pages.entries()).cloned().collect(),
             abandoned: self.abandoned.clone(),
             start_raised_ms: self.start_raised_ms,
+            earlier_starts: self.earlier_starts.clone(),
             uncopied_deleted_ms: self.uncopied_deleted_ms,
             validity: self.validity,
             ..Manifest::default()

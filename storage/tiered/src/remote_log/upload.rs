@@ -42,7 +42,7 @@ impl RemoteLog {
                 size_bytes: segment.region.length,
                 max_timestamp: blocks.iter().map(|block| block.max_timestamp).max().unwrap_or(NO_TIMESTAMP),
                 youngest_ms: segment.youngest_ms,
-                appended_ms: segment.appended_ms,
+                appended_ms: (segment.appended_ms.0, segment.appended_ms.1.max(timeline.last_marker_ms())),
                 epochs: Vec::new(),
                 last_crc: segment.last_crc,
             };

@@ -99,7 +99,11 @@ impl LogCopies {
         let is_old_enough = |one: &&mut Candidate| one.validity.since_ms <= time_ms - CLOCK_ERROR_MS;
         for candidate in self.candidates.iter_mut().rev().filter(is_old_enough) {
             // The offsets of a later leader's coverages mean other records than those that were set aside.
-            let end = if candidate.validity.is_set_aside { -1 } else { candidate.manifest.end() };
+            let end = if candidate.validity.is_set_aside {
+                -1
+            } else {
+                candidate.manifest.end().max(candidate.stored.manifest.end())
+            };
             let coverages = self.coverages.iter().filter(|coverage| coverage.end_offset <= end);
             let covered_ms =
                 coverages.map(|coverage| coverage.complete_ms).fold(candidate.validity.complete_ms, i64::max);

@@ -125,7 +125,10 @@ pub async fn find_point(
                 let first = obstacle.filter(|one| matches!(one, Obstacle::Log(..)));
                 return Ok(Found { point: None, obstacle: first.or(Some(last)) });
             }
-            Err((earlier_ms, why)) => (time_ms, obstacle) = (earlier_ms.min(time_ms - 1), Some(why)),
+            Err((earlier_ms, why)) => {
+                time_ms = search.while_it_counts(&why, earlier_ms, time_ms).await?.min(time_ms - 1);
+                obstacle = Some(why);
+            }
         }
     }
     Ok(Found { point: None, obstacle })
@@ -147,13 +150,11 @@ impl Search<'_> {
         let backup: Backup<ClusterState> = history.read(self.bucket, self.versions[at]).await?;
         // A version follows its changes by a second, so topics of the next one may have records already.
         let later = match self.versions.get(at + 1) {
-            Some(next_ms) => history.read::<ClusterState>(self.bucket, *next_ms).await?.state.topics,
+            Some(next_ms) => self.topics_of(*next_ms).await?.unwrap_or_default(),
             None => Vec::new(),
         };
         let topics = with_later_topics(&backup.state.topics, later);
-        // If nothing is known about a log, the state before this version may lack it.
-        let before_ms = self.versions[at] - 1;
-        let groups = match self.groups(&topics, time_ms, before_ms).await? {
+        let groups = match self.groups(&topics, time_ms).await? {
             Ok(groups) => groups,
             Err(earlier) => return Ok(Err(earlier)),
         };
@@ -165,7 +166,39 @@ impl Search<'_> {
             ignored_topics: Vec::new(),
             purged_topics: Vec::new(),
         };
-        Ok(self.add_topics(&mut point, topics, before_ms).await?.map(|()| point))
+        Ok(self.add_topics(&mut point, topics).await?.map(|()| point))
+    }
+
+    /// None if that version is damaged.
+    async fn topics_of(&self, version_ms: i64) -> Result<Option<Vec<SavedTopic>>, RemoteError> {
+        match self.keys.cluster_history().read::<ClusterState>(self.bucket, version_ms).await {
+            Err(RemoteError::Damaged { .. }) => Ok(None),
+            read => Ok(Some(read?.state.topics)),
+        }
+    }
+
+    /// Goes back from `time_ms` towards `earlier_ms`, but only until the log of an obstacle was not in the bucket yet.
+    async fn while_it_counts(
+        &self,
+        obstacle: &Obstacle,
+        earlier_ms: i64,
+        time_ms: i64,
+    ) -> Result<i64, RemoteError> {
+        let Obstacle::Log(name, partition) = obstacle else { return Ok(earlier_ms) };
+        let counts = |topic: &SavedTopic| {
+            topic.name == *name && topic.partitions > *partition && is_in_bucket(&topic.configs)
+        };
+        let versions = &self.versions[..self.versions.partition_point(|ms| *ms <= time_ms)];
+        let pairs = versions
+            .windows(2)
+            .rev()
+            .take_while(|pair| pair[1] > earlier_ms && InternalTopic::of(name).is_none());
+        for pair in pairs {
+            if self.topics_of(pair[0]).await?.is_some_and(|topics| !topics.iter().any(counts)) {
+                return Ok(pair[1] - 1);
+            }
+        }
+        Ok(earlier_ms)
     }
 
     fn request(&self, time_ms: i64) -> Request {
@@ -181,7 +214,6 @@ impl Search<'_> {
         &mut self,
         topics: &[SavedTopic],
         time_ms: i64,
-        before_ms: i64,
     ) -> Result<Result<BTreeMap<String, SavedGroup>, Earlier>, RemoteError> {
         let (name, id) = (InternalTopic::ConsumerOffsets.name().to_owned(), self.keys.lineage().to_owned());
         let topic = &SavedTopic { name, id, ..SavedTopic::default() };
@@ -189,7 +221,7 @@ impl Search<'_> {
         let request = self.request(time_ms);
         let visits =
             (0..shards).map(|partition| Visit { topic, partition, request, is_later: false }).collect();
-        let shards = match self.cut_all(visits, before_ms).await? {
+        let shards = match self.cut_all(visits).await? {
             Ok(shards) => shards,
             Err(earlier) => return Ok(Err(earlier)),
         };
@@ -214,7 +246,6 @@ impl Search<'_> {
         &mut self,
         point: &mut Point,
         mut topics: Vec<SavedTopic>,
-        before_ms: i64,
     ) -> Result<Result<(), Earlier>, RemoteError> {
         let known: BTreeMap<String, i32> =
             point.backup.state.topics.iter().map(|topic| (topic.id.clone(), topic.partitions)).collect();
@@ -233,7 +264,7 @@ impl Search<'_> {
             }));
         }
         let ids: Vec<String> = visits.iter().map(|visit| visit.topic.id.clone()).collect();
-        let cuts = match self.cut_all(visits, before_ms).await? {
+        let cuts = match self.cut_all(visits).await? {
             Ok(cuts) => cuts,
             Err(earlier) => return Ok(Err(earlier)),
         };
@@ -261,11 +292,7 @@ impl Search<'_> {
     }
 
     /// Cuts the logs. If one cannot be cut, returns the earliest time that a log names.
-    async fn cut_all(
-        &mut self,
-        visits: Vec<Visit<'_>>,
-        before_ms: i64,
-    ) -> Result<Result<Vec<Stored>, Earlier>, RemoteError> {
+    async fn cut_all(&mut self, visits: Vec<Visit<'_>>) -> Result<Result<Vec<Stored>, Earlier>, RemoteError> {
         let key =
             |visit: &Visit<'_>| (visit.topic.id.clone(), visit.partition, has_backup(&visit.topic.configs));
         let taken: Vec<Option<LogCopies>> =
@@ -278,10 +305,8 @@ impl Search<'_> {
             match cut {
                 Ok(stored) => all.push(stored),
                 Err(None) if visit.is_later || visit.request.may_be_incomplete => all.push(Stored::default()),
-                Err(ms) => limits.push((
-                    ms.unwrap_or(before_ms),
-                    Obstacle::Log(visit.topic.name.clone(), visit.partition),
-                )),
+                Err(ms) => limits
+                    .push((ms.unwrap_or(i64::MIN), Obstacle::Log(visit.topic.name.clone(), visit.partition))),
             }
         }
         Ok(limits.into_iter().min().map_or(Ok(all), Err))

@@ -48,6 +48,7 @@ pub(crate) async fn run(
     saved.errors.iter().for_each(|error| remarks.failure(format!("some group offsets are missing: {error}")));
 
     let (results, group_count);
+    let mut user_count = users::count(&saved_users);
     if args.dry_run {
         results = topics::preview(&destination, &wanted, !args.skip_checksums).await;
         group_count = saved.groups.len();
@@ -58,7 +59,10 @@ pub(crate) async fn run(
         restore_settings(client, &backup.state, &mut remarks).await;
         results = topics::run(&destination, &wanted).await;
         group_count = groups::restore(client, &saved.groups, &wanted, &results, &mut remarks).await;
-        users::restore(client, &saved_users, &mut remarks).await;
+        if let Err(why) = users::restore(client, &saved_users, &mut remarks).await {
+            remarks.failure(format!("users were not restored: {why}"));
+            user_count = 0;
+        }
         // ACLs and quotas come last, because they may also apply to this command.
         access::restore(client, &access, &mut remarks).await;
     }
@@ -77,7 +81,7 @@ pub(crate) async fn run(
         ("groups", group_count.into()),
         ("acls", access.acls.len().into()),
         ("quotas", access.quotas.len().into()),
-        ("users", users::count(&saved_users).into()),
+        ("users", user_count.into()),
     ];
     let mut output = Output::about("topics", facts, report::COLUMNS).only_in_json(2);
     output.remarks = remarks;
@@ -115,7 +119,7 @@ impl Content {
         let keys = BackupKeys::new(&layout, &lineage);
         let groups = restore::group_offsets(&destination.bucket, &keys).await.map_err(in_words)?;
         let selection = if args.expired { Selection::Expired } else { Selection::Live };
-        let Some(query) = query else {
+        let Some(mut query) = query else {
             return Ok(Content {
                 backup: backup.map_err(in_words)?,
                 groups,
@@ -125,13 +129,12 @@ impl Content {
                 point: None,
             });
         };
+        let newest = backup.as_ref().ok().map(|newest| &newest.state);
+        if query.time_ms == i64::MAX {
+            query.time_ms = point::begun(destination, &layout, newest).await?.unwrap_or(i64::MAX);
+        }
         let found = point::find(&destination.bucket, (&layout, &lineage), &query, remarks).await?;
-        point::note_omissions(
-            &found,
-            &query,
-            (backup.as_ref().ok().map(|newest| &newest.state), &groups),
-            remarks,
-        );
+        point::note_omissions(&found, &query, (newest, &groups), remarks);
         let groups = SavedGroups { groups: found.groups, ..SavedGroups::default() };
         Ok(Content {
             backup: found.backup,

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use admin::configs::{self, EntityKind};
 use admin::{Remarks, moment, pasted};
 use bucket::Bucket;
 use protocol::calendar::in_utc;
 use tiered::Layout;
-use tiered::backup::ClusterState;
-use tiered::restore::{self, Found, Obstacle, Point, PointQuery, SavedGroups};
+use tiered::backup::{ClusterState, is_in_bucket};
+use tiered::restore::{self, Found, Obstacle, Point, PointQuery, SavedGroups, TopicDir};
 
-use super::report;
+use super::topics::RESTORED_FROM;
+use super::{Destination, report};
 use crate::cli::ClusterRestoreArgs;
 
 /// None without `--time`. `latest` is the largest time.
@@ -21,6 +23,31 @@ pub(super) fn query(args: &ClusterRestoreArgs) -> Result<Option<PointQuery>, Str
     };
     let ignored_topics = args.ignored_topics.iter().map(|name| pasted::name(name).to_owned()).collect();
     Ok(Some(PointQuery { time_ms, includes_expired: args.expired, ignored_topics }))
+}
+
+/// The point of an earlier run of this restore. `latest` must resume there, because a running source has later ones.
+pub(super) async fn begun(
+    destination: &Destination,
+    source: &Layout,
+    newest: Option<&ClusterState>,
+) -> Result<Option<i64>, String> {
+    let topics = newest.iter().flat_map(|state| &state.topics).filter(|topic| is_in_bucket(&topic.configs));
+    for (topic, (id, _)) in topics.filter_map(|topic| Some((topic, destination.topics.get(&topic.name)?))) {
+        let mut own = configs::set_values(&destination.client, EntityKind::Topic, &topic.name).await?;
+        let target = TopicDir { layout: destination.layout.clone(), id: *id };
+        let restored_from = match own.remove(RESTORED_FROM).flatten() {
+            Some(unfinished) => Some(unfinished),
+            None => restore::restored_source(&destination.bucket, &target)
+                .await
+                .map_err(|error| error.to_string())?,
+        };
+        let of_source =
+            restored_from.filter(|text| text.starts_with(&format!("{}/{}", source.root(), topic.id)));
+        if let Some((_, time)) = of_source.as_deref().and_then(|text| text.rsplit_once(" --time ")) {
+            return Ok(moment::time_ms(time).ok());
+        }
+    }
+    Ok(None)
 }
 
 /// Fails unless the bucket has the requested point. An earlier one is never restored in its place, because a restore
@@ -66,10 +93,10 @@ fn describe(obstacle: &Obstacle) -> String {
         }
         Obstacle::HistoryEnds(ms) => format!("the last backup is from {}", in_utc(*ms)),
         Obstacle::Log(topic, partition) if protocol::InternalTopic::of(topic).is_some() => {
-            format!("the bucket lacks later offsets of groups (partition {partition} of {topic})")
+            format!("the offsets of groups were not saved later (partition {partition} of {topic})")
         }
         Obstacle::Log(topic, partition) => format!(
-            "the bucket may lack later records of partition {partition} of {topic} (--ignore-topic {topic} accepts that)"
+            "no later copy is complete for partition {partition} of {topic} (--ignore-topic {topic} accepts that)"
         ),
     }
 }

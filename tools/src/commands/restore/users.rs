@@ -47,13 +47,11 @@ pub(super) fn count(saved: &[SavedUser]) -> usize {
     saved.iter().map(|user| &user.name).collect::<BTreeSet<_>>().len()
 }
 
-pub(super) async fn restore(client: &Client, saved: &[SavedUser], remarks: &mut Remarks) {
-    if let Err(why) = add(client, saved, remarks).await {
-        remarks.failure(format!("users were not restored: {why}"));
-    }
-}
-
-async fn add(client: &Client, saved: &[SavedUser], remarks: &mut Remarks) -> Result<(), String> {
+pub(super) async fn restore(
+    client: &Client,
+    saved: &[SavedUser],
+    remarks: &mut Remarks,
+) -> Result<(), String> {
     if saved.is_empty() {
         return Ok(());
     }
