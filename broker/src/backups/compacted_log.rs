@@ -152,7 +152,10 @@ impl Round<'_> {
             }
         }
         let (keys, now_ms) = (newest.keys, clock.latest_ms());
-        let writer = self.open(keys.clone(), written_in.max(self.leader_epoch)).await?;
+        let mut writer = self.open(keys.clone(), written_in.max(self.leader_epoch)).await?;
+        let known =
+            self.context.copied.state().logs.get(&self.partition.id).and_then(|(coverage, _)| *coverage);
+        known.into_iter().for_each(|coverage| writer.recall(coverage));
         if !self.partition.continues(Arc::clone(writer.manifest())).await? {
             tracing::warn!(%topic, partition, dir = keys.dir, "setting a backup aside whose records this leader lacks; restore it with `weir topic restore --set-aside`, or discard it with `weir topic set-aside`");
             writer.finish(true).await?;

@@ -7,9 +7,11 @@
 //! | `replicas` | reassignments, log directories, new partitions, elections, lost disks |
 //! | `damage` | objects and checkpoints that were changed by hand, a wrong bucket, a full disk |
 //! | `accidents` | old disk backups, empty stores and vanished objects, in an order that the seed selects |
+//! | `backups` | the generations of a compacted log's backup, and the history of the cluster |
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
 mod accidents;
+mod backups;
 mod case;
 mod damage;
 mod reads;

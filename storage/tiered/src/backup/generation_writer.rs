@@ -7,6 +7,7 @@ use std::sync::Arc;
 use host::Disk;
 use storage::ClosedSegment;
 
+use super::Coverage;
 use crate::error::RemoteError;
 use crate::layout::PartitionKeys;
 use crate::manifest::{Manifest, Validity};
@@ -43,6 +44,13 @@ impl GenerationWriter {
 
     pub fn validity(&self) -> Validity {
         self.validity
+    }
+
+    /// Takes what an earlier writer knew. The manifest of an idle log is not written, so it may show an earlier time.
+    pub fn recall(&mut self, coverage: Coverage) {
+        if coverage.end_offset <= self.manifest().end() {
+            self.validity.complete_ms = self.validity.complete_ms.max(coverage.complete_ms);
+        }
     }
 
     /// Whether all its objects exist.
