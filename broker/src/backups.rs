@@ -143,7 +143,8 @@ async fn keep_cluster(context: &BackupContext<'_>) {
             };
             saving.report(save.await.inspect(|()| context.succeeded(CLUSTER)));
             purging.report(if store.is_ok() { dirs.update(context, &image, term).await } else { store });
-        } else {
+        } else if !needs_lineage {
+            // Until `__consumer_offsets` can be created, no broker writes a backup, so its age must grow.
             context.succeeded(CLUSTER);
         }
         let next = clock.now() + context.interval();

@@ -159,3 +159,12 @@ fn records_that_were_deleted_before_their_copy_are_reported_as_a_gap() {
     assert!(report.err.contains("offsets 1 to 2 were deleted before they were copied"), "{report:?}");
     assert_eq!(site.committed_offsets("full"), [0, 3]);
 }
+
+#[test]
+fn the_backup_grows_old_while_the_topic_of_offsets_cannot_be_created() {
+    let bucket = tempfile::tempdir().unwrap();
+    let site = Site::start(1, bucket.path(), &[CLUSTER_ID, "offsets.topic.replication.factor=3"]);
+    site.create("t", TIERED);
+    let age = || site.nodes[0].sample("weir_remote_backup_age_seconds{part=\"cluster\"}");
+    wait_until("the backup is old", || age() > Some(3.0));
+}
