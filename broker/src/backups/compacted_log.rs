@@ -185,6 +185,9 @@ impl Round<'_> {
         }
         let keys = self.generations.keys(logs.host.clock().wall_ms(), self.leader_epoch);
         let mut writer = self.open(keys, self.leader_epoch).await?;
+        if self.partition.backup_set_aside_bytes() > 0 {
+            writer.exclude_before(logs.host.clock().wall_ms());
+        }
         self.extend(&mut writer, Offset(0)).await?;
         Ok(writer)
     }

@@ -64,19 +64,27 @@ fn a_compacted_topic_comes_back_with_the_values_that_compaction_has_removed_sinc
 #[test]
 fn a_backup_whose_records_the_log_has_lost_is_set_aside() {
     let bucket = tempfile::tempdir().unwrap();
-    let mut site = Site::start(1, bucket.path(), &[CLUSTER_ID, NO_GRACE]);
+    let mut site = Site::start(1, bucket.path(), &[CLUSTER_ID]);
     let dir = site.create("state", &format!("-p 1 {BACKED_UP}"));
     site.set("state", &["a:1", "b:1"]);
     wait_for_generation(&dir, 2);
-    let table = site.table("state");
+    let (table, time) = (site.table("state"), moment());
+    site.set("state", &["c:1"]);
+    wait_for_generation(&dir, 3);
+    let newest = site.table("state");
     site.nodes[0].kill();
     std::fs::remove_dir_all(site.nodes[0].data().join("state-0")).unwrap();
     Node::launch_all(&mut site.nodes);
     let set_aside = |site: &Site| site.nodes[0].sample("weir_remote_set_aside_bytes");
     wait_until("a new generation begins", || generations(&dir).len() == 2 && set_aside(&site) > Some(0.0));
-    assert_eq!(site.cli.rows("topic set-aside", &["topic", "end_offset"]), json!([["state", 2]]));
+    assert_eq!(site.cli.rows("topic set-aside", &["topic", "end_offset"]), json!([["state", 3]]));
+    let other = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    wait_for_point(&other, &moment());
+    other.weir(&format!("cluster restore --time {time}"));
+    assert_eq!(other.table("state"), table);
     site.weir("topic restore state --set-aside --as lost");
-    assert_eq!(site.table("lost"), table);
+    assert_eq!(site.table("lost"), newest);
+    site.weir(&format!("config set broker default {NO_GRACE}"));
     site.weir("topic set-aside state --discard");
     wait_until("the alert ends", || set_aside(&site) == Some(0.0));
     assert_eq!(generations(&dir).len(), 1);

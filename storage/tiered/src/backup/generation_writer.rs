@@ -53,6 +53,11 @@ impl GenerationWriter {
         }
     }
 
+    /// Keeps a new generation from standing for earlier points, because the log has lost records.
+    pub fn exclude_before(&mut self, time_ms: i64) {
+        self.validity.since_ms = time_ms;
+    }
+
     /// Whether all its objects exist.
     pub async fn is_complete(&self) -> Result<bool, RemoteError> {
         let objects = self.log.list().await?;
@@ -80,9 +85,8 @@ impl GenerationWriter {
         disk: &Disk,
     ) -> Result<bool, RemoteError> {
         let (mut next, is_new) = (Manifest::clone(self.manifest()), !self.writer.exists());
-        if is_new {
-            next.log_start = log_start;
-            self.validity.since_ms = if log_start > 0 { read_ms } else { 0 };
+        if is_new && log_start > 0 {
+            (next.log_start, self.validity.since_ms) = (log_start, read_ms);
         } else if log_start > next.end() {
             return Ok(false);
         }
