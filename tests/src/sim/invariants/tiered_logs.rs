@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use protocol::ids::PartitionId;
-use tiered::{Document, Layout, Manifest, TopicEntry};
+use serde_json::{Value, from_value};
+use tiered::{Document, Layout, Manifest, PartitionKeys, RemoteSegment, TopicEntry};
 
 use crate::sim::findings::Findings;
 use crate::sim::tiered::ledger::Ledger;
@@ -25,7 +26,33 @@ pub fn layout() -> Layout {
 
 /// The manifest of a partition as the store has it now.
 pub fn manifest(cluster: &Cluster, id: PartitionId) -> Option<Manifest> {
-    document(cluster, &layout().partition(id).manifest())
+    let keys = layout().partition(id);
+    match cluster.store.object(&keys.manifest())?.starts_with(b"weir paged-manifest ") {
+        true => Some(paged_manifest(cluster, &keys)),
+        false => document(cluster, &keys.manifest()),
+    }
+}
+
+/// Joins a manifest and its pages without requests, which would change the run.
+fn paged_manifest(cluster: &Cluster, keys: &PartitionKeys) -> Manifest {
+    const VALID: &str = "brokers write valid documents";
+    let read = |key: &str| -> Value {
+        let bytes = cluster.store.object(key).expect("the pages of a manifest exist");
+        serde_json::from_slice(bytes.splitn(2, |byte| *byte == b'\n').last().unwrap_or_default())
+            .expect(VALID)
+    };
+    let mut head = read(&keys.manifest());
+    let skipped = head["paging"]["skipped"].as_u64().expect(VALID) as usize;
+    let mut manifest: Manifest = from_value(head["rest"].take()).expect(VALID);
+    manifest.pages = from_value(head["paging"].take()).expect(VALID);
+    let page =
+        |name| from_value::<Vec<RemoteSegment>>(read(&keys.page(name))["segments"].take()).expect(VALID);
+    let paged: Vec<RemoteSegment> = manifest.pages.names().flat_map(page).skip(skipped).collect();
+    let mut entries = paged.into_iter().chain(std::mem::take(&mut manifest.segments));
+    for (count, since_ms) in from_value::<Vec<(usize, i64)>>(head["expired"].take()).expect(VALID) {
+        manifest.expired.extend(entries.by_ref().take(count).map(|segment| (segment, since_ms)));
+    }
+    Manifest { segments: entries.collect(), ..manifest }
 }
 
 fn document<D: Document>(cluster: &Cluster, key: &str) -> Option<D> {
@@ -102,6 +129,7 @@ pub fn leaks(cluster: &Cluster, faults_ended_ms: i64) -> Vec<String> {
             let id = PartitionId { topic_id: topic.id, partition: *index };
             let (keys, manifest) = (layout.partition(id), manifest(cluster, id).unwrap_or_default());
             listed.insert(keys.manifest());
+            listed.extend(manifest.pages.names().map(|name| keys.page(name)));
             listed.extend(manifest.names().flat_map(|name| [keys.records(name), keys.index(name)]));
         }
     }
