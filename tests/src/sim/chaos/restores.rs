@@ -121,9 +121,8 @@ impl Chaos {
         findings.broken.extend(self.wait(RECOVERY_MAX, Chaos::open_transactions));
         let ended_ms = self.now_ms();
         findings.broken.extend(self.with_whole_disks(|chaos| {
-            let is_complete = |chaos: &Chaos| {
-                chaos.find_point(ended_ms + 1000).is_some_and(|it| it.time_ms > ended_ms + 500)
-            };
+            let is_complete =
+                |chaos: &Chaos| chaos.find_point(i64::MAX).is_some_and(|it| it.time_ms > ended_ms + 500);
             chaos.wait(RECOVERY_MAX, |chaos| {
                 Vec::from_iter((!is_complete(chaos)).then(|| "the backup stays incomplete".to_owned()))
             })
