@@ -116,6 +116,8 @@ impl Chaos {
     ) -> Outcome {
         let mut findings = Findings { broken: self.recover(), ..Findings::default() };
         findings.happened.extend([RESTORED, UNDONE, REFUSED].map(|what| (what, 0)));
+        // A delayed write can replace a broker's progress with an earlier one, until the broker writes it again.
+        self.cluster.store.apply_pending_writes();
         workload.stop();
         self.let_pass(2 * SECOND);
         findings.broken.extend(self.wait(RECOVERY_MAX, Chaos::open_transactions));
