@@ -52,3 +52,8 @@ fn sim_finds_objects_that_are_never_deleted() {
 fn sim_tiered_topics_repeat_the_trace_of_a_seed() {
     assert_eq!(run(5, Broken::default()).trace, run(5, Broken::default()).trace);
 }
+
+#[test]
+fn sim_a_read_skips_nothing_when_a_disk_fails_while_copied_segments_are_deleted() {
+    assert_eq!(run(390, Broken::default()).broken, Vec::<String>::new());
+}

@@ -417,9 +417,10 @@ impl Log {
             log.leader_epochs.write(fs)?;
             log.set_tiered(fs, true)?;
             log.note_deleted_gaps(fs, start);
-            log.delete_segments_below(fs, start).map_err(lasting)?;
+            let deleted = log.delete_segments_below(fs, start).map_err(lasting);
+            // After a failure the log has dropped the segments too, and a read must not skip their records.
             log.local_log_start_offset = start;
-            Ok(count)
+            deleted.map(|()| count)
         })
     }
 
