@@ -37,14 +37,14 @@ pub struct DiskGone;
 
 /// Whether an error is transient and not a disk failure: a lack of file descriptors or memory, an interrupting
 /// signal, or [`DiskGone`]. The operation did not happen and may be retried.
-pub fn is_passing(error: &io::Error) -> bool {
+pub fn is_transient(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EINTR))
         || error.get_ref().is_some_and(|cause| cause.is::<DiskGone>())
 }
 
 /// Makes a transient error permanent, for an operation that cannot be retried.
 pub fn lasting(error: io::Error) -> io::Error {
-    if is_passing(&error) { io::Error::other(error.to_string()) } else { error }
+    if is_transient(&error) { io::Error::other(error.to_string()) } else { error }
 }
 
 pub(crate) trait Disks: Send + Sync {

@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 pub use background::Background;
 pub use clock::{Clock, Elapsed, Instant};
-pub use disk::{Disk, DiskGone, is_passing, lasting};
+pub use disk::{Disk, DiskGone, is_transient, lasting};
 pub use entropy::Entropy;
 pub use fs::{File, Fs, LockGuard, OpenMode};
 pub use net::{Abort, Chunk, FileRegion, Listener, Net, ReadHalf, SocketOptions, Stream, WriteHalf};

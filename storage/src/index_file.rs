@@ -109,7 +109,7 @@ impl IndexFile {
         }
         match self.write_pending(fs) {
             // The write is retried with the next entry.
-            Err(error) if host::is_passing(&error) => Ok(()),
+            Err(error) if host::is_transient(&error) => Ok(()),
             written => written,
         }
     }

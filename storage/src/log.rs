@@ -7,7 +7,7 @@
 //!
 //! A log is synchronous and is used inside a disk job. Calls receive the time and the settings as arguments, because a
 //! topic's config may change at any time. A failed write or sync is never retried: all later calls fail with its error.
-//! A transient error (`host::is_passing`, such as too many open files) fails one call and leaves the log unchanged.
+//! A transient error (`host::is_transient`, such as too many open files) fails one call and leaves the log unchanged.
 //!
 //! Invariant: a log does not know about leaders, requests or other replicas, and never reads the clock. The base offset
 //! of a segment is the end offset that the previous segment had when it was rolled; compaction may have removed its
@@ -355,7 +355,7 @@ impl Log {
     fn guarded<T>(&mut self, act: impl FnOnce(&mut Log) -> io::Result<T>) -> io::Result<T> {
         self.check_failed()?;
         act(self).inspect_err(|error| {
-            if !host::is_passing(error) {
+            if !host::is_transient(error) {
                 self.failed = Some(error.to_string());
             }
         })

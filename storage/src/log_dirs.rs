@@ -68,7 +68,7 @@ impl LogDirError {
     pub fn is_of_one_dir(&self) -> bool {
         match self {
             // A transient error, such as too many open files, only needs a restart.
-            LogDirError::Io { source, .. } => !host::is_passing(source),
+            LogDirError::Io { source, .. } => !host::is_transient(source),
             LogDirError::Damaged { .. } | LogDirError::Version { .. } => true,
             _ => false,
         }

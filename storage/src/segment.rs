@@ -203,7 +203,7 @@ impl Segment {
         let file = self.log_file(fs)?;
         match file.write_all_vectored_at(parts, position) {
             // Remove a partial write. Its bytes after the next append could be mistaken for records.
-            Err(error) if host::is_passing(&error) => {
+            Err(error) if host::is_transient(&error) => {
                 file.set_len(position).map_err(lasting)?;
                 Err(error)
             }

@@ -1,6 +1,6 @@
 //! An idempotent producer that writes batches from one cluster to a partition of another without decoding them.
 
-use admin::client::in_words;
+use admin::client::to_message;
 use protocol::batch::{Batch, BatchHeader, NO_TIMESTAMP, TimestampType, add_sequence};
 use protocol::ids::{Offset, ProducerId};
 use protocol::{Records, Str};
@@ -46,7 +46,7 @@ impl PartitionProducer {
 
     /// Like `try_send`, but returns the error as a message.
     pub(crate) async fn send(&mut self, batch: Batch) -> Result<i64, String> {
-        self.try_send(batch).await.map_err(in_words)
+        self.try_send(batch).await.map_err(to_message)
     }
 
     /// Returns the offset of the first record. After most errors the outcome is unknown, and the caller needs a new

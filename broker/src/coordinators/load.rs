@@ -28,7 +28,7 @@ impl LoadError {
     pub(super) fn is_failure(&self) -> bool {
         match self {
             LoadError::Read(ReplayError::Io(error) | ReplayError::Read(storage::ReadError::Io(error))) => {
-                !host::is_passing(error) && storage::Damage::of(error).is_none()
+                !host::is_transient(error) && storage::Damage::of(error).is_none()
             }
             _ => false,
         }

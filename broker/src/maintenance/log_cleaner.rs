@@ -186,7 +186,7 @@ async fn clean_log(
         Ok(Cleaned::Overtaken) => {
             tracing::debug!(%topic, partition = index, "the log changed while it was cleaned")
         }
-        Err(error) if host::is_passing(&error) => {}
+        Err(error) if host::is_transient(&error) => {}
         Err(error) if partition.is_retired() => {
             tracing::debug!(%topic, partition = index, %error, "cleaning ended")
         }

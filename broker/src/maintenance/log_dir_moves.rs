@@ -191,7 +191,7 @@ async fn move_replica(context: &MoveContext<'_>, partition: &Arc<Partition>, to:
             context.logs.log_dirs.set_offline(to.files.path(), &error.to_string())
         }
         Err(RelocationError::Source(error))
-            if !host::is_passing(&error) && !partition.report_damage(&error) =>
+            if !host::is_transient(&error) && !partition.report_damage(&error) =>
         {
             context.logs.log_dirs.set_offline(from.files.path(), &error.to_string());
         }

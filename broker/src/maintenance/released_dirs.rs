@@ -62,7 +62,7 @@ async fn release(logs: &LocalLogs, moves: &LogDirMoves, link: &ControllerLink, d
         Ok(Ok(true)) => {
             tracing::info!(dir = %path.display(), "released the empty log dir; its disk can be removed")
         }
-        Ok(Err(error)) if !host::is_passing(&error) => logs.log_dirs.set_offline(path, &error.to_string()),
+        Ok(Err(error)) if !host::is_transient(&error) => logs.log_dirs.set_offline(path, &error.to_string()),
         _ => return false,
     }
     true

@@ -35,7 +35,7 @@ impl AppendError {
     pub fn is_failure(&self) -> bool {
         match self {
             AppendError::Log(error) => error.is_failure(),
-            AppendError::Flush(error) => !host::is_passing(error),
+            AppendError::Flush(error) => !host::is_transient(error),
             AppendError::Leader(_) | AppendError::NotEnoughReplicas { .. } => false,
             AppendError::Mirrored { .. } | AppendError::Disk(_) => false,
         }

@@ -17,7 +17,7 @@ impl Partition {
 
     /// Reports a failed operation on the log. A transient error (too many open files) fails only that operation.
     pub fn operation_failed(&self, log_dirs: &LogDirs, error: &std::io::Error) {
-        if !host::is_passing(error) && !self.report_damage(error) {
+        if !host::is_transient(error) && !self.report_damage(error) {
             self.log_failed(log_dirs, &error.to_string());
         }
     }

@@ -38,7 +38,7 @@ impl FollowError {
     /// Whether the error is a disk failure.
     pub fn is_failure(&self) -> bool {
         match self {
-            FollowError::Io(error) => !host::is_passing(error),
+            FollowError::Io(error) => !host::is_transient(error),
             FollowError::Append(error) => error.is_failure(),
             FollowError::Stale | FollowError::Disk(_) => false,
         }

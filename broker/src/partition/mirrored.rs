@@ -48,7 +48,7 @@ impl MirrorError {
     /// Whether the error is a disk failure.
     pub fn is_failure(&self) -> bool {
         match self {
-            MirrorError::Io(error) => !host::is_passing(error),
+            MirrorError::Io(error) => !host::is_transient(error),
             MirrorError::Append(error) => error.is_failure(),
             MirrorError::Stale | MirrorError::EpochBehind { .. } => false,
             MirrorError::OldFormat { .. } | MirrorError::Disk(_) => false,

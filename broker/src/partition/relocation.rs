@@ -361,7 +361,7 @@ impl RelocationError {
     /// Whether the error is a failure of the target disk.
     pub fn is_of_target(&self) -> bool {
         match self {
-            RelocationError::Target(error) => !host::is_passing(error),
+            RelocationError::Target(error) => !host::is_transient(error),
             RelocationError::Append(error) => error.is_failure(),
             _ => false,
         }

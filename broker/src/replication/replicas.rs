@@ -317,7 +317,7 @@ impl Replicas {
         let openings = openings.into_iter().zip(unique).collect();
         let job = dir.disk.run_each(self.recovery_threads(), openings, move |fs, (opening, unique)| {
             let log = match open_log(fs, &job_dir, &opening, unique, now_ms) {
-                Err(OpenError::Io { source, .. }) if host::is_passing(&source) => return Ok(Err(opening)),
+                Err(OpenError::Io { source, .. }) if host::is_transient(&source) => return Ok(Err(opening)),
                 opened => opened?,
             };
             let Assignment { id, topic, registration } = opening.assigned;
@@ -401,7 +401,7 @@ impl Replicas {
             };
             match dir.unless_stalled(dir.disk.run_beside(write)).await {
                 None => are_written = false,
-                Some(Ok(Err(error))) if host::is_passing(&error) => are_written = false,
+                Some(Ok(Err(error))) if host::is_transient(&error) => are_written = false,
                 Some(Ok(Err(error))) => self.log_dirs.set_offline(dir.files.path(), &error.to_string()),
                 Some(Ok(Ok(())) | Err(_)) => {}
             }

@@ -51,7 +51,7 @@ impl AppendError {
     /// Whether the error is a disk failure.
     pub fn is_failure(&self) -> bool {
         match self {
-            AppendError::Io(error) => !host::is_passing(error),
+            AppendError::Io(error) => !host::is_transient(error),
             AppendError::AfterWrite(_) => true,
             _ => false,
         }

@@ -48,7 +48,7 @@ impl Coordinator {
     }
 
     /// Whether the coordinator is on its way back, or is another one now: the same is asked again.
-    pub fn is_passing(&self, code: ErrorCode) -> bool {
+    pub fn is_transient(&self, code: ErrorCode) -> bool {
         if matches!(code, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) {
             *self.found() = None;
             return true;

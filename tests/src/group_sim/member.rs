@@ -157,7 +157,7 @@ impl Member {
                     return Ok(told);
                 }
                 ErrorCode::MemberIdRequired => self.id = told.member_id,
-                code if self.coordinator.is_passing(code) || code == ErrorCode::RebalanceInProgress => {
+                code if self.coordinator.is_transient(code) || code == ErrorCode::RebalanceInProgress => {
                     self.group.host.clock().sleep(Duration::from_millis(100)).await;
                 }
                 _ => return Err(Lost),
@@ -177,7 +177,7 @@ impl Member {
                 self.take(requests::assigned(&answer.assignment)).await?;
                 Ok(Next::Stay)
             }
-            code if self.coordinator.is_passing(code) || code == ErrorCode::RebalanceInProgress => {
+            code if self.coordinator.is_transient(code) || code == ErrorCode::RebalanceInProgress => {
                 Ok(Next::Rejoin)
             }
             _ => Err(Lost),
@@ -220,7 +220,7 @@ impl Member {
                 Ok(Next::Stay)
             }
             Some(ErrorCode::RebalanceInProgress) => Ok(Next::Rejoin),
-            Some(code) if !self.coordinator.is_passing(code) => Err(Lost),
+            Some(code) if !self.coordinator.is_transient(code) => Err(Lost),
             _ if self.has_given_up() => Err(Lost),
             _ => Ok(Next::Stay),
         }
@@ -245,7 +245,7 @@ impl Member {
                 ErrorCode::RebalanceInProgress => return Ok(Next::Rejoin),
                 // Its next heartbeat tells it the epoch.
                 ErrorCode::StaleMemberEpoch => {}
-                code if self.coordinator.is_passing(code) => {}
+                code if self.coordinator.is_transient(code) => {}
                 _ => return Err(Lost),
             }
         }
@@ -275,7 +275,7 @@ impl Member {
         };
         match ErrorCode::from_code(answer.error_code) {
             ErrorCode::None => {}
-            code if self.coordinator.is_passing(code) && !(self.has_given_up() && self.generation > 0) => {
+            code if self.coordinator.is_transient(code) && !(self.has_given_up() && self.generation > 0) => {
                 return Ok(());
             }
             _ => return Err(Lost),
@@ -300,7 +300,7 @@ pub async fn fetch_committed(group: &Group, coordinator: &Coordinator, partition
     let before = offsets_never_regress::before_fetch(&group.ledger, partition);
     let answer = coordinator.ask(&requests::fetch(group.topic_id, partition), ANSWER).await?;
     let told = answer.groups.into_iter().next()?;
-    if coordinator.is_passing(ErrorCode::from_code(told.error_code)) || told.error_code != 0 {
+    if coordinator.is_transient(ErrorCode::from_code(told.error_code)) || told.error_code != 0 {
         return None;
     }
     let told = told.topics.into_iter().next()?.partitions.into_iter().next()?;

@@ -10,7 +10,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Str};
 
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 
 /// Kafka's `ConfigResource.Type` of a broker.
 const BROKER: i8 = 4;
@@ -66,7 +66,7 @@ pub async fn describe(client: &Client, filter: DescribeAclsRequest) -> Result<Ve
 }
 
 fn read(answer: DescribeAclsResponse) -> Result<Vec<Acl>, String> {
-    told("cannot list ACLs", answer.error_code, answer.error_message.as_ref())?;
+    check_code("cannot list ACLs", answer.error_code, answer.error_message.as_ref())?;
     Ok(acls::described_entries(answer).collect())
 }
 
@@ -101,7 +101,7 @@ pub async fn create(client: &Client, entries: &[Acl]) -> Result<(), String> {
     let creations = entries.iter().map(Acl::creation).collect();
     let answer = client.ask_controller(&CreateAclsRequest { creations, ..Default::default() }).await?;
     for result in &answer.results {
-        told("cannot create an ACL", result.error_code, result.error_message.as_ref())?;
+        check_code("cannot create an ACL", result.error_code, result.error_message.as_ref())?;
     }
     Ok(())
 }
@@ -114,7 +114,7 @@ pub async fn delete(client: &Client, entries: &[Acl]) -> Result<(), String> {
     let filters = entries.iter().map(Acl::exact_filter).collect();
     let answer = client.ask_controller(&DeleteAclsRequest { filters, ..Default::default() }).await?;
     for result in &answer.filter_results {
-        told("cannot delete an ACL", result.error_code, result.error_message.as_ref())?;
+        check_code("cannot delete an ACL", result.error_code, result.error_message.as_ref())?;
     }
     Ok(())
 }
@@ -142,7 +142,7 @@ async fn rules_of_broker(client: &Client, broker: i32) -> Result<Authorizer, Str
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     let mut settings = BTreeMap::new();
     for result in client.call_broker(broker, &request).await?.results {
-        told(&format!("broker {broker}"), result.error_code, result.error_message.as_ref())?;
+        check_code(&format!("broker {broker}"), result.error_code, result.error_message.as_ref())?;
         let values = result
             .configs
             .into_iter()

@@ -84,7 +84,7 @@ impl Client {
 
     /// Sends a request to any broker. If the response is lost, it repeats a read. A change may still have taken effect.
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, String> {
-        self.cluster.call_any(request, is_local_read(R::KEY)).await.map_err(in_words)
+        self.cluster.call_any(request, is_local_read(R::KEY)).await.map_err(to_message)
     }
 
     /// Sends an idempotent request that brokers forward to the active controller. One time-out covers all attempts,
@@ -99,7 +99,7 @@ impl Client {
         let apart = Cluster::new(&self.host, all, self.options.clone());
         // Cancellation is safe: it closes the connections.
         let asked = self.host.clock().timeout(self.timeout, Box::pin(apart.call_any(request, true))).await;
-        asked.map_or_else(|_| Err(NO_CONTROLLER.to_owned()), |answer| answer.map_err(in_words))
+        asked.map_or_else(|_| Err(NO_CONTROLLER.to_owned()), |answer| answer.map_err(to_message))
     }
 
     /// Fetches optional information, usually from the controllers, with a short time-out.
@@ -111,7 +111,7 @@ impl Client {
 
     /// Sends a request to a broker that is known from earlier metadata.
     pub async fn call_broker<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, String> {
-        self.broker(id)?.call(request).await.map_err(|error| in_words(error.into()))
+        self.broker(id)?.call(request).await.map_err(|error| to_message(error.into()))
     }
 
     pub fn broker(&self, id: i32) -> Result<Node, String> {
@@ -129,7 +129,7 @@ impl Client {
     /// The metadata of some topics, or of all.
     pub async fn metadata(&self, names: Option<&[String]>) -> Result<MetadataResponse, String> {
         let names: Option<Vec<Str>> = names.map(|all| all.iter().map(|n| Str::from(n.as_str())).collect());
-        self.cluster.refresh(names.as_deref()).await.map_err(in_words)
+        self.cluster.refresh(names.as_deref()).await.map_err(to_message)
     }
 
     /// Fetches fresh metadata for the topics. Fails at the first topic that does not exist.
@@ -138,7 +138,7 @@ impl Client {
         topics.sort_by_key(|t| t.name.clone());
         for topic in &mut topics {
             let name = topic.name.as_deref().unwrap_or_default();
-            told(&format!("topic {name}"), topic.error_code, None)?;
+            check_code(&format!("topic {name}"), topic.error_code, None)?;
             topic.partitions.sort_by_key(|p| p.partition_index);
         }
         Ok(topics)
@@ -173,7 +173,7 @@ impl Client {
 }
 
 /// Turns an error into a message with advice.
-pub fn in_words(error: ClusterError) -> String {
+pub fn to_message(error: ClusterError) -> String {
     match error {
         ClusterError::Call(CallError::Connect { peer, reason } | CallError::Closed { peer, reason })
             if *reason == *HUNG =>
@@ -247,7 +247,7 @@ fn explain_topic(name: &str, error: ErrorCode) -> String {
 }
 
 /// Turns an error code into a message with the broker's text and advice.
-pub fn told(what: &str, code: i16, message: Option<&Str>) -> Result<(), String> {
+pub fn check_code(what: &str, code: i16, message: Option<&Str>) -> Result<(), String> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
         error => Err(advice::sentence(what, error, message.map(Str::as_str))),
@@ -270,7 +270,7 @@ mod tests {
     #[test]
     fn silence_is_blamed_on_whoever_decides() {
         let timed_out =
-            |key| in_words(ClusterError::Call(CallError::TimedOut { peer: "b:9092".into(), key }));
+            |key| to_message(ClusterError::Call(CallError::TimedOut { peer: "b:9092".into(), key }));
         let said = timed_out(ApiKey::DescribeQuorum);
         assert!(said.contains("majority of the controllers") && !said.contains("b:9092"), "{said}");
         let said = timed_out(ApiKey::Metadata);

@@ -15,7 +15,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, Str};
 use wire::client::NamedPartition;
 
-use crate::client::{Client, in_words, told};
+use crate::client::{Client, check_code, to_message};
 
 /// Kafka's `ConfigResource.Type.TOPIC`.
 const TOPIC: i8 = 2;
@@ -238,7 +238,7 @@ pub fn registered(state: &ClusterState, id: i32) -> Result<&BrokerState, String>
 
 fn check_topics(topics: &[MetadataResponseTopic]) -> Result<(), String> {
     topics.iter().try_for_each(|topic| {
-        told(&format!("topic {}", topic.name.as_deref().unwrap_or_default()), topic.error_code, None)
+        check_code(&format!("topic {}", topic.name.as_deref().unwrap_or_default()), topic.error_code, None)
     })
 }
 
@@ -261,8 +261,8 @@ fn partitions_of(topic: &MetadataResponseTopic, min_isrs: &BTreeMap<Str, usize>)
 /// Every broker that is registered.
 pub async fn brokers(client: &Client) -> Result<BTreeMap<i32, BrokerState>, String> {
     let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
-    let answer = client.cluster.call_any(&request, true).await.map_err(in_words)?;
-    told("cannot describe the cluster", answer.error_code, answer.error_message.as_ref())?;
+    let answer = client.cluster.call_any(&request, true).await.map_err(to_message)?;
+    check_code("cannot describe the cluster", answer.error_code, answer.error_message.as_ref())?;
     let state = |b: &protocol::messages::describe_cluster_response::DescribeClusterBroker| BrokerState {
         host: b.host.to_string(),
         port: b.port,
@@ -287,7 +287,7 @@ pub async fn reassignments(
         ..Default::default()
     };
     let answer = client.ask_controller(&request).await?;
-    told("cannot list reassignments", answer.error_code, answer.error_message.as_ref())?;
+    check_code("cannot list reassignments", answer.error_code, answer.error_message.as_ref())?;
     let named =
         |topic: protocol::messages::list_partition_reassignments_response::OngoingTopicReassignment| {
             let name = topic.name;
@@ -311,7 +311,7 @@ async fn min_isrs(client: &Client, topics: Vec<Str>) -> Result<BTreeMap<Str, usi
         resources: topics.into_iter().map(resource).collect(),
         ..Default::default()
     };
-    let answer = client.cluster.call_any(&request, true).await.map_err(in_words)?;
+    let answer = client.cluster.call_any(&request, true).await.map_err(to_message)?;
     let mut found = BTreeMap::new();
     for result in answer.results {
         let value = result.configs.first().and_then(|c| c.value.as_ref()?.parse::<usize>().ok());
@@ -319,7 +319,7 @@ async fn min_isrs(client: &Client, topics: Vec<Str>) -> Result<BTreeMap<Str, usi
             found.insert(result.resource_name, value);
         } else if ErrorCode::from_code(result.error_code) != ErrorCode::UnknownTopicOrPartition {
             let what = format!("min.insync.replicas of topic {}", result.resource_name);
-            told(&what, result.error_code, result.error_message.as_ref())?;
+            check_code(&what, result.error_code, result.error_message.as_ref())?;
         }
     }
     Ok(found)

@@ -12,7 +12,7 @@ use protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
 
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 
 /// Kafka's `AlterConfigOp.OpType`.
 pub const SET: i8 = 0;
@@ -137,7 +137,7 @@ pub async fn own(
     let keys = configs.iter().map(|name| Str::from_static(name)).collect();
     let mut found = Vec::new();
     for result in ask(client, &entity, Some(keys)).await? {
-        told(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
+        check_code(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
         let is_own = |c: &DescribeConfigsResourceResult| OWN_SOURCES.contains(&c.config_source);
         found.extend(result.configs.into_iter().filter(is_own).map(|c| c.name));
     }
@@ -153,7 +153,7 @@ pub async fn set_values(
     let entity = Entity { kind, name: name.to_owned() };
     let mut found = BTreeMap::new();
     for result in ask(client, &entity, None).await? {
-        told(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
+        check_code(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
         let own = result.configs.into_iter().filter(|c| OWN_SOURCES.contains(&c.config_source));
         found.extend(own.map(|c| (c.name.to_string(), c.value.map(|value| value.to_string()))));
     }
@@ -197,7 +197,7 @@ pub async fn every_entity(
             let request =
                 ListConfigResourcesRequest { resource_types: vec![type_of(kind)], ..Default::default() };
             let answer = client.call(&request).await?;
-            told("cannot list config resources", answer.error_code, None)?;
+            check_code("cannot list config resources", answer.error_code, None)?;
             answer.config_resources.iter().map(|r| r.resource_name.to_string()).collect()
         }
     };
@@ -255,7 +255,7 @@ pub async fn send(
     };
     for result in &answer.responses {
         let what = format!("{entity} was not changed");
-        told(&what, result.error_code, result.error_message.as_ref())?;
+        check_code(&what, result.error_code, result.error_message.as_ref())?;
     }
     Ok(())
 }

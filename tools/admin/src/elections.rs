@@ -7,7 +7,7 @@ use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use wire::client::NamedPartition;
 
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 
 /// Kafka's `ElectionType`.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +30,7 @@ pub async fn ask_for_leaders(
     };
     // The request is idempotent, so it can be retried.
     let answer = client.ask_controller(&request).await?;
-    told("no leader was elected", answer.error_code, None)?;
+    check_code("no leader was elected", answer.error_code, None)?;
     Ok(answer)
 }
 

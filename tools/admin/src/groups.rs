@@ -17,7 +17,7 @@ use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest};
 use wire::client::{CommittedOffset, NamedPartition};
 
-use crate::client::{Client, in_words, told};
+use crate::client::{Client, check_code, to_message};
 use crate::each_broker;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Listed {
         match self.is_share() {
             true => share_offsets::read(cluster, &self.name).await.map(offsets::plain),
             false => {
-                cluster.cluster.committed_offsets(&Str::from(self.name.as_str())).await.map_err(in_words)
+                cluster.cluster.committed_offsets(&Str::from(self.name.as_str())).await.map_err(to_message)
             }
         }
     }
@@ -103,7 +103,8 @@ impl Listing {
         let responses = each_broker(client, request).await?;
         let mut listing = Listing { groups: Vec::new(), missing: responses.silent };
         for (id, response) in responses.received {
-            let listed = told(&format!("cannot list the groups of broker {id}"), response.error_code, None);
+            let listed =
+                check_code(&format!("cannot list the groups of broker {id}"), response.error_code, None);
             listing.missing.extend(listed.err());
             listing.groups.extend(response.groups.into_iter().map(|group| (id, group)));
         }
@@ -153,8 +154,8 @@ pub async fn delete(client: &Client, name: &str) -> Result<(), String> {
     let group = Str::from(name);
     let request = DeleteGroupsRequest { groups_names: vec![group.clone()], ..Default::default() };
     let code_of = |response: &DeleteGroupsResponse| response.results.first().map_or(0, |r| r.error_code);
-    let response = client.cluster.call_coordinator(&group, &request, code_of).await.map_err(in_words)?;
-    told(&format!("group {name} was not deleted"), code_of(&response), None)
+    let response = client.cluster.call_coordinator(&group, &request, code_of).await.map_err(to_message)?;
+    check_code(&format!("group {name} was not deleted"), code_of(&response), None)
 }
 
 pub fn not_found(name: &str) -> String {

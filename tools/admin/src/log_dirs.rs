@@ -3,12 +3,12 @@
 use protocol::messages::DescribeLogDirsRequest;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 
 pub async fn log_dirs_of(client: &Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>, String> {
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
     let answer = client.call_broker(broker, &request).await?;
-    told(&format!("cannot describe the log directories of broker {broker}"), answer.error_code, None)?;
+    check_code(&format!("cannot describe the log directories of broker {broker}"), answer.error_code, None)?;
     Ok(answer.results)
 }
 

@@ -18,7 +18,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, Str, config};
 use wire::client::NamedPartition;
 
-use crate::client::{Client, in_words, told};
+use crate::client::{Client, check_code, to_message};
 use crate::configs::{self, DELETE, EntityKind, SET};
 use crate::each_broker;
 use crate::offsets::{self, LATEST};
@@ -160,7 +160,11 @@ pub async fn known(client: &Client) -> Result<Known, String> {
         each_broker(client, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await?;
     let mut known = Known { silent: responses.silent, leaderless, ..Known::default() };
     for (leader, answer) in responses.received {
-        told(&format!("cannot describe the log directories of broker {leader}"), answer.error_code, None)?;
+        check_code(
+            &format!("cannot describe the log directories of broker {leader}"),
+            answer.error_code,
+            None,
+        )?;
         for look in answer.mirrors {
             known.looks.entry(look.name.detached()).or_default().push(look);
         }
@@ -238,9 +242,13 @@ pub async fn set_topics(
     };
     let call = || client.cluster.call_any(&request, true);
     let answer =
-        retried(client, call, |answer| answer.as_ref().is_ok_and(is_lost)).await.map_err(in_words)?;
+        retried(client, call, |answer| answer.as_ref().is_ok_and(is_lost)).await.map_err(to_message)?;
     answer.responses.iter().try_for_each(|answer| {
-        told(&format!("topic {}", answer.resource_name), answer.error_code, answer.error_message.as_ref())
+        check_code(
+            &format!("topic {}", answer.resource_name),
+            answer.error_code,
+            answer.error_message.as_ref(),
+        )
     })
 }
 

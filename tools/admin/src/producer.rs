@@ -7,7 +7,7 @@ use protocol::ids::ProducerId;
 use protocol::{Records, Str};
 use wire::client::Cluster;
 
-use crate::client::{Client, in_words};
+use crate::client::{Client, to_message};
 
 pub const ACKS_ALL: i16 = -1;
 
@@ -33,7 +33,7 @@ impl Producer {
     pub async fn new(client: &Client, topic: &str, acks: i16) -> Result<Producer, String> {
         let mut options = BatchOptions::default();
         if acks == ACKS_ALL {
-            let (id, epoch) = client.cluster.producer_id().await.map_err(in_words)?;
+            let (id, epoch) = client.cluster.producer_id().await.map_err(to_message)?;
             (options.producer_id, options.producer_epoch) = (ProducerId(id), epoch);
         }
         let cluster = client.cluster.clone();
@@ -52,7 +52,7 @@ impl Producer {
     pub async fn send(&mut self, partition: i32, batch: Batch) -> Result<&Sent, String> {
         let (count, records) = (batch.header.record_count, Records::from(batch.to_bytes()));
         let written = self.cluster.produce_batch(&self.topic, partition, records, self.acks).await;
-        let written = written.map_err(in_words)?;
+        let written = written.map_err(to_message)?;
         let sent = self.sent.entry(partition).or_default();
         sent.records += count as u64;
         sent.last_offset = written.map(|at| at.base_offset + i64::from(count) - 1);

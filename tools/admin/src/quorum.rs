@@ -5,7 +5,7 @@ use protocol::ids::METADATA_TOPIC;
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_response};
 
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 
 pub fn request() -> DescribeQuorumRequest {
     let partition = PartitionData { partition_index: 0, ..Default::default() };
@@ -21,10 +21,10 @@ pub fn request() -> DescribeQuorumRequest {
 pub fn metadata_log(
     response: &DescribeQuorumResponse,
 ) -> Result<&describe_quorum_response::PartitionData, String> {
-    told("cannot describe the quorum", response.error_code, response.error_message.as_ref())?;
+    check_code("cannot describe the quorum", response.error_code, response.error_message.as_ref())?;
     let log = response.topics.first().and_then(|t| t.partitions.first());
     let log = log.ok_or("the DescribeQuorum response is empty")?;
-    told("cannot describe the quorum", log.error_code, log.error_message.as_ref())?;
+    check_code("cannot describe the quorum", log.error_code, log.error_message.as_ref())?;
     Ok(log)
 }
 

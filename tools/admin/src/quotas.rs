@@ -5,7 +5,7 @@ use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpD
 use protocol::messages::describe_client_quotas_response::EntryData as DescribedQuotas;
 use protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 
 /// Parses `name=value`.
 pub fn parse_change(text: &str) -> Result<OpData, String> {
@@ -26,14 +26,14 @@ pub async fn alter(client: &Client, entity: Vec<EntityData>, ops: Vec<OpData>) -
         AlterClientQuotasRequest { entries: vec![entry], validate_only: false, ..Default::default() };
     let answer = client.ask_controller(&request).await?;
     for entry in &answer.entries {
-        told("cannot change quotas", entry.error_code, entry.error_message.as_ref())?;
+        check_code("cannot change quotas", entry.error_code, entry.error_message.as_ref())?;
     }
     Ok(())
 }
 
 pub async fn describe(client: &Client) -> Result<Vec<DescribedQuotas>, String> {
     let answer = client.call(&DescribeClientQuotasRequest::default()).await?;
-    told("cannot list quotas", answer.error_code, answer.error_message.as_ref())?;
+    check_code("cannot list quotas", answer.error_code, answer.error_message.as_ref())?;
     Ok(answer.entries.unwrap_or_default())
 }
 

@@ -10,7 +10,7 @@ use protocol::messages::alter_partition_reassignments_request::{ReassignablePart
 use protocol::{ErrorCode, Str};
 use wire::client::NamedPartition;
 
-use crate::client::{Client, in_words, told};
+use crate::client::{Client, check_code, to_message};
 use crate::cluster_state::ClusterState;
 use crate::patience::Patience;
 
@@ -65,15 +65,15 @@ pub async fn alter(
         topics: topics.into_iter().map(topic).collect(),
         ..Default::default()
     };
-    let answer = client.cluster.call_any(&request, false).await.map_err(in_words)?;
-    told("nothing was reassigned", answer.error_code, answer.error_message.as_ref())?;
+    let answer = client.cluster.call_any(&request, false).await.map_err(to_message)?;
+    check_code("nothing was reassigned", answer.error_code, answer.error_message.as_ref())?;
     let mut refused = BTreeMap::new();
     for topic in answer.responses {
         for p in topic.partitions {
             // The move completed before it could be cancelled.
             let is_over = ErrorCode::from_code(p.error_code) == ErrorCode::NoReassignmentInProgress;
             let what = format!("partition {}-{}", topic.name, p.partition_index);
-            if let (false, Err(why)) = (is_over, told(&what, p.error_code, p.error_message.as_ref())) {
+            if let (false, Err(why)) = (is_over, check_code(&what, p.error_code, p.error_message.as_ref())) {
                 refused.insert((topic.name.clone(), p.partition_index), why);
             }
         }

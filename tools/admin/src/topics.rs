@@ -7,7 +7,7 @@ use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 
 /// Creates a topic. For `partitions` and `replicas`, -1 selects the cluster's default.
 pub async fn create(
@@ -48,7 +48,7 @@ pub async fn create_or_validate(
     };
     let response = client.call(&request).await?;
     let created = response.topics.into_iter().next().ok_or("the response does not contain the topic")?;
-    told(&format!("topic {name} was not created"), created.error_code, created.error_message.as_ref())?;
+    check_code(&format!("topic {name} was not created"), created.error_code, created.error_message.as_ref())?;
     Ok(created)
 }
 
@@ -62,7 +62,7 @@ pub async fn grow(client: &Client, name: &str, partitions: i32) -> Result<(), St
     };
     let response = client.call(&request).await?;
     let what = format!("topic {name} was not altered");
-    response.results.iter().try_for_each(|t| told(&what, t.error_code, t.error_message.as_ref()))
+    response.results.iter().try_for_each(|t| check_code(&what, t.error_code, t.error_message.as_ref()))
 }
 
 /// Deletes topics and returns the result for each.
@@ -78,7 +78,8 @@ pub async fn delete(client: &Client, names: &[String]) -> Result<Vec<(Str, Resul
     let response = client.call(&request).await?;
     let results = response.responses.into_iter().map(|t| {
         let name = t.name.unwrap_or_default();
-        let result = told(&format!("topic {name} was not deleted"), t.error_code, t.error_message.as_ref());
+        let result =
+            check_code(&format!("topic {name} was not deleted"), t.error_code, t.error_message.as_ref());
         (name, result)
     });
     Ok(results.collect())

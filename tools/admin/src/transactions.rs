@@ -7,7 +7,7 @@ pub mod open;
 use protocol::messages::InitProducerIdRequest;
 use protocol::messages::describe_transactions_response::TransactionState;
 
-use crate::client::{Client, in_words, told};
+use crate::client::{Client, check_code, to_message};
 
 pub const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 pub const IDLE_STATES: [&str; 3] = ["Empty", "CompleteCommit", "CompleteAbort"];
@@ -25,8 +25,8 @@ pub async fn fence(client: &Client, id: &str) -> Result<TransactionState, String
     };
     let call =
         client.cluster.call_transaction_coordinator(&before.transactional_id, &request, |r| r.error_code);
-    let (_, response) = call.await.map_err(in_words)?;
-    told(&format!("cannot fence transactional id {id:?}"), response.error_code, None)?;
+    let (_, response) = call.await.map_err(to_message)?;
+    check_code(&format!("cannot fence transactional id {id:?}"), response.error_code, None)?;
     Ok(before)
 }
 

@@ -12,7 +12,7 @@ use protocol::scram::ScramMechanism;
 use protocol::{ErrorCode, Str};
 use wire::{new_salt, salted_password};
 
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 use crate::pasted;
 
 pub const DEFAULT_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("it is not 0");
@@ -21,7 +21,7 @@ const PASSWORD_CHARS: usize = 24;
 
 pub async fn list(client: &Client) -> Result<Vec<User>, String> {
     let answer = client.call(&DescribeUserScramCredentialsRequest { users: None }).await?;
-    told("cannot list users", answer.error_code, answer.error_message.as_ref())?;
+    check_code("cannot list users", answer.error_code, answer.error_message.as_ref())?;
     Ok(answer.results.into_iter().filter(|user| user.error_code == ErrorCode::None.code()).collect())
 }
 
@@ -79,7 +79,10 @@ pub async fn delete<'a>(client: &Client, name: &'a str) -> Result<&'a str, Strin
 async fn alter(client: &Client, name: &str, request: AlterUserScramCredentialsRequest) -> Result<(), String> {
     let answer = client.ask_controller(&request).await?;
     let what = format!("user {name}");
-    answer.results.iter().try_for_each(|result| told(&what, result.error_code, result.error_message.as_ref()))
+    answer
+        .results
+        .iter()
+        .try_for_each(|result| check_code(&what, result.error_code, result.error_message.as_ref()))
 }
 
 pub fn generate_password(host: &Host) -> String {

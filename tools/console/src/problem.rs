@@ -58,6 +58,6 @@ impl From<String> for Problem {
 
 impl From<wire::client::ClusterError> for Problem {
     fn from(error: wire::client::ClusterError) -> Problem {
-        admin::client::in_words(error).into()
+        admin::client::to_message(error).into()
     }
 }

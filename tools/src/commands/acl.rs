@@ -6,7 +6,7 @@ use admin::acls::{
     AclNames, Policy, all, check_host, check_operation, create, describe, explain, operation_of,
     principal_of, rules,
 };
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use admin::pasted;
 use metadata::acls::{self, Acl, MATCH, Requester, WILDCARD};
 use protocol::Str;
@@ -228,7 +228,7 @@ async fn remove(client: &Client, args: AclChangeArgs) -> Result<Output, String> 
     let answer = client.ask_controller(&DeleteAclsRequest { filters, ..Default::default() }).await?;
     let mut gone = BTreeSet::new();
     for result in answer.filter_results {
-        told("cannot delete ACLs", result.error_code, result.error_message.as_ref())?;
+        check_code("cannot delete ACLs", result.error_code, result.error_message.as_ref())?;
         gone.extend(result.matching_acls.into_iter().map(|acl| Acl {
             resource_type: acl.resource_type,
             resource_name: acl.resource_name,

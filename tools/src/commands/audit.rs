@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
-use admin::client::{Client, in_words};
+use admin::client::{Client, to_message};
 use admin::offsets::{EARLIEST, LATEST};
 use bytes::Bytes;
 use protocol::batch::{RecordIter, batches};
@@ -99,12 +99,12 @@ pub async fn verify_topic(client: &Client, topic: &str, contains: Option<&str>) 
     let found = client.topics(&[topic.to_owned()]).await?;
     let name = Str::from(topic);
     for partition in found.iter().flat_map(|topic| &topic.partitions).map(|p| p.partition_index) {
-        let offset = async |time| client.cluster.offset_for(&name, partition, time).await.map_err(in_words);
+        let offset = async |time| client.cluster.offset_for(&name, partition, time).await.map_err(to_message);
         let (mut next, end) = (offset(EARLIEST).await?, offset(LATEST).await?);
         while next < end {
             let fetched =
                 client.cluster.fetch_existing(&name, partition, next, FetchOptions::default()).await;
-            let records = fetched.map_err(in_words)?.records.to_bytes().unwrap_or_default();
+            let records = fetched.map_err(to_message)?.records.to_bytes().unwrap_or_default();
             match check.take(&format!("{topic}-{partition}"), next, records) {
                 Some(after) => next = after,
                 None => break,

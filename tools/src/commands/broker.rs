@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::client::{Client, in_words, told};
+use admin::client::{Client, check_code, to_message};
 use admin::cluster_state::{ClusterState, registered, share};
 use admin::log_dirs::log_dirs_of;
 use admin::patience::Patience;
@@ -119,9 +119,9 @@ async fn unregister(client: &Client, brokers: &BrokerIds, force: bool) -> Result
     let mut output = Output::new(&["broker", "unregistered"]);
     for id in ids {
         let request = UnregisterBrokerRequest { broker_id: id, ..Default::default() };
-        let answer = client.cluster.call_any(&request, false).await.map_err(in_words)?;
+        let answer = client.cluster.call_any(&request, false).await.map_err(to_message)?;
         let refused = format!("broker {id} was not unregistered");
-        told(&refused, answer.error_code, answer.error_message.as_ref())?;
+        check_code(&refused, answer.error_code, answer.error_message.as_ref())?;
         output.row(vec![id.into(), true.into()]);
     }
     Ok(output)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin::advice;
-use admin::client::{Client, in_words, told};
+use admin::client::{Client, check_code, to_message};
 use admin::log_dirs::{self, log_dirs_of};
 use admin::patience::Patience;
 use admin::quorum::{ask_quorum, leader, metadata_log};
@@ -49,7 +49,7 @@ async fn describe(client: &Client) -> Result<Output, String> {
     client.metadata(Some(&[])).await?; // Loads the brokers' addresses.
     let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
     let answer = client.call(&request).await?;
-    told("cannot describe the cluster", answer.error_code, answer.error_message.as_ref())?;
+    check_code("cannot describe the cluster", answer.error_code, answer.error_message.as_ref())?;
     let mut rows = Vec::new();
     let mut finalized = Value::Null;
     let mut unreached = Vec::new();
@@ -98,7 +98,7 @@ pub(super) fn newest_version(versions: &ApiVersionsResponse) -> Value {
 }
 
 pub(super) async fn versions_of(client: &Client, broker: i32) -> Result<ApiVersionsResponse, String> {
-    let session = client.broker(broker)?.session().await.map_err(|e| in_words(e.into()))?;
+    let session = client.broker(broker)?.session().await.map_err(|e| to_message(e.into()))?;
     Ok(session.api_versions().clone())
 }
 

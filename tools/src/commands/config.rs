@@ -1,7 +1,7 @@
 //! `weir config`: describes, sets and deletes the configs of topics, brokers, groups, client metrics subscriptions and
 //! mirrors.
 
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use admin::configs::{
     APPEND, DEFAULT_CONFIG, DELETE, Entity, EntityKind, SET, SUBTRACT, alterable, ask, effects, every_entity,
     send, source, word,
@@ -53,7 +53,9 @@ async fn describe(
     for entity in &entities {
         let keys = (!only.is_empty()).then(|| only.iter().map(|name| Str::from(name.as_str())).collect());
         for result in ask(client, entity, keys).await? {
-            if let Err(why) = told(&entity.to_string(), result.error_code, result.error_message.as_ref()) {
+            if let Err(why) =
+                check_code(&entity.to_string(), result.error_code, result.error_message.as_ref())
+            {
                 output.failure(why);
                 continue;
             }

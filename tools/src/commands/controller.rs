@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use admin::quorum::ask_quorum;
 use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::describe_quorum_response::{Listener as Listening, ReplicaState};
@@ -91,7 +91,7 @@ async fn unregister(client: &Client, id: i32) -> Result<Output, String> {
     }
     let response =
         client.call(&UnregisterControllerRequest { controller_id: id, ..Default::default() }).await?;
-    told(&what, response.error_code, response.error_message.as_ref())?;
+    check_code(&what, response.error_code, response.error_message.as_ref())?;
     let mut output = Output::new(&["node", "unregistered"]);
     output.row(vec![id.into(), true.into()]);
     Ok(output)
@@ -165,7 +165,7 @@ async fn add(
         ..Default::default()
     };
     let answer = client.call(&request).await?;
-    told(&format!("controller {id}"), answer.error_code, answer.error_message.as_ref())?;
+    check_code(&format!("controller {id}"), answer.error_code, answer.error_message.as_ref())?;
     let mut output = Output::new(&["added", "directory_id"]);
     output.row(vec![id.into(), directory.to_string().into()]);
     Ok(output)
@@ -183,7 +183,7 @@ async fn remove(client: &Client, id: i32, directory_id: Option<String>) -> Resul
         ..Default::default()
     };
     let answer = client.call(&request).await?;
-    told(&format!("controller {id}"), answer.error_code, answer.error_message.as_ref())?;
+    check_code(&format!("controller {id}"), answer.error_code, answer.error_message.as_ref())?;
     let mut output = Output::new(&["removed", "directory_id"]);
     output.row(vec![id.into(), directory.to_string().into()]);
     Ok(output)

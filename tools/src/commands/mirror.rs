@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use admin::client::{Client, in_words, told};
+use admin::client::{Client, check_code, to_message};
 use admin::configs::{self, EntityKind};
 use admin::mirrors::{self, cutover, ends, known, left_out, settings_of};
 use admin::patience::Patience;
@@ -153,7 +153,7 @@ async fn delete(client: &Client, name: &str) -> Result<(), String> {
     answer
         .responses
         .iter()
-        .try_for_each(|r| told(&format!("mirror {name}"), r.error_code, r.error_message.as_ref()))
+        .try_for_each(|r| check_code(&format!("mirror {name}"), r.error_code, r.error_message.as_ref()))
 }
 
 async fn set_paused(client: &Client, name: String, is_paused: bool) -> Result<Output, String> {
@@ -255,7 +255,7 @@ async fn connect_source(client: &Client, file: &Path) -> Result<Client, String> 
             "cannot connect to the source at {peer} ({reason}): check that the broker is running and that bootstrap.servers in {} is correct",
             file.display()
         )),
-        Err(error) => Err(format!("the source in {}: {}", file.display(), in_words(error))),
+        Err(error) => Err(format!("the source in {}: {}", file.display(), to_message(error))),
     }
 }
 

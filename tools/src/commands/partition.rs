@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::client::{Client, told, topic_and_partitions};
+use admin::client::{Client, check_code, topic_and_partitions};
 use admin::cluster_state::{ClusterState, PartitionState};
 use admin::elections::{Election, ask_for_leaders};
 use admin::patience::Patience;
@@ -147,7 +147,7 @@ fn election_result(topic: &str, result: &PartitionResult) -> (&'static str, Opti
         ErrorCode::ElectionNotNeeded => ("not needed", None),
         _ => {
             let what = format!("partition {topic}-{}", result.partition_id);
-            ("failed", told(&what, result.error_code, result.error_message.as_ref()).err())
+            ("failed", check_code(&what, result.error_code, result.error_message.as_ref()).err())
         }
     }
 }

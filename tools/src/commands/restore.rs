@@ -14,7 +14,7 @@ mod users;
 
 use std::collections::BTreeMap;
 
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use admin::configs::{self, Entity, EntityKind};
 use admin::patience::Patience;
 use bucket::Bucket;
@@ -87,7 +87,7 @@ impl Destination {
         let is_own = store.url.trim_end_matches('/') == setting(URL).trim_end_matches('/');
         if is_own
             && !["", "adopt"].contains(&id.as_str())
-            && tiered::mark_id(&bucket, &layout).await.map_err(in_words)? != Some(id)
+            && tiered::mark_id(&bucket, &layout).await.map_err(to_message)? != Some(id)
         {
             return Err(tiered::RemoteError::WrongStore(bucket.location()).to_string());
         }
@@ -115,7 +115,11 @@ async fn described(
     keys: Option<Vec<Str>>,
 ) -> Result<Vec<DescribeConfigsResourceResult>, String> {
     let result = configs::ask(client, entity, keys).await?.pop().unwrap_or_default();
-    told(&format!("cannot read the settings of {entity}"), result.error_code, result.error_message.as_ref())?;
+    check_code(
+        &format!("cannot read the settings of {entity}"),
+        result.error_code,
+        result.error_message.as_ref(),
+    )?;
     Ok(result.configs)
 }
 
@@ -127,6 +131,6 @@ fn is_restored(setting: &str) -> bool {
         && setting != topics::RESTORED_FROM
 }
 
-fn in_words(error: tiered::RemoteError) -> String {
+fn to_message(error: tiered::RemoteError) -> String {
     error.to_string()
 }

@@ -2,7 +2,7 @@
 //!
 //! The client uses SCRAM with `tokenauth=true`, the token id as user name and the HMAC as password.
 
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use admin::moment::duration_ms;
 use admin::pasted;
 use base64::Engine as _;
@@ -32,7 +32,7 @@ pub async fn run(client: Client, command: TokenCommand) -> Result<Output, String
             let request =
                 RenewDelegationTokenRequest { hmac: bytes_of(&hmac)?, renew_period_ms, ..Default::default() };
             let answer = client.ask_controller(&request).await?;
-            told("cannot renew the token", answer.error_code, None)?;
+            check_code("cannot renew the token", answer.error_code, None)?;
             Ok(one("expires_ms", answer.expiry_timestamp_ms.into()))
         }
         TokenCommand::Expire { hmac } => {
@@ -43,7 +43,7 @@ pub async fn run(client: Client, command: TokenCommand) -> Result<Output, String
                 ..Default::default()
             };
             let answer = client.call(&request).await?;
-            told("cannot expire the token", answer.error_code, None)?;
+            check_code("cannot expire the token", answer.error_code, None)?;
             Ok(one("expired", hmac.into()))
         }
     }
@@ -78,7 +78,7 @@ async fn list(client: &Client, owners: &[String]) -> Result<Output, String> {
         ..Default::default()
     };
     let answer = client.call(&request).await?;
-    told("cannot list tokens", answer.error_code, None)?;
+    check_code("cannot list tokens", answer.error_code, None)?;
     let mut output = Output::new(&COLUMNS);
     for token in answer.tokens {
         let renewers =
@@ -116,7 +116,7 @@ async fn create(
         ..Default::default()
     };
     let token = client.call(&request).await?;
-    told("cannot create the token", token.error_code, None)?;
+    check_code("cannot create the token", token.error_code, None)?;
     let mut output = Output::new(&COLUMNS);
     output.row(vec![
         token.token_id.to_string().into(),

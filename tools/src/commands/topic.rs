@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admin::client::{Client, in_words, told};
+use admin::client::{Client, check_code, to_message};
 use admin::patience::Patience;
 use admin::topics;
 use protocol::messages::DescribeTopicPartitionsRequest;
@@ -113,7 +113,7 @@ async fn describe(client: &Client, names: &[String], filter: Filter) -> Result<O
         if ErrorCode::from_code(t.error_code) == ErrorCode::UnknownTopicOrPartition {
             return Err(format!("topic {name} does not exist; see `weir topic list`"));
         }
-        told(&format!("topic {name}"), t.error_code, None)?;
+        check_code(&format!("topic {name}"), t.error_code, None)?;
     }
     let elrs = eligible_leaders(client, topics.iter().filter_map(|t| t.name.clone()).collect()).await?;
     let storage = storage::Storage::read(client, &topics).await;
@@ -181,7 +181,7 @@ async fn eligible_leaders(client: &Client, mut names: Vec<Str>) -> Result<Eligib
         };
         let answer = match client.cluster.call_any(&request, true).await {
             Err(ClusterError::Call(CallError::NoVersion { .. })) => return Ok(found),
-            answer => answer.map_err(in_words)?,
+            answer => answer.map_err(to_message)?,
         };
         for topic in answer.topics {
             let name = topic.name.unwrap_or_default().detached();

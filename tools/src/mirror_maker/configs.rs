@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -104,7 +104,7 @@ async fn describe(client: &Client, names: &[Str]) -> Result<Vec<DescribeConfigsR
     let mut topics = client.call(&request).await?.results;
     topics.retain(|topic| {
         let what = format!("cannot describe the configs of topic {}", topic.resource_name);
-        let told = told(&what, topic.error_code, topic.error_message.as_ref());
+        let told = check_code(&what, topic.error_code, topic.error_message.as_ref());
         told.inspect_err(|why| tracing::warn!(why, "cannot describe topic configs")).is_ok()
     });
     Ok(topics)
@@ -214,7 +214,7 @@ async fn alter(target: &Client, mut changes: Changes) -> Result<Changes, String>
     let mut refused = BTreeSet::new();
     for topic in target.call(&request).await?.responses {
         let what = format!("topic {}", topic.resource_name);
-        if let Err(why) = told(&what, topic.error_code, topic.error_message.as_ref()) {
+        if let Err(why) = check_code(&what, topic.error_code, topic.error_message.as_ref()) {
             tracing::warn!(why, "cannot copy topic configs");
             refused.insert(topic.resource_name.detached());
         }

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use admin::client::in_words;
+use admin::client::to_message;
 use host::{Host, Instant};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{Cluster, ClusterError, FetchOptions, Fetched, NamedPartition};
@@ -153,7 +153,7 @@ impl CopiedPartition {
                     next = self.find_range(source, next).await?;
                     continue;
                 }
-                fetched => fetched.map_err(in_words)?,
+                fetched => fetched.map_err(to_message)?,
             };
             // A new leader may have replaced records before the fetched ones.
             let before = next;
@@ -194,7 +194,7 @@ impl CopiedPartition {
         if epoch == self.compared_in {
             return Ok(next);
         }
-        let parted = self.epochs.check(source, &self.key, next).await.map_err(in_words)?;
+        let parted = self.epochs.check(source, &self.key, next).await.map_err(to_message)?;
         self.compared_in = epoch;
         let (topic, partition) = &self.key;
         let on = match parted {

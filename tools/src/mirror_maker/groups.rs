@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::client::{Client, in_words};
+use admin::client::{Client, to_message};
 use admin::groups;
 use protocol::{Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
@@ -80,7 +80,7 @@ impl Groups {
         group: &Str,
         (checkpoints, commits): (bool, Option<&BTreeMap<Uuid, Str>>),
     ) -> Result<(), String> {
-        let committed = source.cluster.committed_offsets(group).await.map_err(in_words)?;
+        let committed = source.cluster.committed_offsets(group).await.map_err(to_message)?;
         let translated = translate(committed, partitions);
         if checkpoints {
             self.checkpoint(flow, target, metrics, group, &translated).await?;
@@ -89,7 +89,7 @@ impl Groups {
         let mut ahead: BTreeMap<_, _> =
             translated.iter().map(|(key, (_, at))| (key.clone(), at.clone())).collect();
         // Never rewind a group that is further ahead at the target.
-        let own = target.cluster.committed_offsets(group).await.map_err(in_words)?;
+        let own = target.cluster.committed_offsets(group).await.map_err(to_message)?;
         ahead.retain(|key, at| own.get(key).is_none_or(|own| own.offset < at.offset));
         match ahead.is_empty() {
             true => Ok(()),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::client::{Client, in_words, told};
+use admin::client::{Client, check_code, to_message};
 use admin::offsets::{EARLIEST, LATEST};
 use bytes::Bytes;
 use protocol::batch::{BatchBuilder, BatchOptions, Record};
@@ -64,7 +64,7 @@ pub(super) async fn create(
     for topic in client.ask_controller(&request).await?.topics {
         let what = format!("topic {}", topic.name);
         if ErrorCode::from_code(topic.error_code) != ErrorCode::TopicAlreadyExists
-            && let Err(why) = told(&what, topic.error_code, topic.error_message.as_ref())
+            && let Err(why) = check_code(&what, topic.error_code, topic.error_message.as_ref())
         {
             refused.insert(topic.name.detached(), why);
         }
@@ -91,7 +91,7 @@ pub(super) async fn write(
     }
     let records = Records::from(batch.finish().to_bytes());
     // Duplicates are harmless.
-    client.cluster.produce_batch(&Str::from(topic), partition, records, -1).await.map_err(in_words)?;
+    client.cluster.produce_batch(&Str::from(topic), partition, records, -1).await.map_err(to_message)?;
     Ok(())
 }
 
@@ -105,13 +105,13 @@ pub(super) struct Entry {
 /// Reads all committed records of a partition. With exactly-once support, Connect writes its offsets in transactions.
 pub(super) async fn read(client: &Client, topic: &str, partition: i32) -> Result<Vec<Entry>, String> {
     let name = Str::from(topic);
-    let offset = async |time| client.cluster.offset_for(&name, partition, time).await.map_err(in_words);
+    let offset = async |time| client.cluster.offset_for(&name, partition, time).await.map_err(to_message);
     let (mut next, end) = (offset(EARLIEST).await?, offset(LATEST).await?);
     let mut found = Vec::new();
     let unreadable = |error| format!("{topic}-{partition} cannot be read: {error}");
     while next < end {
         let options = FetchOptions { max_wait: Duration::ZERO, read_committed: true, ..Default::default() };
-        let fetched = client.cluster.fetch(&name, partition, next, options).await.map_err(in_words)?;
+        let fetched = client.cluster.fetch(&name, partition, next, options).await.map_err(to_message)?;
         let (before, mut aborted) = (next, Aborted(fetched.aborted));
         for piece in pieces(fetched.records.to_bytes().unwrap_or_default()) {
             let records: Vec<Record> = match piece.map_err(unreadable)? {

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use admin::client::in_words;
+use admin::client::to_message;
 use host::Host;
 use protocol::batch::{Batch, BatchBuilder, BatchOptions, Compression, NO_TIMESTAMP, Record};
 use protocol::{ErrorCode, Str, bounds};
@@ -104,7 +104,7 @@ impl Output {
         let (first, count) = (batch.header.base_offset.0, i64::from(batch.header.record_count));
         let written = match self.producer(target).await?.try_send(batch.clone()).await {
             Err(error) if is_too_large(&error) && count > 1 => return Ok(false),
-            written => written.map_err(in_words)?,
+            written => written.map_err(to_message)?,
         };
         self.translation.note(first, written, count);
         self.note_written(batch);
@@ -128,10 +128,10 @@ impl Output {
                 }
                 Err(error) if self.is_skipped(&error) => {
                     let (topic, partition, offset) = (&self.topic, self.partition, records[0].offset.0);
-                    let why = in_words(error);
+                    let why = to_message(error);
                     tracing::warn!(%topic, partition, offset, why, "skipping a record that the target rejected, because errors.tolerance=all");
                 }
-                Err(error) => return Err(in_words(error)),
+                Err(error) => return Err(to_message(error)),
             }
         }
         self.waiting_bytes = 0;
@@ -165,7 +165,7 @@ impl Output {
 
     async fn producer(&mut self, target: &Cluster) -> Result<&mut PartitionProducer, String> {
         if self.producer.is_none() {
-            let id = target.producer_id().await.map_err(in_words)?;
+            let id = target.producer_id().await.map_err(to_message)?;
             self.producer = Some(PartitionProducer::new(target, &self.topic, self.partition, id));
         }
         Ok(self.producer.as_mut().expect("the producer was created above"))

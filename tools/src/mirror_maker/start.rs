@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin::client::in_words;
+use admin::client::to_message;
 use admin::offsets::{EARLIEST, LATEST};
 use wire::client::{Cluster, NamedPartition};
 
@@ -36,7 +36,7 @@ impl Start {
         (topic, partition): &NamedPartition,
         now_ms: i64,
     ) -> Result<i64, String> {
-        let at = async |time| source.offset_for(topic, *partition, time).await.map_err(in_words);
+        let at = async |time| source.offset_for(topic, *partition, time).await.map_err(to_message);
         match self {
             Start::Earliest => at(EARLIEST).await,
             Start::Latest => at(LATEST).await,

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use admin::client::in_words;
+use admin::client::to_message;
 use protocol::batch::{NO_TIMESTAMP, Record, TimestampType};
 use protocol::{ErrorCode, Str, bounds};
 use wire::client::{Cluster, ClusterError, FetchOptions, NamedPartition};
@@ -46,7 +46,7 @@ async fn record_at(
     let options = FetchOptions { max_wait: Duration::ZERO, max_bytes: 1, ..Default::default() };
     let fetched = match cluster.fetch_existing(topic, partition, offset, options).await {
         Err(ClusterError::Refused { code: ErrorCode::OffsetOutOfRange, .. }) => return Ok(None),
-        fetched => fetched.map_err(in_words)?,
+        fetched => fetched.map_err(to_message)?,
     };
     for piece in pieces(fetched.records.to_bytes().unwrap_or_default()).map_while(Result::ok) {
         let (records, is_stamped) = match piece {

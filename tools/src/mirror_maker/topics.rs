@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -157,7 +157,7 @@ impl Topics {
         let mut done = BTreeSet::new();
         for topic in results {
             let what = format!("partitions of {}", topic.name);
-            if let Err(why) = told(&what, topic.error_code, topic.error_message.as_ref()) {
+            if let Err(why) = check_code(&what, topic.error_code, topic.error_message.as_ref()) {
                 self.tell(&topic.name, why, WHAT);
             } else {
                 done.insert(topic.name.detached());
@@ -208,7 +208,8 @@ async fn create(
     let mut answers: BTreeMap<Str, (ErrorCode, String)> = BTreeMap::new();
     for topic in target.ask_controller(&request).await?.topics {
         let code = ErrorCode::from_code(topic.error_code);
-        let why = told(&format!("topic {}", topic.name), topic.error_code, topic.error_message.as_ref());
+        let why =
+            check_code(&format!("topic {}", topic.name), topic.error_code, topic.error_message.as_ref());
         answers.insert(topic.name.detached(), (code, why.err().unwrap_or_default()));
     }
     let mut refused = Vec::new();

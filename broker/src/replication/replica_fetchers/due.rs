@@ -91,7 +91,7 @@ async fn position(
     if position.must_flush
         && let Err(error) = partition.flush_to(position.offset, true).await
     {
-        if host::is_passing(&error) {
+        if host::is_transient(&error) {
             fetcher.waits(followed, context.host.clock().now() + bounds::LOG_DIR_LOOK_WAIT_MAX);
             return None;
         }

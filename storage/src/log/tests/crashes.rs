@@ -190,7 +190,7 @@ impl Life<'_> {
         let files = LogFiles { log_start_offset, recovery_point: end, ..files(true) };
         self.log = loop {
             match Log::open(self.fs, &files, &self.config, 0) {
-                Err(OpenError::Io { source, .. }) if host::is_passing(&source) => {}
+                Err(OpenError::Io { source, .. }) if host::is_transient(&source) => {}
                 opened => break opened?,
             }
         };

@@ -12,7 +12,7 @@ use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use protocol::{ErrorCode, Str};
 
 use super::{APPEND, DELETE, DYNAMIC_TOPIC_CONFIG, Entity, EntityKind, SUBTRACT, ask, send};
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 use crate::words::{bytes_in_words, time_in_words};
 use estimates::in_time;
 
@@ -113,7 +113,7 @@ async fn rules(
     if present.error_code == ErrorCode::UnknownTopicOrPartition.code() {
         return Ok(None);
     }
-    told("cannot read the settings", present.error_code, present.error_message.as_ref())?;
+    check_code("cannot read the settings", present.error_code, present.error_message.as_ref())?;
     let values = |changes: &[AlterableConfig]| {
         let value = |config: &DescribeConfigsResourceResult| {
             let name = *OF_TOPICS.iter().find(|name| config.name == ***name)?;

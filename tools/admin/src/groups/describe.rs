@@ -15,7 +15,7 @@ use wire::client::{CallError, ClusterError};
 
 use super::topology::Topology;
 use super::{GroupType, not_found};
-use crate::client::{Client, in_words};
+use crate::client::{Client, to_message};
 
 /// A group as its coordinator describes it.
 #[derive(Default)]
@@ -69,8 +69,8 @@ impl Member {
 /// Returns None if the group does not exist.
 pub async fn describe(client: &Client, name: &str) -> Result<Option<Described>, String> {
     let group = Str::from(name);
-    let (coordinator, _) = client.cluster.coordinator(&group).await.map_err(in_words)?;
-    let Some(mut found) = of_any_type(client, &group).await.map_err(in_words)? else { return Ok(None) };
+    let (coordinator, _) = client.cluster.coordinator(&group).await.map_err(to_message)?;
+    let Some(mut found) = of_any_type(client, &group).await.map_err(to_message)? else { return Ok(None) };
     found.members.sort_by(|a, b| a.id.cmp(&b.id));
     if found.kind == GroupType::Streams {
         remove_absent_partitions(client, &mut found.members).await?;

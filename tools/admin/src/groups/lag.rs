@@ -6,7 +6,7 @@ use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
 
 use super::describe::Described;
 use super::not_found;
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 use crate::words::time_in_words;
 
 /// The verdict of a group without a problem.
@@ -25,7 +25,7 @@ pub async fn of_group(client: &Client, group: &Described) -> Result<ListedGroup,
     client.metadata(Some(&[])).await?; // Loads the coordinator's address.
     let mut response =
         client.call_broker(group.coordinator, &request(std::slice::from_ref(&group.name))).await?;
-    told(&format!("cannot read the lag of group {}", group.name), response.error_code, None)?;
+    check_code(&format!("cannot read the lag of group {}", group.name), response.error_code, None)?;
     response.groups.retain(|listed| listed.group_id.as_str() == group.name);
     response.groups.pop().ok_or_else(|| not_found(&group.name))
 }

@@ -7,12 +7,12 @@ use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
 
-use crate::client::{Client, in_words, told};
+use crate::client::{Client, check_code, to_message};
 use crate::offsets::Offsets;
 
 /// Every offset that a group has committed.
 pub async fn committed(client: &Client, name: &str) -> Result<Offsets, String> {
-    let found = client.cluster.committed_offsets(&Str::from(name)).await.map_err(in_words)?;
+    let found = client.cluster.committed_offsets(&Str::from(name)).await.map_err(to_message)?;
     Ok(found.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect())
 }
 
@@ -24,7 +24,7 @@ pub async fn commit(
     topic_names: &BTreeMap<Uuid, Str>,
 ) -> Result<(), String> {
     let code = send(client, &request(name, offsets, topic_names)).await?;
-    told(&format!("cannot commit all offsets of group {name}"), code.code(), None)
+    check_code(&format!("cannot commit all offsets of group {name}"), code.code(), None)
 }
 
 /// Offsets without leader epochs and metadata.
@@ -71,6 +71,6 @@ pub async fn send(client: &Client, request: &OffsetCommitRequest) -> Result<Erro
         codes.into_iter().find(|code| *code != ErrorCode::None.code()).unwrap_or_default()
     };
     let answer =
-        client.cluster.call_coordinator(&request.group_id, request, code_of).await.map_err(in_words)?;
+        client.cluster.call_coordinator(&request.group_id, request, code_of).await.map_err(to_message)?;
     Ok(ErrorCode::from_code(code_of(&answer)))
 }

@@ -9,7 +9,7 @@ use wire::client::NamedPartition;
 use super::describe::{Described, Member};
 use super::{GroupType, offsets, share_offsets};
 use crate::Remarks;
-use crate::client::{Client, in_words};
+use crate::client::{Client, to_message};
 use crate::offsets::{EARLIEST, LATEST};
 
 #[derive(Default)]
@@ -67,7 +67,7 @@ pub async fn add_lag(
     for (key, position) in positions {
         match ends.remove(key).transpose() {
             Ok(end) => position.end = end,
-            Err(error) => remarks.failure(in_words(error)),
+            Err(error) => remarks.failure(to_message(error)),
         }
         let Some((current, end)) = position.current.zip(position.end) else { continue };
         let begin = begins.get(key).and_then(|begin| begin.as_ref().ok()).copied().unwrap_or_default();

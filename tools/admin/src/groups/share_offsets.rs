@@ -14,7 +14,7 @@ use protocol::messages::{
 };
 use wire::client::NamedPartition;
 
-use crate::client::{Client, in_words, told};
+use crate::client::{Client, check_code, to_message};
 use crate::offsets::Offsets;
 
 /// The position of a share group in a partition.
@@ -42,16 +42,17 @@ pub async fn read_each(
 ) -> Result<BTreeMap<NamedPartition, Result<ShareOffset, String>>, String> {
     let (group, request) = (Str::from(name), describe_request(name));
     let code_of = |r: &DescribeShareGroupOffsetsResponse| r.groups.first().map_or(0, |g| g.error_code);
-    let mut response = client.cluster.call_coordinator(&group, &request, code_of).await.map_err(in_words)?;
+    let mut response =
+        client.cluster.call_coordinator(&group, &request, code_of).await.map_err(to_message)?;
     let described = response.groups.pop().unwrap_or_default();
-    told(&format!("group {name}"), described.error_code, described.error_message.as_ref())?;
+    check_code(&format!("group {name}"), described.error_code, described.error_message.as_ref())?;
     let known = |number: i64| (number >= 0).then_some(number);
     let mut found = BTreeMap::new();
     for topic in described.topics {
         for p in topic.partitions {
             let what = format!("the start offset of {}-{}", topic.topic_name, p.partition_index);
             let offset = ShareOffset { start: known(p.start_offset), lag: known(p.lag) };
-            let offset = told(&what, p.error_code, p.error_message.as_ref()).map(|()| offset);
+            let offset = check_code(&what, p.error_code, p.error_message.as_ref()).map(|()| offset);
             found.insert((topic.topic_name.clone(), p.partition_index), offset);
         }
     }
@@ -88,11 +89,11 @@ pub async fn alter(client: &Client, name: &str, starts: &Offsets) -> Result<(), 
         ..Default::default()
     };
     let call = client.cluster.call_coordinator(&request.group_id, &request, |r| r.error_code);
-    let response = call.await.map_err(in_words)?;
+    let response = call.await.map_err(to_message)?;
     let what = format!("cannot set all start offsets of group {name}");
-    told(&what, response.error_code, response.error_message.as_ref())?;
+    check_code(&what, response.error_code, response.error_message.as_ref())?;
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-    partitions.try_for_each(|p| told(&what, p.error_code, p.error_message.as_ref()))
+    partitions.try_for_each(|p| check_code(&what, p.error_code, p.error_message.as_ref()))
 }
 
 pub async fn delete(client: &Client, name: &str, topic: &str) -> Result<(), String> {
@@ -105,8 +106,8 @@ pub async fn delete(client: &Client, name: &str, topic: &str) -> Result<(), Stri
         ..Default::default()
     };
     let call = client.cluster.call_coordinator(&request.group_id, &request, |r| r.error_code);
-    let response = call.await.map_err(in_words)?;
-    told(&format!("group {name}"), response.error_code, response.error_message.as_ref())?;
+    let response = call.await.map_err(to_message)?;
+    check_code(&format!("group {name}"), response.error_code, response.error_message.as_ref())?;
     let what = format!("cannot delete the offsets of topic {topic}");
-    response.responses.iter().try_for_each(|t| told(&what, t.error_code, t.error_message.as_ref()))
+    response.responses.iter().try_for_each(|t| check_code(&what, t.error_code, t.error_message.as_ref()))
 }

@@ -10,7 +10,7 @@ use protocol::messages::streams_group_describe_response::{
 };
 use protocol::{ErrorCode, Str};
 
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 
 /// The note for a topology without `has_processors`.
 pub const ONLY_TOPICS: &str = "processors and output topics are not shown, because no member has described them; \
@@ -102,7 +102,7 @@ impl Topology {
         for topic in client.metadata(Some(&Vec::from_iter(names))).await?.topics {
             if topic.error_code != ErrorCode::UnknownTopicOrPartition.code() {
                 let name = topic.name.unwrap_or_default();
-                told(&format!("topic {name}"), topic.error_code, None)?;
+                check_code(&format!("topic {name}"), topic.error_code, None)?;
                 counts.insert(name, topic.partitions.len());
             }
         }

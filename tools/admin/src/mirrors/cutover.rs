@@ -28,7 +28,7 @@ use super::transactions::{self, Producers};
 use super::{
     Ends, all_known, fence, known, lost_markers, mirror, offsets, set_topics, source, topic_changes,
 };
-use crate::client::{Client, in_words};
+use crate::client::{Client, to_message};
 use crate::configs::{self, EntityKind};
 use crate::patience::{Deadline, Patience};
 
@@ -176,7 +176,7 @@ impl<'a> Cutover<'a> {
         }
         let mut request = topic_changes(&self.topics, &[(TOPIC_END, Some("freezing"))]);
         request.validate_only = true;
-        let response = self.client.cluster.call_any(&request, true).await.map_err(in_words)?;
+        let response = self.client.cluster.call_any(&request, true).await.map_err(to_message)?;
         Ok(response.responses.iter().all(|topic| topic.error_code != ErrorCode::InvalidConfig.code()))
     }
 

@@ -7,7 +7,7 @@ use metadata::Mirror;
 use protocol::Str;
 use wire::client::{CommittedOffset, NamedPartition};
 
-use crate::client::{Client, in_words};
+use crate::client::{Client, to_message};
 use crate::groups::{self, Listed};
 use crate::patience::{Patience, retried};
 
@@ -39,7 +39,9 @@ pub(super) async fn await_copied(
         loop {
             let begun = clock.now();
             let mut there = match listed.is_share() {
-                true => groups::offsets::plain(source.cluster.share_starts(&group).await.map_err(in_words)?),
+                true => {
+                    groups::offsets::plain(source.cluster.share_starts(&group).await.map_err(to_message)?)
+                }
                 false => listed.positions(source).await?,
             };
             there.retain(|(topic, _), _| topics.contains(topic));

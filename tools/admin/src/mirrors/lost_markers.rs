@@ -19,7 +19,7 @@ use wire::client::{FetchOptions, NamedPartition};
 
 use super::Ends;
 use super::transactions::{Producers, some_of};
-use crate::client::{Client, in_words};
+use crate::client::{Client, to_message};
 use crate::offsets::EARLIEST;
 use crate::transactions::open::write_marker;
 
@@ -89,7 +89,7 @@ async fn search(
             wanted.retain(|transaction| !outcomes.contains_key(transaction));
             let Some(end) = ends.get(partition).filter(|_| !wanted.is_empty()) else { continue };
             let start =
-                client.cluster.offset_for(&partition.0, partition.1, EARLIEST).await.map_err(in_words)?;
+                client.cluster.offset_for(&partition.0, partition.1, EARLIEST).await.map_err(to_message)?;
             let from = start.max(end - offsets);
             let mut scan = Scan::default();
             read(client, partition, from..*end, |batch| scan.visit(batch, &wanted)).await?;
@@ -117,7 +117,7 @@ async fn read(
             .cluster
             .fetch_existing(topic, *index, from, FetchOptions::default())
             .await
-            .map_err(in_words)?;
+            .map_err(to_message)?;
         for batch in batches(fetched.records.to_bytes().unwrap_or_default()).map_while(Result::ok) {
             offsets.start = batch.header.next_offset().0;
             visit(&batch);

@@ -12,7 +12,7 @@ use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ListTran
 use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::{ClusterError, NamedPartition};
 
-use crate::client::{Client, in_words};
+use crate::client::{Client, to_message};
 use crate::patience::Deadline;
 use crate::transactions::{coordinators, open};
 
@@ -32,7 +32,7 @@ impl Producers {
         match errors.pop() {
             None => Ok(Some(Producers(by_id.collect()))),
             Some(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(None),
-            Some(error) => Err(in_words(error)),
+            Some(error) => Err(to_message(error)),
         }
     }
 
@@ -62,7 +62,7 @@ impl Producers {
                     Err(error) if error.code() == Some(ErrorCode::TransactionalIdAuthorizationFailed) => {
                         denied.push(listed.transactional_id);
                     }
-                    Err(error) => return Err(in_words(error)),
+                    Err(error) => return Err(to_message(error)),
                 }
             }
         }

@@ -13,7 +13,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, InternalTopic, Str};
 
 use super::OPEN_STATES;
-use crate::client::{Client, in_words, told};
+use crate::client::{Client, check_code, to_message};
 use crate::each_broker;
 use crate::patience::retried;
 
@@ -34,7 +34,7 @@ pub async fn leaders(client: &Client) -> Result<Vec<Leader>, String> {
     let topics = client.metadata(Some(&[name.to_owned()])).await?.topics;
     let mut topic = topics.into_iter().next().ok_or_else(|| format!("the broker did not describe {name}"))?;
     if topic.error_code != ErrorCode::UnknownTopicOrPartition.code() {
-        told(&format!("topic {name}"), topic.error_code, None)?;
+        check_code(&format!("topic {name}"), topic.error_code, None)?;
     }
     topic.partitions.sort_by_key(|p| p.partition_index);
     Ok(topic.partitions.iter().map(|p| Leader { broker_id: p.leader_id, epoch: p.leader_epoch }).collect())
@@ -53,7 +53,7 @@ pub async fn list(
 }
 
 fn check_list(broker_id: i32, code: i16) -> Result<(), String> {
-    told(&format!("cannot list the transactions of broker {broker_id}"), code, None)
+    check_code(&format!("cannot list the transactions of broker {broker_id}"), code, None)
 }
 
 fn is_retriable(code: i16) -> bool {
@@ -69,10 +69,10 @@ pub async fn describe(client: &Client, id: &str) -> Result<(i32, TransactionStat
     let request = DescribeTransactionsRequest { transactional_ids: vec![key.clone()], ..Default::default() };
     let code_of = |r: &DescribeTransactionsResponse| r.transaction_states.first().map_or(0, |s| s.error_code);
     let call = client.cluster.call_transaction_coordinator(&key, &request, code_of);
-    let (broker_id, mut response) = call.await.map_err(in_words)?;
+    let (broker_id, mut response) = call.await.map_err(to_message)?;
     let state =
         response.transaction_states.pop().ok_or_else(|| format!("the broker did not describe {what}"))?;
-    told(&what, state.error_code, None)?;
+    check_code(&what, state.error_code, None)?;
     Ok((broker_id, state))
 }
 
@@ -139,7 +139,7 @@ async fn describe_at(
     if code == ErrorCode::TransactionalIdAuthorizationFailed.code() {
         return Err("this requires the Describe permission on all transactional ids".to_owned());
     }
-    told(&format!("the coordinator on broker {broker_id}"), code, None)?;
+    check_code(&format!("the coordinator on broker {broker_id}"), code, None)?;
     Ok(response.transaction_states.into_iter().filter(|state| state.error_code == 0).collect())
 }
 

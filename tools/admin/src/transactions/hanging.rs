@@ -18,7 +18,7 @@ use wire::client::NamedPartition;
 
 use super::coordinators;
 use super::open::{self, OpenTransactions};
-use crate::client::{Client, in_words, told, topic_and_partitions};
+use crate::client::{Client, check_code, to_message, topic_and_partitions};
 use crate::configs::{EntityKind, type_of};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -135,8 +135,8 @@ async fn copies(client: &Client, topics: BTreeSet<Str>) -> Result<BTreeSet<Str>,
         ..Default::default()
     };
     let mut copies = BTreeSet::new();
-    for result in client.cluster.call_any(&request, true).await.map_err(in_words)?.results {
-        told(&format!("the configs of topic {}", result.resource_name), result.error_code, None)?;
+    for result in client.cluster.call_any(&request, true).await.map_err(to_message)?.results {
+        check_code(&format!("the configs of topic {}", result.resource_name), result.error_code, None)?;
         let mirror = result.configs.iter().find(|config| config.name == *TOPIC_MIRROR);
         if mirror.and_then(|config| config.value.as_deref()).is_some_and(|name| !name.is_empty()) {
             copies.insert(result.resource_name);

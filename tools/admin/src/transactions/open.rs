@@ -10,7 +10,7 @@ use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableT
 use protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
 use wire::client::{ClusterError, NamedPartition, Node};
 
-use crate::client::{Client, in_words, told};
+use crate::client::{Client, check_code, to_message};
 use crate::patience::retried;
 
 const PARTITIONS_PER_REQUEST: usize = 500;
@@ -26,7 +26,7 @@ pub async fn read(
     failures: &mut Vec<String>,
 ) -> OpenTransactions {
     let (all, errors) = producers(client, &partitions).await;
-    failures.extend(errors.into_iter().map(in_words));
+    failures.extend(errors.into_iter().map(to_message));
     let open = all.into_iter().filter(|(_, producer)| producer.current_txn_start_offset >= 0);
     open.map(|(partition, producer)| ((partition, producer.current_txn_start_offset), producer)).collect()
 }
@@ -107,9 +107,9 @@ pub async fn write_marker(
         ..Default::default()
     };
     let request = WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() };
-    let leader = client.cluster.leader(topic, *index, false).await.map_err(in_words)?;
+    let leader = client.cluster.leader(topic, *index, false).await.map_err(to_message)?;
     let response = client.call_broker(leader.broker_id, &request).await?;
     let result = response.markers.iter().flat_map(|m| &m.topics).flat_map(|t| &t.partitions).next();
     let what = format!("cannot write the transaction marker to {topic}-{index}");
-    told(&what, result.ok_or_else(|| format!("{what}: the response is empty"))?.error_code, None)
+    check_code(&what, result.ok_or_else(|| format!("{what}: the response is empty"))?.error_code, None)
 }

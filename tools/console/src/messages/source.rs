@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin::client::told;
+use admin::client::check_code;
 use admin::fetched::data_batches;
 use admin::offsets::EARLIEST_LOCAL;
 use futures_util::future::join_all;
@@ -209,7 +209,7 @@ impl<'a> Source<'a> {
             .map(|p| {
                 (
                     p.partition_index,
-                    told("cannot list offsets", p.error_code, None).map(|()| (p.offset, p.timestamp)),
+                    check_code("cannot list offsets", p.error_code, None).map(|()| (p.offset, p.timestamp)),
                 )
             })
             .collect())
@@ -259,7 +259,7 @@ impl<'a> Source<'a> {
     /// Also returns whether the response has no records at all.
     async fn send(self, leader: i32, request: &FetchRequest) -> Result<(Vec<PartitionData>, bool), String> {
         let response = self.visit.client().call_broker(leader, request).await?;
-        told("cannot read messages", response.error_code, None)?;
+        check_code("cannot read messages", response.error_code, None)?;
         let found: Vec<PartitionData> =
             response.responses.into_iter().flat_map(|topic| topic.partitions).collect();
         let is_empty =
@@ -301,7 +301,7 @@ impl<'a> Source<'a> {
     }
 
     fn chunk(self, data: PartitionData, is_response_empty: bool) -> Result<Chunk, String> {
-        told("cannot read messages", data.error_code, None)?;
+        check_code("cannot read messages", data.error_code, None)?;
         if is_response_empty {
             // The size limits did not apply, so the rest of the log has no batches.
             return Ok(Chunk { end: Some(self.readable_end(&data)), ..Chunk::default() });

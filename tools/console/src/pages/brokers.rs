@@ -6,7 +6,7 @@ mod plan;
 
 use std::collections::BTreeMap;
 
-use admin::client::told;
+use admin::client::check_code;
 use admin::cluster_state::{self, BrokerState, ClusterState, Share};
 use admin::{balance, log_dirs};
 use metadata::Endpoint;
@@ -101,7 +101,7 @@ async fn disks(visit: &Visit) -> Result<BTreeMap<i32, Vec<DescribeLogDirsResult>
     responses.silent.iter().for_each(|why| visit.missing("Disks", why));
     let mut dirs = BTreeMap::new();
     for (id, response) in responses.received {
-        told("cannot describe the log directories", response.error_code, None)?;
+        check_code("cannot describe the log directories", response.error_code, None)?;
         dirs.insert(id, response.results);
     }
     Ok(dirs)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use metadata::MetadataVersion;
 use metadata::features::METADATA_VERSION;
 use protocol::Str;
@@ -77,11 +77,11 @@ async fn set(
         ..Default::default()
     };
     let answer = client.call(&request).await?;
-    told("no level was changed", answer.error_code, answer.error_message.as_ref())?;
+    check_code("no level was changed", answer.error_code, answer.error_message.as_ref())?;
     // Before version 2 of the request each feature has an error of its own.
     for result in &answer.results {
         let what = format!("feature {} was not changed", result.feature);
-        told(&what, result.error_code, result.error_message.as_ref())?;
+        check_code(&what, result.error_code, result.error_message.as_ref())?;
     }
     if dry_run {
         output.note("the change is valid; nothing was changed");

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use admin::groups::offsets;
 use admin::offsets::{EARLIEST, LATEST, Offsets};
 use protocol::messages::OffsetCommitRequest;
@@ -130,7 +130,7 @@ impl Consumer<'_> {
             ));
             return Ok(());
         }
-        told(&format!("cannot commit the offsets of group {group}"), code.code(), None)
+        check_code(&format!("cannot commit the offsets of group {group}"), code.code(), None)
     }
 
     /// Considers the whole group, because the partitions of other members may still move to this one.

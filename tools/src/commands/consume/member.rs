@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use admin::client::{Client, in_words, told};
+use admin::client::{Client, check_code, to_message};
 use host::Instant;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -78,12 +78,12 @@ impl Member {
     /// Returns whether the assignment has changed. The next heartbeat confirms that revoked partitions are released.
     pub(super) async fn heartbeat(&mut self) -> Result<bool, String> {
         let Response { error: (code, message), epoch, interval_ms, assignment } =
-            self.send().await.map_err(in_words)?;
+            self.send().await.map_err(to_message)?;
         if is_fenced(ErrorCode::from_code(code)) && self.epoch != JOIN_EPOCH {
             (self.epoch, self.assigned) = (JOIN_EPOCH, BTreeSet::new());
             return Ok(true);
         }
-        told(&format!("cannot join group {}", self.group), code, message.as_ref())?;
+        check_code(&format!("cannot join group {}", self.group), code, message.as_ref())?;
         self.epoch = epoch;
         if let Some(topics) = assignment {
             if topics.iter().any(|(id, _)| *id != self.topic_id) {

@@ -1,6 +1,6 @@
 //! Fetches and decodes one partition in a task of its own.
 
-use admin::client::{Client, in_words};
+use admin::client::{Client, to_message};
 use admin::fetched::decode;
 use admin::offsets::LATEST;
 use protocol::batch::Record;
@@ -67,12 +67,12 @@ impl Reader {
     async fn last_stable_offset(&self, end: i64) -> Result<i64, String> {
         let options = FetchOptions { min_bytes: 0, read_committed: true, ..FetchOptions::default() };
         let fetched =
-            self.client.cluster.fetch(&self.topic, self.partition, end, options).await.map_err(in_words)?;
+            self.client.cluster.fetch(&self.topic, self.partition, end, options).await.map_err(to_message)?;
         Ok(fetched.last_stable_offset.min(end))
     }
 
     pub(super) async fn offset_at(&self, timestamp: i64) -> Result<i64, String> {
-        self.client.cluster.offset_for(&self.topic, self.partition, timestamp).await.map_err(in_words)
+        self.client.cluster.offset_for(&self.topic, self.partition, timestamp).await.map_err(to_message)
     }
 
     async fn read(self, mut from: i64, until: Option<i64>, sender: &Sender) -> Result<(), String> {
@@ -89,7 +89,7 @@ impl Reader {
                     "{}-{} has no offset {from}; use `--from earliest` to start at the first record",
                     self.topic, self.partition
                 ),
-                _ => in_words(error),
+                _ => to_message(error),
             })?;
             let (records, next) = decode(&fetched, from, self.read_committed)
                 .map_err(|e| format!("{}-{} at {from}: {e}", self.topic, self.partition))?;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use admin::client::{Client, in_words};
+use admin::client::{Client, to_message};
 use admin::fetched::decode;
 use admin::groups::describe::describe;
 use admin::groups::share_offsets::{self, ShareOffset};
@@ -94,7 +94,7 @@ impl Consumer<'_> {
                 Err(error) => {
                     let deadline = *failing_since.get_or_insert(clock.now()) + self.client.timeout;
                     if !error.is_retriable() || clock.now() > deadline {
-                        return Err(in_words(error));
+                        return Err(to_message(error));
                     }
                     self.close_sessions().await;
                     clock.sleep(IDLE_WAIT).await;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admin::client::{Client, in_words, told, topic_and_partitions};
+use admin::client::{Client, check_code, to_message, topic_and_partitions};
 use admin::groups::describe::describe;
 use admin::groups::{GroupType, share_offsets};
 use protocol::Str;
@@ -62,15 +62,15 @@ async fn committed(client: &Client, name: &str, topics: &[String]) -> Result<Out
         ..Default::default()
     };
     let answer = client.cluster.call_coordinator(&group, &request, |answer| answer.error_code).await;
-    let answer = answer.map_err(in_words)?;
-    told(&format!("group {name}"), answer.error_code, None)?;
+    let answer = answer.map_err(to_message)?;
+    check_code(&format!("group {name}"), answer.error_code, None)?;
     let mut output = Output::new(COLUMNS);
     for topic in &answer.topics {
         let mut partitions: Vec<_> = topic.partitions.iter().collect();
         partitions.sort_by_key(|p| p.partition_index);
         for p in partitions {
             let what = format!("cannot delete the offset of {}-{}", topic.name, p.partition_index);
-            let told = told(&what, p.error_code, None);
+            let told = check_code(&what, p.error_code, None);
             let row =
                 [name.into(), topic.name.as_str().into(), p.partition_index.into(), told.is_ok().into()];
             output.row(row.to_vec());

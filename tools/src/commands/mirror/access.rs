@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use admin::mirrors::fence;
 use metadata::Acl;
 use protocol::access::ResourceType;
@@ -86,7 +86,7 @@ async fn take_over_quotas(
     if !changes.is_empty() && !args.dry_run {
         let request = AlterClientQuotasRequest { entries: entries(&changes), ..Default::default() };
         for entry in client.ask_controller(&request).await?.entries {
-            told("cannot change a quota", entry.error_code, entry.error_message.as_ref())?;
+            check_code("cannot change a quota", entry.error_code, entry.error_message.as_ref())?;
         }
     }
     for ((entity, key, value), remove) in changes {
@@ -123,7 +123,7 @@ fn entries(changes: &[(&Quota, bool)]) -> Vec<EntryData> {
 
 async fn quotas(client: &Client) -> Result<BTreeSet<Quota>, String> {
     let answer = client.call(&DescribeClientQuotasRequest::default()).await?;
-    told("cannot list quotas", answer.error_code, answer.error_message.as_ref())?;
+    check_code("cannot list quotas", answer.error_code, answer.error_message.as_ref())?;
     let mut quotas = BTreeSet::new();
     for entry in answer.entries.unwrap_or_default() {
         let mut entity: Vec<_> =
@@ -140,7 +140,7 @@ async fn quotas(client: &Client) -> Result<BTreeSet<Quota>, String> {
 async fn users(client: &Client) -> Result<BTreeSet<Str>, String> {
     let answer =
         client.call(&DescribeUserScramCredentialsRequest { users: None, ..Default::default() }).await?;
-    told("cannot list users", answer.error_code, answer.error_message.as_ref())?;
+    check_code("cannot list users", answer.error_code, answer.error_message.as_ref())?;
     let known = answer.results.into_iter().filter(|user| user.error_code == ErrorCode::None.code());
     Ok(known.map(|user| user.user.detached()).collect())
 }

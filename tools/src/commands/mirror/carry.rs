@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use admin::client::{Client, in_words};
+use admin::client::{Client, to_message};
 use admin::mirrors::lost_markers::is_commit;
 use admin::offsets::{EARLIEST, LATEST};
 use admin::patience::{Deadline, Patience};
@@ -98,7 +98,7 @@ impl<'a> Carrier<'a> {
                 .here
                 .fetch_existing(&self.key.0, self.key.1, self.read, STABLE)
                 .await
-                .map_err(in_words)?;
+                .map_err(to_message)?;
             (end, has_more) = (end.min(fetched.last_stable_offset), false);
             let mut aborted = Aborted(fetched.aborted);
             for batch in batches(fetched.records.to_bytes().unwrap_or_default()) {
@@ -201,7 +201,7 @@ impl<'a> Carrier<'a> {
                 }
                 Err(error) if is_recoverable(&error) && deadline.pause(clock, Duration::ZERO).await => {}
                 Err(error) => {
-                    return Err(format!("cannot copy a transaction to the source: {}", in_words(error)));
+                    return Err(format!("cannot copy a transaction to the source: {}", to_message(error)));
                 }
             }
         }
@@ -236,7 +236,7 @@ impl<'a> Carrier<'a> {
 }
 
 async fn offset(cluster: &Cluster, key: &NamedPartition, time: i64) -> Result<i64, String> {
-    cluster.offset_for(&key.0, key.1, time).await.map_err(in_words)
+    cluster.offset_for(&key.0, key.1, time).await.map_err(to_message)
 }
 
 /// Waits until the source has ended the transactions that the cutover aborted in this cluster.
@@ -249,7 +249,7 @@ async fn await_old_transactions(
     let there = &source.cluster;
     loop {
         let end = offset(there, key, LATEST).await?;
-        let stable = there.fetch(&key.0, key.1, end, STABLE).await.map_err(in_words)?.last_stable_offset;
+        let stable = there.fetch(&key.0, key.1, end, STABLE).await.map_err(to_message)?.last_stable_offset;
         if !(0..end).contains(&stable) {
             return Ok(());
         }
@@ -323,7 +323,7 @@ async fn record_at(
     offset: i64,
 ) -> Result<Option<(Batch, Record)>, String> {
     let fetched =
-        cluster.fetch_existing(&key.0, key.1, offset, FetchOptions::default()).await.map_err(in_words)?;
+        cluster.fetch_existing(&key.0, key.1, offset, FetchOptions::default()).await.map_err(to_message)?;
     for batch in batches(fetched.records.to_bytes().unwrap_or_default()).map_while(Result::ok) {
         let records = batch.records(bounds::DECOMPRESSED_BATCH_BYTES_MAX).map_err(|e| e.to_string())?;
         let found = records.map_while(Result::ok).find(|record| record.offset.0 >= offset);

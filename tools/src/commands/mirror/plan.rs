@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::client::{Client, in_words, told};
+use admin::client::{Client, check_code, to_message};
 use admin::groups::{self, Listed};
 use admin::mirrors::{Known, known, source, transactions};
 use admin::offsets::EARLIEST;
@@ -141,7 +141,7 @@ async fn sizes(
     for (leader, led) in leaders {
         let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
         let answer = source.call_broker(leader, &request).await?;
-        told(
+        check_code(
             "cannot read the topic sizes of the source (requires DESCRIBE on the cluster)",
             answer.error_code,
             None,
@@ -179,11 +179,11 @@ async fn bytes_per_second(
     else {
         return Ok(None);
     };
-    let start = source.cluster.offset_for(topic, *partition, EARLIEST).await.map_err(in_words)?;
+    let start = source.cluster.offset_for(topic, *partition, EARLIEST).await.map_err(to_message)?;
     let clock = source.host.clock();
     let begun = clock.now();
     let options = FetchOptions { max_bytes: SAMPLE_BYTES, ..Default::default() };
-    let read = source.cluster.fetch_existing(topic, *partition, start, options).await.map_err(in_words)?;
+    let read = source.cluster.fetch_existing(topic, *partition, start, options).await.map_err(to_message)?;
     let seconds = (clock.now() - begun).as_secs_f64().max(0.001);
     Ok(Some((read.records.len() as f64 / seconds) as i64))
 }

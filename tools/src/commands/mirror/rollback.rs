@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin::client::{Client, in_words};
+use admin::client::{Client, to_message};
 use admin::configs::{self, EntityKind};
 use admin::groups;
 use admin::mirrors::transactions::Producers;
@@ -80,7 +80,7 @@ async fn roll_back(
     if let Some(why) = cutover::moved(&before, &offsets(source, partitions).await?) {
         return Err(why);
     }
-    let producer = source.cluster.producer_id().await.map_err(in_words)?;
+    let producer = source.cluster.producer_id().await.map_err(to_message)?;
     let mut carriers = Vec::with_capacity(partitions.len());
     for some in partitions.chunks(AT_ONCE) {
         let begun = some.iter().map(|key| Carrier::begin(&client.cluster, source, key, producer, deadline));

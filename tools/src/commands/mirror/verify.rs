@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use admin::client::{Client, in_words};
+use admin::client::{Client, to_message};
 use admin::configs::{self, EntityKind};
 use admin::mirrors::source::NotCopied;
 use admin::mirrors::{all_known, mirror, source};
@@ -155,7 +155,7 @@ impl Side<'_> {
             // Do not wait for an open transaction.
             options.max_wait = Duration::ZERO;
         }
-        self.cluster.fetch_existing(&self.key.0, self.key.1, self.next, options).await.map_err(in_words)
+        self.cluster.fetch_existing(&self.key.0, self.key.1, self.next, options).await.map_err(to_message)
     }
 
     /// The next batch that begins below `to`, if any.
@@ -199,7 +199,7 @@ async fn compare(
     before: Verified,
 ) -> Result<Compared, String> {
     let offset =
-        async |cluster: &Cluster, time| cluster.offset_for(&key.0, key.1, time).await.map_err(in_words);
+        async |cluster: &Cluster, time| cluster.offset_for(&key.0, key.1, time).await.map_err(to_message);
     let source_end = offset(source, LATEST).await?;
     let to = source_end.min(offset(copy, LATEST).await?);
     // A recreated topic is compared from the beginning.
@@ -265,7 +265,7 @@ async fn compare_batches(
     if keys.have_differences() {
         // A record may be superseded by one that is not mirrored yet.
         let end =
-            original.cluster.offset_for(&original.key.0, original.key.1, LATEST).await.map_err(in_words)?;
+            original.cluster.offset_for(&original.key.0, original.key.1, LATEST).await.map_err(to_message)?;
         let mut rest = Side { next: found.to, to: end, read: VecDeque::new(), ..original };
         while let Some(seen) = rest.first().await? {
             seen.supersede(&mut keys)?;

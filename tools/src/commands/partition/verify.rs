@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use admin::client::{Client, told};
+use admin::client::{Client, check_code};
 use admin::cluster_state::PartitionState;
 use admin::offsets::{self, LATEST_TIERED};
 use futures_util::future::join_all;
@@ -53,7 +53,7 @@ impl Replica<'_> {
         let response = client.call_broker(broker, &request).await.map_err(|why| format!("{what}: {why}"))?;
         let result = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let result = result.ok_or_else(|| format!("{what}: the response is empty"))?;
-        told(&what, result.error_code, result.error_message.as_ref())?;
+        check_code(&what, result.error_code, result.error_message.as_ref())?;
         if result.to_offset < 0 {
             return Err(format!(
                 "{what}: the broker cannot check stored records; this needs a newer release of Weir"

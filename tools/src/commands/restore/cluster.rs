@@ -14,7 +14,7 @@ use tiered::backup::{
 use tiered::restore::{self, ClusterSource, Plan, SavedGroups, Selection, Source, TopicDir};
 
 use super::topics::{self, Restored, Wanted};
-use super::{Destination, URL, access, described, groups, in_words, is_restored, point, report, users};
+use super::{Destination, URL, access, described, groups, is_restored, point, report, to_message, users};
 use crate::cli::ClusterRestoreArgs;
 use crate::output::Output;
 
@@ -112,16 +112,16 @@ impl Content {
                  of --from and restart the nodes"
             ));
         }
-        let mut sources = restore::cluster_sources(&destination.bucket).await.map_err(in_words)?;
+        let mut sources = restore::cluster_sources(&destination.bucket).await.map_err(to_message)?;
         sources.retain(|source| Some(&source.lineage) != destination.lineage().as_ref());
         let ClusterSource { layout, lineage, backup } = select(sources, args.source.as_deref(), own_url)?;
         // A running source continues to commit. Its offsets are read first, so that they are not ahead of the records.
         let keys = BackupKeys::new(&layout, &lineage);
-        let groups = restore::group_offsets(&destination.bucket, &keys).await.map_err(in_words)?;
+        let groups = restore::group_offsets(&destination.bucket, &keys).await.map_err(to_message)?;
         let selection = if args.expired { Selection::Expired } else { Selection::Live };
         let Some(mut query) = query else {
             return Ok(Content {
-                backup: backup.map_err(in_words)?,
+                backup: backup.map_err(to_message)?,
                 groups,
                 selection,
                 layout,

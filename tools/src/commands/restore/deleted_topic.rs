@@ -12,7 +12,7 @@ use tiered::restore::{self, Selection, Source, TopicDir};
 use tiered::{Layout, RemoteError, TopicEntry};
 
 use super::topics::{self, Restored, Wanted};
-use super::{Destination, RETENTION, in_words, report};
+use super::{Destination, RETENTION, report, to_message};
 use crate::cli::TopicRestoreArgs;
 use crate::output::Output;
 
@@ -60,7 +60,7 @@ pub(crate) async fn run(
     } else if !is_own {
         // The objects of another cluster are only read.
         topics::run(&destination, &wanted).await
-    } else if restore::postpone_purge(&destination.bucket, dir, now_ms).await.map_err(in_words)? {
+    } else if restore::postpone_purge(&destination.bucket, dir, now_ms).await.map_err(to_message)? {
         vec![copy(&destination, &wanted).await]
     } else {
         return Err(format!("topic {name} cannot be restored: its grace period has ended ({RETENTION})"));
@@ -110,7 +110,7 @@ async fn wanted(
             "a restored topic needs remote.storage.enable=true, because its records are in the bucket".into(),
         );
     }
-    let partitions = restore::partition_count(&destination.bucket, &source.dir).await.map_err(in_words)?;
+    let partitions = restore::partition_count(&destination.bucket, &source.dir).await.map_err(to_message)?;
     Ok(Wanted {
         name: args.new_name.clone().unwrap_or(entry.name),
         partitions: partitions.max(entry.partitions),
@@ -148,7 +148,7 @@ async fn copy(destination: &Destination, wanted: &[Wanted; 1]) -> Result<Restore
     let restored = result?;
     // A manifest that was purged looks like one that never existed.
     let has_empty = restored.receipts.iter().any(|receipt| receipt.until_ms.is_none());
-    if has_empty && !postpone().await.map_err(in_words)? { Err(ended) } else { Ok(restored) }
+    if has_empty && !postpone().await.map_err(to_message)? { Err(ended) } else { Ok(restored) }
 }
 
 /// Whether tiering or the backup was turned off. The bucket may still have records.
@@ -173,7 +173,7 @@ async fn candidates(
         |found| id.is_none_or(|id| id == found) && (selection != Selection::Live || !live.contains(&found));
     let read = async |layout: Layout, all: &mut Candidates| {
         let mut entries =
-            restore::entries(&destination.bucket, &layout, is_wanted).await.map_err(in_words)?;
+            restore::entries(&destination.bucket, &layout, is_wanted).await.map_err(to_message)?;
         entries.found.retain(|(_, entry)| {
             args.name.as_ref().is_none_or(|name| *name == entry.name)
                 && entry.deleted_ms != Some(PURGING)

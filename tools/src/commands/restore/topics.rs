@@ -17,7 +17,7 @@ use tiered::backup::{Settings, is_in_bucket, is_tiered};
 use tiered::restore::{self, Plan, Receipt, Selection, Source, TopicDir};
 use wire::client::NamedPartition;
 
-use super::{Destination, in_words, is_restored, report};
+use super::{Destination, is_restored, report, to_message};
 use crate::progress::Progress;
 
 pub(super) const RESTORED_FROM: &str = "weir.remote.restored.from";
@@ -275,7 +275,7 @@ async fn finished_earlier(
     for partition in 0..partitions {
         let receipt = restore::receipt(&destination.bucket, &topic.source, &target, partition)
             .await
-            .map_err(in_words)?;
+            .map_err(to_message)?;
         let Some(receipt) = receipt.filter(|receipt| receipt.source == source) else { break };
         receipts.push(receipt);
     }

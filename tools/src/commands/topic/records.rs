@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admin::client::{Client, in_words, told};
+use admin::client::{Client, check_code, to_message};
 use admin::moment;
 use admin::offsets::{EARLIEST, LATEST};
 use protocol::Str;
@@ -53,16 +53,16 @@ pub(super) async fn delete(
             timeout_ms: client.timeout_ms(),
             ..Default::default()
         };
-        let answer = leader.node.call(&request).await.map_err(|e| in_words(e.into()))?;
+        let answer = leader.node.call(&request).await.map_err(|e| to_message(e.into()))?;
         for p in answer.topics.iter().flat_map(|t| &t.partitions) {
-            match told(&format!("{name}-{}", p.partition_index), p.error_code, None) {
+            match check_code(&format!("{name}-{}", p.partition_index), p.error_code, None) {
                 Ok(()) => output.row(vec![name.into(), p.partition_index.into(), p.low_watermark.into()]),
                 Err(why) => output.failure(why),
             }
         }
     }
     for error in answers.into_values().filter_map(Result::err) {
-        output.failure(in_words(error));
+        output.failure(to_message(error));
     }
     Ok(output)
 }
@@ -92,7 +92,7 @@ pub(super) async fn offsets(client: &Client, names: &[String], at: Option<&str>)
             |from: &mut BTreeMap<NamedPartition, Result<i64, ClusterError>>| match from.remove(&key) {
                 Some(Ok(offset)) => Some(offset),
                 Some(Err(error)) => {
-                    output.failure(in_words(error));
+                    output.failure(to_message(error));
                     None
                 }
                 None => None,

@@ -8,7 +8,7 @@
 //! The partition count determines where the offsets of a group are stored, so the coordinator would not find them after
 //! a change. One partition can serve as many groups as fifty, but on a single broker.
 
-use admin::client::{Client, in_words, told};
+use admin::client::{Client, check_code, to_message};
 use admin::offsets::LATEST;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
@@ -55,7 +55,7 @@ pub(super) async fn run(client: &Client, dry_run: bool) -> Result<Output, String
         if ErrorCode::from_code(topic.error_code) == ErrorCode::UnknownTopicOrPartition {
             continue;
         }
-        told(&format!("topic {name}"), topic.error_code, None)?;
+        check_code(&format!("topic {name}"), topic.error_code, None)?;
         let shape = Shape::read(client, internal, topic, metadata.brokers.len()).await?;
         let repaired = if dry_run { Ok(()) } else { shape.repair(client).await };
         match repaired {
@@ -124,7 +124,7 @@ impl Shape {
         };
         let answer = client.call(&describe(TOPIC, &[name], &[])).await?;
         let own = answer.results.first().ok_or("the DescribeConfigs response for the topic is empty")?;
-        told(
+        check_code(
             &format!("cannot describe the configs of topic {}", internal.name()),
             own.error_code,
             own.error_message.as_ref(),
@@ -203,7 +203,7 @@ impl Shape {
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
         let answer = client.call(&request).await?;
         let what = format!("the configs of topic {} were not corrected", self.internal.name());
-        answer.responses.iter().try_for_each(|r| told(&what, r.error_code, r.error_message.as_ref()))
+        answer.responses.iter().try_for_each(|r| check_code(&what, r.error_code, r.error_message.as_ref()))
     }
 
     /// A commit in the milliseconds between the emptiness check and the deletion is lost. It can only be the first
@@ -218,7 +218,10 @@ impl Shape {
         };
         let answer = client.call(&request).await?;
         let what = format!("topic {name} was not recreated");
-        answer.responses.iter().try_for_each(|r| told(&what, r.error_code, r.error_message.as_ref()))?;
+        answer
+            .responses
+            .iter()
+            .try_for_each(|r| check_code(&what, r.error_code, r.error_message.as_ref()))?;
         let config = |(name, _, needed): &(&'static str, String, String)| CreatableTopicConfig {
             name: Str::from_static(name),
             value: Some(Str::from(needed.as_str())),
@@ -240,7 +243,7 @@ impl Shape {
         // A group may have triggered its creation in the meantime, with the same configuration.
         let mut refused =
             answer.topics.iter().filter(|t| t.error_code != ErrorCode::TopicAlreadyExists.code());
-        refused.try_for_each(|t| told(&what, t.error_code, t.error_message.as_ref()))
+        refused.try_for_each(|t| check_code(&what, t.error_code, t.error_message.as_ref()))
     }
 }
 
@@ -255,7 +258,7 @@ async fn server_settings(
     let answer = client.call_broker(leader, &describe(BROKER, &[Str::from(leader.to_string())], &[])).await?;
     let result =
         answer.results.into_iter().next().ok_or("the DescribeConfigs response for the broker is empty")?;
-    told(
+    check_code(
         &format!("cannot describe the configs of broker {leader}"),
         result.error_code,
         result.error_message.as_ref(),
@@ -292,7 +295,7 @@ async fn is_unused(
     let keys: Vec<NamedPartition> = topic.partitions.iter().map(|p| key(p.partition_index)).collect();
     let ends = client.cluster.offsets_for(keys, LATEST).await;
     let ends: Result<Vec<i64>, _> = ends.into_values().collect();
-    Ok(ends.map_err(in_words)?.iter().all(|end| *end == 0))
+    Ok(ends.map_err(to_message)?.iter().all(|end| *end == 0))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use protocol::messages::describe_configs_response::DescribeConfigsSynonym;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
 use super::estimates::in_time;
-use crate::client::{Client, told};
+use crate::client::{Client, check_code};
 use crate::configs::{DELETE, Entity, EntityKind, ask};
 use crate::words::time_in_words;
 
@@ -48,7 +48,7 @@ async fn shortened_ms(
         let broker = Entity { kind: EntityKind::Broker, name };
         let mut result =
             ask(client, &broker, Some(vec![Str::from_static(NAME)])).await?.pop().unwrap_or_default();
-        told("cannot read the settings", result.error_code, result.error_message.as_ref())?;
+        check_code("cannot read the settings", result.error_code, result.error_message.as_ref())?;
         let values = result.configs.pop().unwrap_or_default().synonyms;
         let (before_ms, after_ms) = periods_ms(&values, source, given_ms)
             .ok_or_else(|| format!("{broker} does not report the value that will apply"))?;

@@ -1,6 +1,6 @@
 //! The settings of a topic with their origin, and the form that changes one.
 
-use admin::client::told;
+use admin::client::check_code;
 use admin::configs::{self, DEFAULT_CONFIG, DELETE, DYNAMIC_TOPIC_CONFIG, Entity, EntityKind, SET, effects};
 use protocol::access::Operation;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Setting;
@@ -87,7 +87,7 @@ fn entity(topic: &Topic) -> Entity {
 /// The topic's own settings come first.
 async fn read(visit: &Visit, topic: &Topic) -> Result<Vec<Setting>, String> {
     let mut result = configs::ask(visit.client(), &entity(topic), None).await?.pop().unwrap_or_default();
-    told("cannot read the settings", result.error_code, result.error_message.as_ref())?;
+    check_code("cannot read the settings", result.error_code, result.error_message.as_ref())?;
     result.configs.sort_by_key(|setting| (setting.config_source, setting.name.clone()));
     Ok(result.configs)
 }
