@@ -8,6 +8,7 @@
 //! isolated from each other.
 
 mod background;
+mod backoff;
 mod clock;
 mod disk;
 mod entropy;
@@ -19,6 +20,7 @@ mod spawn;
 mod stall;
 mod time_bounds;
 mod usage;
+mod warning_limiter;
 
 use std::hash::BuildHasher;
 use std::path::Path;
@@ -26,6 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 pub use background::Background;
+pub use backoff::Backoff;
 pub use clock::{Clock, Elapsed, Instant};
 pub use disk::{Disk, DiskGone, is_transient, lasting};
 pub use entropy::Entropy;
@@ -36,6 +39,7 @@ use spawn::Ends;
 pub use spawn::{Task, TaskEnded, current};
 pub use time_bounds::{TimeBounds, TimeReport};
 pub use usage::{Busy, Usage};
+pub use warning_limiter::WarningLimiter;
 
 /// A node's access to time, tasks, disks, the network and randomness. Cloning is cheap.
 #[derive(Clone)]
