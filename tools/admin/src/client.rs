@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ::client::ClientError;
 use host::Host;
 use protocol::messages::MetadataResponse;
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -111,7 +112,7 @@ impl Client {
 
     /// Sends a request to a broker that is known from earlier metadata.
     pub async fn call_broker<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, String> {
-        self.broker(id)?.call(request).await.map_err(|error| to_message(error.into()))
+        self.broker(id)?.call(request).await.map_err(|error| to_message(error))
     }
 
     pub fn broker(&self, id: i32) -> Result<Node, String> {
@@ -173,7 +174,11 @@ impl Client {
 }
 
 /// Turns an error into a message with advice.
-pub fn to_message(error: ClusterError) -> String {
+pub fn to_message(error: impl Into<ClientError>) -> String {
+    let error = match error.into() {
+        ClientError::Cluster(error) => error,
+        local => return local.to_string(),
+    };
     match error {
         ClusterError::Call(CallError::Connect { peer, reason } | CallError::Closed { peer, reason })
             if *reason == *HUNG =>

@@ -98,7 +98,7 @@ pub(super) fn newest_version(versions: &ApiVersionsResponse) -> Value {
 }
 
 pub(super) async fn versions_of(client: &Client, broker: i32) -> Result<ApiVersionsResponse, String> {
-    let session = client.broker(broker)?.session().await.map_err(|e| to_message(e.into()))?;
+    let session = client.broker(broker)?.session().await.map_err(|e| to_message(e))?;
     Ok(session.api_versions().clone())
 }
 

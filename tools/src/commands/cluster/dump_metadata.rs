@@ -30,7 +30,7 @@ pub(super) async fn run(
     let address = controller.or(active);
     let address =
         address.ok_or("the brokers do not report the controller's address; use --controller host:port")?;
-    let session = client.node(&address).session().await.map_err(|e| to_message(e.into()))?;
+    let session = client.node(&address).session().await.map_err(|e| to_message(e))?;
     let log = MetadataLog::new(session, None).in_epoch(leader_epoch);
     let read = read(&log).await.map_err(|error| explain(&address, error))?;
     let mut output = Output::new(&["file", "bytes", "first_offset", "next_offset"]);
@@ -108,7 +108,7 @@ fn explain(address: &str, error: MetadataLogError) -> String {
         MetadataLogError::NotActive { .. } => {
             format!("controller {address} is not the active controller; see `weir cluster quorum`")
         }
-        MetadataLogError::Call(error) => to_message(error.into()),
+        MetadataLogError::Call(error) => to_message(error),
         error => format!("{address}: {error}; check that this is a controller listener"),
     }
 }

@@ -1,0 +1,7 @@
+//! A Kafka producer and consumer for the commands, the console and the services of a node.
+//!
+//! Both build on `wire::client::Cluster`, which has the connections and the metadata, and run on any `Host`.
+
+mod error;
+
+pub use error::{ClientError, ErrorKind};

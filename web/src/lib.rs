@@ -1,0 +1,1 @@
+//! HTTP listeners and a pooled HTTP client, on `host`.
