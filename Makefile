@@ -46,7 +46,7 @@ fix: ## format the code and apply clippy's fixes
 	cargo fmt --all
 	cargo clippy --release --fix --allow-dirty --allow-staged --workspace --all-targets
 
-settings: deps ## regenerate docs/settings.md and the list of settings without effect
+settings: deps ## regenerate docs/reference/settings.md and the list of settings without effect
 	WEIR_WRITE=1 cargo test --release --locked --workspace --test settings
 
 sim: deps ## run the simulations with SEEDS=5000 seeds, or replay SEED=n
@@ -73,7 +73,7 @@ console: build test-deps ## run the long browser tests of the console
 	CONSOLE=long tests/console/run.sh test
 
 screenshot: build ## create the picture of the console in the README
-	tests/console/run.sh node tests/console/screenshot.js docs/console.png
+	tests/console/run.sh node tests/console/screenshot.js docs/guides/console.png
 
 differential: build test-deps ## record the responses of Kafka 4.4.0 to the requests in tests/differential
 	DIFFERENTIAL=record cargo test --release --locked --workspace --test differential

@@ -1,9 +1,9 @@
 //! The differential suite sends the same requests to Apache Kafka 4.4.0 and Weir, and compares the responses.
 //!
 //! Plain `cargo test` compares with Kafka's recorded responses. `CI=true` or `DIFFERENTIAL=kafka` also runs a real
-//! Kafka. `DIFFERENTIAL=record` regenerates the recordings and `docs/conformance.md`, and `DIFFERENTIAL=page` only the
-//! page. `SCENARIOS=word` selects the files and scenarios whose names contain that word, and `SCENARIOS=random` only
-//! the random requests. See the README for details.
+//! Kafka. `DIFFERENTIAL=record` regenerates the recordings and `docs/reference/conformance.md`, and
+//! `DIFFERENTIAL=page` only the page. `SCENARIOS=word` selects the files and scenarios whose names contain that word,
+//! and `SCENARIOS=random` only the random requests. See the README for details.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, unreachable_pub)]
 
 mod compare;
@@ -368,15 +368,13 @@ fn compare_with_kafka(folder: &'static str) {
 
 /// Writes the page, or says that it is old.
 fn check_page(page: String) -> Option<String> {
-    let path = root().join("docs/conformance.md");
+    let path = root().join("docs/reference/conformance.md");
     if ["record", "page"].contains(&mode().as_str()) {
         std::fs::write(&path, page).expect("the page is written");
         return None;
     }
     let is_old = std::fs::read_to_string(&path).unwrap_or_default() != page;
-    is_old.then(|| {
-        "docs/conformance.md is not what the suite says now: write it with DIFFERENTIAL=page".to_owned()
-    })
+    is_old.then(|| "docs/reference/conformance.md is out of date: write it with DIFFERENTIAL=page".to_owned())
 }
 
 /// The paths at which a node that was changed differs from what is recorded, beyond what is accepted.

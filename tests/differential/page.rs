@@ -1,4 +1,4 @@
-//! Generates `docs/conformance.md`: the suite's result for every version of every request on Kafka's broker listener.
+//! Generates `docs/reference/conformance.md`: the result for every version of every request on Kafka's broker listener.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -11,7 +11,7 @@ use crate::recorded::Recording;
 const HEAD: &str = "# Conformance: Weir and Apache Kafka 4.4.0, request by request
 
 Each step sends the same request to a real Kafka and to Weir. The
-[differential suite](../tests/differential/README.md) generates this page: run `make differential`, or set
+[differential suite](../../tests/differential/README.md) generates this page: run `make differential`, or set
 `DIFFERENTIAL=page` to regenerate only the page.
 
 | verdict | meaning |
