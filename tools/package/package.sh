@@ -11,6 +11,8 @@ binary=${WEIR_BINARY:-$root/target/release/weir}
 out=$(realpath -m "${1:-$root/target/package}")
 
 version=$("$binary" --version | cut -d' ' -f2)
+# A tilde sorts 0.2.0~dev before 0.2.0. After a dash, dpkg would read "dev" as a later revision.
+debian_version=$(tr - '~' <<< "$version")
 debian_arch=$(dpkg --print-architecture 2>/dev/null || uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct 2>/dev/null || echo 0)}
 
@@ -48,13 +50,13 @@ tarball() {
 libc_version() { objdump -T "$binary" | grep -oE 'GLIBC_[0-9.]+' | cut -d_ -f2 | sort -uV | tail -n 1; }
 
 debian() {
-  local to=$work/deb file=$out/weir_${version}_$debian_arch.deb
+  local to=$work/deb file=$out/weir_${debian_version}_$debian_arch.deb
   installation "$to" /usr
   install -D -m 644 server.properties "$to/etc/weir/server.properties"
   install -D -m 755 postinst "$to/DEBIAN/postinst"
   install -D -m 755 prerm "$to/DEBIAN/prerm"
   echo /etc/weir/server.properties > "$to/DEBIAN/conffiles"
-  sed "s/@VERSION@/$version/; s/@ARCHITECTURE@/$debian_arch/; s/@LIBC@/$(libc_version)/
+  sed "s/@VERSION@/$debian_version/; s/@ARCHITECTURE@/$debian_arch/; s/@LIBC@/$(libc_version)/
     s/@KIB@/$(du -sk --exclude=DEBIAN "$to" | cut -f1)/" control > "$to/DEBIAN/control"
   dpkg-deb --root-owner-group -Zxz -z3 --build "$to" "$file" > /dev/null
   echo "$file"
