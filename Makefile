@@ -5,10 +5,11 @@ SEEDS ?= 5000
 SECONDS_PER_TARGET ?= 60
 PREFIX ?= /usr/local
 
-.PHONY: help run build deps test-deps test verify chart k8s fix settings sim properties extremes transaction-search faults frameworks differential differential-random fuzz scale released install kernel-tls mirror-long package bench hot-functions bench-mirror bench-shared bench-tls bench-transactions console screenshot bench-groups bench-streams bench-tiered bench-console clean-data
+##@ Build and run
+.PHONY: help run build deps install package clean-data
 
 help: ## list the targets
-	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 21
+	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*## /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
 
 run: build ## build, then start a node on 127.0.0.1:9092 with its data in ./weir-data
 	exec target/release/weir server
@@ -19,12 +20,24 @@ build: deps ## build target/release/weir
 deps: ## install missing system packages
 	@tools/deps.sh
 
-test-deps: deps ## install kcat, Kafka's tools, clients in five languages and a browser for the tests
-	@tests/runtimes.sh install
-	@tests/console/run.sh install
+install: build ## install the stripped binary under PREFIX=/usr/local
+	install -D --strip target/release/weir $(DESTDIR)$(PREFIX)/bin/weir
 
-test: build ## run all tests; a test whose external program is missing is skipped, or fails with CI=true
+package: build ## build a tarball, a Debian package and a container image in target/package
+	tools/package/package.sh
+
+clean-data: ## delete the data of `make run`
+	rm -rf weir-data
+
+##@ Check a change
+.PHONY: test test-deps verify fix chart
+
+test: build ## run test-deps and all tests; a test whose program is still missing is skipped, or fails with CI=true
+	@$(MAKE) --no-print-directory test-deps || echo "cannot install all programs for the tests; continuing without them" >&2
 	tests/run.sh
+
+test-deps: deps ## install kcat, Kafka's tools, clients in five languages and a browser for the tests
+	@status=0; tests/runtimes.sh install || status=$$?; tests/console/run.sh install || status=$$?; exit $$status
 
 verify: deps ## check the format, scripts, clippy, rustdoc and the project's rules; changes no files
 	cargo fmt --all --check
@@ -34,20 +47,16 @@ verify: deps ## check the format, scripts, clippy, rustdoc and the project's rul
 	RUSTDOCFLAGS="-D warnings -A rustdoc::invalid_rust_codeblocks" cargo doc --release --locked --workspace --no-deps --document-private-items --quiet
 	cargo test --release --locked --workspace --test tidy
 
-chart: ## test the Helm chart without a cluster: lint, schemas of two Kubernetes releases, unit tests
-	@tests/k8s/tools.sh chart
-	@tests/k8s/chart.sh
-
-k8s: build test-deps ## test the chart on a real Kubernetes under load (needs root; the first run installs Kubernetes)
-	@tests/k8s/tools.sh cluster
-	cargo test --release --locked --workspace --test kubernetes -- --ignored --nocapture
-
 fix: ## format the code and apply clippy's fixes
 	cargo fmt --all
 	cargo clippy --release --fix --allow-dirty --allow-staged --workspace --all-targets
 
-settings: deps ## regenerate docs/reference/settings.md and the list of settings without effect
-	WEIR_WRITE=1 cargo test --release --locked --workspace --test settings
+chart: ## test the Helm chart without a cluster: lint, schemas of two Kubernetes releases, unit tests
+	@tests/k8s/tools.sh chart
+	@tests/k8s/chart.sh
+
+##@ Long tests
+.PHONY: sim properties extremes transaction-search fuzz faults frameworks console mirror-long differential-random k8s kernel-tls
 
 sim: deps ## run the simulations with SEEDS=5000 seeds, or replay SEED=n
 	OPTIMIZE_TESTS=true WEIR_SIM_SEED=$(SEED) WEIR_SIM_SEEDS=$(SEEDS) cargo test --release --locked --workspace sim -- --nocapture
@@ -62,6 +71,9 @@ extremes: build ## store extreme values through all requests and settings with S
 transaction-search: deps ## search the transaction coordinator exhaustively, with a crash and a duplicate request
 	OPTIMIZE_TESTS=true cargo test --release --locked --workspace --lib combined_faults -- --ignored --nocapture
 
+fuzz: ## cargo-fuzz on every decoder, SECONDS_PER_TARGET=60 each (needs a nightly toolchain and cargo-fuzz)
+	cd protocol && for t in $$(cargo +nightly fuzz list); do cargo +nightly fuzz run $$t -- -max_total_time=$(SECONDS_PER_TARGET) || exit 1; done
+
 faults: build test-deps ## inject FAULTS=60 faults into six nodes under load, with SEED=n (needs root)
 	FAULTS=$(or $(FAULTS),60) FAULTS_SEED=$(or $(SEED),$(shell date +%s)) cargo test --release --locked --workspace --test faults -- --nocapture
 
@@ -72,50 +84,27 @@ frameworks: build test-deps ## run the long tests of Kafka Streams, Connect, Mir
 console: build test-deps ## run the long browser tests of the console
 	CONSOLE=long tests/console/run.sh test
 
-screenshot: build ## create the picture of the console in the README
-	tests/console/run.sh node tests/console/screenshot.js docs/guides/console.png
-
-differential: build test-deps ## record the responses of Kafka 4.4.0 to the requests in tests/differential
-	DIFFERENTIAL=record cargo test --release --locked --workspace --test differential
+mirror-long: build test-deps ## mirror a Kafka under load for ten minutes, with 50 broker kills and 50 connection failures
+	WEIR_MIRROR_KILLS=50 WEIR_MIRROR_SECONDS=600 WEIR_MIRROR_CUTS=50 cargo test --release --locked --workspace --test mirror -- --nocapture a_kafka_is_copied a_line_that_breaks
 
 differential-random: build test-deps ## compare Kafka and Weir on REQUESTS=20000 random requests, with SEED=n
 	DIFFERENTIAL=kafka DIFFERENTIAL_REQUESTS=$(or $(REQUESTS),20000) DIFFERENTIAL_SEED=$(or $(SEED),1) cargo test --release --locked --workspace --test differential
 
-fuzz: ## cargo-fuzz on every decoder, SECONDS_PER_TARGET=60 each (needs a nightly toolchain and cargo-fuzz)
-	cd protocol && for t in $$(cargo +nightly fuzz list); do cargo +nightly fuzz run $$t -- -max_total_time=$(SECONDS_PER_TARGET) || exit 1; done
-
-scale: build test-deps ## measure 10,000 partitions beside Kafka, 100 simulated brokers, a compaction and a coordinator load
-	OPTIMIZE_TESTS=true SCALE=full KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING= cargo test --release --locked --workspace --test scale -- --nocapture --test-threads 1
-
-released: build ## save this release's data directories for upgrade tests as RELEASE=name; run it after a format change
-	RELEASED=$(RELEASE) cargo test --release --locked --workspace --test released directories_of
-
-install: build ## install the stripped binary under PREFIX=/usr/local
-	install -D --strip target/release/weir $(DESTDIR)$(PREFIX)/bin/weir
-
-package: build ## build a tarball, a Debian package and a container image in target/package
-	tools/package/package.sh
-
-bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
-	OPTIMIZE_TESTS=true COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC cargo test --release --locked --workspace --test costs -- --test-threads 1
-
-hot-functions: build test-deps ## list the functions that the linker puts together; run it after a large change of the request path
-	cargo test --release --locked --workspace --test costs write_the_hot_functions -- --ignored
-
-bench-mirror: build ## measure the cost of mirroring a topic, beside MirrorMaker 2
-	tests/bench_mirror.sh 1000000
+k8s: build test-deps ## test the chart on a real Kubernetes under load (needs root; the first run installs Kubernetes)
+	@tests/k8s/tools.sh cluster
+	cargo test --release --locked --workspace --test kubernetes -- --ignored --nocapture
 
 kernel-tls: ## run host/tests/tls.rs in a virtual machine with kernel TLS
 	tests/kernel_tls.sh "$$(cargo test --release --locked -p host --test tls --no-run --message-format=json | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"
 
-mirror-long: build test-deps ## mirror a Kafka under load for ten minutes, with 50 broker kills and 50 connection failures
-	WEIR_MIRROR_KILLS=50 WEIR_MIRROR_SECONDS=600 WEIR_MIRROR_CUTS=50 cargo test --release --locked --workspace --test mirror -- --nocapture a_kafka_is_copied a_line_that_breaks
+##@ Measure
+.PHONY: bench scale bench-transactions bench-groups bench-streams bench-tiered bench-mirror bench-tls bench-shared bench-console
 
-bench-shared: build ## measure the effect of 10,000 ACLs, a throttled client and incomplete handshakes on other clients
-	tests/bench_shared.sh
+bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
+	OPTIMIZE_TESTS=true COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC cargo test --release --locked --workspace --test costs -- --test-threads 1
 
-bench-tls: build ## measure the CPU cost of TLS per GB and per handshake, beside Kafka
-	tests/bench_tls.sh 1000000
+scale: build test-deps ## measure 10,000 partitions beside Kafka, 100 simulated brokers, a compaction and a coordinator load
+	OPTIMIZE_TESTS=true SCALE=full KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING= cargo test --release --locked --workspace --test scale -- --nocapture --test-threads 1
 
 bench-transactions: build test-deps ## measure transactions with 1 and 1,000 producers, beside Kafka
 	tests/bench_transactions.sh
@@ -130,9 +119,33 @@ bench-streams: build test-deps ## measure how long stateful tasks of Kafka Strea
 bench-tiered: build test-deps ## measure tiered storage with MinIO: recent records, old records, a new replica of 10 GB
 	tests/bench_tiered.sh
 
+bench-mirror: build ## measure the cost of mirroring a topic, beside MirrorMaker 2
+	tests/bench_mirror.sh 1000000
+
+bench-tls: build ## measure the CPU cost of TLS per GB and per handshake, beside Kafka
+	tests/bench_tls.sh 1000000
+
+bench-shared: build ## measure the effect of 10,000 ACLs, a throttled client and incomplete handshakes on other clients
+	tests/bench_shared.sh
+
 bench-console: build test-deps ## measure the console's page times on a large cluster, and the cost of an open console
 	tests/console/run.sh node tests/console/bench.js pages
 	tests/console/run.sh node tests/console/bench.js cost
 
-clean-data: ## delete the data of `make run`
-	rm -rf weir-data
+##@ Regenerate files in the repository
+.PHONY: settings differential screenshot hot-functions released
+
+settings: deps ## regenerate docs/reference/settings.md and the list of settings without effect
+	WEIR_WRITE=1 cargo test --release --locked --workspace --test settings
+
+differential: build test-deps ## record the responses of Kafka 4.4.0 to the requests in tests/differential
+	DIFFERENTIAL=record cargo test --release --locked --workspace --test differential
+
+screenshot: build ## create the picture of the console in the README
+	tests/console/run.sh node tests/console/screenshot.js docs/guides/console.png
+
+hot-functions: build test-deps ## list the functions that the linker puts together; run it after a large change of the request path
+	cargo test --release --locked --workspace --test costs write_the_hot_functions -- --ignored
+
+released: build ## save this release's data directories for upgrade tests as RELEASE=name; run it after a format change
+	RELEASED=$(RELEASE) cargo test --release --locked --workspace --test released directories_of

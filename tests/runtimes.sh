@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The programs of others that the tests run against Weir: kcat, Apache Kafka's own tools, clients of five languages.
 #
-#   tests/runtimes.sh install            installs what is missing, saying what and why
+#   tests/runtimes.sh install            installs what is missing, and continues if a step fails
 #   tests/runtimes.sh have NAME          exit 0 if NAME (kcat, kafka, a client) can be used
 #   tests/runtimes.sh client NAME ARG... runs tests/clients' scenario: java, java-rolling, librdkafka, aiokafka, franz-go, kafkajs;
 #                                        with -access behind its name a client only logs in, by each mechanism
@@ -168,9 +168,8 @@ s3_curl() {
     --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" --header 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$@"
 }
 
-# Each is made anew when its list of packages changes.
-fetch_clients() {
-  local list version
+fetch_java_clients() {
+  local version
   mkdir -p "$clients"
   for version in "${JAVA_CLIENT_VERSIONS[@]}"; do
     [ -e "$(java_client "$version")" ] && continue
@@ -178,14 +177,21 @@ fetch_clients() {
     mvn -q -B -f "$old_jars/pom.xml" dependency:copy -Dartifact="org.apache.kafka:kafka-clients:$version" \
       -DoutputDirectory="$clients/java" >&2
   done
-  list=$here/clients/python/requirements.txt
+}
+
+# The next three clients are installed again when their list of packages changes.
+fetch_python_clients() {
+  local list=$here/clients/python/requirements.txt
   if ! cmp -s "$list" "$clients/python/.done"; then
     say "fetching the clients of Python: confluent-kafka, aiokafka"
     python3 -m venv --clear "$clients/python"
     "$clients/python/bin/pip" -q --disable-pip-version-check install -r "$list"
     cp "$list" "$clients/python/.done"
   fi
-  list=$here/clients/javascript/package.json
+}
+
+fetch_javascript_client() {
+  local list=$here/clients/javascript/package.json
   if ! cmp -s "$list" "$clients/javascript/.done"; then
     say "fetching the client of JavaScript: kafkajs"
     mkdir -p "$clients/javascript"
@@ -193,6 +199,9 @@ fetch_clients() {
     (cd "$clients/javascript" && npm install --no-package-lock --ignore-scripts --silent --no-fund --no-audit >&2)
     cp "$list" "$clients/javascript/.done"
   fi
+}
+
+build_go_client() {
   if ! cat "$here"/clients/go/{go.mod,scenario.go,*/*.go} | cmp -s - "$clients/go/.done"; then
     say "building the client of Go: franz-go"
     mkdir -p "$clients/go"
@@ -200,6 +209,19 @@ fetch_clients() {
     (cd "$here/clients/go" && go build -o "$clients/go/scenario" . && go build -o "$clients/go/" ./*/)
     cat "$here"/clients/go/{go.mod,scenario.go,*/*.go} > "$clients/go/.done"
   fi
+}
+
+# A step that fails does not stop the others. Each runs in a subshell outside of a condition, where `set -e` applies.
+install_all() {
+  local step failed=()
+  set +e
+  for step in install_packages fetch_kafka fetch_old_kafka fetch_java_clients fetch_python_clients \
+    fetch_javascript_client build_go_client fetch_minio fetch_promtool; do
+    (set -e; "$step")
+    [ $? = 0 ] || failed+=("$step")
+  done
+  set -e
+  [ "${#failed[@]}" = 0 ] || { say "these steps failed: ${failed[*]}"; exit 1; }
 }
 
 run_client() {
@@ -256,14 +278,7 @@ kafka_node() {
 }
 
 case ${1:-} in
-  install)
-    install_packages
-    fetch_kafka
-    fetch_old_kafka
-    fetch_clients
-    fetch_minio
-    fetch_promtool
-    ;;
+  install) install_all ;;
   have)
     case ${2:-} in
       kcat | strace | valgrind) command -v "$2" >/dev/null ;;
