@@ -308,6 +308,17 @@ fn has_seed(line: &str) -> bool {
     words.windows(2).any(|two| is_seed(two[0]) && two[1].starts_with(|c: char| c.is_ascii_digit()))
 }
 
+/// An abbreviated or full commit id: a word of hexadecimal digits that has both letters and numbers.
+fn has_commit_id(line: &str) -> bool {
+    let mut words = line.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_');
+    words.any(|word| {
+        matches!(word.len(), 7..=12 | 40)
+            && word.chars().all(|c| matches!(c, '0'..='9' | 'a'..='f'))
+            && word.contains(|c: char| c.is_ascii_digit())
+            && word.contains(|c: char| c.is_ascii_lowercase())
+    })
+}
+
 /// Documentation states the present; history belongs to commits.
 fn stories(text: &str) -> Vec<String> {
     let mut found = Vec::new();
@@ -412,6 +423,57 @@ fn links_of_documentation_lead_somewhere() {
     assert!(documents.len() > 15 && faults.is_empty(), "{faults:#?}");
 }
 
+const INDEX: &str = "docs/README.md";
+const SECTIONS: [&str; 4] = ["start/", "guides/", "operating/", "reference/"];
+/// Applies outside of the reference.
+const PAGE_BYTES_MAX: usize = 20_000;
+
+/// What is wrong with a page of the manual. `page` is relative to `docs/`.
+fn faults_of_page(page: &str, text: &str, index: &str) -> Vec<String> {
+    let mut faults = Vec::new();
+    if !SECTIONS.iter().any(|section| page.starts_with(section)) {
+        faults.push(format!("{page}: move it to one of {SECTIONS:?}"));
+    }
+    if !index.contains(&format!("]({page})")) {
+        faults.push(format!("{page}: link it from {INDEX}"));
+    }
+    if text.len() > PAGE_BYTES_MAX && !page.starts_with("reference/") {
+        faults.push(format!("{page}: {} bytes, {PAGE_BYTES_MAX} allowed; split it", text.len()));
+    }
+    for (at, line) in text.lines().enumerate() {
+        if has_commit_id(line) {
+            faults.push(format!("{page}:{}: name a version instead of a commit", at + 1));
+        }
+    }
+    faults
+}
+
+#[test]
+fn pages_of_the_manual_are_indexed_short_and_name_no_commits() {
+    let index = read(&root().join(INDEX));
+    let mut pages = documents();
+    pages.retain(|(name, _)| name.starts_with("docs/") && name != INDEX);
+    assert!(pages.len() > 15, "git lists the manual");
+    let mut faults = Vec::new();
+    for (name, text) in &pages {
+        faults.extend(faults_of_page(name.trim_start_matches("docs/"), text, &index));
+    }
+    assert!(faults.is_empty(), "\n{}", faults.join("\n"));
+}
+
+#[test]
+fn each_rule_for_pages_finds_its_fault() {
+    let index = "[a](guides/a.md) [b](reference/b.md) [c](c.md)";
+    let count = |page: &str, text: &str| faults_of_page(page, text, index).len();
+    let long = "x".repeat(PAGE_BYTES_MAX + 1);
+    assert_eq!(count("guides/a.md", "Release 0.1 defaced `86400000` and 1.79E308."), 0);
+    assert_eq!(count("guides/a.md", "Release `0bd6b66` differs."), 1);
+    assert_eq!(count("guides/a.md", &long), 1);
+    assert_eq!(count("reference/b.md", &long), 0);
+    assert_eq!(count("guides/unlisted.md", ""), 1);
+    assert_eq!(count("c.md", ""), 1);
+}
+
 /// Words that begin as metrics of ours do, and are none.
 const NO_METRICS: &[&str] = &["kafka_exporter", "kafka_server_brokertopicmetrics_", "weir_"];
 
@@ -420,7 +482,7 @@ fn pages_dashboards_and_alerts_name_metrics_that_exist() {
     let mut names = read(&root().join("broker/src/metrics/names.rs"));
     let modules = std::fs::read_dir(root().join("broker/src/metrics/names")).unwrap();
     names.extend(modules.map(|entry| read(&entry.unwrap().path())));
-    let mut files = vec![root().join("docs/monitoring.md"), root().join("helm/files/alerts.yaml")];
+    let mut files = vec![root().join("docs/operating/monitoring.md"), root().join("helm/files/alerts.yaml")];
     let dashboards = std::fs::read_dir(root().join("helm/files/dashboards")).unwrap();
     files.extend(dashboards.map(|entry| entry.unwrap().path()));
     assert!(files.len() >= 5, "{files:?}");
