@@ -1,5 +1,5 @@
-//! Derives the list of settings without effect from the source code, and generates the tables of `docs/settings.md`
-//! from that list, the definitions and their notes.
+//! Derives the list of settings without effect from the source code, and generates the tables of
+//! `docs/reference/settings.md` from that list, the definitions and their notes.
 //!
 //! A setting has an effect if its name is a string literal in non-test code, or if it provides the default for such a
 //! topic or group setting. `composed` adds the names that the code builds from parts. `make settings` regenerates the
@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use protocol::config::{self, Definitions};
 use tests::process::root;
@@ -16,10 +16,21 @@ use tests::process::root;
 mod chart;
 mod page;
 
-const PAGE: &str = "docs/settings.md";
+const PAGE: &str = "docs/reference/settings.md";
 const SCHEMA: &str = "helm/values.schema.json";
 const LIST: &str = "protocol/schema/configs-without-effect.txt";
-const CRATES: &[&str] = &["broker", "controller", "storage", "tools", "host", "protocol/wire"];
+
+/// The directories of the code that reads settings: every crate that ships, except `protocol`, which defines them.
+fn source_dirs() -> Vec<PathBuf> {
+    let mut dirs = vec![root().join("protocol/wire")];
+    for entry in std::fs::read_dir(root()).unwrap() {
+        let dir = entry.unwrap().path();
+        if dir.join("Cargo.toml").exists() && !dir.ends_with("protocol") && !dir.ends_with("tests") {
+            dirs.push(dir);
+        }
+    }
+    dirs
+}
 
 /// Collects the string literals that could be setting names. Skips MirrorMaker, which has its own settings.
 fn literals(dir: &Path, found: &mut BTreeSet<String>) {
@@ -65,7 +76,9 @@ fn composed(literals: &BTreeSet<String>) -> Vec<String> {
 
 fn without_effect() -> String {
     let mut used = BTreeSet::new();
-    CRATES.iter().for_each(|name| literals(&root().join(name), &mut used));
+    for dir in source_dirs() {
+        literals(&dir, &mut used);
+    }
     // The one file of `protocol` that reads settings; the others define them.
     literals_of_file(&root().join("protocol/src/internal_topics.rs"), &mut used);
     used.extend(composed(&used));

@@ -1,13 +1,19 @@
-//! Generates the tables of `docs/settings.md` from the definitions. The text above the marker is not generated.
+//! Generates the tables of `docs/reference/settings.md`. The text above the marker is not generated.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use protocol::config::{self, Default, Definition, Definitions, Mode};
+use tests::process::root;
 
 /// Everything after this marker is generated.
 pub(crate) const MARK: &str = "<!-- The rest is written by `make settings`. -->\n";
-const NOTES: &str = include_str!("../../../protocol/schema/configs-notes.txt");
+const NOT_YET: &str =
+    "\n## Not yet\nWeir accepts and validates these settings of Kafka, but they have no effect.\n";
+
+fn notes() -> String {
+    std::fs::read_to_string(root().join("protocol/schema/configs-notes.txt")).unwrap()
+}
 
 /// `(name in the tables, heading)`
 const SECTIONS: [(&str, &str); 6] = [
@@ -50,7 +56,8 @@ pub(crate) fn sections(text: &str) -> BTreeMap<&str, BTreeMap<&str, &str>> {
 
 /// Finds notes for unknown settings, and `weir.` settings without a note (their only documentation).
 pub(crate) fn faults_of_notes() -> Vec<String> {
-    let notes = sections(NOTES);
+    let text = notes();
+    let notes = sections(&text);
     let mut faults = Vec::new();
     for (section, _) in SECTIONS {
         let noted = notes.get(section).cloned().unwrap_or_default();
@@ -62,11 +69,14 @@ pub(crate) fn faults_of_notes() -> Vec<String> {
     faults
 }
 
-/// Renders the tables. `without_effect` is the text of the list of settings that have no effect.
+/// Renders the tables, and then the settings that have no effect. `without_effect` is the text of their list.
 pub(crate) fn tables(without_effect: &str) -> String {
-    let (notes, idle) = (sections(NOTES), sections(without_effect));
+    let text = notes();
+    let notes = sections(&text);
+    let idle = sections(without_effect);
     let none = BTreeMap::new();
     let mut page = String::new();
+    let mut not_yet = String::new();
     for (section, heading) in SECTIONS {
         let (noted, idle) = (notes.get(section).unwrap_or(&none), idle.get(section).unwrap_or(&none));
         let is_server = section == "server";
@@ -77,10 +87,14 @@ pub(crate) fn tables(without_effect: &str) -> String {
             changes.0, changes.1
         )
         .expect("into a string");
+        let mut idle_names = String::new();
         for definition in definitions(section).iter().filter(|definition| !definition.internal) {
             let effect = match noted.get(definition.name) {
                 Some(note) => note,
-                None if idle.contains_key(definition.name) => "not yet",
+                None if idle.contains_key(definition.name) => {
+                    writeln!(idle_names, "- `{}`", definition.name).expect("into a string");
+                    continue;
+                }
                 None => "yes",
             };
             let name = definition.name;
@@ -89,8 +103,11 @@ pub(crate) fn tables(without_effect: &str) -> String {
             writeln!(page, "| `{name}` | {kind} | {} | {change}{effect} |", default(definition))
                 .expect("into a string");
         }
+        if !idle_names.is_empty() {
+            write!(not_yet, "\n{heading}:\n\n{idle_names}").expect("into a string");
+        }
     }
-    page
+    page + NOT_YET + &not_yet
 }
 
 fn change(mode: Mode) -> &'static str {
