@@ -164,7 +164,7 @@ impl Cluster {
         self.inner.host.clock()
     }
 
-    pub(super) fn options(&self) -> &ClusterOptions {
+    pub fn options(&self) -> &ClusterOptions {
         &self.inner.options
     }
 

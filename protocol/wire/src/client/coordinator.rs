@@ -96,6 +96,11 @@ impl Cluster {
         self.find_coordinator(KeyType::Group, group).await
     }
 
+    /// Like `coordinator`, for a transactional id.
+    pub async fn transaction_coordinator(&self, transactional_id: &Str) -> Result<(i32, Node), ClusterError> {
+        self.find_coordinator(KeyType::Transaction, transactional_id).await
+    }
+
     async fn find_coordinator(&self, key_type: KeyType, key: &Str) -> Result<(i32, Node), ClusterError> {
         let mut retry = self.retry();
         loop {
