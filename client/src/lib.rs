@@ -3,5 +3,6 @@
 //! Both build on `wire::client::Cluster`, which has the connections and the metadata, and run on any `Host`.
 
 mod error;
+pub mod producer;
 
 pub use error::{ClientError, ErrorKind};

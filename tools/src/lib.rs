@@ -3,10 +3,10 @@
 pub mod cli;
 pub mod client_config;
 pub mod commands;
+mod copied_batch;
 mod mirror_maker;
 mod operator_command;
 pub mod output;
-mod partition_producer;
 pub mod progress;
 pub mod server;
 pub mod settings;

@@ -17,7 +17,6 @@ pub mod moment;
 pub mod offsets;
 pub mod pasted;
 pub mod patience;
-pub mod producer;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;

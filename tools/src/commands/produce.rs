@@ -1,82 +1,142 @@
 //! `weir produce`: produces lines of standard input, or values from the command line, as records.
 //!
-//! The command collects one batch per partition until the input pauses or the size limit is reached. It exits if a
-//! batch is rejected, because later records would be out of order. With acks=all, retries are idempotent.
+//! The command exits if a batch is rejected, because later records would be out of order.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, ErrorKind, IsTerminal};
+use std::io::{BufRead, BufReader, ErrorKind, IsTerminal};
 
 use admin::Client;
-use admin::producer::{Producer, partition_for_key};
-use protocol::batch::{BatchBuilder, Compression, RecordHeader};
+use admin::client::to_message;
+use client::ClientError;
+use client::producer::{Acks, NewRecord, Partitioner, Producer, ProducerOptions, Ticket};
+use protocol::Str;
+use protocol::batch::{Compression, RecordHeader};
 use tokio::sync::mpsc;
 
 use crate::cli::ProduceArgs;
 use crate::output::Output;
 use crate::progress::Progress;
+use lines::Chunk;
 
 mod lines;
 
-/// The maximum number of input lines queued for sending.
-const LINES_AHEAD: usize = 10_000;
-/// A batch is sent when it reaches this size.
-const BATCH_BYTES: usize = 256 << 10;
+/// The most bytes of one read from standard input.
+const READ_BYTES: usize = 128 << 10;
+/// The maximum number of reads that wait for the producer.
+const CHUNKS_AHEAD: usize = 8;
+/// Records without a key move to the next partition after this many bytes, or when the input pauses.
+const TURN_BYTES: usize = 256 << 10;
 
-struct Line {
-    key: Option<Vec<u8>>,
-    value: Vec<u8>,
+/// Turns lines into records of one topic.
+struct Writer {
+    producer: Producer,
+    topic: Str,
+    fixed_partition: Option<i32>,
+    partitioner: Partitioner,
+    separator: Option<String>,
+    headers: Vec<RecordHeader>,
+    turn_bytes: usize,
+    /// The number of records and the ticket of the last one, by partition.
+    sent: BTreeMap<i32, (u64, Ticket)>,
 }
 
 /// Produces all records and returns a summary per partition.
 pub async fn run(client: Client, args: ProduceArgs) -> Result<Output, String> {
+    let options = options(&args)?;
+    let headers = args.headers.iter().map(|h| header(h)).collect::<Result<Vec<_>, _>>()?;
+    let partition_count = client.topic(&args.topic).await?.partitions.len();
+    if let Some(partition) = args.partition.filter(|p| !(0..partition_count as i32).contains(p)) {
+        let topic = &args.topic;
+        return Err(format!("topic {topic} has no partition {partition}; see `weir topic describe {topic}`"));
+    }
+    let input = if args.values.is_empty() { read_lines(args.raw) } else { given_lines(&args.values) };
+    let mut writer = Writer {
+        producer: Producer::new(&client.host, &client.cluster, options).await.map_err(to_message)?,
+        topic: Str::from(args.topic),
+        fixed_partition: args.partition,
+        partitioner: Partitioner::new(partition_count, 0),
+        separator: args.key_separator,
+        headers,
+        turn_bytes: 0,
+        sent: BTreeMap::new(),
+    };
+    let written = writer.write_all(&client, input).await;
+    // After a failure, the other partitions still get the records that were read.
+    let flushed = writer.producer.flush().await;
+    written.and(flushed).map_err(to_message)?;
+    writer.summary().await.map_err(to_message)
+}
+
+fn options(args: &ProduceArgs) -> Result<ProducerOptions, String> {
     let compression = Compression::from_name(&args.compression).ok_or_else(|| {
         format!("unknown compression {:?}; expected none, gzip, snappy, lz4 or zstd", args.compression)
     })?;
     let acks = match args.acks.as_str() {
-        "all" | "-1" => -1,
-        "1" => 1,
-        "0" => 0,
+        "all" | "-1" => Acks::All,
+        "1" => Acks::Leader,
+        "0" => Acks::None,
         other => return Err(format!("invalid --acks {other:?}; expected all, 1 or 0")),
     };
-    let headers = args.headers.iter().map(|h| header(h)).collect::<Result<Vec<_>, _>>()?;
-    let mut partitions: Vec<i32> =
-        client.topic(&args.topic).await?.partitions.iter().map(|p| p.partition_index).collect();
-    partitions.sort_unstable();
-    if let Some(partition) = args.partition.filter(|p| !partitions.contains(p)) {
-        let topic = &args.topic;
-        return Err(format!("topic {topic} has no partition {partition}; see `weir topic describe {topic}`"));
-    }
-    let mut lines = match args.values.is_empty() {
-        true => read_lines(args.key_separator.clone(), args.raw),
-        false => given_lines(args.values, args.key_separator.as_deref()),
-    };
-    let mut producer = Producer::new(&client, &args.topic, acks).await?;
-    let mut progress = progress(&client);
-    let mut turn = 0;
-    while let Some(first) = lines.recv().await {
-        let mut batches: BTreeMap<i32, BatchBuilder> = BTreeMap::new();
-        let (mut bytes, mut count) = (0, 0);
-        let mut next = Some(first);
-        while let Some(line) = next {
-            bytes += line.value.len() + line.key.as_ref().map_or(0, Vec::len);
-            count += 1;
-            let partition = args.partition.unwrap_or_else(|| match &line.key {
-                Some(key) => partitions[partition_for_key(key, partitions.len()) as usize],
-                None => partitions[turn % partitions.len()],
-            });
-            let batch = batches.entry(partition).or_insert_with(|| producer.batch(partition, compression));
+    Ok(ProducerOptions { acks, compression, stops_at_failure: true, ..ProducerOptions::default() })
+}
+
+impl Writer {
+    async fn write_all(
+        &mut self,
+        client: &Client,
+        mut input: mpsc::Receiver<Chunk>,
+    ) -> Result<(), ClientError> {
+        let mut progress = progress(client);
+        loop {
+            // Cancellation is safe: neither call takes anything before it completes.
+            let chunk = tokio::select! {
+                biased;
+                error = self.producer.failure() => return Err(error),
+                chunk = input.recv() => chunk,
+            };
+            let Some(chunk) = chunk else { return Ok(()) };
             let now_ms = client.host.clock().wall_ms();
-            batch.append(now_ms, line.key.as_deref(), Some(&line.value), &headers);
-            next = if bytes < BATCH_BYTES { lines.try_recv().ok() } else { None };
+            let mut count = 0;
+            for line in chunk.lines() {
+                self.write(line, now_ms).await?;
+                count += 1;
+            }
+            progress.add(count);
+            // The producer's task runs on this thread.
+            tokio::task::yield_now().await;
+            if self.turn_bytes >= TURN_BYTES || self.turn_bytes > 0 && input.is_empty() {
+                self.partitioner.advance();
+                self.turn_bytes = 0;
+            }
         }
-        turn += 1;
-        for (partition, batch) in batches {
-            producer.send(partition, batch.finish()).await?;
-        }
-        progress.add(count);
     }
-    drop(progress);
-    Ok(summary(&args.topic, &producer))
+
+    async fn write(&mut self, line: &[u8], timestamp_ms: i64) -> Result<(), ClientError> {
+        let (key, value) = split(line, self.separator.as_deref());
+        let partition = self.fixed_partition.unwrap_or_else(|| self.partitioner.partition(key));
+        let record = NewRecord { timestamp_ms, key, value: Some(value), headers: &self.headers };
+        let ticket = self.producer.send(&self.topic, partition, record).await?;
+        self.turn_bytes += line.len() + 1;
+        match self.sent.get_mut(&partition) {
+            Some(sent) => *sent = (sent.0 + 1, ticket),
+            None => drop(self.sent.insert(partition, (1, ticket))),
+        }
+        Ok(())
+    }
+
+    async fn summary(&self) -> Result<Output, ClientError> {
+        let mut output = Output::new(&["topic", "partition", "records", "last_offset"]);
+        for (partition, (records, last)) in &self.sent {
+            let last_offset = last.offset().await?;
+            output.row(vec![
+                self.topic.as_str().into(),
+                (*partition).into(),
+                (*records).into(),
+                last_offset.into(),
+            ]);
+        }
+        Ok(output)
+    }
 }
 
 fn progress(client: &Client) -> Progress {
@@ -88,47 +148,37 @@ fn progress(client: &Client) -> Progress {
     progress
 }
 
-fn summary(topic: &str, producer: &Producer) -> Output {
-    let mut output = Output::new(&["topic", "partition", "records", "last_offset"]);
-    for (partition, sent) in producer.sent() {
-        output.row(vec![topic.into(), (*partition).into(), sent.records.into(), sent.last_offset.into()]);
-    }
-    output
-}
-
 fn header(text: &str) -> Result<RecordHeader, String> {
     let (key, value) =
         text.split_once('=').ok_or_else(|| format!("--header expects name=value, not {text:?}"))?;
     Ok(RecordHeader { key: key.to_owned().into(), value: Some(value.to_owned().into()) })
 }
 
-fn given_lines(values: Vec<String>, separator: Option<&str>) -> mpsc::Receiver<Line> {
-    let (sender, receiver) = mpsc::channel(values.len());
+fn given_lines(values: &[String]) -> mpsc::Receiver<Chunk> {
+    let mut chunk = Chunk::default();
     for value in values {
-        sender.try_send(split(value.into_bytes(), separator)).expect("there is room for all");
+        chunk.push(value.as_bytes(), &[]);
     }
+    let (sender, receiver) = mpsc::channel(1);
+    sender.try_send(chunk).expect("the channel is empty");
     receiver
 }
 
 /// Reads standard input on a separate thread, because a terminal can block indefinitely.
 #[allow(clippy::disallowed_methods)]
-fn read_lines(separator: Option<String>, is_raw: bool) -> mpsc::Receiver<Line> {
-    let (sender, receiver) = mpsc::channel(LINES_AHEAD);
+fn read_lines(is_raw: bool) -> mpsc::Receiver<Chunk> {
+    let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
     std::thread::spawn(move || {
-        let (mut input, mut lines) = (std::io::stdin().lock(), lines::Lines::new(is_raw));
+        let mut input = BufReader::with_capacity(READ_BYTES, std::io::stdin().lock());
+        let mut lines = lines::Lines::new(is_raw);
         loop {
-            let (found, read) = match input.fill_buf() {
+            let (chunk, read) = match input.fill_buf() {
                 Ok(bytes) if !bytes.is_empty() => (lines.push(bytes), bytes.len()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 _ => (lines.finish(), 0),
             };
             input.consume(read);
-            for line in found {
-                if sender.blocking_send(split(line, separator.as_deref())).is_err() {
-                    return;
-                }
-            }
-            if read == 0 {
+            if sender.blocking_send(chunk).is_err() || read == 0 {
                 return;
             }
         }
@@ -136,11 +186,12 @@ fn read_lines(separator: Option<String>, is_raw: bool) -> mpsc::Receiver<Line> {
     receiver
 }
 
-fn split(line: Vec<u8>, separator: Option<&str>) -> Line {
-    let Some(separator) = separator.filter(|s| !s.is_empty()) else { return Line { key: None, value: line } };
-    match line.windows(separator.len()).position(|w| w == separator.as_bytes()) {
-        Some(at) => Line { key: Some(line[..at].to_vec()), value: line[at + separator.len()..].to_vec() },
-        None => Line { key: None, value: line },
+/// Returns the key and the value.
+fn split<'a>(line: &'a [u8], separator: Option<&str>) -> (Option<&'a [u8]>, &'a [u8]) {
+    let Some(separator) = separator.map(str::as_bytes).filter(|s| !s.is_empty()) else { return (None, line) };
+    match memchr::memchr_iter(separator[0], line).find(|at| line[*at..].starts_with(separator)) {
+        Some(at) => (Some(&line[..at]), &line[at + separator.len()..]),
+        None => (None, line),
     }
 }
 
@@ -150,9 +201,9 @@ mod tests {
 
     #[test]
     fn a_line_is_split_at_the_first_separator() {
-        let line = split(b"k:v:w".to_vec(), Some(":"));
-        assert_eq!((line.key, line.value), (Some(b"k".to_vec()), b"v:w".to_vec()));
-        assert_eq!(split(b"k:v".to_vec(), None).key, None);
-        assert_eq!(split(b"kv".to_vec(), Some(":")).value, b"kv".to_vec());
+        assert_eq!(split(b"k:v:w", Some(":")), (Some(&b"k"[..]), &b"v:w"[..]));
+        assert_eq!(split(b"k:v::w", Some("::")), (Some(&b"k:v"[..]), &b"w"[..]));
+        assert_eq!(split(b"k:v", None).0, None);
+        assert_eq!(split(b"kv", Some(":")).1, b"kv");
     }
 }

@@ -7,15 +7,17 @@
 use std::collections::VecDeque;
 
 use admin::client::to_message;
+use client::ClientError;
+use client::producer::{Producer, ProducerOptions};
 use host::Host;
 use protocol::batch::{Batch, BatchBuilder, BatchOptions, Compression, NO_TIMESTAMP, Record};
 use protocol::{ErrorCode, Str, bounds};
-use wire::client::{Cluster, ClusterError};
+use wire::client::Cluster;
 
 use super::fetched::Piece;
 use super::metrics::FlowMetrics;
 use super::translation::Translation;
-use crate::partition_producer::{BATCH_BYTES_MIN, PACKED_BYTES, PartitionProducer, is_whole};
+use crate::copied_batch::{BATCH_BYTES_MIN, PACKED_BYTES, is_whole};
 
 pub(super) struct Output {
     host: Host,
@@ -25,7 +27,7 @@ pub(super) struct Output {
     /// `errors.tolerance=all`
     skips_refused: bool,
     pub(super) translation: Translation,
-    producer: Option<PartitionProducer>,
+    producer: Option<Producer>,
     waiting: VecDeque<Record>,
     waiting_bytes: usize,
     compression: Compression,
@@ -102,7 +104,7 @@ impl Output {
     /// Returns false if the target rejects the batch as too large. Smaller batches may succeed.
     async fn send_whole(&mut self, target: &Cluster, batch: &Batch) -> Result<bool, String> {
         let (first, count) = (batch.header.base_offset.0, i64::from(batch.header.record_count));
-        let written = match self.producer(target).await?.try_send(batch.clone()).await {
+        let written = match self.send(target, batch.clone()).await {
             Err(error) if is_too_large(&error) && count > 1 => return Ok(false),
             written => written.map_err(to_message)?,
         };
@@ -114,7 +116,7 @@ impl Output {
     /// Sends the pending records.
     pub(super) async fn flush(&mut self, target: &Cluster) -> Result<(), String> {
         while let Some((packed, records)) = self.pack() {
-            match self.producer(target).await?.try_send(packed.clone()).await {
+            match self.send(target, packed.clone()).await {
                 Ok(written) => {
                     self.note_written(&packed);
                     self.records_max = self.records_max.saturating_mul(2);
@@ -138,7 +140,7 @@ impl Output {
         Ok(())
     }
 
-    fn is_skipped(&self, error: &ClusterError) -> bool {
+    fn is_skipped(&self, error: &ClientError) -> bool {
         let code = error.code();
         let is_of_record = matches!(code, Some(ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp));
         self.skips_refused && (is_of_record || is_too_large(error))
@@ -163,12 +165,13 @@ impl Output {
         (!packed.is_empty()).then(|| (packed.finish(), records))
     }
 
-    async fn producer(&mut self, target: &Cluster) -> Result<&mut PartitionProducer, String> {
-        if self.producer.is_none() {
-            let id = target.producer_id().await.map_err(to_message)?;
-            self.producer = Some(PartitionProducer::new(target, &self.topic, self.partition, id));
-        }
-        Ok(self.producer.as_mut().expect("the producer was created above"))
+    /// Returns the offset of the first record. A batch that the broker rejects for its content was not written.
+    async fn send(&mut self, target: &Cluster, batch: Batch) -> Result<i64, ClientError> {
+        let producer = match &mut self.producer {
+            Some(producer) => producer,
+            none => none.insert(Producer::new(&self.host, target, ProducerOptions::default()).await?),
+        };
+        producer.write_batch(&self.topic, self.partition, batch).await
     }
 
     fn note_written(&self, batch: &Batch) {
@@ -178,6 +181,6 @@ impl Output {
     }
 }
 
-fn is_too_large(error: &ClusterError) -> bool {
+fn is_too_large(error: &ClientError) -> bool {
     matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge))
 }

@@ -170,7 +170,7 @@ impl Positions {
             }
             for name in names {
                 let key = key_of(name, partition, &self.source);
-                let at = admin::producer::partition_for_key(&key, self.partitions as usize);
+                let at = client::producer::partition_for_key(&key, self.partitions as usize);
                 records.entry(at).or_default().push((key, value.clone()));
             }
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use admin::producer::partition_for_key;
+use client::producer::partition_for_key;
 use protocol::access::Operation;
 use protocol::batch::{Record, RecordHeader};
 

@@ -1,9 +1,11 @@
 //! Produces single messages as the user, with acks=all and idempotent retries.
 
-use admin::producer::{ACKS_ALL, Producer, partition_for_key};
+use admin::client::to_message;
 use bytes::Bytes;
+use client::producer::{Partitioner, Producer, ProducerOptions};
+use protocol::Str;
 use protocol::access::Operation;
-use protocol::batch::{Compression, RecordHeader};
+use protocol::batch::{BatchBuilder, BatchOptions, Compression, RecordHeader};
 
 use crate::prelude::*;
 use crate::topic::Topic;
@@ -20,18 +22,20 @@ pub(crate) struct Message {
 
 pub(crate) struct Writer {
     pub(crate) topic: Topic,
+    name: Str,
     producer: Producer,
     /// Messages without a key all go to one partition, so that they keep their order.
-    keyless_partition: i32,
+    partitioner: Partitioner,
 }
 
 impl Writer {
     pub(crate) async fn open(visit: &Visit, name: &str) -> Result<Writer, Problem> {
         let topic = Topic::load(visit, name).await?;
         topic.require(Operation::Write)?;
-        let producer = Producer::new(visit.client(), name, ACKS_ALL).await?;
-        let keyless_partition = visit.host().entropy().below(topic.partitions.len() as u64) as i32;
-        Ok(Writer { topic, producer, keyless_partition })
+        let producer = Producer::new(visit.host(), &visit.client().cluster, ProducerOptions::default()).await;
+        let producer = producer.map_err(to_message)?;
+        let partitioner = Partitioner::new(topic.partitions.len(), visit.host().entropy().u64() as usize);
+        Ok(Writer { topic, name: Str::from(name), producer, partitioner })
     }
 
     /// Writes a message with the current time. Without a partition, the key selects one. Returns partition and offset.
@@ -42,17 +46,17 @@ impl Writer {
         message: Message,
     ) -> Result<(i32, i64), String> {
         let Message { key, value, headers } = message;
-        let of_key = || Some(partition_for_key(key.as_ref()?, self.topic.partitions.len()));
-        let partition = partition.or_else(of_key).unwrap_or(self.keyless_partition);
+        let partition = partition.unwrap_or_else(|| self.partitioner.partition(key.as_deref()));
         let is_large = value.as_ref().is_some_and(|value| value.len() > UNCOMPRESSED_BYTES_MAX);
-        let mut batch =
-            self.producer.batch(partition, if is_large { Compression::Gzip } else { Compression::None });
+        let compression = if is_large { Compression::Gzip } else { Compression::None };
         let now_ms = visit.now_ms();
         let encode = move || {
+            let mut batch = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
             batch.append(now_ms, key.as_deref(), value.as_deref(), &headers);
             batch.finish()
         };
-        let sent = self.producer.send(partition, workers::run(visit, encode).await?).await?;
-        Ok((partition, sent.last_offset.expect("acks=all returns an offset")))
+        let batch = workers::run(visit, encode).await?;
+        let offset = self.producer.write_batch(&self.name, partition, batch).await.map_err(to_message)?;
+        Ok((partition, offset))
     }
 }

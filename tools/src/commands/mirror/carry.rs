@@ -23,13 +23,15 @@ use admin::client::{Client, to_message};
 use admin::mirrors::lost_markers::is_commit;
 use admin::offsets::{EARLIEST, LATEST};
 use admin::patience::{Deadline, Patience};
+use client::ClientError;
+use client::producer::Producer;
 use protocol::batch::{Batch, BatchBuilder, BatchOptions, Compression, Record, batches};
 use protocol::bounds;
-use wire::client::{Cluster, ClusterError, FetchOptions, NamedPartition};
+use wire::client::{Cluster, FetchOptions, NamedPartition};
 
 use super::aborting_producer::{AbortingProducer, is_recoverable};
+use crate::copied_batch::{BATCH_BYTES_MIN, PACKED_BYTES, is_whole};
 use crate::mirror_maker::fetched::Aborted;
-use crate::partition_producer::{BATCH_BYTES_MIN, PACKED_BYTES, PartitionProducer, is_whole};
 
 const FETCH_BYTES: i32 = 4 << 20;
 const STABLE: FetchOptions =
@@ -42,7 +44,7 @@ pub(super) struct Carrier<'a> {
     here: &'a Cluster,
     source: &'a Client,
     key: &'a NamedPartition,
-    producer: PartitionProducer,
+    producer: &'a Producer,
     /// The end offset of the source.
     sent: i64,
     /// The next offset to read in this cluster.
@@ -60,7 +62,7 @@ impl<'a> Carrier<'a> {
         here: &'a Cluster,
         source: &'a Client,
         key: &'a NamedPartition,
-        producer: (i64, i16),
+        producer: &'a Producer,
         deadline: &Deadline,
     ) -> Result<Carrier<'a>, String> {
         let (name, there) = (format!("{}-{}", key.0, key.1), &source.cluster);
@@ -84,7 +86,6 @@ impl<'a> Carrier<'a> {
             ));
         }
         let (packer, hidden) = (Packer::new(sent), Packer::new(sent));
-        let producer = PartitionProducer::new(there, &key.0, key.1, producer);
         Ok(Carrier { here, source, key, producer, sent, read: sent, packer, hidden, aborting: None })
     }
 
@@ -149,7 +150,7 @@ impl<'a> Carrier<'a> {
 
     async fn send(&mut self, batch: Batch) -> Result<(), String> {
         let (topic, partition, records) = (&self.key.0, self.key.1, batch.header.record_count);
-        let written = self.producer.send(batch).await?;
+        let written = self.producer.write_batch(topic, partition, batch).await.map_err(to_message)?;
         if written != self.sent {
             return Err(format!(
                 "offset {} of {topic}-{partition} was written at offset {written} at the source: another producer is writing to the source",
@@ -211,7 +212,7 @@ impl<'a> Carrier<'a> {
     }
 
     /// Returns whether the source ends with `marker_offset` afterwards.
-    async fn write_hidden(&mut self, marker_offset: i64) -> Result<bool, ClusterError> {
+    async fn write_hidden(&mut self, marker_offset: i64) -> Result<bool, ClientError> {
         let (mut producer, next) = match self.aborting.take() {
             Some(producer) => (producer, self.sent),
             None => {

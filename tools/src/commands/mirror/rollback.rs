@@ -17,6 +17,7 @@ use admin::groups;
 use admin::mirrors::transactions::Producers;
 use admin::mirrors::{cutover, fence, known, mirror, offsets, set_topics};
 use admin::patience::{Deadline, Patience};
+use client::producer::{Producer, ProducerOptions};
 use futures_util::future::join_all;
 use host::Instant;
 use metadata::Mirror;
@@ -80,7 +81,8 @@ async fn roll_back(
     if let Some(why) = cutover::moved(&before, &offsets(source, partitions).await?) {
         return Err(why);
     }
-    let producer = source.cluster.producer_id().await.map_err(to_message)?;
+    let producer = Producer::new(&source.host, &source.cluster, ProducerOptions::default()).await;
+    let producer = &producer.map_err(to_message)?;
     let mut carriers = Vec::with_capacity(partitions.len());
     for some in partitions.chunks(AT_ONCE) {
         let begun = some.iter().map(|key| Carrier::begin(&client.cluster, source, key, producer, deadline));

@@ -8,6 +8,27 @@ use encoding_rs::{Decoder, Encoding};
 /// Byte-order marks: UTF-8, UTF-16 of either order.
 const MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 
+/// Complete lines in one buffer, without their line endings.
+#[derive(Default)]
+pub(super) struct Chunk {
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl Chunk {
+    /// Adds the line that consists of these parts.
+    pub(super) fn push(&mut self, start: &[u8], rest: &[u8]) {
+        self.bytes.extend_from_slice(start);
+        self.bytes.extend_from_slice(rest);
+        self.ends.push(self.bytes.len());
+    }
+
+    pub(super) fn lines(&self) -> impl Iterator<Item = &[u8]> {
+        let mut start = 0;
+        self.ends.iter().map(move |end| &self.bytes[std::mem::replace(&mut start, *end)..*end])
+    }
+}
+
 pub(super) struct Lines {
     is_raw: bool,
     /// Buffers the first bytes while they could be the start of a byte-order mark.
@@ -25,7 +46,7 @@ impl Lines {
     }
 
     /// The lines that end in these bytes.
-    pub(super) fn push(&mut self, bytes: &[u8]) -> Vec<Vec<u8>> {
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Chunk {
         let Some(mut head) = self.head.take() else { return self.decoded(bytes, false) };
         head.extend_from_slice(bytes);
         if let Some(mark) = MARKS.iter().find(|mark| head.starts_with(mark)) {
@@ -39,22 +60,22 @@ impl Lines {
         }
         if MARKS.iter().any(|mark| mark.starts_with(&head)) {
             self.head = Some(head);
-            return Vec::new();
+            return Chunk::default();
         }
         self.decoded(&head, false)
     }
 
     /// The lines that are left at the end of the input.
-    pub(super) fn finish(&mut self) -> Vec<Vec<u8>> {
+    pub(super) fn finish(&mut self) -> Chunk {
         let head = self.head.take().unwrap_or_default();
         let mut lines = self.decoded(&head, true);
         if !self.line.is_empty() {
-            lines.push(std::mem::take(&mut self.line));
+            lines.push(&std::mem::take(&mut self.line), &[]);
         }
         lines
     }
 
-    fn decoded(&mut self, bytes: &[u8], is_last: bool) -> Vec<Vec<u8>> {
+    fn decoded(&mut self, bytes: &[u8], is_last: bool) -> Chunk {
         let Some(utf16) = &mut self.utf16 else { return self.cut(bytes) };
         let room = utf16.max_utf8_buffer_length(bytes.len()).expect("a part of the input is small");
         let mut text = String::with_capacity(room);
@@ -62,21 +83,21 @@ impl Lines {
         self.cut(text.as_bytes())
     }
 
-    fn cut(&mut self, mut bytes: &[u8]) -> Vec<Vec<u8>> {
-        let mut lines = Vec::new();
+    fn cut(&mut self, mut bytes: &[u8]) -> Chunk {
+        let mut lines = Chunk { bytes: Vec::with_capacity(bytes.len()), ends: Vec::new() };
         while let Some(first) = bytes.first() {
             if std::mem::take(&mut self.after_return) && *first == b'\n' {
                 bytes = &bytes[1..];
                 continue;
             }
-            let ends = |b: &u8| *b == b'\n' || (*b == b'\r' && !self.is_raw);
-            let Some(end) = bytes.iter().position(ends) else {
+            let other_end = if self.is_raw { b'\n' } else { b'\r' };
+            let Some(end) = memchr::memchr2(b'\n', other_end, bytes) else {
                 self.line.extend_from_slice(bytes);
                 break;
             };
-            self.line.extend_from_slice(&bytes[..end]);
+            lines.push(&self.line, &bytes[..end]);
+            self.line.clear();
             self.after_return = bytes[end] == b'\r';
-            lines.push(std::mem::take(&mut self.line));
             bytes = &bytes[end + 1..];
         }
         lines
@@ -87,10 +108,14 @@ impl Lines {
 mod tests {
     use super::*;
 
+    fn owned(chunk: Chunk) -> Vec<Vec<u8>> {
+        chunk.lines().map(<[u8]>::to_vec).collect()
+    }
+
     fn read(parts: &[&[u8]], is_raw: bool) -> Vec<String> {
         let mut lines = Lines::new(is_raw);
-        let mut found: Vec<Vec<u8>> = parts.iter().flat_map(|part| lines.push(part)).collect();
-        found.extend(lines.finish());
+        let mut found: Vec<Vec<u8>> = parts.iter().flat_map(|part| owned(lines.push(part))).collect();
+        found.extend(owned(lines.finish()));
         found.into_iter().map(|line| String::from_utf8(line).expect("text")).collect()
     }
 
@@ -123,10 +148,13 @@ mod tests {
     #[test]
     fn what_is_no_text_stays_as_it_is() {
         let mut lines = Lines::new(false);
-        assert_eq!(lines.push(b"\xe9\x00\xff\n\xef"), [b"\xe9\x00\xff"]);
-        assert_eq!(lines.finish(), [b"\xef"]);
+        assert_eq!(owned(lines.push(b"\xe9\x00\xff\n\xef")), [b"\xe9\x00\xff"]);
+        assert_eq!(owned(lines.finish()), [b"\xef"]);
         let mut short = Lines::new(false);
-        assert_eq!((short.push(b"\xef\xbb"), short.finish()), (vec![], vec![b"\xef\xbb".to_vec()]));
+        assert_eq!(
+            (owned(short.push(b"\xef\xbb")), owned(short.finish())),
+            (vec![], vec![b"\xef\xbb".to_vec()])
+        );
     }
 
     #[test]

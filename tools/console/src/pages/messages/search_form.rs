@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::producer::partition_for_key;
+use client::producer::partition_for_key;
 
 use super::progress::Totals;
 use super::start;
