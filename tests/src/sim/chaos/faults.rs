@@ -100,13 +100,23 @@ impl Stopped {
     /// Forgets of brokers that they stopped, once they are in sync again.
     pub(super) fn trust(&mut self, is_in_sync: impl Fn(i32) -> bool) {
         let failing = &self.failing;
-        self.unclean.retain(|id| failing.contains(id) || !is_in_sync(*id));
+        let is_leaving = |id: &i32| self.leaving.iter().any(|(leaving, _)| leaving == id);
+        self.unclean.retain(|id| failing.contains(id) || is_leaving(id) || !is_in_sync(*id));
         self.forgetful = self.forgetful.filter(|id| self.unclean.contains(id));
     }
 
     /// Whether a broker may stop without closing its logs.
     fn may_die(&self, broker: i32) -> bool {
         self.forgetful.is_none_or(|id| id == broker)
+    }
+
+    /// A broker that stops while a log dir hangs cannot close its logs. Returns false if that must not happen now.
+    fn stop_uncleanly(&mut self, broker: i32) -> bool {
+        let may_die = self.may_die(broker);
+        if may_die {
+            self.distrust(broker, false);
+        }
+        may_die
     }
 
     /// Whether what a broker has may go for good.
@@ -267,6 +277,10 @@ impl Chaos {
         if self.stopped.failing.contains(&id) || self.stopped.hung.iter().any(|(hung, _)| *hung == id) {
             return false;
         }
+        if self.stopped.leaving.iter().any(|(leaving, _)| *leaving == id) && !self.stopped.stop_uncleanly(id)
+        {
+            return false;
+        }
         let hung_dir = Some(["/data", "/other"][self.below(2) as usize].into());
         self.cluster.machine(id).set_disk_faults(DiskFaults { hung_dir, ..DiskFaults::default() });
         self.stopped.hung.push((id, self.cluster.world.now() + self.millis(5000)));
@@ -381,6 +395,9 @@ impl Chaos {
         let is_leaving = self.stopped.leaving.iter().any(|(leaving, _)| *leaving == id);
         let running = self.cluster.live_brokers().remove(&id).filter(|_| !is_leaving);
         let Some(broker) = running else { return false };
+        if self.stopped.hung.iter().any(|(hung, _)| *hung == id) && !self.stopped.stop_uncleanly(id) {
+            return false;
+        }
         let stop = self.cluster.machine(id).host().spawn("stop", async move { broker.stop().await });
         self.stopped.leaving.push((id, stop));
         true
