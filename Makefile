@@ -98,7 +98,7 @@ kernel-tls: ## run host/tests/tls.rs in a virtual machine with kernel TLS
 	tests/kernel_tls.sh "$$(cargo test --release --locked -p host --test tls --no-run --message-format=json | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"
 
 ##@ Measure
-.PHONY: bench scale bench-transactions bench-groups bench-streams bench-tiered bench-mirror bench-tls bench-shared bench-console
+.PHONY: bench scale bench-transactions bench-groups bench-streams bench-tiered bench-commands bench-mirror bench-tls bench-shared bench-console
 
 bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
 	OPTIMIZE_TESTS=true COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC cargo test --release --locked --workspace --test costs -- --test-threads 1
@@ -119,6 +119,9 @@ bench-streams: build test-deps ## measure how long stateful tasks of Kafka Strea
 bench-tiered: build test-deps ## measure tiered storage with MinIO: recent records, old records, a new replica of 10 GB
 	tests/bench_tiered.sh
 
+bench-commands: build test-deps ## measure `weir produce` and `weir consume` beside kcat
+	tests/bench_commands.sh
+
 bench-mirror: build ## measure the cost of mirroring a topic, beside MirrorMaker 2
 	tests/bench_mirror.sh 1000000
 
@@ -135,8 +138,8 @@ bench-console: build test-deps ## measure the console's page times on a large cl
 ##@ Regenerate files in the repository
 .PHONY: settings differential screenshot hot-functions released
 
-settings: deps ## regenerate docs/reference/settings.md and the list of settings without effect
-	WEIR_WRITE=1 cargo test --release --locked --workspace --test settings
+settings: deps ## regenerate the reference of settings and commands, and the list of settings without effect
+	WEIR_WRITE=1 cargo test --release --locked --workspace --test settings --test command_reference
 
 differential: build test-deps ## record the responses of Kafka 4.4.0 to the requests in tests/differential
 	DIFFERENTIAL=record cargo test --release --locked --workspace --test differential
