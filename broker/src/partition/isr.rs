@@ -170,21 +170,23 @@ impl State {
 
 impl Partition {
     /// Records that a follower has the log up to `fetch.offset`. A read in `leader_epoch` (-1: any) must have verified
-    /// that. Returns the ISR change to request, if any.
+    /// that. An ISR change goes to `submit` before the first wait: it is pending from then on, and blocks all others,
+    /// even if the disk is stalled or this future is dropped.
     pub async fn follower_fetched(
         self: &Arc<Self>,
         fetch: FollowerFetch,
         leader_epoch: i32,
-    ) -> Result<Option<IsrChange>, DiskGone> {
+        submit: impl FnOnce(IsrChange),
+    ) -> Result<(), DiskGone> {
         let (change, may_commit) = {
             let mut state = self.state();
             if state.check_leader(expected_epoch(leader_epoch)).is_err() {
-                return Ok(None);
+                return Ok(());
             }
             let (log_end, now) = (state.offsets.log_end, state.context.clock.now());
             let log_start = state.replication.followers.get(fetch.id).map(|follower| follower.log_start);
             if !state.replication.followers.fetched(&fetch, log_end, now) {
-                return Ok(None);
+                return Ok(());
             }
             if log_start != Some(fetch.log_start) {
                 self.log_start_moved.notify_waiters();
@@ -192,10 +194,10 @@ impl Partition {
             let change = state.expand(fetch.id);
             (change, fetch.offset > state.offsets.high_watermark && state.is_waited_for(fetch.id))
         };
-        if may_commit {
-            self.commit().await?;
+        if let Some(change) = change {
+            submit(change);
         }
-        Ok(change)
+        if may_commit { self.commit().await } else { Ok(()) }
     }
 
     /// Whether a rejected fetch is ahead of this leader's log, and the follower's previous fetch was valid.

@@ -38,9 +38,8 @@ impl Fetch {
         });
         let (offset, log_start) = (Offset(asked.fetch_offset), Offset(asked.log_start_offset.max(0)));
         let fetch = FollowerFetch { id, broker_epoch, offset, log_start, is_eligible };
-        // `DiskGone` occurs only when the node stops.
-        if let Ok(Some(change)) = partition.follower_fetched(fetch, asked.current_leader_epoch).await {
-            self.broker.isr_changes.submit(partition, change);
-        }
+        let submit = |change| self.broker.isr_changes.submit(partition, change);
+        // If the disk is stalled, a later fetch advances the high watermark.
+        let _ = partition.follower_fetched(fetch, asked.current_leader_epoch, submit).await;
     }
 }
