@@ -22,7 +22,7 @@ use super::queue::Work;
 use super::runtime::{Action, CoordinatorContext, Kind, Operation, Shard};
 use crate::errors::Coded;
 use crate::partition::waiters::Commit;
-use crate::partition::{AppendError, AppendRequest, CommitWait};
+use crate::partition::{AppendError, AppendRequest, CommitWait, Role};
 use crate::settings::topic_settings::TopicSettings;
 
 /// How much work that needs a batch of its own counts against the size of a round. Deadlines are checked between rounds.
@@ -70,6 +70,11 @@ impl<K: Kind> ShardTask<K> {
     /// Runs until the shard is closed. Cancellation is safe: entries that were not appended were not acknowledged.
     async fn run(self) {
         while !self.shard.queue.is_closed() {
+            if self.shard.partition.role_and_epoch() != (Role::Leader, self.shard.leader_epoch) {
+                // A stalled disk postpones the replica's role. Until then, commits fail and actions would be lost.
+                self.context.host.clock().sleep(bounds::GROUP_RELOAD_WAIT).await;
+                continue;
+            }
             if let Err(error) = self.serve().await {
                 let partition = self.shard.partition.id.partition;
                 tracing::warn!(partition, ?error, "{} is reloading a partition after an error", K::NAME);
