@@ -23,10 +23,12 @@ use std::path::Path;
 
 fn main() {
     println!("cargo::rerun-if-changed=schema/kafka-4.4.0.schema");
+    println!("cargo::rerun-if-changed=schema/weir.schema");
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=build");
     println!("cargo::rerun-if-changed=src/schema.rs");
-    let messages = schema::parse(schema::TEXT);
+    println!("cargo::rerun-if-changed=src/schema");
+    let messages = schema::load();
     let mut out = String::new();
     for message in messages.iter().filter(|m| !m.versions.is_empty()) {
         let module = names::snake(&message.name);

@@ -1,12 +1,24 @@
-//! The schema of every message: a table, read from `schema/kafka-4.4.0.schema`.
+//! The schema of every message: a table, read from `schema/kafka-4.4.0.schema` and `schema/weir.schema`.
 //!
 //! The build script reads it to generate the typed codec, and `value` reads it at run time to interpret messages. The
 //! tests compare the two.
 
+// The build script includes this file by its path, and would look for the module beside it.
+#[path = "schema/merge.rs"]
+mod merge;
+
 use std::ops::RangeInclusive;
 
-/// The text of the schema file; its form is described in `import/schema.py`.
-pub const TEXT: &str = include_str!("../schema/kafka-4.4.0.schema");
+pub use merge::{FIRST_WEIR_TAG, merge};
+
+/// Kafka's messages. `import/schema.py` generates the file and describes its syntax.
+const KAFKA: &str = include_str!("../schema/kafka-4.4.0.schema");
+const WEIR: &str = include_str!("../schema/weir.schema");
+
+/// All messages, with Weir's fields. The build script calls this too, so a faulty schema file fails the build.
+pub fn load() -> Vec<Message> {
+    merge(KAFKA, WEIR).unwrap_or_else(|error| panic!("schema/weir.schema: {error}"))
+}
 
 /// A range of versions. `last` is `i16::MAX` for an open end; an empty range has `first > last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +32,7 @@ impl Versions {
 
     /// Parses `3-13`, `9+`, `0` or `none`.
     pub fn parse(text: &str) -> Versions {
-        let number = |t: &str| t.parse().expect("the schema file is made by the importer");
+        let number = |t: &str| t.parse().expect("a version in a schema file is a number");
         if text == "none" {
             Versions::NONE
         } else if let Some(first) = text.strip_suffix('+') {
@@ -118,6 +130,11 @@ impl Field {
         self.default.as_deref() == Some("null")
     }
 
+    /// Whether Weir has added the field, so that Kafka does not know it.
+    pub fn is_extension(&self) -> bool {
+        self.tag.is_some_and(|(tag, _)| tag >= FIRST_WEIR_TAG)
+    }
+
     /// Whether the field is written among the tagged ones at `version`.
     pub fn is_tagged(&self, version: i16) -> bool {
         self.tag.is_some_and(|(_, versions)| versions.contains(version))
@@ -165,12 +182,12 @@ impl Message {
 }
 
 /// Reads the whole table. Panics on a malformed file: it is part of the program.
-pub fn parse(text: &str) -> Vec<Message> {
+fn parse(text: &str) -> Vec<Message> {
     let mut messages: Vec<Message> = Vec::new();
     // The structs whose fields are being read, by depth: (depth of its fields, index in `structs`).
     let mut open: Vec<(usize, usize)> = Vec::new();
     for line in text.lines().filter(|l| !l.is_empty() && !l.starts_with('#')) {
-        let depth = (line.len() - line.trim_start().len()) / 2;
+        let depth = depth_of(line);
         let words: Vec<&str> = line.split_whitespace().collect();
         if words[0] == "message" {
             messages.push(message_line(&words));
@@ -200,6 +217,10 @@ pub fn parse(text: &str) -> Vec<Message> {
         message.structs[owner].fields.push(field);
     }
     messages
+}
+
+fn depth_of(line: &str) -> usize {
+    (line.len() - line.trim_start().len()) / 2
 }
 
 fn struct_name(kind: &Kind) -> String {

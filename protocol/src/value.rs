@@ -47,7 +47,7 @@ impl Value {
     }
 }
 
-static MESSAGES: LazyLock<Vec<Message>> = LazyLock::new(|| schema::parse(schema::TEXT));
+static MESSAGES: LazyLock<Vec<Message>> = LazyLock::new(schema::load);
 
 /// Every message of the schema.
 pub fn messages() -> &'static [Message] {

@@ -22,11 +22,7 @@ fn inputs(m: &'static Message, version: i16) -> [Value; 3] {
     [defaults, value::populated(m, version, &mut next), value::random(m, version, &mut next)]
 }
 
-/// Kafka's classes do not know Weir's own fields: see `OWN_TAGS_FROM` of `import/schema.py`.
-fn is_own(field: &Field) -> bool {
-    field.tag.is_some_and(|(tag, _)| tag >= 10_000)
-}
-
+/// Kafka's classes do not know the fields of `schema/weir.schema`.
 fn reset_own_fields(m: &'static Message, fields: &'static [Field], value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(|item| reset_own_fields(m, fields, item)),
@@ -34,7 +30,7 @@ fn reset_own_fields(m: &'static Message, fields: &'static [Field], value: &mut V
             for (name, value) in values {
                 let field = fields.iter().find(|field| field.name == *name).expect("known");
                 let kind = if let Kind::Array(element) = &field.kind { element } else { &field.kind };
-                if is_own(field) {
+                if field.is_extension() {
                     *value = value::default_of(m, field);
                 } else if let Kind::Struct(name) = kind {
                     let inner = m.structs.iter().find(|inner| inner.name == *name).expect("known");
@@ -138,7 +134,7 @@ fn sizes(ours: &mut Json, kafka: &Json) -> bool {
 fn every_field_is_set_in_some_recorded_message() {
     for (_, m) in all() {
         let mut unset: Vec<String> = Vec::new();
-        for f in m.root().fields.iter().filter(|f| !is_own(f)) {
+        for f in m.root().fields.iter().filter(|f| !f.is_extension()) {
             let set = lines().filter(|l| l.0 == m.name).any(|(_, version, bytes, _)| {
                 let value = interpret(m, bytes, version).expect("read above");
                 value.field(&f.name) != Some(&value::default_of(m, f))
