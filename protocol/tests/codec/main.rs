@@ -1,7 +1,8 @@
 //! Tests of the codec: comparison with the interpreter (`typed`), Kafka's converters (`golden`) and an independent
-//! crate (`other_crate`); known pitfalls (`traps`); malformed input (`mutations`).
+//! crate (`other_crate`); known pitfalls (`traps`); malformed input (`mutations`); Weir's fields (`extensions`).
 #![allow(clippy::unwrap_used)]
 
+mod extensions;
 mod golden;
 mod memory;
 mod mutations;
