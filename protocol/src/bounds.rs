@@ -82,8 +82,6 @@ pub const CONTROLLER_PROPOSALS_IN_FLIGHT_MAX: usize = 2;
 pub const CONTROLLER_APPEND_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The total size of an internal request or response between voters.
 pub const CONTROLLER_RAFT_FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Pending responses on one connection between voters.
-pub const CONTROLLER_RAFT_REQUESTS_IN_FLIGHT_MAX: usize = 64;
 /// Writes of the Raft log that wait for the disk.
 pub const CONTROLLER_LOG_WRITES_MAX: usize = 1024;
 /// Entries since the last snapshot before the next one is taken.
@@ -129,8 +127,6 @@ pub const CONFIG_VALUE_CHARS_MAX: usize = 32_767;
 
 /// `connections.max.idle.ms`: the server closes a connection after waiting this long for the peer.
 pub const CONNECTION_IDLE_MAX: Duration = Duration::from_secs(600);
-/// How long a stopping server waits for pending responses.
-pub const SERVER_DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Log lines per second about rejected peers. Further ones are only counted.
 pub const REFUSALS_LOGGED_PER_SECOND: u32 = 5;
 /// In-flight requests on one client connection. Further callers wait.

@@ -102,11 +102,6 @@ impl ClientQuotas {
         self.find(user, client_id, key).map(|quota| quota.limit)
     }
 
-    /// An IP address's limit `key` (`connection_creation_rate`): its own value, or else the default for addresses.
-    pub fn ip_limit(&self, ip: &str, key: &str) -> Option<f64> {
-        self.exact(&[(IP, Some(Some(ip)))], key).or_else(|| self.exact(&[(IP, Some(None))], key))
-    }
-
     /// Whether some entity has the limit `key`.
     pub fn has_key(&self, key: &str) -> bool {
         self.keys.contains_key(key)
