@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{ConfigResource, Image, ResourceType};
+use metadata::resource_kinds::acl_resource;
+use metadata::{ConfigResource, Image, ResourceKind, ResourceType};
 use protocol::{ErrorCode, Str};
 use security::denial;
 use wire::{Context, Operation, Resource};
@@ -14,16 +15,6 @@ use crate::writer::Error;
 pub(crate) fn check_cluster(cx: &Context, operation: Operation) -> Result<(), Error> {
     if cx.allowed(operation, Resource::CLUSTER) { Ok(()) } else { Err(Error::not_authorized()) }
 }
-
-/// The resource types that have configs.
-const CONFIGURED: [ResourceType; 6] = [
-    ResourceType::TOPIC,
-    ResourceType::BROKER,
-    ResourceType::BROKER_LOGGER,
-    ResourceType::CLIENT_METRICS,
-    ResourceType::GROUP,
-    ResourceType::MIRROR,
-];
 
 /// Removes the items that the requester may not access. Duplicates remain, because they are rejected as duplicates
 /// regardless of permissions.
@@ -87,11 +78,7 @@ fn refusal_to_configure<'a>(
     (kind, name): (i8, &str),
     configs: impl Iterator<Item = (&'a Str, bool)>,
 ) -> Option<ErrorCode> {
-    let (resource, code) = match ResourceType(kind) {
-        ResourceType::TOPIC => (Resource::topic(name), ErrorCode::TopicAuthorizationFailed),
-        ResourceType::GROUP => (Resource::group(name), ErrorCode::GroupAuthorizationFailed),
-        _ => (Resource::CLUSTER, ErrorCode::ClusterAuthorizationFailed),
-    };
+    let (resource, code) = acl_resource(ResourceType(kind), name);
     let configs: Vec<_> = configs.collect();
     // Brokers record the id of their object store, and need no further permission for that.
     let is_store_id = ResourceType(kind) == ResourceType::BROKER
@@ -102,7 +89,7 @@ fn refusal_to_configure<'a>(
         return None;
     }
     let mut names = BTreeSet::new();
-    let is_sound = CONFIGURED.contains(&ResourceType(kind))
+    let is_sound = ResourceKind::of(ResourceType(kind)).is_some()
         && configs.into_iter().all(|(name, has_value)| has_value && names.insert(name));
     Some(if is_sound { code } else { ErrorCode::InvalidRequest })
 }

@@ -1,8 +1,9 @@
 //! Checks the permission to describe a resource's configs.
 
 use metadata::ResourceType;
+use metadata::resource_kinds::acl_resource;
 use protocol::{ErrorCode, Str};
-use wire::{Context, Operation, Resource};
+use wire::{Context, Operation};
 
 use crate::denial;
 
@@ -12,10 +13,6 @@ pub fn refusal_to_describe_configs(
     kind: ResourceType,
     name: &str,
 ) -> Option<(ErrorCode, Option<Str>)> {
-    let (right, denied) = match kind {
-        ResourceType::TOPIC => (Resource::topic(name), ErrorCode::TopicAuthorizationFailed),
-        ResourceType::GROUP => (Resource::group(name), ErrorCode::GroupAuthorizationFailed),
-        _ => (Resource::CLUSTER, ErrorCode::ClusterAuthorizationFailed),
-    };
-    (!cx.allowed(Operation::DescribeConfigs, right)).then(|| (denied, denial(denied)))
+    let (resource, denied) = acl_resource(kind, name);
+    (!cx.allowed(Operation::DescribeConfigs, resource)).then(|| (denied, denial(denied)))
 }

@@ -2,18 +2,14 @@
 
 use std::sync::Arc;
 
-use metadata::Image;
 use metadata::configs::ResourceType as Kind;
+use metadata::{Image, RESOURCE_KINDS, ResourceKind};
 use protocol::messages::list_config_resources_response::ConfigResource;
 use protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
-
-/// The default types. Mirrors are excluded because Kafka clients do not know them.
-const ALL: [Kind; 5] = [Kind::GROUP, Kind::CLIENT_METRICS, Kind::BROKER_LOGGER, Kind::BROKER, Kind::TOPIC];
-const BY_NAME: [Kind; 6] = [ALL[0], ALL[1], ALL[2], ALL[3], ALL[4], Kind::MIRROR];
 
 pub async fn handle(
     broker: Arc<Broker>,
@@ -25,19 +21,19 @@ pub async fn handle(
     if !cx.allowed(Operation::DescribeConfigs, Resource::CLUSTER) {
         return Reply::Now(refused(ErrorCode::ClusterAuthorizationFailed));
     }
-    // Version 0 supports only client metrics subscriptions.
-    let supported: &[Kind] = match (cx.version, request.resource_types.is_empty()) {
-        (0, _) => &[Kind::CLIENT_METRICS],
-        (_, true) => &ALL,
-        (_, false) => &BY_NAME,
+    let lists_all = request.resource_types.is_empty();
+    let is_supported = |kind: &&ResourceKind| match cx.version {
+        // Version 0 supports only client metrics subscriptions.
+        0 => kind.id == Kind::CLIENT_METRICS,
+        _ => kind.is_known_to_kafka || !lists_all,
     };
+    let supported: Vec<Kind> = RESOURCE_KINDS.iter().filter(is_supported).map(|kind| kind.id).collect();
     if request.resource_types.iter().any(|kind| !supported.contains(&Kind(*kind))) {
         return Reply::Now(refused(ErrorCode::UnsupportedVersion));
     }
     let image = broker.metadata.current();
-    let is_asked =
-        |kind: &&Kind| request.resource_types.is_empty() || request.resource_types.contains(&kind.0);
-    let resources = supported.iter().filter(is_asked).flat_map(|kind| {
+    let is_requested = |kind: &&Kind| lists_all || request.resource_types.contains(&kind.0);
+    let resources = supported.iter().filter(is_requested).flat_map(|kind| {
         let resource = |name: Str| ConfigResource { resource_name: name, resource_type: kind.0 };
         names(&image, *kind).into_iter().map(resource)
     });
@@ -51,7 +47,7 @@ fn names(image: &Image, kind: Kind) -> Vec<Str> {
             let live = image.cluster.brokers().filter(|broker| !broker.fenced);
             live.map(|broker| Str::from(broker.id.to_string())).collect()
         }
-        // Groups, subscriptions and mirrors are listed only if they have configs.
+        // Other resources are listed only if they have configs.
         _ => {
             let set = image.configs.iter().filter(|(resource, _)| resource.kind == kind);
             set.map(|(resource, _)| resource.name.clone()).collect()

@@ -17,7 +17,8 @@ use protocol::messages::ConfigRecord;
 use crate::Record;
 use crate::chunked::ChunkedMap;
 
-/// Kafka's `ConfigResource.Type` codes, which are powers of two, plus one that is specific to Weir.
+/// Kafka's `ConfigResource.Type` codes, which are powers of two, plus Weir's own. `resource_kinds` has the
+/// properties of each type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ResourceType(pub i8);
 

@@ -13,7 +13,7 @@ use protocol::{ErrorCode, Str};
 
 use crate::config_layers::{ConfigLayers, Layer, Source, TopicConfigs, definition_of};
 use crate::configs::{ConfigResource, ResourceType as Kind, Values};
-use crate::{Image, topic_name};
+use crate::{Image, ResourceKind, topic_name};
 
 /// The type that Kafka reports for an unknown config.
 const UNKNOWN_TYPE: i8 = 0;
@@ -31,12 +31,6 @@ pub struct Node<'a> {
     pub loggers: &'a BTreeMap<String, String>,
 }
 
-fn is_known(kind: Kind) -> bool {
-    const KNOWN: [Kind; 6] =
-        [Kind::TOPIC, Kind::GROUP, Kind::BROKER, Kind::BROKER_LOGGER, Kind::CLIENT_METRICS, Kind::MIRROR];
-    KNOWN.contains(&kind)
-}
-
 /// Handles DescribeConfigs. `refuse` returns an error if the client may not describe a resource.
 pub fn describe_configs(
     node: Node<'_>,
@@ -46,7 +40,8 @@ pub fn describe_configs(
     let layers = ConfigLayers::new(node.image, node.server, node.id);
     let answer = Answer { node, layers, with_synonyms: request.include_synonyms };
     // As in Kafka, one unknown resource type fails the whole request.
-    let stranger = request.resources.iter().find(|resource| !is_known(Kind(resource.resource_type)));
+    let stranger =
+        request.resources.iter().find(|resource| ResourceKind::of(Kind(resource.resource_type)).is_none());
     let spoilt =
         stranger.map(|r| format!("Unexpected resource type UNKNOWN for resource {}", r.resource_name));
     let results = request.resources.iter().map(|resource| {
@@ -92,12 +87,8 @@ fn result(
 
 fn document(kind: Kind, entry: &mut DescribeConfigsResourceResult) {
     let definition = match kind {
-        Kind::TOPIC => config::topic().get(&entry.name),
-        Kind::GROUP => config::group().get(&entry.name),
-        Kind::CLIENT_METRICS => config::client_metrics().get(&entry.name),
-        Kind::MIRROR => config::mirror().get(&entry.name),
         Kind::BROKER => definition_of(&entry.name),
-        _ => None,
+        _ => ResourceKind::of(kind).and_then(ResourceKind::definitions).and_then(|all| all.get(&entry.name)),
     };
     entry.documentation = definition.map(|definition| Str::from(config::documentation(definition)));
 }
@@ -129,11 +120,9 @@ impl Answer<'_> {
             Kind::CLIENT_METRICS if name.is_empty() => {
                 Err(invalid("Client metrics subscription name must not be empty"))
             }
-            Kind::CLIENT_METRICS => Ok(self.own_only(config::client_metrics(), own, Source::ClientMetrics)),
-            Kind::MIRROR => Ok(self.own_only(config::mirror(), own, Source::Mirror)),
             Kind::GROUP if name.is_empty() => Err(invalid("Group name must not be empty")),
             Kind::GROUP => Ok(self.group(own)),
-            _ => Err(invalid("Unsupported resource type")),
+            other => self.own_only(other, own).ok_or_else(|| invalid("Unsupported resource type")),
         }
     }
 
@@ -177,17 +166,13 @@ impl Answer<'_> {
     }
 
     /// Describes a resource that has only its own configs and the defaults.
-    fn own_only(
-        &self,
-        definitions: &'static Definitions,
-        own: Option<&Values>,
-        source: Source,
-    ) -> Vec<DescribeConfigsResourceResult> {
+    fn own_only(&self, id: Kind, own: Option<&Values>) -> Option<Vec<DescribeConfigsResourceResult>> {
+        let kind = ResourceKind::of(id)?;
         let one = |definition: &Definition| {
             let value = parsed(own, definition).or_else(|| definition.default_value());
-            self.entry(definition, value.unwrap_or(Value::Null), own, source, Vec::new())
+            self.entry(definition, value.unwrap_or(Value::Null), own, kind.source, Vec::new())
         };
-        told(definitions, own).map(one).collect()
+        Some(told(kind.definitions()?, own).map(one).collect())
     }
 
     /// Describes one config of a topic, group or subscription. Its own value overrides the lower layers.

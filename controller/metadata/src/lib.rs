@@ -19,6 +19,7 @@ mod partition;
 mod quorum_status;
 pub mod quotas;
 pub mod record;
+pub mod resource_kinds;
 pub mod topic_name;
 mod topics;
 
@@ -34,6 +35,7 @@ pub use partition::{LeaderRecoveryState, NO_LEADER, NO_LEADER_CHANGE, NO_RECOVER
 pub use quorum_status::{QuorumActivity, QuorumStatus};
 pub use quotas::ClientQuotas;
 pub use record::Record;
+pub use resource_kinds::{RESOURCE_KINDS, ResourceKind};
 pub use topics::{Topic, Topics};
 
 #[cfg(test)]

@@ -1,10 +1,8 @@
 //! Config definitions for decisions: defaults, types, broker synonyms of topic configs, and validation of a resource's
 //! values.
 
-use metadata::client_metrics::{Subscription, SubscriptionError};
 use metadata::configs::Values;
-use metadata::mirrors::MirrorError;
-use metadata::{ConfigResource, Mirror, ResourceType};
+use metadata::{ConfigResource, ResourceKind, ResourceType};
 use protocol::config::{self, Definition, Definitions, Mode, Type, Value};
 use protocol::messages::create_topics_response::CreatableTopicConfigs;
 use protocol::{ErrorCode, Str};
@@ -37,14 +35,12 @@ pub(super) fn is_list(kind: ResourceType, name: &str) -> bool {
 }
 
 fn definitions(kind: ResourceType) -> Option<&'static Definitions> {
-    match kind {
-        ResourceType::TOPIC => Some(config::topic()),
-        ResourceType::BROKER => Some(config::server()),
-        ResourceType::CLIENT_METRICS => Some(config::client_metrics()),
-        ResourceType::GROUP => Some(config::group()),
-        ResourceType::MIRROR => Some(config::mirror()),
-        _ => None,
-    }
+    ResourceKind::of(kind)?.definitions()
+}
+
+pub(super) fn kind_of(id: ResourceType) -> Result<&'static ResourceKind, Refusal> {
+    let unknown = || Refusal::new(ErrorCode::InvalidRequest, format!("Unknown resource type {}", id.0));
+    ResourceKind::of(id).ok_or_else(unknown)
 }
 
 /// The effective value of a topic config and its `ConfigSource`. `own` is the topic's override.
@@ -122,62 +118,29 @@ pub(super) fn check(
     values: &Values,
     present: &Values,
 ) -> Result<(), Refusal> {
-    let invalid_request = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    let kind = kind_of(resource.kind)?;
+    kind.validate(&resource.name, values).map_err(|error| Refusal::new(error.code, error.message))?;
+    // The remaining checks need the stored values or the state of the cluster.
+    let invalid = |message: String| Refusal::new(ErrorCode::InvalidConfig, message);
     match resource.kind {
-        ResourceType::TOPIC if resource.name.is_empty() => {
-            invalid_request("Default topic resources are not allowed.")
-        }
         ResourceType::TOPIC => {
-            check_topic(context, values)?;
+            check_compaction_lags(context, values)?;
             tiering_configs::check_topic(context, &resource.name, values, present)
         }
         ResourceType::BROKER => {
             check_broker(resource, values, present)?;
             tiering_configs::check_broker(context, resource, values, present)
         }
-        ResourceType::GROUP if resource.name.is_empty() => {
-            invalid_request("Default group resources are not allowed.")
-        }
-        ResourceType::GROUP => {
-            check_values(config::group(), values, |name| format!("Unknown config name: {name}"))?;
-            group_configs::check(context, values, present)
-                .map_err(|message| Refusal::new(ErrorCode::InvalidConfig, message))
-        }
-        ResourceType::CLIENT_METRICS => check_subscription(resource, values),
-        // Removing all configs deletes the mirror.
-        ResourceType::MIRROR if values.is_empty() => Ok(()),
-        ResourceType::MIRROR => {
-            let invalid = |error: MirrorError| Refusal::new(ErrorCode::InvalidConfig, error.to_string());
-            Mirror::parse(&resource.name, values).map_err(invalid)?;
-            let unusable = security::unusable_client(values, present);
-            unusable.map_or(Ok(()), |why| Err(Refusal::new(ErrorCode::InvalidConfig, why)))
-        }
-        ResourceType(other) => invalid_request(&format!("Unknown resource type {other}")),
+        ResourceType::GROUP => group_configs::check(context, values, present).map_err(invalid),
+        ResourceType::MIRROR if !values.is_empty() => match security::unusable_client(values, present) {
+            Some(reason) => Err(invalid(reason)),
+            None => Ok(()),
+        },
+        _ => Ok(()),
     }
 }
 
-fn check_values(all: &Definitions, values: &Values, unknown: impl Fn(&str) -> String) -> Result<(), Refusal> {
-    let invalid = |message: String| Refusal::new(ErrorCode::InvalidConfig, message);
-    for (name, value) in values {
-        let definition = all.get(name).ok_or_else(|| invalid(unknown(name)))?;
-        definition.parse(value).map_err(|error| invalid(error.to_string()))?;
-    }
-    Ok(())
-}
-
-fn check_subscription(resource: &ConfigResource, values: &Values) -> Result<(), Refusal> {
-    let refusal = |error: SubscriptionError| {
-        let code = match error {
-            SubscriptionError::Value(_) | SubscriptionError::Pattern(_) => ErrorCode::InvalidConfig,
-            _ => ErrorCode::InvalidRequest,
-        };
-        Refusal::new(code, error.to_string())
-    };
-    Subscription::parse(&resource.name, values).map(drop).map_err(refusal)
-}
-
-fn check_topic(context: &Context<'_>, values: &Values) -> Result<(), Refusal> {
-    check_values(config::topic(), values, |name| format!("Unknown topic config name: {name}"))?;
+fn check_compaction_lags(context: &Context<'_>, values: &Values) -> Result<(), Refusal> {
     let value = |name: &'static str| {
         let definition = config::topic().get(name).expect("a topic config of Kafka");
         topic_value(context, values.get(name), definition).0.unwrap_or_default()

@@ -251,12 +251,10 @@ fn check_resource<'a>(
         return invalid(format!("Null value not supported for : {}", nulls.join(", ")));
     }
     match ResourceType(kind) {
-        ResourceType::TOPIC | ResourceType::BROKER | ResourceType::GROUP => Ok(()),
-        ResourceType::CLIENT_METRICS | ResourceType::MIRROR => Ok(()),
         ResourceType::BROKER_LOGGER => {
             invalid("Log levels can be changed only with IncrementalAlterConfigs, sent to that node.".into())
         }
-        _ => invalid(format!("Unknown resource type {kind}")),
+        other => catalog::kind_of(other).map(drop),
     }
 }
 
