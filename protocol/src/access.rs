@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_principal_is_known_by_its_text() {
+    fn principals_are_compared_by_their_text() {
         let alice = Principal::parse("User:al:ice").expect("it has a colon");
         assert!(
             alice.is("User:al:ice") && !alice.is("User:al") && !alice.is("Group:al:ice") && !alice.is("")
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_users_and_nothing_else() {
+    fn every_client_principal_has_the_type_user() {
         let is_of_client =
             |text: &str| Principal::parse(text).is_some_and(|principal| principal.is_of_client());
         assert!(
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_codes_lead_back_to_what_they_name() {
+    fn names_and_codes_round_trip() {
         for operation in Operation::ALL_OF_THEM {
             assert_eq!(Operation::from_code(operation.code()), Some(operation));
             assert_eq!(Operation::from_name(operation.name()), Some(operation));

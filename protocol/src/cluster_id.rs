@@ -64,8 +64,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_stays_the_text_that_was_given_and_equals_what_stands_for_the_same_bits() {
-        // Made by Kafka's tool from 16 letters; the last character has bits to spare.
+    fn a_cluster_id_keeps_its_text_and_is_compared_by_its_bits() {
+        // Kafka's tool encoded this from 16 letters; the last character has unused bits.
         let given = ClusterId::from("MkU3OEVBNTcwNTJENDM2Qk");
         assert_eq!(given.to_string(), "MkU3OEVBNTcwNTJENDM2Qk");
         assert_eq!(given, ClusterId::from("MkU3OEVBNTcwNTJENDM2Qg"));

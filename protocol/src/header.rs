@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_to_api_versions_has_header_version_0_always() {
+    fn the_api_versions_response_always_has_header_version_0() {
         for version in 0..=4 {
             assert_eq!(response_header_version(ApiKey::ApiVersions, version), 0);
         }

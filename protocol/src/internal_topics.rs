@@ -94,7 +94,7 @@ mod tests {
     use crate::config::{self, Configs};
 
     #[test]
-    fn the_shape_is_valid_by_the_definitions() {
+    fn internal_topic_configs_are_valid() {
         let server = Configs::new(config::server());
         for internal in InternalTopic::ALL {
             assert_eq!(InternalTopic::of(internal.name()), Some(internal));

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn slips_are_told_with_their_line() {
+    fn syntax_mistakes_are_reported_with_their_line() {
         for (text, line, reason) in [
             ("a=1\njust words\n", 2, "\"just words\" is not name=value"),
             ("a=1\n\n= value\n", 3, "a name is missing"),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn written_properties_round_trip() {
         for value in ["abc", " my cluster:=x ", "\\a#!\t", "\u{e9}\u{1f600}", ""] {
             let line = line("cluster.id", value);
             assert!(line.is_ascii(), "{line}");

@@ -119,7 +119,7 @@ mod tests {
     use crate::{Str, Uuid};
 
     #[test]
-    fn a_metadata_record_goes_both_ways_and_an_unknown_one_is_refused() {
+    fn a_metadata_record_round_trips_and_an_unknown_one_is_rejected() {
         let record = MetadataRecord::from(TopicRecord {
             name: Str::from("a"),
             topic_id: Uuid(7),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_a_newer_kafka_is_told_from_a_broken_one() {
+    fn a_key_of_a_newer_kafka_is_distinguished_from_a_corrupt_one() {
         let unknown = decode_key::<GroupKey>(Bytes::from_static(&[0, 99, 1, 2]));
         assert!(matches!(unknown, Err(DecodeError::Unknown { value: 99, .. })), "{unknown:?}");
         let broken = decode_key::<TransactionKey>(Bytes::from_static(&[0, 0, 0, 9, b't']));

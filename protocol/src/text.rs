@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_to_make_one_gives_utf8() {
+    fn every_constructor_gives_utf8() {
         let text = "a\u{e9}\u{4e16}";
         let made = [
             Str::from_static("a\u{e9}\u{4e16}"),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn it_has_the_hash_of_its_text() {
+    fn a_str_has_the_hash_of_its_text() {
         use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         assert_eq!(hasher.hash_one(Str::from("a")), hasher.hash_one("a"));

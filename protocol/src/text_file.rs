@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_say_what_the_bytes_are_and_without_one_latin_1_is_told_from_utf_8() {
+    fn the_encoding_is_detected_from_the_byte_order_mark_or_the_content() {
         let text = "a=\u{e9}\n";
         let utf16 = |order: fn(u16) -> [u8; 2]| {
             "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(order).collect::<Vec<u8>>()
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_told_with_its_line() {
+    fn invalid_text_is_reported_with_its_line() {
         let unmarked: Vec<u8> = "ab\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(decode(&unmarked).map_err(|e| e.line()), Err(1));
         assert_eq!(decode(b"a\r\nb\r\0").map_err(|e| e.line()), Err(3));
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_end_as_any_system_ends_them() {
+    fn all_line_endings_are_accepted() {
         for (text, expected) in [
             ("", vec![]),
             ("a", vec!["a"]),

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_kafkas_and_goes_both_ways() {
+    fn the_text_form_matches_kafka_and_round_trips() {
         // From Kafka: new Uuid(1L, 2L).toString() and the reserved ids.
         assert_eq!(Uuid((1 << 64) | 2).to_string(), "AAAAAAAAAAEAAAAAAAAAAg");
         assert_eq!(Uuid::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");

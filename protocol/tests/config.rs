@@ -36,7 +36,7 @@ fn every_default_is_valid_by_its_own_definition() {
 
 #[test]
 fn has_every_name_of_kafka_4_4() {
-    // Its authorizer reads two that Kafka does not define.
+    // Kafka's authorizer reads two settings that Kafka does not define.
     let of_authorizer = ["allow.everyone.if.no.acl.found", "super.users"];
     let is_kafkas = |name: &str| {
         !["weir.", "cluster_"].iter().any(|own| name.starts_with(own)) && !of_authorizer.contains(&name)
@@ -46,7 +46,7 @@ fn has_every_name_of_kafka_4_4() {
 }
 
 #[test]
-fn accepts_and_refuses_values_in_kafkas_words() {
+fn values_are_validated_with_kafkas_messages() {
     let mut seen = 0;
     for line in GOLDEN.lines() {
         let [kind, name, text, verdict, expected] = line.split('\t').collect::<Vec<_>>()[..] else {
@@ -56,12 +56,12 @@ fn accepts_and_refuses_values_in_kafkas_words() {
         match (definition.parse(text), verdict) {
             (Ok(value), "ok") => assert_eq!(value.to_string(), expected, "{line}"),
             (Err(error), "error") => {
-                // Where Kafka explains a format at length, the sentence is ours.
-                let own_words = matches!(
+                // Weir has its own message where Kafka explains a format at length.
+                let has_own_message = matches!(
                     definition.check,
                     Check::ThrottledReplicas | Check::Voters | Check::BootstrapServers | Check::OffsetReset
                 );
-                if !own_words {
+                if !has_own_message {
                     assert_eq!(error.to_string(), expected, "{line}");
                 }
             }
@@ -112,7 +112,7 @@ fn values_are_typed_and_fall_back_to_defaults() {
 }
 
 #[test]
-fn a_required_name_that_is_missing_is_told() {
+fn a_missing_required_setting_is_reported() {
     let mut configs = Configs::new(server());
     assert!(matches!(configs.check_required(), Err(ConfigError::Missing { .. })));
     for (name, value) in [("node.id", "1"), ("process.roles", "broker"), ("controller.listener.names", "C")] {
@@ -122,7 +122,7 @@ fn a_required_name_that_is_missing_is_told() {
 }
 
 #[test]
-fn a_value_that_is_refused_leaves_the_former_one() {
+fn a_rejected_value_leaves_the_previous_one() {
     let mut configs = Configs::parse(topic(), [("retention.ms", "5")]).unwrap();
     let error = configs.set("retention.ms", "-2").unwrap_err();
     assert_eq!(

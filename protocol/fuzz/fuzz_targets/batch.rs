@@ -29,12 +29,12 @@ fn feed(bytes: &Bytes) {
 
 fuzz_target!(|data: &[u8]| {
     feed(&Bytes::copy_from_slice(data));
-    let mut mended = data.to_vec();
-    if mended.len() >= 61 {
-        let length = (mended.len() - 12) as i32;
-        mended[8..12].copy_from_slice(&length.to_be_bytes());
-        mended[16] = 2;
-        let bytes = Bytes::from(mended);
+    let mut repaired = data.to_vec();
+    if repaired.len() >= 61 {
+        let length = (repaired.len() - 12) as i32;
+        repaired[8..12].copy_from_slice(&length.to_be_bytes());
+        repaired[16] = 2;
+        let bytes = Bytes::from(repaired);
         if let Ok(mut batch) = Batch::read(&bytes) {
             batch.header.crc = protocol::batch::crc_of(&batch.header, &batch.payload);
             feed(&batch.to_bytes());

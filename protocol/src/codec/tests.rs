@@ -66,7 +66,7 @@ fn null_and_empty_are_different_in_both_encodings() {
 }
 
 #[test]
-fn lengths_that_lie_are_refused() {
+fn wrong_lengths_are_rejected() {
     assert_eq!(input(&[0, 5, b'a']).string(false), Err(DecodeError::TooShort { missing: 4 }));
     assert_eq!(input(&[0xff, 0xfe]).nullable_string(false), Err(DecodeError::BadLength(-2)));
     assert_eq!(input(&[0x80, 0, 0, 0]).nullable_bytes(false), Err(DecodeError::BadLength(i32::MIN.into())));
@@ -110,7 +110,7 @@ fn a_tag_is_read_inside_of_its_payload_only() {
 }
 
 #[test]
-fn what_follows_a_message_is_left_and_counted() {
+fn trailing_bytes_are_left_unread_and_counted() {
     let mut d = input(&[0, 1, 2]);
     assert_eq!(d.i16(), Ok(1));
     assert_eq!(d.finish(), Err(DecodeError::LeftOver(1)));

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_are_read_or_refused_by_name() {
+    fn voters_are_parsed_and_errors_name_the_invalid_one() {
         let three = vec![(1, "a:9093".to_owned()), (2, "b:9094".to_owned()), (3, "[::1]:1".to_owned())];
         assert_eq!(parse_voters("1@a:9093, 2@b:9094,3@[::1]:1"), Ok(three));
         for bad in ["1@", "1@a", "a:1", "x@a:1", "1@:1"] {
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn first_voters_are_read_with_their_directories() {
+    fn initial_voters_are_parsed_with_their_directories() {
         let text = "1@a:9093:4L6g3nShT-eMCtK--X86sw, 2@[::1]:9094:5L6g3nShT-eMCtK--X86sw";
         let read = parse_directory_voters("--initial-controllers", text).expect("read");
         assert_eq!((read[0].0, read[0].1.as_str()), (1, "a:9093"));

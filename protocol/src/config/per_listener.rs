@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_of_a_listener_wins_over_what_is_said_of_all() {
+    fn a_listener_setting_overrides_the_general_setting() {
         let all = BTreeMap::from([
             ("listener.name.outside.ssl.client.auth", "required"),
             ("listener.name.outside.plain.sasl.jaas.config", "p"),
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_listeners_settings_are_known() {
+    fn listener_setting_names_are_recognized() {
         let known = |name: &str| setting_of_listener(name).map(|definition| definition.name);
         assert_eq!(known("listener.name.a.ssl.client.auth"), Some("ssl.client.auth"));
         assert_eq!(known("listener.name.a.scram-sha-256.sasl.jaas.config"), Some("sasl.jaas.config"));

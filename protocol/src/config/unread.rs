@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_a_listener_reads_are_not_named() {
+    fn settings_that_a_listener_reads_are_not_reported() {
         let read = [
             "listener.name.ext.oauthbearer.sasl.oauthbearer.expected.audience",
             "listener.name.ext.sasl.oauthbearer.expected.issuer",
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn each_ignored_setting_is_named_with_its_reason() {
+    fn each_ignored_setting_is_reported_with_its_reason() {
         for (name, why) in [
             ("listener.name.exd.ssl.client.auth", "no listener \"exd\""),
             ("listener.name.open.ssl.client.auth", "OPEN does not use TLS"),
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn dynamic_settings_are_named_if_they_are_unknown_or_read_only_at_the_start() {
+    fn unknown_and_read_only_dynamic_settings_are_reported() {
         let is_named =
             |name| !unread_dynamic_settings(&properties(&[]), &BTreeMap::from([(name, "1")])).is_empty();
         for name in ["log.retention.mss", "num.io.threads", "listeners", "listener.name.exd.ssl.keystore.key"]

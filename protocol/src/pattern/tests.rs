@@ -16,7 +16,7 @@ fn texts() -> Vec<String> {
 }
 
 /// A bit for each text that matches as a whole, in hexadecimal digits.
-fn answer(translated: &str, texts: &[String]) -> String {
+fn match_results(translated: &str, texts: &[String]) -> String {
     let regex = Regex::new(&format!("^(?:{translated})$")).unwrap();
     let bits: Vec<bool> = texts.iter().map(|text| regex.is_match(text)).collect();
     let digit = |four: &[bool]| four.iter().rev().fold(0, |digit, bit| digit * 2 + u32::from(*bit));
@@ -27,7 +27,7 @@ fn answer(translated: &str, texts: &[String]) -> String {
 }
 
 #[test]
-fn both_libraries_of_java_answer_the_same() {
+fn matches_agree_with_both_java_libraries() {
     let texts = texts();
     let mut wrong = Vec::new();
     for line in GOLDEN.lines().filter(|line| !line.starts_with("= ")) {
@@ -36,7 +36,7 @@ fn both_libraries_of_java_answer_the_same() {
             [("re2j", re2j, from_re2j(pattern)), ("java", java, from_java(pattern))]
         {
             let ours = match &translated {
-                Ok(translated) => answer(translated, &texts),
+                Ok(translated) => match_results(translated, &texts),
                 Err(PatternError::Unsupported(_)) if name == "java" => continue,
                 Err(_) => "-".to_owned(),
             };
@@ -49,7 +49,7 @@ fn both_libraries_of_java_answer_the_same() {
 }
 
 #[test]
-fn what_cannot_be_matched_in_linear_time_is_named() {
+fn constructs_without_linear_time_matching_are_named_in_the_error() {
     for pattern in ["(?=a)", "(?!a)", "(?<=a)", "(?<!a)", "(?>a)", "a*+", r"(a)\1", r"(?<n>a)\k<n>"] {
         assert!(matches!(from_java(pattern), Err(PatternError::Unsupported(_))), "{pattern}");
         assert!(matches!(from_re2j(pattern), Err(PatternError::Invalid(_))), "{pattern}");
@@ -65,9 +65,9 @@ fn groups_keep_their_numbers_and_names() {
 }
 
 proptest! {
-    /// Nothing that a client sends panics, and what is translated is an expression to the regex crate, within its size.
+    /// No input panics, and the regex crate accepts every translation within its size limit.
     #[test]
-    fn any_text_is_translated_or_refused(
+    fn any_text_is_translated_or_rejected(
         pattern in r#"([ab0-9{},*+?|()\[\]^$.\\&#-]|\(\?[imsUux-]*|\\[a-zA-Z0-9]|\[\[?:?\^?(alpha:\])?){0,12}"#
     ) {
         for translated in [from_re2j(&pattern), from_java(&pattern)].into_iter().flatten() {

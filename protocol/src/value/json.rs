@@ -33,8 +33,8 @@ fn struct_to_json(m: &'static Message, s: &'static Struct, value: &Value, versio
     let Value::Struct(values) = value else { return Json::Null };
     let mut map = Map::new();
     for (f, (_, value)) in s.fields.iter().zip(values) {
-        let untold = f.is_tagged(version) && *value == default_of(m, f);
-        if f.versions.contains(version) && !untold {
+        let is_omitted = f.is_tagged(version) && *value == default_of(m, f);
+        if f.versions.contains(version) && !is_omitted {
             map.insert(field_name(&f.name), value_to_json(m, &f.kind, value, version));
         }
     }
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn base64_goes_both_ways() {
+    fn base64_round_trips() {
         for (plain, coded) in
             [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")]
         {

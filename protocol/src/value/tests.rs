@@ -15,7 +15,7 @@ fn numbers(seed: u64) -> impl FnMut() -> u64 {
 }
 
 #[test]
-fn every_message_and_version_goes_both_ways() {
+fn every_message_and_version_round_trips() {
     let mut next = numbers(1);
     let mut checked = 0;
     for m in messages() {
@@ -45,7 +45,7 @@ fn every_message_and_version_goes_both_ways() {
 }
 
 #[test]
-fn a_difference_is_told_by_its_path() {
+fn a_difference_is_reported_with_its_path() {
     let m = message("MetadataRequest").expect("known");
     let json = serde_json::json!({"topics": [{"topicId": "AAAAAAAAAAAAAAAAAAAAAA", "name": "a"}], "allowAutoTopicCreation": true,
         "includeTopicAuthorizedOperations": false});
@@ -60,7 +60,7 @@ fn a_difference_is_told_by_its_path() {
 }
 
 #[test]
-fn json_of_another_shape_is_refused_with_a_path() {
+fn json_of_another_shape_is_rejected_with_a_path() {
     let m = message("MetadataRequest").expect("known");
     for (json, path) in [
         (serde_json::json!([]), "MetadataRequest"),

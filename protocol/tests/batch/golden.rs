@@ -106,7 +106,7 @@ fn builds_every_batch_as_kafka_does() {
             producer_epoch: header.producer_epoch,
             base_sequence: header.base_sequence,
         });
-        // What the producer had set cannot be seen any more under LogAppendTime.
+        // LogAppendTime hides the producer's timestamps.
         let hidden = append_time.map(|_| [-5, -7, 9, 0].map(|delta| NOW_MS + delta));
         for (index, record) in batch.records(CAP).unwrap().enumerate() {
             let mut record = record.unwrap();
@@ -153,7 +153,7 @@ fn reads_and_writes_kafkas_control_records() {
     assert_eq!(marker, Some(ControlRecord::Commit(EndTxnMarker { coordinator_epoch: 17 })));
 }
 
-/// Where we refuse what Kafka stores, because some consumer cannot read it; by prefix of the name.
+/// Prefixes of the cases that Kafka stores but Weir rejects, because some consumers cannot read them.
 const STRICTER: [(&str, ErrorCode); 10] = [
     // Kafka checks offsets of compressed records only: the Java consumer would see these out of order.
     ("offset-delta-", ErrorCode::InvalidRecord),
@@ -166,12 +166,12 @@ const STRICTER: [(&str, ErrorCode); 10] = [
     ("key-length-below-null-", ErrorCode::InvalidRecord),
     ("value-length-below-null-", ErrorCode::InvalidRecord),
     ("header-value-below-null-", ErrorCode::InvalidRecord),
-    // Bytes behind the compressed records are ignored by some decoders only.
+    // Only some decoders ignore bytes after the compressed records.
     ("compressed-byte-behind-", ErrorCode::InvalidRecord),
     ("compressed-nothing-", ErrorCode::InvalidRecord),
 ];
 
-/// Kafka's answer, or ours where Kafka has none (an exception that it did not foresee) or is too lenient.
+/// Kafka's result, or Weir's if Kafka throws an unexpected exception or is too lenient.
 fn expected(name: &str, kafka: &str) -> ErrorCode {
     match kafka {
         "UNKNOWN_SERVER_ERROR" if name.starts_with("compression") => ErrorCode::UnsupportedCompressionType,
@@ -185,7 +185,7 @@ fn expected(name: &str, kafka: &str) -> ErrorCode {
 }
 
 #[test]
-fn accepts_and_refuses_what_kafka_does() {
+fn accepts_and_rejects_what_kafka_does() {
     let mut seen = 0;
     for text in GOLDEN.lines().filter(|line| line.starts_with("verdict")) {
         let words: Vec<_> = text.split_whitespace().collect();
@@ -206,10 +206,10 @@ fn accepts_and_refuses_what_kafka_does() {
             compression: Compression::from_name(setting("target=")),
             ..AppendRules::default()
         };
-        let answer = validate_for_append(&bytes(hex).unwrap(), &rules);
-        let code = answer.as_ref().map_or_else(|error| error.code(), |_| ErrorCode::None);
-        assert_eq!(code, expected(name, words[8]), "{name}: {answer:?}");
-        if let Ok(mut batch) = answer {
+        let result = validate_for_append(&bytes(hex).unwrap(), &rules);
+        let code = result.as_ref().map_or_else(|error| error.code(), |_| ErrorCode::None);
+        assert_eq!(code, expected(name, words[8]), "{name}: {result:?}");
+        if let Ok(mut batch) = result {
             batch.header.base_offset = Offset(100);
             batch.header.leader_epoch = LeaderEpoch(7);
             batch.check_crc().unwrap();

@@ -30,7 +30,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_built_is_accepted_and_read_back(records in records(), compression in compression(), sequence in 0_i32.., ) {
+    fn built_batches_are_accepted_and_read_back(records in records(), compression in compression(), sequence in 0_i32.., ) {
         let options = BatchOptions {
             compression, producer_id: ProducerId(7), producer_epoch: 3, base_sequence: sequence, transactional: true,
             ..BatchOptions::default()
@@ -51,20 +51,20 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_batch_is_refused_and_never_panics(
+    fn a_damaged_batch_is_rejected_and_never_panics(
         records in records(), compression in compression(), at in any::<proptest::sample::Index>(), bit in 0_u8..8,
     ) {
         let batch = build(BatchOptions { compression, ..BatchOptions::default() }, &records);
         let mut bytes = batch.to_bytes().to_vec();
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
-        // The leader epoch of a produced batch means nothing; all other bytes count.
-        let answer = validate_for_append(&bytes.into(), &AppendRules::default());
-        prop_assert_eq!(answer.is_ok(), (12..16).contains(&at));
+        // The leader epoch of a produced batch is ignored; all other bytes are checked.
+        let result = validate_for_append(&bytes.into(), &AppendRules::default());
+        prop_assert_eq!(result.is_ok(), (12..16).contains(&at));
     }
 
     #[test]
-    fn damage_under_a_right_crc_never_panics(
+    fn damage_with_a_valid_crc_never_panics(
         records in records(), compression in compression(), damage in vec((any::<proptest::sample::Index>(), any::<u8>()), 1..4),
         count in option::of(any::<i32>()),
     ) {
@@ -82,12 +82,12 @@ proptest! {
         batch.payload = payload.into();
         let accepted = validate_for_append(&batch.to_bytes(), &AppendRules::default());
         let read = batch.records(CAP).and_then(|records| records.collect::<Result<Vec<_>, _>>());
-        // What is stored can be read.
+        // An accepted batch must be readable.
         prop_assert!(accepted.is_err() || read.is_ok(), "{:?} {:?}", accepted, read);
     }
 
     #[test]
-    fn truncations_are_a_cut_off_batch(records in records(), compression in compression(), at in any::<proptest::sample::Index>()) {
+    fn truncated_batches_are_detected(records in records(), compression in compression(), at in any::<proptest::sample::Index>()) {
         let bytes = build(BatchOptions { compression, ..BatchOptions::default() }, &records).to_bytes();
         let at = at.index(bytes.len());
         let mut cut = batches(bytes.slice(..at));
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn decompresses_what_was_compressed_and_not_a_byte_more_than_allowed(
+    fn decompression_round_trips_and_enforces_its_limit(
         chunk in vec(any::<u8>(), 1..2000), times in 1_usize..200, compression in compression(),
     ) {
         let plain = chunk.repeat(times);
@@ -119,7 +119,7 @@ proptest! {
     }
 
     #[test]
-    fn patches_only_what_they_name(records in records(), offset in 0_i64.., epoch in 0_i32.., time in 0_i64..) {
+    fn patches_change_only_their_own_fields(records in records(), offset in 0_i64.., epoch in 0_i32.., time in 0_i64..) {
         let batch = build(BatchOptions::default(), &records);
         let mut bytes = batch.to_bytes().to_vec();
         set_base_offset(&mut bytes, Offset(offset));

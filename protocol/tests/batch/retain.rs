@@ -29,7 +29,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_stays_is_as_it_was(
+    fn retained_records_are_unchanged(
         records in vec((0_i64..1 << 50, super::properties::fields(), any::<bool>()), 1..20),
         compression in super::properties::compression(),
         log_append_time in proptest::option::of(0_i64..1 << 50),
@@ -65,7 +65,7 @@ proptest! {
 }
 
 #[test]
-fn an_emptied_batch_tells_of_its_producer() {
+fn an_emptied_batch_keeps_its_producer_fields() {
     let records = [(5, (None, None, vec![])), (6, (None, Some(vec![1]), vec![]))];
     let batch = build(of_producer(Compression::Zstd, None), &records);
     let empty = Batch { header: batch.header.emptied(), payload: bytes::Bytes::new() };

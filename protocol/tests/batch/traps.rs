@@ -16,7 +16,7 @@ fn plain(count: usize) -> Batch {
     build(BatchOptions::default(), &(0..count).map(|at| (at as i64, fields())).collect::<Vec<_>>())
 }
 
-/// `payload` as the records of a batch with a right CRC.
+/// Wraps `payload` as the records of a batch with a valid CRC.
 fn with_payload(compression: Compression, payload: Vec<u8>) -> Batch {
     let mut batch = plain(1);
     batch.header.attributes = batch.header.attributes.with_compression(compression);
@@ -45,7 +45,7 @@ fn a_header_key_that_is_not_utf8_is_kept() {
 }
 
 #[test]
-fn null_and_empty_are_told_apart() {
+fn null_and_empty_are_distinguished() {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.append(0, None, Some(b""), &[]);
     builder.append(0, Some(b""), None, &[]);
@@ -87,7 +87,7 @@ fn an_announced_count_reserves_no_memory() {
 }
 
 #[test]
-fn the_last_offset_of_a_header_that_lies_does_not_overflow() {
+fn the_last_offset_of_an_invalid_header_does_not_overflow() {
     let mut header = plain(1).header;
     header.base_offset = Offset(i64::MAX);
     header.last_offset_delta = i32::MAX;
@@ -95,13 +95,13 @@ fn the_last_offset_of_a_header_that_lies_does_not_overflow() {
 }
 
 #[test]
-fn bombs_are_refused_in_every_compression() {
+fn decompression_bombs_are_rejected_for_every_codec() {
     // 32 MiB of zeros, as 24 KiB to 2 MiB.
     let zeros = vec![0; 32 << 20];
     for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
         let packed = compress(compression, None, &zeros);
         assert_eq!(decompress(compression, &packed, 1 << 20), Err(BatchError::Bomb { cap: 1 << 20 }));
-        // As one record of 32 MiB, so that its structure is no reason to stop.
+        // One record of 32 MiB, so that only its size is invalid.
         let value = &zeros[..zeros.len() - 64];
         let mut builder = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
         builder.append(0, None, Some(value), &[]);
@@ -140,7 +140,7 @@ fn an_lz4_frame_without_its_end_mark_is_cut_off() {
 
 #[test]
 fn compressed_records_are_checked_where_the_window_ends() {
-    // Values around the size of the window, so that every field lies across its end once.
+    // Values around the size of the window, so that every field crosses its end once.
     let value = vec![7; 16 * 1024 - 40];
     for compression in Compression::ALL {
         for pad in 0..60 {
@@ -156,7 +156,7 @@ fn compressed_records_are_checked_where_the_window_ends() {
 }
 
 #[test]
-fn every_refused_record_is_named_with_its_index() {
+fn every_rejected_record_is_named_with_its_index() {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     for at in 0..6 {
         builder.append(1000, (at % 2 == 0).then_some(&b"key"[..]), None, &[]);
@@ -183,11 +183,11 @@ fn an_accepted_batch_shares_the_bytes_of_the_request() {
 }
 
 #[test]
-fn the_lies_of_a_compression_bit_are_found() {
+fn wrong_compression_bits_are_detected() {
     for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
         let batch = with_payload(compression, plain(1).payload.to_vec());
-        let answer = validate_for_append(&batch.to_bytes(), &AppendRules::default());
-        assert!(matches!(answer, Err(AppendError::Malformed(BatchError::Decompress(_)))), "{answer:?}");
+        let result = validate_for_append(&batch.to_bytes(), &AppendRules::default());
+        assert!(matches!(result, Err(AppendError::Malformed(BatchError::Decompress(_)))), "{result:?}");
         let packed = with_payload(Compression::None, compress(compression, None, &plain(1).payload));
         assert!(validate_for_append(&packed.to_bytes(), &AppendRules::default()).is_err());
     }

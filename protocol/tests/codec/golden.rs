@@ -109,7 +109,7 @@ fn the_json_of_a_message_is_that_of_kafka() {
     assert!(compared >= 3 * all().count(), "{compared} messages");
 }
 
-/// Puts sizes in the place of records, as Kafka does; true if there were any.
+/// Replaces records by their sizes, as Kafka does. Returns true if there were any.
 fn sizes(ours: &mut Json, kafka: &Json) -> bool {
     let mut any = false;
     if let (Some(own), Some(map)) = (ours.as_object_mut(), kafka.as_object()) {

@@ -16,7 +16,7 @@ use protocol::schema;
 use protocol::value::{self, Value};
 use protocol::{DecodeError, Decoder, EncodeError, Encoder, Message};
 
-/// What could be read, written again.
+/// The result of decoding a message and encoding it again.
 pub type Converted = Result<Result<Bytes, EncodeError>, DecodeError>;
 
 /// The typed codec of a message behind function pointers, so that tests can go over all of them.
@@ -72,7 +72,7 @@ pub fn numbers(seed: u64) -> impl FnMut() -> u64 {
     }
 }
 
-/// What the interpreter writes.
+/// Encodes with the interpreter.
 pub fn interpreted(
     message: &'static schema::Message,
     value: &Value,
@@ -83,7 +83,7 @@ pub fn interpreted(
     Ok(out.into_bytes().expect("all in memory"))
 }
 
-/// What the interpreter reads; everything must be read.
+/// Decodes with the interpreter, and rejects trailing bytes.
 pub fn interpret(
     message: &'static schema::Message,
     bytes: Bytes,

@@ -12,7 +12,7 @@ use crate::all;
 struct Remembering;
 
 thread_local! {
-    /// The largest piece of memory that this thread has asked for since it was last set to 0.
+    /// The largest allocation of this thread since the value was last set to 0.
     static LARGEST: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -41,7 +41,7 @@ unsafe impl GlobalAlloc for Remembering {
 static ALLOCATOR: Remembering = Remembering;
 
 fn note(size: usize) {
-    // The thread may be ending: then there is nobody to tell.
+    // The thread-local value is unavailable while the thread ends.
     let _ = LARGEST.try_with(|largest| largest.set(largest.get().max(size)));
 }
 
@@ -53,7 +53,7 @@ fn largest_allocation<T>(job: impl FnOnce() -> T) -> (T, usize) {
 }
 
 #[test]
-fn the_allocator_remembers() {
+fn the_test_allocator_records_the_largest_allocation() {
     assert!(
         largest_allocation(|| drop(std::hint::black_box(Vec::<u8>::with_capacity(123_456)))).1 >= 123_456
     );
@@ -72,10 +72,10 @@ fn five_bytes_of_metadata_request_reserve_nothing() {
 }
 
 #[test]
-fn a_count_that_lies_reserves_at_most_one_step() {
+fn a_wrong_count_reserves_at_most_one_step() {
     for (typed, m) in all() {
         for version in m.versions.range() {
-            for lie in [
+            for wrong_count in [
                 &[0xff, 0xff, 0xff, 0xff, 0x07][..],
                 &[0x7f, 0xff, 0xff, 0xff],
                 &[0xff, 0xff, 0x03],
@@ -85,7 +85,7 @@ fn a_count_that_lies_reserves_at_most_one_step() {
                     [(0, 0), (1, 70_000), (2, 40), (7, 70_000), (12, 0), (17, 70_000), (40, 40)]
                 {
                     let mut frame = BytesMut::zeroed(before);
-                    frame.extend_from_slice(lie);
+                    frame.extend_from_slice(wrong_count);
                     frame.extend_from_slice(&[0xff; 70_000][..after]);
                     let frame = frame.freeze();
                     let (_, bytes) = largest_allocation(|| (typed.convert)(frame, version, version));
@@ -102,7 +102,7 @@ fn a_count_that_lies_reserves_at_most_one_step() {
 
 /// An empty string is one byte on the wire and 32 in memory.
 #[test]
-fn a_frame_of_empty_strings_is_refused_before_it_fills_the_memory() {
+fn a_frame_of_empty_strings_is_rejected_before_it_fills_the_memory() {
     let count = 40 << 20;
     let mut out = protocol::Encoder::new();
     out.uvarint(count + 1);
@@ -115,7 +115,7 @@ fn a_frame_of_empty_strings_is_refused_before_it_fills_the_memory() {
     assert!(bytes <= 256 << 10, "{bytes} bytes");
 }
 
-/// Batches are opaque on their way: slices of the frame going in, chunks of their own going out.
+/// Batches are not copied: they are decoded as slices of the frame, and encoded as separate chunks.
 #[test]
 fn records_are_copied_neither_in_nor_out() {
     use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};

@@ -21,7 +21,7 @@ fn mutate(bytes: &mut Vec<u8>, next: &mut dyn FnMut() -> u64) {
             0 => bytes.truncate(at),
             1 => bytes.extend((0..next() % 8).map(|_| 0u8)),
             2 => bytes.insert(at, next() as u8),
-            // Lengths that lie: a huge varint, a huge or negative int32 or int16.
+            // Wrong lengths: a huge varint, a huge or negative int32 or int16.
             3 => drop(bytes.splice(at..at, [0xff, 0xff, 0xff, 0xff, 0x0f])),
             4 => overwrite(bytes, at, &i32::MAX.to_be_bytes()),
             5 => overwrite(bytes, at, &(-2i32).to_be_bytes()),
@@ -73,7 +73,7 @@ fn changed_bytes_never_panic_and_mean_the_same_to_both_codecs() {
 }
 
 #[test]
-fn every_cut_of_every_message_is_refused() {
+fn every_truncation_of_every_message_is_rejected() {
     let mut next = numbers(8);
     for (typed, m) in all() {
         for version in m.versions.range() {
@@ -81,7 +81,7 @@ fn every_cut_of_every_message_is_refused() {
                 .expect("made for this version");
             for length in 0..bytes.len() {
                 let cut = (typed.convert)(bytes.slice(..length), version, version);
-                // What follows the fields of a message is for its reader to refuse; a cut has to be seen by the codec.
+                // The caller rejects trailing bytes, but the codec must detect a truncation.
                 assert!(cut.is_err(), "{} v{version} cut to {length} of {}", m.name, bytes.len());
             }
         }
@@ -89,7 +89,7 @@ fn every_cut_of_every_message_is_refused() {
 }
 
 #[test]
-fn random_bytes_are_refused_or_read_alike() {
+fn random_bytes_are_rejected_or_read_alike() {
     let mut next = numbers(9);
     for (typed, m) in all() {
         for version in m.versions.range() {
@@ -105,7 +105,7 @@ fn random_bytes_are_refused_or_read_alike() {
 }
 
 #[test]
-fn random_headers_are_refused_or_read() {
+fn random_headers_are_rejected_or_read() {
     let mut next = numbers(10);
     let mut read = 0;
     for _ in 0..rounds() * 500 {

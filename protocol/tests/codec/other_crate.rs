@@ -9,7 +9,7 @@ use protocol::value;
 
 use crate::{all, interpreted, numbers};
 
-/// What the crate does not have.
+/// Fields that the other crate lacks.
 const LACKING: &[(&str, i16)] = &[
     ("AddRaftVoterRequest", 1),
     ("AddRaftVoterResponse", 1),

@@ -70,7 +70,7 @@ fn defaults_given_as_strings_and_as_literals_are_the_same() {
     }
 }
 
-/// -1 for null, 1 before a struct: nothing that the schema says.
+/// The prefix is -1 for null and 1 for a struct. The schema does not describe it.
 #[test]
 fn a_struct_that_may_be_null_has_a_byte_in_front() {
     let nullable: Vec<_> =
@@ -93,9 +93,9 @@ fn a_struct_that_may_be_null_has_a_byte_in_front() {
     assert_eq!(decode(&encode(&member, 0).unwrap(), 0), Ok(member));
 }
 
-/// The versions at which a field may be null are not always the versions at which it is there.
+/// A field can be nullable in fewer versions than it exists in.
 #[test]
-fn null_is_refused_where_the_version_does_not_allow_it() {
+fn null_is_rejected_where_the_version_does_not_allow_it() {
     let all_topics = MetadataRequest { topics: None, ..Default::default() };
     assert_eq!(encode(&all_topics, 0), Err(EncodeError::Null { field: "Topics", version: 0 }));
     assert_eq!(&encode(&all_topics, 1).unwrap()[..], [0xff; 4]);
@@ -126,7 +126,7 @@ fn collections_with_two_keys_are_lists_here() {
 }
 
 #[test]
-fn unsigned_and_floating_numbers_keep_their_edges() {
+fn unsigned_and_floating_point_numbers_keep_their_extreme_values() {
     let listener = register_broker_record::BrokerEndpoint { port: u16::MAX, ..Default::default() };
     let record = RegisterBrokerRecord { end_points: vec![listener], ..Default::default() };
     assert_eq!(
@@ -144,9 +144,9 @@ fn unsigned_and_floating_numbers_keep_their_edges() {
     }
 }
 
-/// What the schema calls valid is not what a broker offers.
+/// A broker does not advertise every version that the schema defines.
 #[test]
-fn an_unfinished_version_is_not_offered() {
+fn an_unstable_version_is_not_advertised() {
     let unstable: Vec<ApiKey> = ApiKey::all().filter(|k| k.known_versions() != k.stable_versions()).collect();
     assert_eq!(unstable, [ApiKey::InitProducerId]);
     assert_eq!(ApiKey::InitProducerId.stable_versions(), 0..=5);
@@ -155,7 +155,7 @@ fn an_unfinished_version_is_not_offered() {
 
 /// librdkafka does not compress for a broker without Produce 0-2, so Kafka offers them and does not serve them.
 #[test]
-fn produce_is_told_from_version_0() {
+fn produce_is_advertised_from_version_0() {
     assert_eq!(ApiKey::Produce.advertised_versions(), 0..=13);
     assert_eq!(ApiKey::Produce.stable_versions(), 3..=13);
     let others = ApiKey::all().filter(|k| *k != ApiKey::Produce);
@@ -175,7 +175,7 @@ fn removed_requests_have_no_version() {
 #[test]
 fn records_are_nullable_and_compact_in_flexible_versions() {
     use fetch_response::{FetchableTopicResponse, PartitionData};
-    let answer = |records| {
+    let response = |records| {
         let partition = PartitionData { records, ..Default::default() };
         let topic =
             FetchableTopicResponse { topic: "t".into(), partitions: vec![partition], ..Default::default() };
@@ -184,8 +184,8 @@ fn records_are_nullable_and_compact_in_flexible_versions() {
     for (version, null, three) in
         [(11, &[0xff; 4][..], &[0, 0, 0, 3, 1, 2, 3][..]), (12, &[0, 0, 0, 0], &[4, 1, 2, 3, 0, 0, 0])]
     {
-        assert!(encode(&answer(None), version).unwrap().ends_with(null));
-        let full = answer(Some(Records::from(Bytes::from_static(&[1, 2, 3]))));
+        assert!(encode(&response(None), version).unwrap().ends_with(null));
+        let full = response(Some(Records::from(Bytes::from_static(&[1, 2, 3]))));
         assert!(encode(&full, version).unwrap().ends_with(three));
         assert_eq!(decode(&encode(&full, version).unwrap(), version), Ok(full));
     }
@@ -220,7 +220,7 @@ fn tagged_fields_with_their_default_are_not_written() {
     assert!(encode(&named, 17).unwrap().ends_with(&[1, 0, 2, 2, b'c']));
 }
 
-/// A roll-back must not lose what a newer version wrote into an internal log; requests and responses have no such memory.
+/// A roll-back must not lose fields that a newer version wrote to an internal log. Requests and responses drop them.
 #[test]
 fn unknown_tags_are_kept_in_internal_records_and_skipped_elsewhere() {
     let mut record = TopicRecord { name: "t".into(), ..Default::default() };
@@ -251,9 +251,9 @@ fn tags_come_in_any_order() {
     }
 }
 
-/// A tag whose payload is longer than its field would be read differently by everybody.
+/// Codecs would disagree about a tag whose payload is longer than its field.
 #[test]
-fn a_tag_of_the_wrong_size_is_refused() {
+fn a_tag_of_the_wrong_size_is_rejected() {
     let fetch = FetchRequest { cluster_id: Some("c".into()), ..Default::default() };
     let mut bytes = encode(&fetch, 17).unwrap().to_vec();
     let at = bytes.len() - 3;
@@ -264,7 +264,7 @@ fn a_tag_of_the_wrong_size_is_refused() {
 
 /// A client may pass a version that does not exist; neither codec may guess.
 #[test]
-fn a_version_that_does_not_exist_is_refused() {
+fn a_version_that_does_not_exist_is_rejected() {
     for version in [-1, 2, 14, i16::MAX, i16::MIN] {
         let error = EncodeError::UnsupportedVersion { message: "ProduceRequest", version };
         assert_eq!(encode(&ProduceRequest::default(), version), Err(error));

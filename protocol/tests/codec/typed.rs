@@ -44,7 +44,7 @@ fn every_default_is_the_same_in_both_codecs() {
     }
 }
 
-/// A message with defaults only, but for one field: every array on the way to it has one element.
+/// A message with defaults, except for one field. Every array that encloses the field has one element.
 fn only(m: &'static Message, owner: &str, wanted: &str, version: i16) -> Option<Value> {
     fn walk(m: &'static Message, s: &str, owner: &str, wanted: &str, version: i16) -> Option<Value> {
         let fields = &m.find(s).fields;
@@ -110,9 +110,9 @@ fn gather(fields: &[(&'static str, Value)], name: &str, found: &mut Vec<Value>) 
     }
 }
 
-/// Kafka throws, many codecs drop the field without a word.
+/// Kafka throws an exception; many codecs drop the field silently.
 #[test]
-fn a_field_that_is_not_ignorable_is_refused_by_every_version_that_lacks_it() {
+fn a_field_that_is_not_ignorable_is_rejected_by_every_version_that_lacks_it() {
     let (mut refused, mut missing) = (BTreeSet::new(), BTreeSet::new());
     for (typed, m) in all() {
         for s in &m.structs {
