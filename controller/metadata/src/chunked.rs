@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn new_keys_are_found_without_a_look_at_those_that_stayed() {
+    fn new_keys_are_found_without_visiting_unchanged_ones() {
         let before: ChunkedMap<CountedKey, ()> = (0..20_000).map(|k| (CountedKey(2 * k), ())).collect();
         let mut after = before.clone();
         after.insert(CountedKey(7_777), ());

@@ -166,12 +166,12 @@ mod tests {
     }
 
     #[test]
-    fn nothing_behind_the_last_separator_is_ignored() {
+    fn text_after_the_last_separator_is_not_ignored() {
         assert!(parse(&[("match", "client_software_name=a=")]).unwrap().is_about(&client("a", "")));
     }
 
     #[test]
-    fn what_kafka_refuses_is_refused() {
+    fn subscriptions_that_kafka_rejects_are_rejected() {
         let refused = |name, value| parse(&[(name, value)]).unwrap_err();
         assert_eq!(refused("interval.ms", "99"), SubscriptionError::Interval(99));
         assert_eq!(refused("interval.ms", "3600001"), SubscriptionError::Interval(3_600_001));

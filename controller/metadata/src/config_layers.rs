@@ -192,7 +192,11 @@ mod tests {
 
     use super::*;
 
-    fn told(image: &Image, server: &[(&str, &str)], name: &str) -> Vec<(String, Option<String>, Source)> {
+    fn layers_of(
+        image: &Image,
+        server: &[(&str, &str)],
+        name: &str,
+    ) -> Vec<(String, Option<String>, Source)> {
         let server = Configs::parse(config::server(), server.iter().copied()).expect("valid");
         let layers = ConfigLayers::new(image, &server, 1).of(name);
         layers.into_iter().map(|l| (l.name, l.value, l.source)).collect()
@@ -203,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn every_layer_is_told_the_nearest_first() {
+    fn every_layer_is_reported_in_order_of_precedence() {
         let record = |resource: &str, value: &str| {
             Record::from(ConfigRecord {
                 resource_type: 4,
@@ -221,15 +225,15 @@ mod tests {
             text(name, "5", Source::Static),
             text(name, "1048588", Source::Default),
         ];
-        assert_eq!(told(&image, &[(name, "5")], name), expected);
+        assert_eq!(layers_of(&image, &[(name, "5")], name), expected);
     }
 
     #[test]
-    fn a_synonym_alone_is_not_told_under_another_name() {
+    fn a_synonym_alone_is_not_reported_under_another_name() {
         let image = Image::default();
-        assert_eq!(told(&image, &[], "log.retention.ms"), [], "as a Kafka 4.3.1 answers");
+        assert_eq!(layers_of(&image, &[], "log.retention.ms"), [], "as a Kafka 4.3.1 answers");
         assert_eq!(
-            told(&image, &[], "log.retention.hours"),
+            layers_of(&image, &[], "log.retention.hours"),
             [text("log.retention.hours", "168", Source::Default)]
         );
         let set = [("log.retention.ms", "7"), ("log.retention.hours", "1")];
@@ -238,12 +242,12 @@ mod tests {
             text("log.retention.hours", "1", Source::Static),
             text("log.retention.hours", "168", Source::Default),
         ];
-        assert_eq!(told(&image, &set, "log.retention.ms"), expected);
+        assert_eq!(layers_of(&image, &set, "log.retention.ms"), expected);
     }
 
     #[test]
-    fn passwords_are_told_without_their_text() {
-        let told = told(&Image::default(), &[("ssl.key.password", "secret")], "ssl.key.password");
-        assert_eq!(told, [("ssl.key.password".to_owned(), None, Source::Static)]);
+    fn passwords_are_reported_without_their_values() {
+        let layers = layers_of(&Image::default(), &[("ssl.key.password", "secret")], "ssl.key.password");
+        assert_eq!(layers, [("ssl.key.password".to_owned(), None, Source::Static)]);
     }
 }

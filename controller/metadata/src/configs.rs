@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_value_taken_back_forgets_the_resource() {
+    fn deleting_the_last_value_removes_the_resource() {
         let topic = ConfigResource::topic("t");
         let mut configs = configs(&[(topic.clone(), "a", "1"), (topic.clone(), "b", "2")]);
         configs.set(&topic, &Str::from("a"), None);

@@ -38,18 +38,18 @@ pub fn describe_configs(
     refuse: impl Fn(Kind, &str) -> Option<(ErrorCode, Option<Str>)>,
 ) -> DescribeConfigsResponse {
     let layers = ConfigLayers::new(node.image, node.server, node.id);
-    let answer = Answer { node, layers, with_synonyms: request.include_synonyms };
+    let describer = Describer { node, layers, with_synonyms: request.include_synonyms };
     // As in Kafka, one unknown resource type fails the whole request.
-    let stranger =
+    let unknown =
         request.resources.iter().find(|resource| ResourceKind::of(Kind(resource.resource_type)).is_none());
-    let spoilt =
-        stranger.map(|r| format!("Unexpected resource type UNKNOWN for resource {}", r.resource_name));
+    let request_error =
+        unknown.map(|r| format!("Unexpected resource type UNKNOWN for resource {}", r.resource_name));
     let results = request.resources.iter().map(|resource| {
-        let described = match &spoilt {
+        let described = match &request_error {
             Some(message) => Err((ErrorCode::InvalidRequest, Some(message.clone()))),
             None => match refuse(Kind(resource.resource_type), &resource.resource_name) {
-                Some((denied, words)) => Err((denied, words.map(|words| words.to_string()))),
-                None => answer.describe(resource),
+                Some((denied, text)) => Err((denied, text.map(|text| text.to_string()))),
+                None => describer.describe(resource),
             },
         };
         let mut result = result(resource, described);
@@ -93,25 +93,24 @@ fn document(kind: Kind, entry: &mut DescribeConfigsResourceResult) {
     entry.documentation = definition.map(|definition| Str::from(config::documentation(definition)));
 }
 
-struct Answer<'a> {
+struct Describer<'a> {
     node: Node<'a>,
     layers: ConfigLayers<'a>,
     with_synonyms: bool,
 }
 
-impl Answer<'_> {
+impl Describer<'_> {
     fn describe(
         &self,
-        asked: &DescribeConfigsResource,
+        resource: &DescribeConfigsResource,
     ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
-        let name = asked.resource_name.as_str();
-        let own = self
-            .node
-            .image
-            .configs
-            .values(&ConfigResource { kind: Kind(asked.resource_type), name: asked.resource_name.clone() });
+        let name = resource.resource_name.as_str();
+        let own = self.node.image.configs.values(&ConfigResource {
+            kind: Kind(resource.resource_type),
+            name: resource.resource_name.clone(),
+        });
         let own = own.map(|values| &**values);
-        match Kind(asked.resource_type) {
+        match Kind(resource.resource_type) {
             Kind::TOPIC => self.topic(name, own),
             Kind::BROKER if name.is_empty() => Ok(self.brokers_default()),
             Kind::BROKER => self.check_own_id(name, " or empty string,").map(|()| self.this_broker()),
@@ -150,7 +149,7 @@ impl Answer<'_> {
             let below = server_name.map(|synonym| self.layers.of(synonym.name)).unwrap_or_default();
             self.entry(definition, values.value(definition.name), own, Source::Topic, below)
         };
-        Ok(told(config::topic(), own).map(one).collect())
+        Ok(reported(config::topic(), own).map(one).collect())
     }
 
     fn group(&self, own: Option<&Values>) -> Vec<DescribeConfigsResourceResult> {
@@ -162,7 +161,7 @@ impl Answer<'_> {
                 .or_else(|| definition.default_value());
             self.entry(definition, value.unwrap_or(Value::Null), own, Source::Group, below)
         };
-        told(config::group(), own).map(one).collect()
+        reported(config::group(), own).map(one).collect()
     }
 
     /// Describes a resource that has only its own configs and the defaults.
@@ -172,7 +171,7 @@ impl Answer<'_> {
             let value = parsed(own, definition).or_else(|| definition.default_value());
             self.entry(definition, value.unwrap_or(Value::Null), own, kind.source, Vec::new())
         };
-        Some(told(kind.definitions()?, own).map(one).collect())
+        Some(reported(kind.definitions()?, own).map(one).collect())
     }
 
     /// Describes one config of a topic, group or subscription. Its own value overrides the lower layers.
@@ -266,7 +265,7 @@ impl Answer<'_> {
     /// The source of a config, and all its layers if synonyms were requested.
     fn sourced(&self, layers: Vec<Layer>) -> DescribeConfigsResourceResult {
         let source = layers.first().map_or(Source::Default, |layer| layer.source);
-        let told = if self.with_synonyms { layers } else { Vec::new() };
+        let reported = if self.with_synonyms { layers } else { Vec::new() };
         let synonym = |layer: Layer| DescribeConfigsSynonym {
             name: Str::from(layer.name),
             value: layer.value.map(Str::from),
@@ -274,7 +273,7 @@ impl Answer<'_> {
         };
         DescribeConfigsResourceResult {
             config_source: source as i8,
-            synonyms: told.into_iter().map(synonym).collect(),
+            synonyms: reported.into_iter().map(synonym).collect(),
             documentation: None,
             ..Default::default()
         }
@@ -282,7 +281,7 @@ impl Answer<'_> {
 }
 
 /// The definitions to report: public ones, and internal ones that are set.
-fn told<'a>(
+fn reported<'a>(
     all: &'static Definitions,
     own: Option<&'a Values>,
 ) -> impl Iterator<Item = &'static Definition> + 'a {

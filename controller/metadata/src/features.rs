@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_lie_in_their_range() {
+    fn defaults_are_within_their_range() {
         for feature in supported() {
             assert!(feature.supported.contains(&feature.default_level), "{}", feature.name);
         }

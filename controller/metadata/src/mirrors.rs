@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused_without_showing_secrets() {
+    fn invalid_configs_are_rejected_without_showing_secrets() {
         let refused = |given: &[(&str, &str)]| Mirror::parse("m", &values(given)).unwrap_err().to_string();
         assert!(refused(&[("topics", "a(")]).starts_with("topics: \"a(\" is not a valid regular expression"));
         assert_eq!(refused(&[("acks", "all")]), "unknown mirror setting: acks");

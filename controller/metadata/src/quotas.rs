@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_specific_quota_holds() {
+    fn the_most_specific_quota_applies() {
         let (user, client, any): (Match<'_>, Match<'_>, Match<'_>) =
             (Some(Some("u")), Some(Some("c")), Some(None));
         // From the most specific to the least.

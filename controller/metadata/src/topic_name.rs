@@ -28,7 +28,7 @@ mod tests {
     use super::check;
 
     #[test]
-    fn names_make_directories_on_every_system() {
+    fn valid_names_are_valid_directory_names_on_every_system() {
         let long = "a".repeat(249);
         for name in ["a", "A.b_c-9", "...", long.as_str()] {
             assert_eq!(check(name), Ok(()));

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_name_patterns_or_what_they_concern() {
+    fn filters_select_exact_or_matching_patterns() {
         let acls = Acls::of([
             acl("orders", PatternType::Literal),
             acl("orders", PatternType::Prefixed),

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_held_by_their_networks() {
+    fn networks_contain_their_addresses() {
         let holds = |pattern: &str, address: &str| {
             HostPattern::parse(pattern).holds(address.parse().expect("an address"))
         };

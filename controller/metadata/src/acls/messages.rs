@@ -21,8 +21,8 @@ pub fn all_entries() -> DescribeAclsRequest {
 }
 
 /// The entries in a DescribeAcls response.
-pub fn described_entries(answer: DescribeAclsResponse) -> impl Iterator<Item = Acl> {
-    answer.resources.into_iter().flat_map(|resource| {
+pub fn described_entries(response: DescribeAclsResponse) -> impl Iterator<Item = Acl> {
+    response.resources.into_iter().flat_map(|resource| {
         resource.acls.into_iter().map(move |acl| Acl {
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),

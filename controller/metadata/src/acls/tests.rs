@@ -83,7 +83,7 @@ fn super_users_and_resources_without_entries() {
 }
 
 #[test]
-fn an_entry_of_a_network_counts_there_only() {
+fn an_entry_for_a_network_applies_only_to_its_addresses() {
     let mut entry = acls(&[("t", LITERAL, "User:alice", Operation::Read, ALLOW)]);
     let (_, acl) = entry.iter().next().expect("one");
     let acl = Acl { host: Str::from("10.0.0.0/24"), ..acl.clone() };
@@ -97,7 +97,7 @@ fn an_entry_of_a_network_counts_there_only() {
 }
 
 #[test]
-fn any_resource_will_do_unless_all_that_are_allowed_are_denied() {
+fn access_to_any_resource_is_granted_unless_all_allowed_ones_are_denied() {
     let any = |entries: &[(&str, i8, &str, Operation, i8)]| {
         let alice = principal("User:alice");
         let standard = standard("User:root", false);
@@ -115,7 +115,7 @@ fn any_resource_will_do_unless_all_that_are_allowed_are_denied() {
     assert!(any(&[allowed("*", LITERAL), denied("t", PREFIXED)]));
 }
 
-/// Decides without an index, by the words of Kafka's documentation.
+/// Decides without an index, as Kafka's documentation describes.
 fn by_the_book(all: &[Acl], allow_if_no_entry: bool, name: &str, operation: Operation) -> bool {
     let concerning = |acl: &&Acl| match acl.pattern_type {
         LITERAL => acl.resource_name == *name || acl.resource_name == *"*",
@@ -144,7 +144,7 @@ fn by_the_book(all: &[Acl], allow_if_no_entry: bool, name: &str, operation: Oper
 proptest! {
     /// Names of two letters, so that prefixes, neighbours and equals are common.
     #[test]
-    fn the_index_decides_as_a_walk_over_all_entries_does(
+    fn the_index_agrees_with_a_scan_of_all_entries(
         entries in proptest::collection::vec(("[abü]{1,4}|\\*", any::<bool>(), 0..3usize, 0..5usize, any::<bool>()), 0..24),
         removed in 0..8usize,
         name in "[abü]{1,5}",

@@ -51,7 +51,7 @@ fn the_image_does_not_depend_on_how_records_are_batched() {
 }
 
 #[test]
-fn an_older_image_stays_as_it_was() {
+fn an_older_image_is_unchanged() {
     for seed in 0..20 {
         let (records, _) = random_history(seed, 200);
         let half = Image::default().with(&records[..100]);
@@ -62,7 +62,7 @@ fn an_older_image_stays_as_it_was() {
 }
 
 #[test]
-fn changes_name_what_was_touched() {
+fn changes_list_the_modified_resources() {
     let base =
         Image::default().with(&[level_record(MetadataVersion::LATEST), topic("a", 300), topic("b", 301)]);
     let mut delta = Delta::new(&base);
@@ -84,7 +84,7 @@ fn changes_name_what_was_touched() {
 }
 
 #[test]
-fn a_topic_made_and_removed_in_between_leaves_no_trace() {
+fn a_topic_created_and_deleted_in_one_delta_leaves_no_change() {
     let mut delta = Delta::new(&Image::default());
     delta.apply(&topic("a", 300));
     delta.apply(&Record::from(partition_record(Uuid(300), 0, &mut Dice(1))));
@@ -94,7 +94,7 @@ fn a_topic_made_and_removed_in_between_leaves_no_trace() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_configs_and_its_collisions_along() {
+fn deleting_a_topic_removes_its_configs_and_name_collisions() {
     let image =
         Image::default().with(&[topic("a.b", 300), config(2, "a.b", "x", "1"), config(4, "", "x", "1")]);
     assert_eq!(image.topics.collision("a_b").unwrap(), "a.b");
@@ -123,7 +123,7 @@ fn an_aborted_transaction_is_undone_and_keeps_its_offsets() {
 }
 
 #[test]
-fn registration_changes_touch_only_what_they_name() {
+fn registration_changes_modify_only_the_given_fields() {
     let image =
         Image::default().with(&[level_record(MetadataVersion::LATEST), Record::from(register_broker(1, 1))]);
     let change = |fenced, in_controlled_shutdown, log_dirs| {

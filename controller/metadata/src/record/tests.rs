@@ -19,7 +19,7 @@ fn kafkas_records_are_read_and_written_byte_for_byte() {
 }
 
 #[test]
-fn every_type_goes_both_ways() {
+fn every_record_type_round_trips() {
     let mut types = std::collections::BTreeSet::new();
     for record in records_of_every_type() {
         types.insert(record.key());
@@ -32,7 +32,7 @@ fn every_type_goes_both_ways() {
 }
 
 #[test]
-fn unknown_types_versions_and_frames_are_refused() {
+fn unknown_types_versions_and_frames_are_rejected() {
     let topic = Record::from(TopicRecord { name: Str::from("t"), topic_id: Uuid(1), ..Default::default() });
     let good = encode(&topic, MetadataVersion::LATEST).unwrap();
     for (at, value) in [(0, 0), (0, 2), (1, 6), (1, 13), (1, 29), (1, 127), (2, 1)] {
@@ -50,7 +50,7 @@ fn unknown_types_versions_and_frames_are_refused() {
 }
 
 #[test]
-fn a_log_with_a_level_that_this_release_lacks_is_refused() {
+fn a_log_with_a_level_that_this_release_lacks_is_rejected() {
     let record = |name: &'static str, feature_level| {
         let name = Str::from_static(name);
         Record::from(protocol::messages::FeatureLevelRecord { name, feature_level, ..Default::default() })
@@ -90,7 +90,7 @@ fn a_type_that_the_level_does_not_know_is_never_written() {
 }
 
 #[test]
-fn kafkas_log_makes_the_cluster_that_its_tools_showed() {
+fn replaying_kafkas_log_gives_the_state_that_its_tools_showed() {
     let mut delta = crate::Delta::new(&Image::default());
     for (offset, bytes) in kafka_records() {
         delta.skip_offsets(offset - delta.image().end_offset);
