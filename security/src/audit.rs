@@ -74,7 +74,7 @@ const CHANGES: [ApiKey; 26] = [
 
 /// Requests that filter their response by permission, or try several permissions in turn. A failed check is not logged
 /// as a denial.
-const ASK_AROUND: [ApiKey; 10] = [
+const FILTERING_REQUESTS: [ApiKey; 10] = [
     ApiKey::ConsumerGroupDescribe,
     ApiKey::DescribeCluster,
     ApiKey::DescribeGroups,
@@ -184,7 +184,7 @@ impl AuditLog {
         }
     }
 
-    fn tell(&self, event: &str, address: std::net::IpAddr, listener: &str, more: Json) {
+    fn log_event(&self, event: &str, address: std::net::IpAddr, listener: &str, more: Json) {
         let mut fields = Map::new();
         fields.insert("time".to_owned(), Json::String(in_utc(self.clock.wall_ms())));
         fields.insert("node".to_owned(), self.node_id.into());
@@ -199,7 +199,7 @@ impl AuditLog {
         }
     }
 
-    fn tell_of(&self, event: &str, cx: &Context, mut more: Json) {
+    fn log_request_event(&self, event: &str, cx: &Context, mut more: Json) {
         more["principal"] = cx.principal.to_string().into();
         more["client_id"] = cx.client_id.as_deref().into();
         more["request"] = cx.key.name().into();
@@ -207,7 +207,7 @@ impl AuditLog {
             more["console"] =
                 json!({ "principal": node.to_string(), "address": cx.address().ip().to_string() });
         }
-        self.tell(event, cx.client_ip(), &cx.listener().name, more);
+        self.log_event(event, cx.client_ip(), &cx.listener().name, more);
     }
 
     /// Logs an attempt to log in to the console, with the user's name or the reason for the failure.
@@ -217,16 +217,16 @@ impl AuditLog {
             Err(why) => ("log-in", json!({ "why": why })),
         };
         if self.events.log_ins {
-            self.tell(event, address, "HTTP", more);
+            self.log_event(event, address, "HTTP", more);
         }
     }
 
-    fn tell_decision(&self, event: &'static str, cx: &Context, operation: Operation, resource: Resource<'_>) {
+    fn log_decision(&self, event: &'static str, cx: &Context, operation: Operation, resource: Resource<'_>) {
         let of = format!("{}:{}", resource.resource_type.name(), resource.name);
         let decision = (event, Principal::clone(&cx.principal), cx.key, operation, of.clone());
         if let Some(before) = self.unwritten(decision) {
             let more = json!({ "operation": operation.name(), "resource": of, "unwritten": before });
-            self.tell_of(event, cx, more);
+            self.log_request_event(event, cx, more);
         }
     }
 
@@ -264,26 +264,26 @@ impl Auditor for AuditLog {
         let errors: Map<String, Json> = errors
             .map(|(code, count)| (ErrorCode::from_code(*code).name().to_owned(), (*count).into()))
             .collect();
-        let asked = masked::request(context.key, context.version, body);
-        self.tell_of("change", context, json!({ "asked": asked, "errors": errors }));
+        let request = masked::request(context.key, context.version, body);
+        self.log_request_event("change", context, json!({ "asked": request, "errors": errors }));
     }
 
     fn refused(&self, context: &Context, operation: Operation, resource: Resource<'_>) {
         let key = context.key;
-        if self.events.refusals && !self.keeps(key) && !ASK_AROUND.contains(&key) {
-            self.tell_decision("refusal", context, operation, resource);
+        if self.events.refusals && !self.keeps(key) && !FILTERING_REQUESTS.contains(&key) {
+            self.log_decision("refusal", context, operation, resource);
         }
     }
 
     fn allowed_through_node(&self, context: &Context, operation: Operation, resource: Resource<'_>) {
         if self.events.changes && ACCESSES.contains(&context.key) {
-            self.tell_decision("access", context, operation, resource);
+            self.log_decision("access", context, operation, resource);
         }
     }
 
     fn turned_away(&self, peer: &Peer, why: &str) {
         if self.events.log_ins {
-            self.tell("log-in", peer.address.ip(), &peer.listener.name, json!({ "why": why }));
+            self.log_event("log-in", peer.address.ip(), &peer.listener.name, json!({ "why": why }));
         }
     }
 }
@@ -345,7 +345,7 @@ impl Writer {
                 return;
             }
             Ok(Err(error)) => error.to_string(),
-            Err(gone) => gone.to_string(),
+            Err(disk_error) => disk_error.to_string(),
         };
         self.lost.fetch_add(lost + count, Ordering::Relaxed);
         tracing::error!(path = %self.path.display(), why, "cannot write the audit log; entries are lost");

@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_gets_its_rate_over_time_and_ten_seconds_of_it_at_once() {
+    fn a_client_gets_its_rate_and_a_burst_of_ten_seconds() {
         let image = Image::default().with(&[quota(&[(USER, Some("a"))], 1000.0)]);
         let quotas = ClientQuotas::default();
         let mut now = Instant::from_start(Duration::from_secs(100));
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn who_shares_a_quota_shares_an_account() {
+    fn clients_that_share_a_quota_share_an_account() {
         let image =
             Image::default().with(&[quota(&[(USER, None)], 10.0), quota(&[(CLIENT_ID, Some("c"))], 10.0)]);
         let (quotas, now) = (ClientQuotas::default(), Instant::from_start(Duration::from_secs(100)));
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_raised_quota_shortens_the_wait_at_once() {
+    fn raising_a_quota_shortens_the_wait_immediately() {
         let limited = |limit| Image::default().with(&[quota(&[(USER, Some("a"))], limit)]);
         let (quotas, now) = (ClientQuotas::default(), Instant::from_start(Duration::from_secs(100)));
         let wait = |limit: f64, amount| {
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn any_limit_gives_a_time() {
+    fn every_limit_gives_a_valid_throttle_time() {
         for limit in [0.0, f64::MIN_POSITIVE, 1e-9, 1e300, f64::MAX, f64::INFINITY] {
             let image = Image::default().with(&[quota(&[(USER, Some("a"))], limit)]);
             let (quotas, now) = (ClientQuotas::default(), Instant::from_start(Duration::from_secs(100)));
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn many_accounts_are_cleaned_rarely_and_those_that_owe_stay() {
+    fn accounts_are_cleaned_rarely_and_those_in_debt_are_kept() {
         let image = Image::default().with(&[quota(&[(USER, None)], 10.0)]);
         let quotas = ClientQuotas::default();
         let wait = |user: &str, seconds, amount| {
@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_held_at_its_rate_whoever_writes_it() {
+    fn a_topic_quota_limits_all_producers_together() {
         let topic = |name: Option<&str>, value| quota(&[(metadata::quotas::TOPIC, name)], value);
         let image = Image::default().with(&[topic(Some("orders"), 100.0), topic(None, 1000.0)]);
         let (quotas, now) = (ClientQuotas::default(), Instant::from_start(Duration::from_secs(100)));

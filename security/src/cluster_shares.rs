@@ -38,7 +38,7 @@ struct Use {
 struct State {
     /// The number of live brokers at the last heartbeat.
     brokers: usize,
-    told: Option<Instant>,
+    reported_at: Option<Instant>,
     /// Usage by account name.
     uses: BTreeMap<Str, Use>,
 }
@@ -73,7 +73,10 @@ impl ClusterShares {
     /// The demand per second for each account, to be sent in a heartbeat.
     pub fn wanted(&self, now: Instant) -> Vec<QuotaUse> {
         let mut state = self.state();
-        let since = state.told.replace(now).map_or(1.0, |told| (now - told).as_secs_f64().max(0.001));
+        let since = state
+            .reported_at
+            .replace(now)
+            .map_or(1.0, |reported_at| (now - reported_at).as_secs_f64().max(0.001));
         state.uses.retain(|_, account| account.used > 0.0 || account.idle < IDLE_MAX);
         let mut wanted = Vec::new();
         for (name, account) in state.uses.iter_mut().take(USES_MAX) {

@@ -46,15 +46,15 @@ pub fn token_refused(
 }
 
 /// Adapts a response to its version: before version 3, it omits the requester.
-pub fn token_answer(version: i16, answer: CreateDelegationTokenResponse) -> CreateDelegationTokenResponse {
-    const TELLS_REQUESTER_FROM: i16 = 3;
-    if version >= TELLS_REQUESTER_FROM {
-        return answer;
+pub fn token_answer(version: i16, response: CreateDelegationTokenResponse) -> CreateDelegationTokenResponse {
+    const FIRST_VERSION_WITH_REQUESTER: i16 = 3;
+    if version >= FIRST_VERSION_WITH_REQUESTER {
+        return response;
     }
     CreateDelegationTokenResponse {
         token_requester_principal_type: Str::default(),
         token_requester_principal_name: Str::default(),
-        ..answer
+        ..response
     }
 }
 

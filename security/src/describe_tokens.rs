@@ -45,7 +45,7 @@ pub fn describe_delegation_tokens(
             || cx.allowed(Operation::DescribeTokens, the_user)
     };
     let found = tokens.iter().filter(|(id, token)| is_wanted(token) && may_see(id, token));
-    let tokens = found.map(|(id, token)| told(id, token, secret_key)).collect();
+    let tokens = found.map(|(id, token)| describe_token(id, token, secret_key)).collect();
     DescribeDelegationTokenResponse { tokens, ..Default::default() }
 }
 
@@ -54,7 +54,7 @@ fn is_of(token: &DelegationToken, principal: &Principal) -> bool {
     std::iter::once(&token.owner).chain(&token.renewers).any(|who| principal.is(who))
 }
 
-fn told(id: &Str, token: &DelegationToken, secret_key: &str) -> DescribedDelegationToken {
+fn describe_token(id: &Str, token: &DelegationToken, secret_key: &str) -> DescribedDelegationToken {
     let principal = |text: &Str| Principal::parse(text).unwrap_or_else(|| Principal::user(text.clone()));
     let renewer = |text: &Str| {
         let Principal { kind, name } = principal(text);

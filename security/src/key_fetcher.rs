@@ -13,7 +13,7 @@ use host::{Clock, Instant};
 use wire::{SecurityProtocol, TokenKeys, provider_access};
 
 use crate::TextFetcher;
-use crate::node_security::{LOOK_INTERVAL, NodeSettings};
+use crate::node_security::{NodeSettings, REFRESH_INTERVAL};
 
 /// The minimum interval between fetches, regardless of the tokens that clients send.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(2);
@@ -41,16 +41,16 @@ impl KeyFetcher {
         let (mut fetched, mut is_missing) = (None, false);
         loop {
             let began = self.clock.now();
-            if self.look(&mut fetched, is_missing).await {
+            if self.refresh_if_due(&mut fetched, is_missing).await {
                 self.clock.sleep(FETCH_INTERVAL_MIN).await;
             }
-            is_missing = self.clock.timeout_at(began + LOOK_INTERVAL, self.keys.missing()).await.is_ok();
+            is_missing = self.clock.timeout_at(began + REFRESH_INTERVAL, self.keys.missing()).await.is_ok();
         }
     }
 
     /// Fetches the keys if a refresh is due, and returns whether it contacted the provider. `fetched` holds the URL and
     /// time of the last successful fetch.
-    async fn look(&self, fetched: &mut Option<(String, Instant)>, is_missing: bool) -> bool {
+    async fn refresh_if_due(&self, fetched: &mut Option<(String, Instant)>, is_missing: bool) -> bool {
         let settings = self.settings.of_listener(&self.listener, self.protocol);
         let Some(url) = keys_url(&settings) else {
             self.keys.not_found();

@@ -59,14 +59,14 @@ pub trait Metadata: Send + Sync {
 
 /// The error message for an authorization failure; None for other errors.
 pub fn denial(code: ErrorCode) -> Option<Str> {
-    let words = match code {
+    let message = match code {
         ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
         ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
         ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
         ErrorCode::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
         _ => return None,
     };
-    Some(Str::from_static(words))
+    Some(Str::from_static(message))
 }
 
 /// The client id with which brokers send requests about transactions to each other.

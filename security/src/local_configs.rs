@@ -38,13 +38,13 @@ impl LocalConfigs {
     ) -> Vec<incremental_alter_configs_response::AlterConfigsResourceResponse> {
         let id = |it: &incremental::AlterConfigsResource| id(it.resource_type, &it.resource_name);
         let validate_only = request.validate_only;
-        let taken = take(&mut request.resources, id, |asked| match id(asked) {
+        let taken = take(&mut request.resources, id, |requested| match id(requested) {
             ConfigResource { kind: ResourceType::BROKER_LOGGER, .. } => {
-                Some(self.set_levels(cx, asked, validate_only))
+                Some(self.set_levels(cx, requested, validate_only))
             }
             resource => {
-                let named = asked.configs.iter().map(|config| config.name.clone()).collect();
-                self.refusal(cx, image, &resource, named, |values| apply(values, &asked.configs)).map(Err)
+                let named = requested.configs.iter().map(|config| config.name.clone()).collect();
+                self.refusal(cx, image, &resource, named, |values| apply(values, &requested.configs)).map(Err)
             }
         });
         let response = |(resource, error_code, error_message): Taken| {
@@ -66,11 +66,14 @@ impl LocalConfigs {
         request: &mut AlterConfigsRequest,
     ) -> Vec<alter_configs_response::AlterConfigsResourceResponse> {
         let id = |it: &alter_configs_request::AlterConfigsResource| id(it.resource_type, &it.resource_name);
-        let taken = take(&mut request.resources, id, |asked| {
+        let taken = take(&mut request.resources, id, |requested| {
             let new = || {
-                asked.configs.iter().filter_map(|config| Some((config.name.clone(), config.value.clone()?)))
+                requested
+                    .configs
+                    .iter()
+                    .filter_map(|config| Some((config.name.clone(), config.value.clone()?)))
             };
-            let resource = id(asked);
+            let resource = id(requested);
             let present =
                 image.configs.values(&resource).into_iter().flat_map(|values| values.keys().cloned());
             let named = present.chain(new().map(|(name, _)| name)).collect();
@@ -124,7 +127,7 @@ impl LocalConfigs {
     fn set_levels(
         &self,
         cx: &Context,
-        asked: &incremental::AlterConfigsResource,
+        requested: &incremental::AlterConfigsResource,
         validate_only: bool,
     ) -> Outcome {
         let invalid = |why: String| Err((ErrorCode::InvalidRequest, why));
@@ -132,12 +135,12 @@ impl LocalConfigs {
             let code = ErrorCode::ClusterAuthorizationFailed;
             return Err((code, denial(code).unwrap_or_default().to_string()));
         }
-        let (own, name) = (self.0.settings.node_id, &asked.resource_name);
+        let (own, name) = (self.0.settings.node_id, &requested.resource_name);
         if name.parse() != Ok(own) {
             return invalid(format!("Unexpected broker id, expected {own} but received {name}"));
         }
         let mut changes = BTreeMap::new();
-        for config in &asked.configs {
+        for config in &requested.configs {
             let level = match (config.config_operation, config.value.as_deref()) {
                 (SET, Some(level)) => Some(level),
                 (DELETE, _) => None,

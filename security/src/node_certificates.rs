@@ -14,7 +14,7 @@ use crate::audit::in_utc;
 const NOTICE_MS: i64 = 30 * DAY_MS;
 const DAY_MS: i64 = 24 * 3_600_000;
 /// The interval between warnings.
-const TELL_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// The certificates that a node currently uses. Clones share the state.
 #[derive(Clone, Default)]
@@ -23,7 +23,7 @@ pub struct NodeCertificates(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     users: Vec<(String, User)>,
-    told: Option<Instant>,
+    warned_at: Option<Instant>,
 }
 
 /// A component that uses certificates.
@@ -81,13 +81,13 @@ impl NodeCertificates {
     }
 
     /// Logs the certificates that expire within 30 days, at most once a day.
-    pub(crate) fn tell(&self, host: &Host) {
+    pub(crate) fn warn_of_expiry(&self, host: &Host) {
         let now = host.clock().now();
-        let is_due = |told: Instant| now.saturating_since(told) >= TELL_INTERVAL;
-        if !self.lock().told.is_none_or(is_due) {
+        let is_due = |warned_at: Instant| now.saturating_since(warned_at) >= WARNING_INTERVAL;
+        if !self.lock().warned_at.is_none_or(is_due) {
             return;
         }
-        self.lock().told = Some(now);
+        self.lock().warned_at = Some(now);
         for certificate in self.now() {
             certificate
                 .notice(host.clock().wall_ms())
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_named_a_month_before_its_end() {
+    fn a_certificate_is_reported_a_month_before_it_expires() {
         let certificate = NodeCertificate {
             listener: "SSL".to_owned(),
             end: CertificateEnd { is_own: true, subject: "CN=node".to_owned(), not_after_ms: 100 * DAY_MS },

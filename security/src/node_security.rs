@@ -25,7 +25,7 @@ use crate::settings_trial::SettingsTrial;
 use crate::{LocalConfigs, Metadata, TextFetcher};
 
 /// The interval between checks for changed settings and files.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The capacity of the refresh queue. Further requests would have no additional effect.
 const REFRESHES_MAX: usize = 16;
 
@@ -279,14 +279,18 @@ impl NodeSecurity {
                 if std::mem::take(&mut is_first) || has_changed {
                     self.save_stores();
                 }
-                self.certificates.tell(&self.host);
+                self.certificates.warn_of_expiry(&self.host);
                 if let Some(done) = requested {
                     // The caller may have stopped waiting.
                     let _ = done.send(());
                 }
                 // None means a time-out. The queue never closes, because `self` holds a sender.
-                requested =
-                    self.host.clock().timeout(LOOK_INTERVAL, self.refreshes.recv()).await.unwrap_or_default();
+                requested = self
+                    .host
+                    .clock()
+                    .timeout(REFRESH_INTERVAL, self.refreshes.recv())
+                    .await
+                    .unwrap_or_default();
             }
         };
         // Cancellation is safe: neither future completes.

@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_set_while_the_node_runs_wins_and_what_is_said_of_the_listener_wins_over_that() {
+    fn dynamic_settings_override_static_ones_and_listener_settings_override_both() {
         let config = |resource: &ConfigResource, name: &str, value: &str| {
             Record::from(ConfigRecord {
                 resource_type: resource.kind.0,
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_log_in_as_their_mechanism_says() {
+    fn nodes_authenticate_with_the_configured_mechanism() {
         let settings = [
             ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
             ("plain.sasl.jaas.config", "own"),
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_changes_is_noticed() {
+    fn a_changed_file_is_detected() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("key.pem");
         let settings = BTreeMap::from([(FILES[0].to_owned(), path.display().to_string())]);

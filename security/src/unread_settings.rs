@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ignored_setting_of_this_node_is_named_once() {
+    fn an_ignored_setting_of_this_node_is_reported_once() {
         let record = |id, name| {
             let resource = ConfigResource::broker(id);
             Record::from(ConfigRecord {

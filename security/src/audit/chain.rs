@@ -89,14 +89,14 @@ pub enum LineFault {
 /// The line is not an audit entry, or it was altered.
 pub fn check_line(line: &str) -> Result<Checked, LineFault> {
     let (text, end) = line.rsplit_once(HASH_FIELD).ok_or(LineFault::Foreign)?;
-    let told = end.strip_suffix("\"}").ok_or(LineFault::Foreign)?;
+    let stored_hash = end.strip_suffix("\"}").ok_or(LineFault::Foreign)?;
     let fields: Json = serde_json::from_str(line).map_err(|_| LineFault::Altered)?;
     let (sequence, previous) = (fields["sequence"].as_u64(), fields["previous"].as_str());
     let (Some(sequence), Some(previous)) = (sequence, previous) else { return Err(LineFault::Foreign) };
-    if hash(text) != told {
+    if hash(text) != stored_hash {
         return Err(LineFault::Altered);
     }
-    Ok(Checked { sequence, previous: previous.to_owned(), hash: told.to_owned() })
+    Ok(Checked { sequence, previous: previous.to_owned(), hash: stored_hash.to_owned() })
 }
 
 /// SHA-256, in hexadecimal digits.

@@ -9,13 +9,13 @@ use protocol::{ApiKey, Decoder};
 use serde_json::{Value as Json, json};
 
 /// For a larger request, only the size is logged.
-const TOLD_BYTES_MAX: usize = 1 << 20;
+const LOGGED_BYTES_MAX: usize = 1 << 20;
 const HIDDEN: &str = "[hidden]";
 
 /// Converts a request to JSON, in the format of Kafka's converters.
 pub(super) fn request(key: ApiKey, version: i16, body: Bytes) -> Json {
     let bytes = body.len();
-    let message = value::of_key(key, "request").filter(|_| bytes <= TOLD_BYTES_MAX);
+    let message = value::of_key(key, "request").filter(|_| bytes <= LOGGED_BYTES_MAX);
     let read = message.and_then(|message| {
         let value = value::decode(message, &mut Decoder::new(body), version).ok()?;
         Some(value::to_json(message, &masked(value), version))
@@ -61,7 +61,7 @@ mod tests {
 
     use super::*;
 
-    fn told<M: Message>(key: ApiKey, message: &M) -> String {
+    fn logged<M: Message>(key: ApiKey, message: &M) -> String {
         let version = *M::VERSIONS.end();
         let mut out = Encoder::new();
         message.encode(&mut out, version).expect("encoded");
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_left_out_and_the_rest_is_told() {
+    fn secrets_are_masked_and_other_fields_are_logged() {
         let config = |name: &str, value: &str| AlterableConfig {
             name: Str::from(name),
             value: Some(Str::from(value)),
@@ -83,7 +83,7 @@ mod tests {
         let resource =
             AlterConfigsResource { resource_name: Str::from("orders"), configs, ..Default::default() };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-        let text = told(ApiKey::IncrementalAlterConfigs, &request);
+        let text = logged(ApiKey::IncrementalAlterConfigs, &request);
         assert!(text.contains("orders") && text.contains("\"1000\""), "{text}");
         assert!(!text.contains("s3cret") && text.matches(HIDDEN).count() == 2, "{text}");
         let user = ScramCredentialUpsertion {
@@ -92,7 +92,7 @@ mod tests {
             ..Default::default()
         };
         let request = AlterUserScramCredentialsRequest { upsertions: vec![user], ..Default::default() };
-        let text = told(ApiKey::AlterUserScramCredentials, &request);
+        let text = logged(ApiKey::AlterUserScramCredentials, &request);
         assert!(text.contains("alice") && text.contains("\"saltedPassword\":\"\""), "{text}");
     }
 }

@@ -23,7 +23,7 @@ fn checked(text: &str) -> Vec<Checked> {
 }
 
 #[tokio::test]
-async fn a_chain_goes_on_after_a_restart_a_crash_and_a_file_that_was_moved_away() {
+async fn a_chain_continues_after_a_restart_a_crash_and_a_moved_file() {
     let (host, dir) = (host::real::host(), tempfile::tempdir().expect("a directory"));
     let (path, moved) = (dir.path().join("audit.log"), dir.path().join("audit.log.1"));
     written(&host, &path, &["a", "\",\"hash\":\"b\n"]).await;
@@ -46,7 +46,7 @@ async fn a_chain_goes_on_after_a_restart_a_crash_and_a_file_that_was_moved_away(
 }
 
 #[tokio::test]
-async fn what_no_topic_has_yet_is_kept_over_a_restart() {
+async fn events_that_are_not_in_the_topic_yet_survive_a_restart() {
     let (host, dir) = (host::real::host(), tempfile::tempdir().expect("a directory"));
     let path = dir.path().join("audit.log");
     let open =
@@ -66,7 +66,7 @@ async fn what_no_topic_has_yet_is_kept_over_a_restart() {
 }
 
 #[tokio::test]
-async fn the_file_of_somebody_else_is_left_alone() {
+async fn a_foreign_file_is_not_modified() {
     let (host, dir) = (host::real::host(), tempfile::tempdir().expect("a directory"));
     let path = dir.path().join("notes");
     for text in ["my notes\n", "my notes", "my notes\nand more"] {
@@ -78,7 +78,7 @@ async fn the_file_of_somebody_else_is_left_alone() {
 }
 
 #[test]
-fn a_moment_is_told_in_utc() {
+fn times_are_logged_in_utc() {
     for (ms, text) in [
         (0, "1970-01-01T00:00:00.000Z"),
         (951_782_400_000, "2000-02-29T00:00:00.000Z"),

@@ -17,7 +17,7 @@ const ADDRESS: &str = "server:9092";
 const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const LIMIT: Duration = Duration::from_secs(3600);
 
-/// What a cluster has set.
+/// Builds dynamic configs.
 #[derive(Default)]
 pub(crate) struct Cluster(Mutex<Image>);
 
@@ -70,7 +70,7 @@ async fn api_versions(_: Arc<()>, _: Context, _: ApiVersionsRequest) -> Reply<Ap
 const JAAS: &str = "listener.name.out.plain.sasl.jaas.config";
 
 #[test]
-fn a_password_that_the_cluster_has_replaced_is_refused_after_a_refresh() {
+fn a_password_that_the_cluster_has_replaced_is_rejected_after_a_refresh() {
     assert_eq!(accepted_passwords(&[]), (false, true));
 }
 
@@ -155,7 +155,7 @@ fn a_delegation_token_stays_expired_when_the_clock_is_set_back() {
 }
 
 #[test]
-fn keys_of_tokens_are_fetched_at_once_when_one_is_missing_and_not_too_often() {
+fn a_missing_token_key_is_fetched_immediately_with_a_rate_limit() {
     let world = World::new(1);
     let (host, fetches) = (world.host(), Arc::<AtomicU32>::default());
     let counted = Arc::clone(&fetches);
@@ -173,7 +173,7 @@ fn keys_of_tokens_are_fetched_at_once_when_one_is_missing_and_not_too_often() {
     let mut security = NodeSecurity::new(&host, 1, of_file, Arc::new(Cluster::default()), Some(fetcher));
     security.listener("OUT", SecurityProtocol::SaslPlaintext).expect("valid");
     let keys = security.listeners[0].token_keys.clone();
-    let asking = async move {
+    let requests = async move {
         let sleep = async |ms| host.clock().sleep(Duration::from_millis(ms)).await;
         host.spawn("security", security.keep());
         sleep(3000).await;
@@ -187,11 +187,11 @@ fn keys_of_tokens_are_fetched_at_once_when_one_is_missing_and_not_too_often() {
         }
         assert!((3..=8).contains(&fetches.load(Ordering::SeqCst)), "{fetches:?} in ten seconds");
     };
-    world.block_on(LIMIT, asking).expect("in time");
+    world.block_on(LIMIT, requests).expect("in time");
 }
 
 #[test]
-fn a_truststore_for_the_identity_provider_that_cannot_be_read_is_refused() {
+fn a_truststore_for_the_identity_provider_that_cannot_be_read_is_rejected() {
     let jaas = "m required ssl.truststore.location=\"/nowhere.pem\";";
     let of_file = settings([
         ("sasl.enabled.mechanisms", "OAUTHBEARER"),

@@ -111,7 +111,7 @@ fn own_expiry(live: &wire::LiveSecurity) -> i64 {
 }
 
 #[test]
-fn a_change_that_would_separate_the_nodes_is_refused() {
+fn a_change_that_would_separate_the_nodes_is_rejected() {
     let site = Site::new();
     let node = site.start("a", "a.crt").expect("valid");
     for (files, why) in [
@@ -132,7 +132,7 @@ fn a_change_that_would_separate_the_nodes_is_refused() {
 }
 
 #[test]
-fn a_certificate_that_clients_would_reject_is_refused() {
+fn a_certificate_that_clients_would_reject_is_rejected() {
     let site = Site::new();
     let node = site.start("a", "a.crt").expect("valid");
     for (file, why) in
