@@ -89,9 +89,9 @@ fn refusal_to_configure<'a>(
         return None;
     }
     let mut names = BTreeSet::new();
-    let is_sound = ResourceKind::of(ResourceType(kind)).is_some()
+    let is_valid = ResourceKind::of(ResourceType(kind)).is_some()
         && configs.into_iter().all(|(name, has_value)| has_value && names.insert(name));
-    Some(if is_sound { code } else { ErrorCode::InvalidRequest })
+    Some(if is_valid { code } else { ErrorCode::InvalidRequest })
 }
 
 #[cfg(test)]
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_not_be_touched_is_taken_out_unless_it_is_named_twice() {
+    fn denied_items_are_removed_unless_they_are_duplicates() {
         let mut names: Vec<Str> = ["a", "b", "b", "c"].map(Str::from).into();
         let refused = take_refused(&mut names, |name| name, |name| name == "a");
         assert_eq!(refused, [Str::from("c")]);

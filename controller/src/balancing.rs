@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_intervals_are_those_of_the_properties() {
+    fn intervals_come_from_the_properties() {
         let of = |pairs: &[(&str, &str)]| {
             let properties = pairs.iter().map(|(n, v)| (Str::from(*n), Str::from(*v))).collect();
             Intervals::of(&Settings { properties, ..Settings::default() })

@@ -12,7 +12,7 @@ use protocol::messages::broker_heartbeat_request::QuotaUse;
 use protocol::messages::broker_heartbeat_response::QuotaShare;
 
 /// How long a broker's reported demand remains valid.
-const TOLD_FOR: Duration = Duration::from_secs(10);
+const REPORT_VALIDITY: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 struct DemandReport {
@@ -27,7 +27,7 @@ pub(crate) struct ClusterQuotas(BTreeMap<i32, DemandReport>);
 impl ClusterQuotas {
     /// Records a broker's demand and returns its shares.
     pub(crate) fn beat(&mut self, broker: i32, uses: &[QuotaUse], now: Instant) -> Vec<QuotaShare> {
-        self.0.retain(|_, told| now - told.at < TOLD_FOR);
+        self.0.retain(|_, report| now - report.at < REPORT_VALIDITY);
         if uses.is_empty() {
             self.0.remove(&broker);
             return Vec::new();
@@ -35,9 +35,9 @@ impl ClusterQuotas {
         let wanted = uses.iter().map(|own| (own.account.detached(), own.wanted)).collect();
         self.0.insert(broker, DemandReport { at: now, wanted });
         let share = |own: &QuotaUse| {
-            let wanted = |(id, told): (&i32, &DemandReport)| Some((*id, *told.wanted.get(&own.account)?));
+            let wanted = |(id, report): (&i32, &DemandReport)| Some((*id, *report.wanted.get(&own.account)?));
             let all: BTreeMap<i32, i64> = self.0.iter().filter_map(wanted).collect();
-            let share = deal_out(own.limit, &all).get(&broker).copied().unwrap_or_default();
+            let share = distribute(own.limit, &all).get(&broker).copied().unwrap_or_default();
             QuotaShare { account: own.account.clone(), share, ..Default::default() }
         };
         uses.iter().map(share).collect()
@@ -46,7 +46,7 @@ impl ClusterQuotas {
 
 /// While any demand is unmet, no broker gets more than its demand, except for a quarter of an equal share: an idle
 /// broker may get traffic before its next heartbeat. Any surplus is divided equally.
-fn deal_out(limit: i64, wanted: &BTreeMap<i32, i64>) -> BTreeMap<i32, i64> {
+fn distribute(limit: i64, wanted: &BTreeMap<i32, i64>) -> BTreeMap<i32, i64> {
     let mut by_want: Vec<(i64, i32)> = wanted.iter().map(|(id, wanted)| (*wanted, *id)).collect();
     by_want.sort_unstable();
     let (mut left, mut shares, count) = (limit.max(0), BTreeMap::new(), by_want.len() as i64);
@@ -65,10 +65,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_of_a_budget_is_dealt_out_and_nobody_gets_what_another_one_lacks() {
+    fn the_whole_budget_is_distributed_fairly() {
         let shares = |wanted: &[i64]| {
             let wanted = (1..).zip(wanted.iter().copied()).collect();
-            deal_out(900, &wanted).into_values().collect::<Vec<_>>()
+            distribute(900, &wanted).into_values().collect::<Vec<_>>()
         };
         assert_eq!(shares(&[5000]), [900]);
         assert_eq!(shares(&[5000, 5000, 5000]), [300, 300, 300]);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_is_gone_leaves_its_share_to_the_others() {
+    fn the_share_of_a_departed_broker_is_redistributed() {
         let mut quotas = ClusterQuotas::default();
         let uses =
             |wanted| [QuotaUse { account: Str::from_static("a"), limit: 1000, wanted, ..Default::default() }];

@@ -63,8 +63,8 @@ impl ClusterTime {
         times.sort_unstable();
         let middle = *times.get(times.len() / 2)?;
         let agreeing = times.iter().filter(|time| time.abs_diff(middle) <= SLACK_MS).count();
-        let asked = self.reports.len() + silent.filter(|(_, is_active)| *is_active).count() - others;
-        (agreeing * 2 > asked).then_some(middle)
+        let eligible = self.reports.len() + silent.filter(|(_, is_active)| *is_active).count() - others;
+        (agreeing * 2 > eligible).then_some(middle)
     }
 }
 
@@ -83,39 +83,39 @@ mod tests {
         (1..=count).map(|id| (id, true)).collect()
     }
 
-    /// What the last of these brokers hears.
-    fn heard(reports: &[Option<TimeReport>], active_brokers: i32) -> Option<i64> {
+    /// The time that the last of these brokers receives.
+    fn agreed_time(reports: &[Option<TimeReport>], active_brokers: i32) -> Option<i64> {
         let mut time = ClusterTime::default();
         let now = Instant::from_start(Duration::from_secs(60));
-        let heard =
+        let responses =
             (1..).zip(reports).map(|(id, report)| time.beat(id, *report, &active(active_brokers), now));
-        heard.last().flatten()
+        responses.last().flatten()
     }
 
     #[test]
     fn one_wrong_clock_of_three_is_outvoted() {
         let right = shows(TRUE_MS);
         for wrong in [shows(TRUE_MS + MONTH_MS), shows(TRUE_MS - MONTH_MS), shows(0)] {
-            assert_eq!(heard(&[right, wrong, right], 3), Some(TRUE_MS));
-            assert_eq!(heard(&[wrong, right, right], 3), Some(TRUE_MS));
-            assert_eq!(heard(&[wrong, right], 2), None, "nobody knows which of two is right");
+            assert_eq!(agreed_time(&[right, wrong, right], 3), Some(TRUE_MS));
+            assert_eq!(agreed_time(&[wrong, right, right], 3), Some(TRUE_MS));
+            assert_eq!(agreed_time(&[wrong, right], 2), None, "nobody knows which of two is right");
         }
-        assert_eq!(heard(&[right], 1), Some(TRUE_MS));
+        assert_eq!(agreed_time(&[right], 1), Some(TRUE_MS));
     }
 
     #[test]
-    fn a_minority_does_not_tell_the_time() {
+    fn a_minority_does_not_determine_the_time() {
         let (right, jumped) = (shows(TRUE_MS), shows(0));
-        assert_eq!(heard(&[right, jumped, jumped], 3), None);
-        assert_eq!(heard(&[right], 3), None, "the others have not been heard yet");
-        assert_eq!(heard(&[jumped, jumped, jumped], 3), None);
+        assert_eq!(agreed_time(&[right, jumped, jumped], 3), None);
+        assert_eq!(agreed_time(&[right], 3), None, "the others have not been heard yet");
+        assert_eq!(agreed_time(&[jumped, jumped, jumped], 3), None);
     }
 
     #[test]
     fn brokers_that_have_just_started_do_not_outvote_one_that_has_seen_a_jump() {
         let (fresh, jumped) = (report(TRUE_MS + MONTH_MS, false), shows(0));
-        assert_eq!(heard(&[jumped, fresh, fresh], 3), None);
-        assert_eq!(heard(&[fresh, fresh, fresh], 0), Some(TRUE_MS + MONTH_MS), "a new cluster");
+        assert_eq!(agreed_time(&[jumped, fresh, fresh], 3), None);
+        assert_eq!(agreed_time(&[fresh, fresh, fresh], 0), Some(TRUE_MS + MONTH_MS), "a new cluster");
     }
 
     #[test]
@@ -126,19 +126,19 @@ mod tests {
     }
 
     #[test]
-    fn a_starting_broker_does_not_answer_for_an_active_one() {
+    fn a_starting_broker_does_not_replace_the_vote_of_an_active_one() {
         let (mut time, now) = (ClusterTime::default(), Instant::from_start(Duration::from_secs(60)));
         assert_eq!(time.beat(1, shows(TRUE_MS), &[(1, false), (2, true)], now), None);
     }
 
     #[test]
-    fn brokers_of_earlier_releases_are_not_asked() {
+    fn brokers_of_earlier_releases_have_no_vote() {
         let (old, right) = (report(-1, false), shows(TRUE_MS));
-        assert_eq!(heard(&[old, old, right], 3), Some(TRUE_MS));
+        assert_eq!(agreed_time(&[old, old, right], 3), Some(TRUE_MS));
     }
 
     #[test]
-    fn a_report_goes_on_until_its_broker_is_silent() {
+    fn a_report_advances_with_time_until_it_expires() {
         let (mut time, at) = (ClusterTime::default(), |secs| Instant::from_start(Duration::from_secs(secs)));
         time.beat(1, shows(TRUE_MS), &active(3), at(10));
         assert_eq!(time.beat(2, shows(TRUE_MS + 2000), &active(3), at(12)), Some(TRUE_MS + 2000));

@@ -37,7 +37,7 @@ use crate::node::Node;
 use crate::peer::PeerAccess;
 use crate::published_metadata::PublishedMetadata;
 use crate::publisher::{Committed, Publisher};
-use crate::quorum::{Founders, Quorum};
+use crate::quorum::{InitialVoters, Quorum};
 use crate::raft::log_store::LogStore;
 use crate::raft::network::{Addresses, Network};
 use crate::raft::service::Service;
@@ -163,7 +163,7 @@ impl Controller {
         let Opened { cluster_id, directory_id, first_voters, first_records, kv, locks } = opened;
         let id = RaftId { node: config.node_id, directory: directory_id };
         let advertised_address = advertised_address(&config, &voters)?;
-        let founders = founders(&config, &voters, first_voters.as_ref(), &advertised_address);
+        let initial_voters = initial_voters(&config, &voters, first_voters.as_ref(), &advertised_address);
         let store = open_store(host, &config.metadata_dir, kv).await?;
         let publisher = Arc::new(Publisher::default());
         let mut security = node_security(host, &config, &publisher, &first_records);
@@ -198,7 +198,7 @@ impl Controller {
             publisher,
             active,
             liveness: Mutex::new(Liveness::new(config.session_timeout)),
-            look_again: Notify::new(),
+            wake_fencing: Notify::new(),
             timed_out_heartbeats: AtomicU64::new(0),
             told_wrong: watch::Sender::new(None),
             tokens: TokenSettings::of(&config.properties),
@@ -216,7 +216,7 @@ impl Controller {
         let mut tasks = tend(&node, &store, intervals);
         tasks.extend(keep_secure(&node, &config, security));
         tasks.extend([
-            host.spawn("controller quorum", Quorum { access, raft, id, cluster_id, founders }.join()),
+            host.spawn("controller quorum", Quorum { access, raft, id, cluster_id, initial_voters }.join()),
             host.spawn("controller registration", registering::run(node.clone(), registration)),
             host.spawn("controller note", note_store(host.clone(), config.metadata_dir.clone())),
         ]);
@@ -437,18 +437,18 @@ fn advertised_address(
 }
 
 /// The initial voters, as far as this node knows.
-fn founders(
+fn initial_voters(
     config: &ControllerConfig,
     voters: &BTreeMap<i32, String>,
     first: Option<&BTreeMap<RaftId, Voter>>,
     own_address: &str,
-) -> Founders {
+) -> InitialVoters {
     match first {
-        Some(first) => Founders::named(first),
+        Some(first) => InitialVoters::named(first),
         None if voters.is_empty() && config.joining.bootstrap_servers.is_empty() => {
-            Founders(BTreeMap::from([(config.node_id, (own_address.to_owned(), None))]))
+            InitialVoters(BTreeMap::from([(config.node_id, (own_address.to_owned(), None))]))
         }
-        None => Founders::given(voters),
+        None => InitialVoters::given(voters),
     }
 }
 

@@ -99,10 +99,10 @@ trait Refused {
 }
 
 macro_rules! refused {
-    ($($answer:ident)*) => {
-        $(impl Refused for $answer {
+    ($($response:ident)*) => {
+        $(impl Refused for $response {
             fn refused(code: ErrorCode) -> Self {
-                $answer { error_code: code.code(), ..Default::default() }
+                $response { error_code: code.code(), ..Default::default() }
             }
         })*
     };

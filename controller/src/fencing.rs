@@ -32,7 +32,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             let next = node.liveness().next_deadline().unwrap_or(now + IDLE).min(now + IDLE);
             tokio::select! {
                 biased;
-                () = node.look_again.notified() => {}
+                () = node.wake_fencing.notified() => {}
                 _ = active.changed() => {}
                 () = node.host.clock().sleep_until(next) => {}
             }
@@ -66,7 +66,7 @@ async fn probe(node: Arc<Node>, (id, epoch): (i32, i64), address: String, began:
         tracing::info!(broker = id, %address, "connection to a broker was refused");
         // A live broker whose address is unreachable from here still sends a heartbeat within this limit.
         node.liveness().is_missing(id, epoch, began + limit);
-        node.look_again.notify_one();
+        node.wake_fencing.notify_one();
     }
 }
 
@@ -76,7 +76,7 @@ async fn fence(node: &Node, broker: i32, epoch: i64) {
     let fenced = node.perform(move |context, _| {
         // Do not fence a new incarnation that has registered in the meantime.
         let is_same = context.image.cluster.broker(broker).is_some_and(|b| b.epoch == epoch);
-        let nothing = decide::Decision { records: Vec::new(), answer: () };
+        let nothing = decide::Decision { records: Vec::new(), response: () };
         Ok(if is_same { decide::fence_broker(context, broker) } else { nothing })
     });
     if let Err(error) = fenced.await {

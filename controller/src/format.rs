@@ -73,7 +73,7 @@ pub enum Error {
          and controller.started too, and format the directory again, so that the node joins with a new \
          directory id"
     )]
-    StoreGone(PathBuf),
+    StoreMissing(PathBuf),
     #[error(
         "{path} is damaged ({source}); this node must not vote without its metadata log and its recorded \
          vote. If the other controllers have a majority, remove {path}, meta.properties and \
@@ -152,7 +152,7 @@ pub fn open(fs: &Fs, wanted: &Wanted) -> Result<Opened, Error> {
     }
     let (cluster_id, directory_id) = identity(fs, wanted, is_made)?;
     if !is_made && fs.exists(&wanted.metadata_dir.join(STARTED)) {
-        return Err(Error::StoreGone(store));
+        return Err(Error::StoreMissing(store));
     }
     let kv = kv::open(fs, &store, wanted.kv).map_err(|source| match source.kind() {
         io::ErrorKind::InvalidData => Error::StoreDamaged { path: store.clone(), source },
@@ -317,19 +317,19 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_has_lost_its_store_and_kept_its_id_is_refused() {
+    fn a_directory_that_has_lost_its_store_and_kept_its_id_is_rejected() {
         on_disk(|fs, wanted| {
             drop(open(fs, wanted).expect("a new directory"));
             drop(open(fs, wanted).expect("it is there"));
             note_store(fs, &wanted.metadata_dir).expect("written");
             fs.remove_file(&store_dir(&wanted.metadata_dir).join("kv.journal")).expect("removed");
             let refused = open(fs, wanted).map(drop);
-            assert!(matches!(refused, Err(Error::StoreGone(_))), "{refused:?}");
+            assert!(matches!(refused, Err(Error::StoreMissing(_))), "{refused:?}");
         });
     }
 
     #[test]
-    fn a_damaged_small_file_is_named_with_its_cure_or_not_needed_any_more() {
+    fn a_damaged_small_file_is_reported_with_a_remedy_unless_it_is_obsolete() {
         on_disk(|fs, wanted| {
             drop(open(fs, wanted).expect("a new directory"));
             let first_voters = log_dir(&wanted.metadata_dir).join(FIRST_CHECKPOINT);

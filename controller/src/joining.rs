@@ -49,8 +49,8 @@ pub(crate) async fn add_voter(node: &Node, leader: &str) -> io::Result<()> {
         ack_when_committed: false,
         ..Default::default()
     };
-    let answer = Peer::new(&node.access, leader.to_owned()).request(&request, LIMIT).await?;
-    done(answer.error_code, answer.error_message)
+    let response = Peer::new(&node.access, leader.to_owned()).request(&request, LIMIT).await?;
+    done(response.error_code, response.error_message)
 }
 
 pub(crate) async fn remove_voter(node: &Node, leader: &str, voter: RaftId) -> io::Result<()> {
@@ -60,8 +60,8 @@ pub(crate) async fn remove_voter(node: &Node, leader: &str, voter: RaftId) -> io
         voter_directory_id: voter.directory,
         ..Default::default()
     };
-    let answer = Peer::new(&node.access, leader.to_owned()).request(&request, LIMIT).await?;
-    done(answer.error_code, answer.error_message)
+    let response = Peer::new(&node.access, leader.to_owned()).request(&request, LIMIT).await?;
+    done(response.error_code, response.error_message)
 }
 
 pub(crate) async fn update_voter(node: &Node, leader: &str) -> io::Result<()> {
@@ -82,6 +82,6 @@ pub(crate) async fn update_voter(node: &Node, leader: &str) -> io::Result<()> {
         },
         ..Default::default()
     };
-    let answer = Peer::new(&node.access, leader.to_owned()).request(&request, LIMIT).await?;
-    done(answer.error_code, None)
+    let response = Peer::new(&node.access, leader.to_owned()).request(&request, LIMIT).await?;
+    done(response.error_code, None)
 }

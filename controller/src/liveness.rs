@@ -16,7 +16,7 @@ use std::time::Duration;
 use host::Instant;
 use protocol::bounds;
 
-use crate::decide::{Heard, HeartbeatFacts};
+use crate::decide::{Contact, HeartbeatFacts};
 use crate::progress::Progress;
 
 /// The id that the listener assigns to a connection.
@@ -103,24 +103,24 @@ impl Liveness {
     }
 
     /// Whether the broker made contact recently. This determines whether another incarnation may take its id.
-    pub fn heard_of(&self, id: i32, now: Instant) -> Heard {
+    pub fn last_contact(&self, id: i32, now: Instant) -> Contact {
         match self.sessions.get(&id).filter(|session| now < session.deadline) {
-            Some(session) if !session.connections.is_empty() => Heard::Lately,
+            Some(session) if !session.connections.is_empty() => Contact::Recent,
             // This includes a broker whose connections just closed, which was alive a moment ago.
-            Some(_) => Heard::NotYet,
-            None => Heard::Not,
+            Some(_) => Contact::Pending,
+            None => Contact::Ended,
         }
     }
 
     /// Records a broker's fetch at `offset` while the log ends at `end`.
     pub fn fetched(&mut self, id: i32, offset: i64, end: i64, now: Instant) {
         if let Some(session) = self.sessions.get_mut(&id) {
-            session.progress.look(offset, end, now);
+            session.progress.update(offset, end, now);
         }
     }
 
     /// Records a registration or heartbeat. Returns true if it is the broker's first on this connection.
-    pub fn heard(
+    pub fn record_contact(
         &mut self,
         id: i32,
         epoch: i64,
@@ -141,8 +141,8 @@ impl Liveness {
 
     /// The brokers that are connected.
     pub fn followers(&self, now: Instant) -> impl Iterator<Item = Follower> {
-        let heard = self.sessions.iter().filter(|(_, session)| !session.connections.is_empty());
-        heard.map(move |(id, session)| {
+        let connected = self.sessions.iter().filter(|(_, session)| !session.connections.is_empty());
+        connected.map(move |(id, session)| {
             let left = if session.deadline > now { session.deadline - now } else { Duration::ZERO };
             Follower {
                 id: *id,
@@ -177,16 +177,16 @@ impl Liveness {
     /// Gives brokers that lost their last connection a short time to reconnect. Returns the time of the next check.
     pub fn closed(&mut self, connection: ConnectionId, now: Instant) -> Option<Instant> {
         let soon = now + bounds::CONTROLLER_RECONNECT_WAIT;
-        let mut look_again = None;
+        let mut recheck_at = None;
         for session in self.sessions.values_mut() {
             let before = session.connections.len();
             session.connections.retain(|c| *c != connection);
             if before > 0 && session.connections.is_empty() {
                 session.deadline = session.deadline.min(soon);
-                look_again = Some(soon);
+                recheck_at = Some(soon);
             }
         }
-        look_again
+        recheck_at
     }
 
     /// The ids and epochs of brokers whose sessions have expired. Each is returned once.
@@ -221,7 +221,7 @@ mod tests {
 
     fn live() -> Liveness {
         let mut live = Liveness::new(TIMEOUT);
-        live.heard(1, 10, 100, 5, at(0));
+        live.record_contact(1, 10, 100, 5, at(0));
         live.decided(1, true, false, 6);
         live
     }
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_connection_leaves_a_hundred_milliseconds_to_come_back() {
+    fn a_broker_has_100_ms_to_reconnect() {
         let mut lost = live();
         assert_eq!(lost.closed(100, at(1_000)), Some(at(1_100)));
         assert_eq!(lost.expire(at(1_099)), []);
@@ -243,7 +243,7 @@ mod tests {
 
         let mut back = live();
         back.closed(100, at(1_000));
-        back.heard(1, 10, 101, 5, at(1_050));
+        back.record_contact(1, 10, 101, 5, at(1_050));
         assert_eq!(back.expire(at(1_100)), []);
         assert_eq!(back.next_deadline(), Some(at(10_050)));
     }
@@ -251,9 +251,9 @@ mod tests {
     #[test]
     fn one_of_two_connections_may_close() {
         let mut live = live();
-        live.heard(1, 10, 101, 5, at(10));
+        live.record_contact(1, 10, 101, 5, at(10));
         assert_eq!(live.closed(100, at(20)), None);
-        assert_eq!(live.heard_of(1, at(30)), Heard::Lately);
+        assert_eq!(live.last_contact(1, at(30)), Contact::Recent);
         assert_eq!(live.closed(999, at(20)), None, "nobody's connection");
     }
 
@@ -262,17 +262,17 @@ mod tests {
         let mut live = live();
         live.begin([(1, 10, false), (2, 11, true)], at(5_000));
         assert_eq!(live.next_deadline(), Some(at(14_000)));
-        assert_eq!(live.heard_of(1, at(5_000)), Heard::NotYet, "it may live, for all that is known");
-        assert_eq!(live.heard_of(2, at(5_000)), Heard::Not, "it is fenced");
-        live.heard(1, 12, 7, 0, at(6_000));
-        assert_eq!(live.heard_of(1, at(6_000)), Heard::Lately);
+        assert_eq!(live.last_contact(1, at(5_000)), Contact::Pending, "it may live, for all that is known");
+        assert_eq!(live.last_contact(2, at(5_000)), Contact::Ended, "it is fenced");
+        live.record_contact(1, 12, 7, 0, at(6_000));
+        assert_eq!(live.last_contact(1, at(6_000)), Contact::Recent);
     }
 
     #[test]
-    fn a_broker_that_does_not_listen_has_less_time_unless_it_is_heard_of() {
+    fn a_broker_that_refuses_connections_expires_early_unless_it_makes_contact() {
         let mut live = Liveness::new(TIMEOUT);
         live.begin([(1, 10, false), (2, 11, false)], at(0));
-        live.heard(2, 11, 200, 5, at(100));
+        live.record_contact(2, 11, 200, 5, at(100));
         live.is_missing(1, 10, at(1_000));
         live.is_missing(2, 11, at(1_000));
         live.is_missing(1, 9, at(500));
@@ -281,9 +281,9 @@ mod tests {
     }
 
     #[test]
-    fn facts_of_a_shutdown_begin_with_its_own_offset() {
+    fn a_controlled_shutdown_is_tracked_from_its_own_offset() {
         let mut live = live();
-        live.heard(2, 11, 200, 9, at(0));
+        live.record_contact(2, 11, 200, 9, at(0));
         live.decided(2, true, false, 9);
         live.decided(1, false, true, 21);
         live.decided(1, false, true, 30);

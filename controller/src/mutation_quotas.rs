@@ -44,9 +44,9 @@ impl Node {
         let mut decision = decide(&mut allowance)?;
         let wait = self.client_quotas.record(quotas, cx, now, rate, allowance.used as f64);
         let is_throttled = !wait.is_zero() && (cx.version < refuses_from || allowance.has_refused);
-        if let Some(told) = decision.answer.throttle_time_ms().filter(|_| is_throttled) {
+        if let Some(throttle_time_ms) = decision.response.throttle_time_ms().filter(|_| is_throttled) {
             cx.throttle(wait);
-            *told = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+            *throttle_time_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
         }
         Ok(decision)
     }

@@ -56,7 +56,7 @@ pub struct Node {
     pub active: watch::Receiver<Active>,
     pub liveness: Mutex<Liveness>,
     /// Wakes the fencing task when a session deadline becomes earlier.
-    pub look_again: Notify,
+    pub wake_fencing: Notify,
     /// The number of times that this node fenced a broker for missing heartbeats.
     pub timed_out_heartbeats: AtomicU64,
     /// A fatal error, set when the configuration does not match the actual quorum.
@@ -88,7 +88,7 @@ impl Node {
         &self,
         decide: impl FnOnce(&Context<'_>, &mut Random<'_>) -> Result<Decision<A>, Refusal> + Send + 'static,
     ) -> Result<A, Error> {
-        self.writer.perform(decide).await.map(|(answer, _)| answer)
+        self.writer.perform(decide).await.map(|(response, _)| response)
     }
 
     /// Host and port of a voter.
@@ -110,16 +110,27 @@ impl Node {
     }
 
     /// Renews a broker's session and watches the connection. If it closes, the broker has a short time to reconnect.
-    pub fn heard(self: &Arc<Self>, broker: i32, epoch: i64, metadata_offset: i64, cx: &RequestContext) {
+    pub fn record_contact(
+        self: &Arc<Self>,
+        broker: i32,
+        epoch: i64,
+        metadata_offset: i64,
+        cx: &RequestContext,
+    ) {
         let connection = cx.connection_id();
-        let is_new =
-            self.liveness().heard(broker, epoch, connection, metadata_offset, self.host.clock().now());
+        let is_new = self.liveness().record_contact(
+            broker,
+            epoch,
+            connection,
+            metadata_offset,
+            self.host.clock().now(),
+        );
         if is_new {
             let (node, closed) = (self.clone(), cx.closed());
             self.host.spawn("controller broker connection", async move {
                 closed.await;
                 if node.liveness().closed(connection, node.host.clock().now()).is_some() {
-                    node.look_again.notify_one();
+                    node.wake_fencing.notify_one();
                 }
             });
         }
@@ -133,7 +144,7 @@ pub fn host_and_port(address: &str) -> Option<(Str, u16)> {
 }
 
 /// The error code and message to return for a failed operation.
-pub fn told(error: &Error) -> (i16, Option<Str>) {
+pub fn error_fields(error: &Error) -> (i16, Option<Str>) {
     let message = match error {
         Error::Refused(refusal) => refusal.text(),
         other => Some(Str::from(other.to_string())),

@@ -20,26 +20,26 @@ use crate::node::Node;
 use crate::raft::network::{CallError, ObserverResponse, observe};
 use crate::raft::types::{Metrics, RaftId};
 
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long requests must fail before the failure is logged.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WARNING_DELAY: Duration = Duration::from_secs(5);
 
 /// Why this controller is not receiving the log, and since when.
 pub(crate) struct Refused {
     since: Instant,
     why: CallError,
-    is_said: bool,
+    is_logged: bool,
 }
 
 impl Refused {
     pub(crate) fn again(former: Option<Refused>, why: CallError, now: Instant) -> Refused {
-        let (since, is_said) = former.map_or((now, false), |former| (former.since, former.is_said));
-        Refused { since, why, is_said }
+        let (since, is_logged) = former.map_or((now, false), |former| (former.since, former.is_logged));
+        Refused { since, why, is_logged }
     }
 
     /// Logs one warning if the failure persists. Returns a fatal error message if retrying cannot help.
-    pub(crate) fn say(&mut self, node: &Node, metrics: &Metrics, now: Instant) -> Option<String> {
-        if now - self.since < PATIENCE {
+    pub(crate) fn warn_once(&mut self, node: &Node, metrics: &Metrics, now: Instant) -> Option<String> {
+        if now - self.since < WARNING_DELAY {
             return None;
         }
         if let CallError::IdTaken(address) = &self.why {
@@ -47,13 +47,13 @@ impl Refused {
                 "duplicate node.id: the controller at {address} is running with the same node.id"
             ));
         }
-        if !std::mem::replace(&mut self.is_said, true) {
+        if !std::mem::replace(&mut self.is_logged, true) {
             let setting = match node.voters.is_empty() {
                 true => "controller.quorum.bootstrap.servers",
                 false => "controller.quorum.voters",
             };
             tracing::warn!(
-                why = %self.why, voters = voters_in_words(metrics),
+                why = %self.why, voters = format_voters(metrics),
                 "this controller is not receiving the metadata log; a majority of the voters must be running, \
                  and if their addresses have changed, {setting} must list the new ones on every node"
             );
@@ -63,7 +63,7 @@ impl Refused {
 }
 
 /// Formats the voters in the metadata log for a log message.
-fn voters_in_words(metrics: &Metrics) -> String {
+fn format_voters(metrics: &Metrics) -> String {
     let membership = metrics.membership_config.membership();
     let voters = membership.voter_ids().filter_map(|id| Some((id.node, membership.get_node(&id)?)));
     voters.map(|(id, voter)| format!("{id}@{}", voter.address)).collect::<Vec<_>>().join(",")
@@ -74,15 +74,15 @@ fn voters_in_words(metrics: &Metrics) -> String {
 ///
 /// # Errors
 /// The active controller's reason for rejecting the request, or else the connection error.
-pub(crate) async fn ask_to_observe(node: &Node, metrics: &Metrics) -> Result<(), CallError> {
+pub(crate) async fn request_to_observe(node: &Node, metrics: &Metrics) -> Result<(), CallError> {
     let membership = metrics.membership_config.membership();
     let known = membership.nodes().map(|(_, voter)| voter.address.clone());
     let given = node.voters.values().chain(&node.bootstrap_servers).cloned();
-    let mut to_ask: BTreeSet<String> = known.chain(given).collect();
-    let mut asked = BTreeSet::from([node.advertised_address.clone()]);
+    let mut candidates: BTreeSet<String> = known.chain(given).collect();
+    let mut requested = BTreeSet::from([node.advertised_address.clone()]);
     let mut refusal = None;
-    while let Some(address) = to_ask.pop_first() {
-        if !asked.insert(address.clone()) {
+    while let Some(address) = candidates.pop_first() {
+        if !requested.insert(address.clone()) {
             continue;
         }
         match observe(
@@ -91,16 +91,16 @@ pub(crate) async fn ask_to_observe(node: &Node, metrics: &Metrics) -> Result<(),
             &node.cluster_id,
             node.id,
             &node.advertised_address,
-            ANSWER_LIMIT,
+            RESPONSE_TIMEOUT,
         )
         .await
         {
             Ok(ObserverResponse::Accepted) => return Ok(()),
-            Ok(ObserverResponse::Elsewhere(leader)) => to_ask.extend(leader),
+            Ok(ObserverResponse::Elsewhere(leader)) => candidates.extend(leader),
             Err(error) => {
                 tracing::debug!(%address, %error, "request to observe the quorum failed");
-                let is_answer = !matches!(error, CallError::Io(_));
-                if is_answer || refusal.is_none() {
+                let has_responded = !matches!(error, CallError::Io(_));
+                if has_responded || refusal.is_none() {
                     refusal = Some(error);
                 }
             }
@@ -110,7 +110,7 @@ pub(crate) async fn ask_to_observe(node: &Node, metrics: &Metrics) -> Result<(),
 }
 
 /// Reports a voter's new address, or asks to become a voter if auto-join is enabled. Returns whether it sent a request.
-pub(crate) async fn tell_of_itself(node: &Node, metrics: &Metrics) -> bool {
+pub(crate) async fn announce_self(node: &Node, metrics: &Metrics) -> bool {
     let membership = metrics.membership_config.membership();
     let Some(leader) = metrics.current_leader.and_then(|id| membership.get_node(&id).cloned()) else {
         return false;
@@ -120,7 +120,7 @@ pub(crate) async fn tell_of_itself(node: &Node, metrics: &Metrics) -> bool {
         return false;
     }
     let voters: BTreeSet<RaftId> = membership.voter_ids().collect();
-    let asked = if voters.contains(&node.id) {
+    let requested = if voters.contains(&node.id) {
         let has_moved =
             membership.get_node(&node.id).is_some_and(|own| own.address != node.advertised_address);
         if !has_moved {
@@ -136,7 +136,7 @@ pub(crate) async fn tell_of_itself(node: &Node, metrics: &Metrics) -> bool {
     } else {
         return false;
     };
-    if let Err(error) = asked {
+    if let Err(error) = requested {
         tracing::info!(%error, "cannot update this controller's quorum membership; will retry");
     }
     true

@@ -66,9 +66,9 @@ impl Peer {
             |line: &Line| !line.connection.is_closed() && line.ends.is_none_or(|ends| clock.now() < ends);
         let connection = self.connection.take().filter(is_usable);
         let called = clock.timeout(limit, self.call_on(connection, request)).await;
-        let (connection, answer) = called.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+        let (connection, response) = called.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         self.connection = Some(connection);
-        Ok(answer)
+        Ok(response)
     }
 
     async fn call_on(&self, line: Option<Line>, request: Bytes) -> io::Result<(Line, Bytes)> {
@@ -78,8 +78,8 @@ impl Peer {
         };
         self.access.activity.count_request(request.len());
         let envelope = EnvelopeRequest { request_data: request, ..EnvelopeRequest::default() };
-        let answer = line.connection.call(VERSION, &envelope).await.map_err(io::Error::other)?;
-        match (ErrorCode::from_code(answer.error_code), answer.response_data) {
+        let response = line.connection.call(VERSION, &envelope).await.map_err(io::Error::other)?;
+        match (ErrorCode::from_code(response.error_code), response.response_data) {
             (ErrorCode::None, Some(data)) => {
                 self.access.activity.count_response(data.len());
                 Ok((line, data))

@@ -31,7 +31,7 @@ pub enum Error {
     #[error("Invalid replication factor {0}: the replication factor must be positive.")]
     NotPositive(i16),
     #[error("All brokers are currently fenced, or have all their log directories cordoned.")]
-    NobodyLive,
+    NoLiveBroker,
     #[error(
         "The target replication factor of {wanted} cannot be reached because only {present} broker(s) are registered or \
          some brokers have all their log directories cordoned."
@@ -55,7 +55,7 @@ pub fn place(
     let wanted = usize::try_from(replication_factor).ok().filter(|n| *n > 0);
     let wanted = wanted.ok_or(Error::NotPositive(replication_factor))?;
     if brokers.iter().all(|b| b.fenced) {
-        return Err(Error::NobodyLive);
+        return Err(Error::NoLiveBroker);
     }
     if wanted > brokers.len() {
         return Err(Error::TooFewBrokers { wanted: replication_factor, present: brokers.len() });

@@ -22,7 +22,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Records that the follower's log ends at `has` and the leader's at `end`.
-    pub(crate) fn look(&mut self, has: i64, end: i64, now: Instant) {
+    pub(crate) fn update(&mut self, has: i64, end: i64, now: Instant) {
         if self.has.is_some_and(|before| has < before) {
             // The follower's disk was restored from a backup, so its earlier progress no longer applies.
             *self = Progress::default();
@@ -55,27 +55,27 @@ mod tests {
     }
 
     #[test]
-    fn who_keeps_up_with_constant_load_was_caught_up_a_look_ago_and_who_falls_behind_keeps_its_time() {
+    fn the_caught_up_time_advances_only_while_a_follower_keeps_up() {
         let mut progress = Progress::default();
-        progress.look(5, 10, at(1));
+        progress.update(5, 10, at(1));
         assert_eq!(progress.caught_up(), None);
-        progress.look(10, 20, at(2));
+        progress.update(10, 20, at(2));
         assert_eq!(progress.caught_up(), Some(at(1)));
-        progress.look(30, 30, at(3));
+        progress.update(30, 30, at(3));
         assert_eq!(progress.caught_up(), Some(at(3)));
-        progress.look(31, 40, at(4));
-        progress.look(32, 50, at(5));
+        progress.update(31, 40, at(4));
+        progress.update(32, 50, at(5));
         assert_eq!((progress.caught_up(), progress.has), (Some(at(3)), Some(32)));
     }
     #[test]
-    fn who_comes_back_with_less_of_the_log_was_never_caught_up() {
+    fn a_follower_that_returns_with_a_shorter_log_was_never_caught_up() {
         let mut progress = Progress::default();
-        progress.look(30, 30, at(1));
-        progress.look(10, 30, at(2));
+        progress.update(30, 30, at(1));
+        progress.update(10, 30, at(2));
         assert_eq!((progress.caught_up(), progress.has), (None, Some(10)));
-        progress.look(29, 40, at(3));
+        progress.update(29, 40, at(3));
         assert_eq!(progress.caught_up(), None, "the end of its former life does not count");
-        progress.look(40, 40, at(4));
+        progress.update(40, 40, at(4));
         assert_eq!(progress.caught_up(), Some(at(4)));
     }
 }

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn another_history_is_told_where_it_diverged() {
+    fn a_diverged_reader_gets_the_point_of_divergence() {
         let publisher = Publisher::default();
         entry(&publisher, 3, 1, 10);
         entry(&publisher, 6, 4, 10);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_behind_the_checkpoint_is_sent_to_it() {
+    fn a_reader_behind_the_checkpoint_is_redirected_to_it() {
         let publisher = Publisher::default();
         let checkpoint = Checkpoint { end_offset: 512, epoch: 3, bytes: Bytes::from_static(b"x") };
         let image = Image::from_snapshot([], 512);
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_that_a_checkpoint_covers_go_when_memory_is_full() {
+    fn batches_in_a_checkpoint_are_evicted_when_memory_is_full() {
         let publisher = Publisher::default();
         let half = bounds::CONTROLLER_PUBLISHED_BYTES_MAX / 2;
         for end in 1..=4 {

@@ -26,9 +26,9 @@ use crate::raft::types::{Raft, RaftId, Voter};
 
 /// The interval between rounds of requests.
 const ROUND: Duration = Duration::from_millis(50);
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before the first warning about missing voters. It repeats at ten times this interval.
-const PATIENCE: Duration = Duration::from_secs(3);
+const WARNING_DELAY: Duration = Duration::from_secs(3);
 
 /// The state needed to initialize the quorum.
 pub struct Quorum {
@@ -36,23 +36,23 @@ pub struct Quorum {
     pub raft: Raft,
     pub id: RaftId,
     pub cluster_id: ClusterId,
-    pub founders: Founders,
+    pub initial_voters: InitialVoters,
 }
 
 /// The initial voters by node id, with their addresses and any known directory ids. Empty for an observer.
 #[derive(Clone, Debug, Default)]
-pub struct Founders(pub BTreeMap<i32, (String, Option<Uuid>)>);
+pub struct InitialVoters(pub BTreeMap<i32, (String, Option<Uuid>)>);
 
-impl Founders {
+impl InitialVoters {
     /// The voters of `controller.quorum.voters`.
-    pub fn given(voters: &BTreeMap<i32, String>) -> Founders {
-        Founders(voters.iter().map(|(node, address)| (*node, (address.clone(), None))).collect())
+    pub fn given(voters: &BTreeMap<i32, String>) -> InitialVoters {
+        InitialVoters(voters.iter().map(|(node, address)| (*node, (address.clone(), None))).collect())
     }
 
     /// The initial voters that the directory was formatted with.
-    pub fn named(voters: &BTreeMap<RaftId, Voter>) -> Founders {
+    pub fn named(voters: &BTreeMap<RaftId, Voter>) -> InitialVoters {
         let named = |(id, voter): (&RaftId, &Voter)| (id.node, (voter.address.clone(), Some(id.directory)));
-        Founders(voters.iter().map(named).collect())
+        InitialVoters(voters.iter().map(named).collect())
     }
 
     fn is(&self, id: &RaftId) -> bool {
@@ -76,16 +76,16 @@ impl Quorum {
             }
             return;
         }
-        if self.founders.0.keys().next() != Some(&self.id.node) || !self.founders.is(&self.id) {
+        if self.initial_voters.0.keys().next() != Some(&self.id.node) || !self.initial_voters.is(&self.id) {
             tracing::info!(
-                first = self.founders.0.keys().next(),
+                first = self.initial_voters.0.keys().next(),
                 "waiting for another controller to initialize the quorum"
             );
             return;
         }
         if let Some(members) = self.gather().await {
-            let founded = self.raft.initialize(members).await;
-            self.log_failure(founded.err());
+            let initialized = self.raft.initialize(members).await;
+            self.log_failure(initialized.err());
         }
     }
 
@@ -98,14 +98,14 @@ impl Quorum {
     /// Waits until all voters report that they have no log, and returns their ids. None if any voter has a log.
     async fn gather(&self) -> Option<BTreeMap<RaftId, Voter>> {
         let mut known = BTreeMap::from([(self.id.node, self.id)]);
-        let mut say_at = self.access.host.clock().now() + PATIENCE;
-        while known.len() < self.founders.0.len() {
+        let mut warn_at = self.access.host.clock().now() + WARNING_DELAY;
+        while known.len() < self.initial_voters.0.len() {
             let mut missing = Vec::new();
-            for (node, (address, _)) in &self.founders.0 {
+            for (node, (address, _)) in &self.initial_voters.0 {
                 if known.contains_key(node) {
                     continue;
                 }
-                match hello(&self.access, address, &self.cluster_id, self.id, ANSWER_LIMIT).await {
+                match hello(&self.access, address, &self.cluster_id, self.id, RESPONSE_TIMEOUT).await {
                     Ok(There { id, initialized: true, .. }) => {
                         tracing::info!(
                             %address,
@@ -113,26 +113,26 @@ impl Quorum {
                         );
                         return None;
                     }
-                    Ok(There { id, .. }) if id.node == *node && self.founders.is(&id) => {
+                    Ok(There { id, .. }) if id.node == *node && self.initial_voters.is(&id) => {
                         known.insert(*node, id);
                     }
                     Ok(There { id, .. }) => missing.push(format!("{node} at {address} (found {id} instead)")),
                     Err(error) => missing.push(format!("{node} at {address} ({error})")),
                 }
             }
-            if self.access.host.clock().now() >= say_at && !missing.is_empty() {
+            if self.access.host.clock().now() >= warn_at && !missing.is_empty() {
                 let missing = missing.join(", ");
                 tracing::warn!(
                     %missing,
                     "waiting for the initial controllers; all must be reachable to initialize the quorum"
                 );
-                say_at = self.access.host.clock().now() + 10 * PATIENCE;
+                warn_at = self.access.host.clock().now() + 10 * WARNING_DELAY;
             }
-            if known.len() < self.founders.0.len() {
+            if known.len() < self.initial_voters.0.len() {
                 self.access.host.clock().sleep(ROUND).await;
             }
         }
-        let voter = |(node, id)| (id, Voter { address: self.founders.0[&node].0.clone() });
+        let voter = |(node, id)| (id, Voter { address: self.initial_voters.0[&node].0.clone() });
         Some(known.into_iter().map(voter).collect())
     }
 }

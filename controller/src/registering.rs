@@ -82,8 +82,8 @@ async fn register(node: &Node, request: &ControllerRegistrationRequest) -> io::R
     }
     let address = active.node_id.and_then(|id| node.address(id));
     let (host, port) = address.ok_or_else(|| io::Error::other("there is no active controller"))?;
-    let answer = Peer::new(&node.access, format!("{host}:{port}")).request(request, LIMIT).await?;
-    match ErrorCode::from_code(answer.error_code) {
+    let response = Peer::new(&node.access, format!("{host}:{port}")).request(request, LIMIT).await?;
+    match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => Ok(()),
         error => Err(io::Error::other(error.to_string())),
     }

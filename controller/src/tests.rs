@@ -33,7 +33,7 @@ fn seeds(default: u64) -> Vec<u64> {
 }
 
 #[test]
-fn sim_a_sole_voter_founds_its_quorum_and_keeps_what_it_acknowledged_through_power_cuts() {
+fn sim_a_sole_voter_forms_a_quorum_and_keeps_acknowledged_writes_through_power_cuts() {
     for seed in seeds(30) {
         let world = World::new(seed);
         let cluster = Cluster::new(&world, 1);
@@ -50,7 +50,7 @@ fn sim_a_sole_voter_founds_its_quorum_and_keeps_what_it_acknowledged_through_pow
 }
 
 #[test]
-fn sim_three_voters_elect_one_and_another_when_it_dies() {
+fn sim_three_voters_elect_a_leader_and_replace_it_when_it_dies() {
     for seed in seeds(20) {
         let world = World::new(seed);
         let cluster = Cluster::new(&world, 3);
@@ -89,9 +89,9 @@ fn sim_two_of_three_without_a_quorum_acknowledge_nothing() {
     }
 }
 
-/// Brokers that still reach it would go on with it, and be fenced by the next one.
+/// Otherwise brokers that still reach it would stay with it, and the next active controller would fence them.
 #[test]
-fn sim_an_active_controller_that_is_cut_off_from_the_others_says_so_by_itself() {
+fn sim_an_isolated_active_controller_resigns() {
     for seed in seeds(10) {
         let world = World::new(seed);
         let cluster = Cluster::new(&world, 3);
@@ -102,8 +102,12 @@ fn sim_an_active_controller_that_is_cut_off_from_the_others_says_so_by_itself() 
             world.partition(&cluster.node(first), &cluster.node(other));
         }
         world.run_for(Duration::from_secs(3));
-        let told = |n: usize| *cluster.controller(n).unwrap().active().borrow();
-        assert!(!told(first).here && told(first).node_id.is_none(), "seed {seed}: {:?}", told(first));
+        let active_at = |n: usize| *cluster.controller(n).unwrap().active().borrow();
+        assert!(
+            !active_at(first).here && active_at(first).node_id.is_none(),
+            "seed {seed}: {:?}",
+            active_at(first)
+        );
         assert_ne!(cluster.wait_active(&world, LIMIT), first, "seed {seed}");
         world.heal_all();
         cluster.create_topics(&world, 1);
@@ -112,24 +116,24 @@ fn sim_an_active_controller_that_is_cut_off_from_the_others_says_so_by_itself() 
 }
 
 #[test]
-fn sim_a_voter_that_lost_its_disk_has_no_vote_and_founds_nothing() {
+fn sim_a_voter_that_lost_its_disk_has_no_vote_and_forms_no_quorum() {
     for seed in seeds(5) {
         let world = World::new(seed);
         let cluster = Cluster::new(&world, 3);
         cluster.start_all(&world);
         cluster.create_topics(&world, 3);
-        let gone = (seed % 3) as usize;
-        cluster.crash(gone, CrashKind::Process);
-        cluster.wipe(&world, gone);
-        cluster.start(&world, gone);
+        let stopped = (seed % 3) as usize;
+        cluster.crash(stopped, CrashKind::Process);
+        cluster.wipe(&world, stopped);
+        cluster.start(&world, stopped);
         let active = cluster.wait_active(&world, LIMIT);
-        assert_ne!(active, gone, "seed {seed}: an empty directory must not lead");
+        assert_ne!(active, stopped, "seed {seed}: an empty directory must not lead");
         // If one of the two voters fails, there is no leader: the new directory is not a voter and cannot become one.
-        let other = (0..3).find(|n| *n != gone && *n != active).unwrap();
+        let other = (0..3).find(|n| *n != stopped && *n != active).unwrap();
         cluster.crash(other, CrashKind::Process);
         world.run_for(Duration::from_secs(10));
         assert!(!cluster.try_create_topic(&world, active), "seed {seed}: the new directory has voted");
-        assert!(!cluster.voters(active).contains(&cluster.id(gone)), "seed {seed}");
+        assert!(!cluster.voters(active).contains(&cluster.id(stopped)), "seed {seed}");
         cluster.start(&world, other);
         cluster.create_topics(&world, 1);
         cluster.check_all_acknowledged(&world);
@@ -137,7 +141,7 @@ fn sim_a_voter_that_lost_its_disk_has_no_vote_and_founds_nothing() {
 }
 
 #[test]
-fn sim_chaos_undoes_nothing_and_ends_in_order() {
+fn sim_chaos_loses_no_writes_and_converges() {
     let seeds = seeds(200);
     let acknowledged: usize = seeds.iter().map(|seed| Chaos::run(*seed).1).sum();
     assert!(
@@ -148,7 +152,7 @@ fn sim_chaos_undoes_nothing_and_ends_in_order() {
 }
 
 #[test]
-fn sim_chaos_while_voters_come_and_go_undoes_nothing_and_ends_in_order() {
+fn sim_chaos_with_voter_changes_loses_no_writes_and_converges() {
     let seeds = seeds(100);
     let (mut acknowledged, mut changed) = (0, 0);
     for seed in &seeds {

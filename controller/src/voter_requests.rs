@@ -37,19 +37,19 @@ pub(crate) fn address_of(
     let own = &node.listener_name;
     let found = listeners.iter().find(|(name, _, _)| name.eq_ignore_ascii_case(own));
     let (_, host, port) = found.ok_or_else(|| {
-        let words = match missing {
+        let message = match missing {
             "" => String::new(),
             missing => format!("{missing} for the default listener {own}"),
         };
-        refused(ErrorCode::InvalidRequest, words)
+        refused(ErrorCode::InvalidRequest, message)
     })?;
     Ok(batches::address_of(host, *port))
 }
 
 /// The code and message for a failed change. A node that is not the leader returns the Raft APIs' error code.
-pub(crate) fn told(error: &Error) -> (i16, Option<Str>) {
+pub(crate) fn error_fields(error: &Error) -> (i16, Option<Str>) {
     match error {
         Error::NotController => (ErrorCode::NotLeaderOrFollower.code(), None),
-        other => crate::node::told(other),
+        other => crate::node::error_fields(other),
     }
 }

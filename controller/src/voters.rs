@@ -28,7 +28,7 @@ use protocol::{ErrorCode, bounds};
 
 use crate::decide::{self, Refusal};
 use crate::node::Node;
-use crate::observing::{Refused, ask_to_observe, tell_of_itself};
+use crate::observing::{Refused, announce_self, request_to_observe};
 use crate::quorum_check;
 use crate::raft::network::{There, hello};
 use crate::raft::rpc::Response;
@@ -42,7 +42,7 @@ const ROUND: Duration = Duration::from_millis(500);
 const SILENCE: Duration = Duration::from_secs(2);
 /// A member that has responded within this time counts as alive.
 const ALIVE: Duration = Duration::from_secs(2);
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between auto-join attempts.
 const JOIN_WAIT: Duration = Duration::from_secs(2);
 
@@ -137,7 +137,7 @@ impl Node {
         self.check_active()?;
         let changing = Changing::begin(self)?;
         self.check(|image, voters| decide::add_voter(image, voters, new).map(drop))?;
-        match hello(&self.access, &address, &self.cluster_id, self.id, limit.min(ANSWER_LIMIT)).await {
+        match hello(&self.access, &address, &self.cluster_id, self.id, limit.min(RESPONSE_TIMEOUT)).await {
             Ok(there) if there.id == new => {}
             Ok(There { id, .. }) => {
                 return Err(timed_out(format!("The controller at {address} is {id}, not {new}")));
@@ -180,7 +180,7 @@ impl Node {
     }
 
     /// Records the members' replication progress.
-    fn look_at_progress(&self, metrics: &Metrics) {
+    fn update_progress(&self, metrics: &Metrics) {
         let now = self.host.clock().now();
         let offset = |index: Option<u64>| index.map_or(0, |index| self.publisher.end_offset_of(index));
         let end = offset(metrics.last_log_index);
@@ -189,7 +189,7 @@ impl Node {
         let former = std::mem::take(&mut *progress);
         for (id, matched) in matched {
             let mut of_member = former.get(id).copied().unwrap_or_default();
-            of_member.look(offset(matched.map(|log_id| log_id.index)), end, now);
+            of_member.update(offset(matched.map(|log_id| log_id.index)), end, now);
             progress.insert(*id, of_member);
         }
     }
@@ -231,13 +231,13 @@ impl Node {
         let _changing = Changing::begin(self)?;
         let metrics = self.metrics();
         let is_there = move |voter: &RaftId| is_alive(&metrics, voter);
-        let goes_on = is_there(&old);
+        let is_old_alive = is_there(&old);
         let change = move |membership: &Membership, image: &Image| {
             let voters = decide::remove_voter(image, &voters_of(membership), old, &is_there)?;
             let mut nodes = nodes_of(membership);
             // A node that is back with another directory id has lost the old directory.
             let is_replaced = nodes.keys().any(|other| other.node == old.node && *other != old);
-            if !goes_on || is_replaced {
+            if !is_old_alive || is_replaced {
                 nodes.remove(&old);
             }
             Ok(Some(members(voters, nodes)))
@@ -303,12 +303,12 @@ impl Node {
         if let Some(twin) = twin(&metrics, id) {
             return Response::IdTaken { address: twin.address };
         }
-        let admitted = match hello(&self.access, &node.address, &self.cluster_id, self.id, ANSWER_LIMIT).await
-        {
-            Ok(there) if there.id == id => self.let_observe(id, node).await.map_err(|e| e.to_string()),
-            Ok(there) => Err(format!("the controller at {} is {}", node.address, there.id)),
-            Err(error) => Err(format!("cannot reach a controller at {}: {error}", node.address)),
-        };
+        let admitted =
+            match hello(&self.access, &node.address, &self.cluster_id, self.id, RESPONSE_TIMEOUT).await {
+                Ok(there) if there.id == id => self.let_observe(id, node).await.map_err(|e| e.to_string()),
+                Ok(there) => Err(format!("the controller at {} is {}", node.address, there.id)),
+                Err(error) => Err(format!("cannot reach a controller at {}: {error}", node.address)),
+            };
         match admitted {
             Ok(()) => Response::Observing,
             Err(why) => Response::Refused(why),
@@ -338,10 +338,10 @@ impl Node {
     }
 
     /// Removes an observer that is gone or has returned with a different directory id.
-    async fn forget(&self, gone: RaftId) -> Result<(), Error> {
+    async fn forget(&self, observer: RaftId) -> Result<(), Error> {
         let change = move |membership: &Membership, _: &Image| {
             let (voters, mut nodes) = (voters_of(membership), nodes_of(membership));
-            let is_observer = !voters.contains(&gone) && nodes.remove(&gone).is_some();
+            let is_observer = !voters.contains(&observer) && nodes.remove(&observer).is_some();
             Ok(is_observer.then(|| members(voters, nodes)))
         };
         self.writer.change_quorum(change).await
@@ -390,18 +390,19 @@ pub(crate) async fn tend(node: Arc<Node>) {
         }
         if metrics.state == ServerState::Leader {
             if is_cut_off(&metrics) {
-                node.writer.look_again();
+                node.writer.wake();
             }
             members.follow(&metrics, clock.now());
-            node.look_at_progress(&metrics);
+            node.update_progress(&metrics);
             lead(&node, &metrics, &members).await;
             continue;
         }
         members = Members::default();
         if node.service.silence() > SILENCE {
-            let why = ask_to_observe(&node, &metrics).await.err();
+            let why = request_to_observe(&node, &metrics).await.err();
             refused = why.map(|why| Refused::again(refused.take(), why, clock.now()));
-            if let Some(why) = refused.as_mut().and_then(|refused| refused.say(&node, &metrics, clock.now()))
+            if let Some(why) =
+                refused.as_mut().and_then(|refused| refused.warn_once(&node, &metrics, clock.now()))
             {
                 node.told_wrong.send_replace(Some(why));
                 return;
@@ -410,7 +411,7 @@ pub(crate) async fn tend(node: Arc<Node>) {
         }
         refused = None;
         let may_try = tried_to_join.is_none_or(|tried| clock.now() >= tried + JOIN_WAIT);
-        if may_try && tell_of_itself(&node, &metrics).await {
+        if may_try && announce_self(&node, &metrics).await {
             tried_to_join = Some(clock.now());
         }
     }
@@ -474,17 +475,17 @@ async fn lead(node: &Node, metrics: &Metrics, members: &Members) {
     {
         tracing::debug!(%back, %error, "cannot make the controller a voter again; will retry");
     }
-    let is_gone = |id: &RaftId| {
+    let is_expired = |id: &RaftId| {
         let silence = members.silent_for(metrics, id);
         let mut others = nodes.keys().filter(|other| other.node == id.node && *other != id);
         silence > bounds::CONTROLLER_OBSERVER_SESSION
             // The node has returned with a different directory id.
             || silence > ALIVE && others.any(|other| is_alive(metrics, other))
     };
-    let gone = stored.membership().learner_ids().find(|id| *id != node.id && is_gone(id));
-    if let Some(gone) = gone.filter(|_| node.active().here) {
-        tracing::info!(%gone, "removing an observer that is not responding");
-        if let Err(error) = node.forget(gone).await {
+    let observer = stored.membership().learner_ids().find(|id| *id != node.id && is_expired(id));
+    if let Some(observer) = observer.filter(|_| node.active().here) {
+        tracing::info!(gone = %observer, "removing an observer that is not responding");
+        if let Err(error) = node.forget(observer).await {
             tracing::debug!(%error, "cannot remove the observer; will retry");
         }
     }

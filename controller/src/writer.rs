@@ -82,11 +82,11 @@ pub struct Active {
 type Written = openraft::raft::ClientWriteResponse<TypeConfig>;
 type WriteError = openraft::errors::RaftError<TypeConfig, openraft::errors::ClientWriteError<TypeConfig>>;
 type Decide = Box<dyn FnOnce(&Context<'_>, &mut Random<'_>) -> Decided + Send>;
-type Answer = Box<dyn FnOnce(Result<i64, Error>) + Send>;
+type Responder = Box<dyn FnOnce(Result<i64, Error>) + Send>;
 
 struct Decided {
     records: Vec<Record>,
-    answer: Answer,
+    response: Responder,
 }
 
 /// An operation in the queue.
@@ -112,7 +112,7 @@ type DecideChange = Box<dyn FnOnce(&Membership, &Image) -> Result<Option<QuorumC
 /// A queued quorum change.
 struct Change {
     decide: DecideChange,
-    answer: Answer,
+    response: Responder,
 }
 
 /// Hands operations to the writer. Cheap to clone.
@@ -121,16 +121,16 @@ pub struct Writer {
     host: Host,
     operations: mpsc::Sender<Operation>,
     changes: mpsc::Sender<Change>,
-    look_again: Arc<Notify>,
+    wake: Arc<Notify>,
 }
 
 /// Whether a leader has been without a majority long enough for the others to elect a new one. Raft considers it the
 /// leader until it learns of the election, so its brokers would follow stale metadata.
 pub(crate) fn is_cut_off(metrics: &Metrics) -> bool {
-    let heard = metrics.last_quorum_acked.as_ref().map(|at| HostInstant::now() - at.into_inner());
+    let silence = metrics.last_quorum_acked.as_ref().map(|at| HostInstant::now() - at.into_inner());
     metrics.state == ServerState::Leader
         && metrics.membership_config.voter_ids().nth(1).is_some()
-        && heard.is_some_and(|silence| silence > bounds::CONTROLLER_QUORUM_SILENCE_MAX)
+        && silence.is_some_and(|silence| silence > bounds::CONTROLLER_QUORUM_SILENCE_MAX)
 }
 
 /// Whether this leader is the only member, so that heartbeats and elections are unnecessary. Raft's timer would then
@@ -141,8 +141,8 @@ fn leads_alone(metrics: &Metrics) -> bool {
 
 impl Writer {
     /// Wakes the writer to check whether it has lost contact with the majority.
-    pub(crate) fn look_again(&self) {
-        self.look_again.notify_one();
+    pub(crate) fn wake(&self) {
+        self.wake.notify_one();
     }
 
     /// Starts the writer's task.
@@ -155,18 +155,18 @@ impl Writer {
         active: watch::Sender<Active>,
     ) -> Writer {
         let (operations, queue) = mpsc::channel(bounds::CONTROLLER_OPERATIONS_MAX);
-        let (changes, asked) = mpsc::channel(bounds::CONTROLLER_QUORUM_CHANGES_MAX);
+        let (changes, requested) = mpsc::channel(bounds::CONTROLLER_QUORUM_CHANGES_MAX);
         let (completions, completed) = mpsc::channel(bounds::CONTROLLER_PROPOSALS_IN_FLIGHT_MAX);
-        let look_again = Arc::<Notify>::default();
+        let wake = Arc::<Notify>::default();
         let state = State {
-            look_again: Arc::clone(&look_again),
+            wake: Arc::clone(&wake),
             host: host.clone(),
             raft,
             id,
             publisher,
             settings,
             active,
-            standing: None,
+            active_term: None,
             led: None,
             in_flight: BTreeMap::new(),
             changing: None,
@@ -174,8 +174,8 @@ impl Writer {
             turn: oneshot::channel().1,
             completions,
         };
-        host.spawn("controller writer", state.run(queue, asked, completed));
-        Writer { host: host.clone(), operations, changes, look_again }
+        host.spawn("controller writer", state.run(queue, requested, completed));
+        Writer { host: host.clone(), operations, changes, wake }
     }
 
     /// Changes the quorum. Returns once the change is committed and applied, or if there is nothing to change.
@@ -185,16 +185,16 @@ impl Writer {
         &self,
         decide: impl FnOnce(&Membership, &Image) -> Result<Option<QuorumChange>, Refusal> + Send + 'static,
     ) -> Result<(), Error> {
-        let (sender, answered) = oneshot::channel();
-        let answer: Answer = Box::new(move |outcome| {
+        let (sender, receiver) = oneshot::channel();
+        let response: Responder = Box::new(move |outcome| {
             // The caller may have stopped waiting.
             let _ = sender.send(outcome.map(drop));
         });
-        self.changes.try_send(Change { decide: Box::new(decide), answer }).map_err(|e| match e {
+        self.changes.try_send(Change { decide: Box::new(decide), response }).map_err(|e| match e {
             mpsc::error::TrySendError::Full(_) => Error::Busy,
             mpsc::error::TrySendError::Closed(_) => Error::NotController,
         })?;
-        let outcome = async move { answered.await.unwrap_or(Err(Error::NotController)) };
+        let outcome = async move { receiver.await.unwrap_or(Err(Error::NotController)) };
         let limit = bounds::CONTROLLER_OPERATION_TIMEOUT;
         self.host.clock().timeout(limit, outcome).await.unwrap_or(Err(Error::TimedOut))
     }
@@ -206,22 +206,22 @@ impl Writer {
         &self,
         decide: impl FnOnce(&Context<'_>, &mut Random<'_>) -> Result<Decision<A>, Refusal> + Send + 'static,
     ) -> Result<(A, i64), Error> {
-        let (sender, answered) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let (refuse, refused) = oneshot::channel();
         let decide: Decide = Box::new(move |context, random| match decide(context, random) {
-            Ok(Decision { records, answer }) => {
-                let answer: Answer = Box::new(move |outcome| {
+            Ok(Decision { records, response }) => {
+                let response: Responder = Box::new(move |outcome| {
                     // The caller may have stopped waiting.
-                    let _ = sender.send(outcome.map(|end_offset| (answer, end_offset)));
+                    let _ = sender.send(outcome.map(|end_offset| (response, end_offset)));
                 });
-                Decided { records, answer }
+                Decided { records, response }
             }
             // A rejection may depend on uncommitted records, so it also waits for their commit.
             Err(refusal) => {
-                let answer: Answer = Box::new(move |outcome| {
+                let response: Responder = Box::new(move |outcome| {
                     let _ = sender.send(Err(outcome.err().unwrap_or(Error::Refused(refusal))));
                 });
-                Decided { records: Vec::new(), answer }
+                Decided { records: Vec::new(), response }
             }
         });
         let operation = Operation { decide, refuse };
@@ -230,7 +230,7 @@ impl Writer {
             mpsc::error::TrySendError::Closed(_) => Error::NotController,
         })?;
         let outcome = async move {
-            match answered.await {
+            match receiver.await {
                 Ok(outcome) => outcome,
                 // The operation did not run: the writer sent an error or has stopped.
                 Err(_) => Err(refused.await.unwrap_or(Error::NotController)),
@@ -321,17 +321,17 @@ impl Draft {
 }
 
 struct State {
-    look_again: Arc<Notify>,
+    wake: Arc<Notify>,
     host: Host,
     raft: Raft,
     id: RaftId,
     publisher: Arc<Publisher>,
     settings: Settings,
     active: watch::Sender<Active>,
-    standing: Option<ActiveTerm>,
+    active_term: Option<ActiveTerm>,
     /// The term whose leader change was proposed already.
     led: Option<u64>,
-    in_flight: BTreeMap<u64, Vec<Answer>>,
+    in_flight: BTreeMap<u64, Vec<Responder>>,
     /// The proposal that changes the quorum: one at a time.
     changing: Option<u64>,
     next_proposal: u64,
@@ -366,7 +366,7 @@ impl State {
                     // Raft has stopped: nothing can be proposed any more.
                     Err(_) => break,
                 },
-                () = self.look_again.notified() => Event::Leadership,
+                () = self.wake.notified() => Event::Leadership,
                 Some((proposal, end_offset)) = completed.recv() => Event::Completed(proposal, end_offset),
                 change = changes.recv(), if room && self.changing.is_none() => Event::Change(change),
                 operation = queue.recv(), if room => Event::Operation(operation),
@@ -394,18 +394,18 @@ impl State {
         };
         self.raft.runtime_config().tick(!is_alone);
         let leads = state == ServerState::Leader && leader == Some(self.id);
-        if self.standing.as_ref().is_some_and(|s| !leads || s.term != term) {
+        if self.active_term.as_ref().is_some_and(|s| !leads || s.term != term) {
             self.stand_down();
         }
         // The first entry of this term is applied, and so is everything before it: decisions see all that was committed.
-        if leads && self.standing.is_none() && applied_term == Some(term) && self.in_flight.is_empty() {
+        if leads && self.active_term.is_none() && applied_term == Some(term) && self.in_flight.is_empty() {
             self.stand_up(term);
         }
         let epoch = i32::try_from(term).expect("a term counts elections");
         self.publish_active(Active {
             node_id: leader.map(|id| id.node),
             epoch,
-            here: self.standing.is_some(),
+            here: self.active_term.is_some(),
         });
     }
 
@@ -415,7 +415,7 @@ impl State {
 
     fn stand_up(&mut self, term: u64) {
         let image = self.publisher.committed().image;
-        self.standing = Some(ActiveTerm { term, image });
+        self.active_term = Some(ActiveTerm { term, image });
         if self.led == Some(term) {
             return;
         }
@@ -423,7 +423,7 @@ impl State {
         tracing::info!(epoch = term, "this node is the active controller");
         let voters: Vec<RaftId> = self.raft.voter_ids().collect();
         let stamp = self.stamp(term);
-        let mut draft = self.standing.as_ref().expect("it was set above").draft();
+        let mut draft = self.active_term.as_ref().expect("it was set above").draft();
         draft.control(batches::leader_change(draft.base_offset, stamp, self.id.node, &voters));
         if draft.delta.image().features.iter().next().is_none() {
             if self.settings.dynamic_quorum {
@@ -442,23 +442,23 @@ impl State {
     }
 
     fn stand_down(&mut self) {
-        if let Some(standing) = self.standing.take() {
-            tracing::info!(epoch = standing.term, "this node is no longer the active controller");
+        if let Some(active_term) = self.active_term.take() {
+            tracing::info!(epoch = active_term.term, "this node is no longer the active controller");
         }
-        for answer in self.in_flight.values_mut().flat_map(std::mem::take) {
-            answer(Err(Error::NotController));
+        for response in self.in_flight.values_mut().flat_map(std::mem::take) {
+            response(Err(Error::NotController));
         }
     }
 
     /// Decides everything that is queued, and proposes it as one entry.
     fn take(&mut self, first: Operation, queue: &mut mpsc::Receiver<Operation>) {
-        let Some(standing) = &mut self.standing else {
+        let Some(active_term) = &mut self.active_term else {
             // The caller may have stopped waiting.
             let _ = first.refuse.send(Error::NotController);
             return;
         };
-        let mut draft = standing.draft();
-        let mut answers = Vec::new();
+        let mut draft = active_term.draft();
+        let mut responders = Vec::new();
         let entropy = self.host.entropy();
         let mut next = Some(first);
         while let Some(operation) = next {
@@ -471,43 +471,43 @@ impl State {
                 Some(decided) => {
                     self.publisher.activity.count_elections(&decided.records);
                     draft.add(&decided.records);
-                    answers.push(decided.answer);
+                    responders.push(decided.response);
                 }
                 // The caller may have stopped waiting.
                 None => drop(operation.refuse.send(Error::Panicked)),
             }
             next = if draft.is_full() { None } else { queue.try_recv().ok() };
         }
-        self.propose(draft, answers);
+        self.propose(draft, responders);
     }
 
     /// Proposes one entry. If it has no records, its responses wait for the earlier proposals that they depend on.
-    fn propose(&mut self, draft: Draft, answers: Vec<Answer>) {
+    fn propose(&mut self, draft: Draft, responders: Vec<Responder>) {
         if draft.is_empty() {
             match self.in_flight.last_entry() {
-                Some(mut last) => last.get_mut().extend(answers),
-                None => answers.into_iter().for_each(|answer| answer(Ok(draft.base_offset))),
+                Some(mut last) => last.get_mut().extend(responders),
+                None => responders.into_iter().for_each(|response| response(Ok(draft.base_offset))),
             }
             return;
         }
-        let term = self.standing.as_ref().expect("only the active controller proposes").term;
+        let term = self.active_term.as_ref().expect("only the active controller proposes").term;
         let (proposal, image) = draft.finish(term, self.stamp(term));
-        self.standing = Some(ActiveTerm { term, image });
+        self.active_term = Some(ActiveTerm { term, image });
         let raft = self.raft.clone();
-        self.submit(answers, async move { raft.client_write(proposal).await });
+        self.submit(responders, async move { raft.client_write(proposal).await });
     }
 
     /// Decides a quorum change against the current membership, and proposes it as a separate entry.
-    fn take_change(&mut self, Change { decide, answer }: Change) {
-        let Some(standing) = &self.standing else {
-            return answer(Err(Error::NotController));
+    fn take_change(&mut self, Change { decide, response }: Change) {
+        let Some(active_term) = &self.active_term else {
+            return response(Err(Error::NotController));
         };
-        let (term, mut delta) = (standing.term, Delta::new(&standing.image));
+        let (term, mut delta) = (active_term.term, Delta::new(&active_term.image));
         let members = self.raft.metrics().borrow_watched().membership_config.clone();
-        let change = match decide(members.membership(), &standing.image) {
+        let change = match decide(members.membership(), &active_term.image) {
             Ok(Some(change)) => change,
-            Ok(None) => return answer(Ok(standing.image.end_offset)),
-            Err(refusal) => return answer(Err(refusal.into())),
+            Ok(None) => return response(Ok(active_term.image.end_offset)),
+            Err(refusal) => return response(Err(refusal.into())),
         };
         self.changing = Some(self.next_proposal);
         let raft = self.raft.clone();
@@ -515,32 +515,32 @@ impl State {
         let only_after = [Precondition::LastMembershipLogId { last_membership_log_id: *members.log_id() }];
         match change {
             QuorumChange::Level(level) => {
-                let mut draft = standing.draft();
+                let mut draft = active_term.draft();
                 draft.raise(level, self.stamp(term));
-                return self.propose(draft, vec![answer]);
+                return self.propose(draft, vec![response]);
             }
-            QuorumChange::Members(members) => self.submit(vec![answer], async move {
+            QuorumChange::Members(members) => self.submit(vec![response], async move {
                 raft.append_membership(members, EntryPayload::Blank, only_after).await
             }),
-            QuorumChange::Address(id, voter) => self.submit(vec![answer], async move {
+            QuorumChange::Address(id, voter) => self.submit(vec![response], async move {
                 let moved = ChangeMembers::SetNodes(BTreeMap::from([(id, voter)]));
                 raft.change_membership(moved, true).await
             }),
         }
         // Every voter derives the records of a membership entry itself.
         delta.skip_offsets(batches::RECORDS_OF_MEMBERSHIP);
-        self.standing = Some(ActiveTerm { term, image: delta.finish() });
+        self.active_term = Some(ActiveTerm { term, image: delta.finish() });
     }
 
     /// Submits an entry to Raft, in order. Its responses are sent once it is applied.
     fn submit(
         &mut self,
-        answers: Vec<Answer>,
+        responders: Vec<Responder>,
         write: impl Future<Output = Result<Written, WriteError>> + Send + 'static,
     ) {
         let number = self.next_proposal;
         self.next_proposal += 1;
-        self.in_flight.insert(number, answers);
+        self.in_flight.insert(number, responders);
         let completions = self.completions.clone();
         let (handed_over, next_turn) = oneshot::channel();
         let turn = std::mem::replace(&mut self.turn, next_turn);
@@ -571,12 +571,12 @@ impl State {
     }
 
     fn complete(&mut self, proposal: u64, end_offset: Option<i64>) {
-        let answers = self.in_flight.remove(&proposal).unwrap_or_default();
+        let responders = self.in_flight.remove(&proposal).unwrap_or_default();
         self.changing = self.changing.filter(|changing| *changing != proposal);
         match end_offset {
-            Some(end_offset) => answers.into_iter().for_each(|answer| answer(Ok(end_offset))),
+            Some(end_offset) => responders.into_iter().for_each(|response| response(Ok(end_offset))),
             None => {
-                answers.into_iter().for_each(|answer| answer(Err(Error::NotController)));
+                responders.into_iter().for_each(|response| response(Err(Error::NotController)));
                 // Later decisions depend on the failed proposal.
                 self.stand_down();
             }

@@ -49,7 +49,7 @@ pub fn create_acls(
             records.push(Record::from(record(id, &acl)));
         }
     }
-    Decision { records, answer: CreateAclsResponse { results, ..Default::default() } }
+    Decision { records, response: CreateAclsResponse { results, ..Default::default() } }
 }
 
 fn check(creation: &AclCreation) -> Result<Acl, Refusal> {
@@ -148,7 +148,7 @@ pub fn delete_acls(
     }
     let remove = |id| Record::from(RemoveAccessControlEntryRecord { id, ..Default::default() });
     let records = removed.into_iter().map(remove).collect();
-    Ok(Decision { records, answer: DeleteAclsResponse { filter_results, ..Default::default() } })
+    Ok(Decision { records, response: DeleteAclsResponse { filter_results, ..Default::default() } })
 }
 
 fn has_known_codes(filter: &DeleteAclsFilter) -> bool {

@@ -25,7 +25,7 @@ pub fn alter_partition(
     debug_assert!(AlterPartitionRequest::VERSIONS.contains(&version), "the handler serves no other version");
     context.check_broker_epoch(request.broker_id, request.broker_epoch)?;
     let mut records = Vec::new();
-    let mut answer = AlterPartitionResponse::default();
+    let mut response = AlterPartitionResponse::default();
     for topic_data in &request.topics {
         let topic = context.image.topics.by_id(topic_data.topic_id);
         let mut partitions = Vec::new();
@@ -47,9 +47,9 @@ pub fn alter_partition(
                 Err(code) => refused(code),
             });
         }
-        answer.topics.push(response::TopicData { topic_id: topic_data.topic_id, partitions });
+        response.topics.push(response::TopicData { topic_id: topic_data.topic_id, partitions });
     }
-    Ok(Decision { records, answer })
+    Ok(Decision { records, response })
 }
 
 /// Whether the record elects another leader, as completing a reassignment can. The old leader must learn that first.
@@ -95,7 +95,7 @@ fn alter_one(
     change.recovery = recovery;
     let record = change.record();
     let after = record.as_ref().map_or_else(|| Partition::clone(partition), |change| partition.merge(change));
-    Ok((record.map(Record::from), answered(data.partition_index, &after)))
+    Ok((record.map(Record::from), partition_response(data.partition_index, &after)))
 }
 
 /// Removes the sender from the ISR, if another member can lead. That member becomes the leader if the sender was.
@@ -126,7 +126,7 @@ fn leave_isr(
     change.isr.retain(|id| *id != broker);
     let record = change.record();
     let after = record.as_ref().map_or_else(|| Partition::clone(partition), |change| partition.merge(change));
-    Ok((record.map(Record::from), answered(data.partition_index, &after)))
+    Ok((record.map(Record::from), partition_response(data.partition_index, &after)))
 }
 
 /// Raises only the leader epoch, for a leader that mirrors records with a higher epoch from another cluster. Clients
@@ -145,13 +145,13 @@ fn raise_leader_epoch(
         partition_epoch: partition.partition_epoch + 1,
         ..partition.clone()
     };
-    let answer = answered(data.partition_index, &raised);
+    let response = partition_response(data.partition_index, &raised);
     // A change record can only increment the epoch by one, so write the full partition record.
     let record = raised.to_record(topic.id, data.partition_index, context.level());
-    Ok((Some(Record::from(record)), answer))
+    Ok((Some(Record::from(record)), response))
 }
 
-fn answered(partition_index: i32, partition: &Partition) -> response::PartitionData {
+fn partition_response(partition_index: i32, partition: &Partition) -> response::PartitionData {
     response::PartitionData {
         partition_index,
         leader_id: partition.leader,

@@ -73,12 +73,12 @@ pub fn register_controller(
         features: request.features.iter().map(feature).collect(),
         ..Default::default()
     };
-    let answer = ControllerRegistrationResponse { error_message: None, ..Default::default() };
+    let response = ControllerRegistrationResponse { error_message: None, ..Default::default() };
     let known = context.image.cluster.controller(request.controller_id);
     // A controller retries until it has read its own registration.
     let is_known = known.is_some_and(|known| known.incarnation_id == request.incarnation_id);
     let records = if is_known { Vec::new() } else { vec![Record::from(record)] };
-    Ok(Decision { records, answer })
+    Ok(Decision { records, response })
 }
 
 /// UnregisterController (KIP-1312): removes a registration. It does not change the voters, and a controller that is
@@ -100,5 +100,5 @@ pub fn unregister_controller(
         return Err(Refusal::new(ErrorCode::ControllerIdNotRegistered, message));
     }
     let record = UnregisterControllerRecord { controller_id: id, ..Default::default() };
-    Ok(Decision { records: vec![Record::from(record)], answer: UnregisterControllerResponse::default() })
+    Ok(Decision { records: vec![Record::from(record)], response: UnregisterControllerResponse::default() })
 }

@@ -30,25 +30,25 @@ const CORDONED: &str = "cordoned.log.dirs";
 
 /// The active controller's contact with the incarnation that is registered under an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum Contact {
     /// The session has expired, or the broker has shut down.
-    Not,
+    Ended,
     /// No contact, but the broker may be alive: this controller just became active, or the connection just closed.
-    NotYet,
-    Lately,
+    Pending,
+    Recent,
 }
 
 /// BrokerRegistration. A second incarnation of a live broker is a configuration error; an expired one is replaced.
 pub fn register_broker(
     context: &Context<'_>,
     request: &BrokerRegistrationRequest,
-    heard: Heard,
+    contact: Contact,
 ) -> Result<Decision<BrokerRegistrationResponse>, Refusal> {
     let existing = context.image.cluster.broker(request.broker_id);
-    let may_live = |broker: &&Broker| match heard {
-        Heard::Not => false,
-        Heard::NotYet => !listens_at_the_same(broker, request),
-        Heard::Lately => true,
+    let may_live = |broker: &&Broker| match contact {
+        Contact::Ended => false,
+        Contact::Pending => !listens_at_the_same(broker, request),
+        Contact::Recent => true,
     };
     check_registration(context, request, existing.map(|b| &**b).filter(may_live))?;
     let mut record = registration_record(context, request)?;
@@ -70,9 +70,9 @@ pub fn register_broker(
             record.broker_epoch = context.image.end_offset + records.len() as i64;
         }
     }
-    let answer = BrokerRegistrationResponse { broker_epoch: record.broker_epoch, ..Default::default() };
+    let response = BrokerRegistrationResponse { broker_epoch: record.broker_epoch, ..Default::default() };
     records.push(Record::from(record));
-    Ok(Decision { records, answer })
+    Ok(Decision { records, response })
 }
 
 /// Whether the address is unchanged. That indicates a restart, because two brokers cannot listen on one address.
@@ -86,8 +86,8 @@ fn listens_at_the_same(former: &Broker, request: &BrokerRegistrationRequest) -> 
 /// Classifies the previous incarnation's shutdown. A broker saves its epoch after closing its logs cleanly. Without
 /// that epoch, it may have lost acknowledged records (KIP-966).
 fn turn_of_former(context: &Context<'_>, former: &Broker, request: &BrokerRegistrationRequest) -> Turn {
-    let told = former.epoch == request.previous_broker_epoch;
-    let clean = told || context.settings.broken.trusts_unclean;
+    let has_same_epoch = former.epoch == request.previous_broker_epoch;
+    let clean = has_same_epoch || context.settings.broken.trusts_unclean;
     if clean || !context.image.features.eligible_leader_replicas() {
         Turn::Leaves(request.broker_id)
     } else {
@@ -150,15 +150,16 @@ fn registration_record(
     context: &Context<'_>,
     request: &BrokerRegistrationRequest,
 ) -> Result<RegisterBrokerRecord, Refusal> {
-    let told = |name: &str| request.features.iter().any(|feature| feature.name == *name);
-    if !told(metadata::features::METADATA_VERSION) {
+    let is_supported = |name: &str| request.features.iter().any(|feature| feature.name == *name);
+    if !is_supported(metadata::features::METADATA_VERSION) {
         let message = "Request features do not contain 'metadata.version'";
         return Err(Refusal::new(ErrorCode::InvalidRegistration, message));
     }
     for feature in &request.features {
         check_feature(context, feature)?;
     }
-    for (name, _) in context.image.features.iter().filter(|(name, level)| *level != 0 && !told(name)) {
+    for (name, _) in context.image.features.iter().filter(|(name, level)| *level != 0 && !is_supported(name))
+    {
         check_feature(context, &Feature { name: name.clone(), ..Default::default() })?;
     }
     let endpoint = |l: &protocol::messages::broker_registration_request::Listener| BrokerEndpoint {
@@ -252,13 +253,13 @@ pub fn heartbeat(
         records.extend(changes_by_turn(context, Turn::Leaves(broker.id)));
     }
     records.extend(directory_records(context, broker, request, &records));
-    let answer = BrokerHeartbeatResponse {
+    let response = BrokerHeartbeatResponse {
         is_caught_up: request.current_metadata_offset >= broker.epoch,
         is_fenced: matches!(next, BrokerState::Fenced | BrokerState::ShutdownNow),
         should_shut_down: next == BrokerState::ShutdownNow,
         ..Default::default()
     };
-    Ok(Decision { records, answer: (answer, next) })
+    Ok(Decision { records, response: (response, next) })
 }
 
 fn next_state(
@@ -298,8 +299,8 @@ fn has_lost_all_log_dirs(context: &Context<'_>, broker: &Broker, request: &Broke
 pub fn controlled_shutdown_reached(context: &Context<'_>, id: i32, facts: HeartbeatFacts) -> bool {
     // None: a new active controller does not know when the shutdown began. The next heartbeat restarts it.
     let begun = facts.controlled_shutdown_offset;
-    let heard = |begun: i64| facts.lowest_active_offset.is_none_or(|lowest| lowest >= begun);
-    begun.is_some_and(heard) && !leads_any(context, id)
+    let is_propagated = |begun: i64| facts.lowest_active_offset.is_none_or(|lowest| lowest >= begun);
+    begun.is_some_and(is_propagated) && !leads_any(context, id)
 }
 
 fn leads_any(context: &Context<'_>, id: i32) -> bool {
@@ -313,7 +314,7 @@ pub fn fence_broker(context: &Context<'_>, id: i32) -> Decision<()> {
         Some(broker) if !broker.fenced => fence_records(context, broker),
         _ => Vec::new(),
     };
-    Decision { records, answer: () }
+    Decision { records, response: () }
 }
 
 fn fence_records(context: &Context<'_>, broker: &Broker) -> Vec<Record> {
@@ -387,5 +388,5 @@ pub fn unregister_broker(
     }
     let record = UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch, ..Default::default() };
     records.push(Record::from(record));
-    Ok(Decision { records, answer: UnregisterBrokerResponse::default() })
+    Ok(Decision { records, response: UnregisterBrokerResponse::default() })
 }

@@ -107,8 +107,8 @@ pub(super) fn effective_topic_configs(context: &Context<'_>, own: &Values) -> Ve
         }
     };
     // Kafka's internal settings are reported only if they are set.
-    let is_told = |definition: &&Definition| !definition.internal || own.contains_key(definition.name);
-    config::topic().iter().filter(is_told).map(one).collect()
+    let is_reported = |definition: &&Definition| !definition.internal || own.contains_key(definition.name);
+    config::topic().iter().filter(is_reported).map(one).collect()
 }
 
 /// Validates new values for `resource`. `present` holds its current values.

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use metadata::Record;
 use metadata::quotas::{CLIENT_ID, Entity, IP, TOPIC, USER};
 use protocol::config::{self, Definitions, Type};
-use protocol::messages::alter_client_quotas_request::{EntityData as AskedEntity, EntryData, OpData};
+use protocol::messages::alter_client_quotas_request::{EntityData as RequestedEntity, EntryData, OpData};
 use protocol::messages::alter_client_quotas_response::{EntityData, EntryData as EntryResult};
 use protocol::messages::client_quota_record::EntityData as RecordEntity;
 use protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse, ClientQuotaRecord};
@@ -34,22 +34,22 @@ pub fn alter_client_quotas(
     let entry = |(entity, (error_code, error_message))| EntryResult {
         error_code,
         error_message,
-        entity: told(entity),
+        entity: entity_data(entity),
         ..Default::default()
     };
     let entries = results.into_iter().map(entry).collect();
     if request.validate_only {
         records.clear();
     }
-    Decision { records, answer: AlterClientQuotasResponse { entries, ..Default::default() } }
+    Decision { records, response: AlterClientQuotasResponse { entries, ..Default::default() } }
 }
 
 /// As in Kafka, the last name applies if an entity type is repeated.
-fn named(asked: &[AskedEntity]) -> Entity {
-    asked.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect()
+fn named(requested: &[RequestedEntity]) -> Entity {
+    requested.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect()
 }
 
-fn told(entity: Entity) -> Vec<EntityData> {
+fn entity_data(entity: Entity) -> Vec<EntityData> {
     let part = |(entity_type, entity_name)| EntityData { entity_type, entity_name, ..Default::default() };
     entity.into_iter().map(part).collect()
 }
@@ -96,7 +96,7 @@ fn record(entity: &Entity, key: &Str, value: Option<f64>) -> Record {
     })
 }
 
-fn entity(parts: &[AskedEntity]) -> Result<Entity, Refusal> {
+fn entity(parts: &[RequestedEntity]) -> Result<Entity, Refusal> {
     let mut entity = Entity::new();
     for part in parts {
         let kind = &part.entity_type;

@@ -159,36 +159,38 @@ pub fn incremental_alter_configs(
 ) -> Decision<IncrementalAlterConfigsResponse> {
     let resources = request.resources.iter().map(|r| (r.resource_type, &r.resource_name));
     let twice = named_twice(resources);
-    let mut decision = Decision { records: Vec::new(), answer: IncrementalAlterConfigsResponse::default() };
-    let check = |asked: &AlterConfigsResource| {
-        let names = asked.configs.iter().map(|c| {
+    let mut decision = Decision { records: Vec::new(), response: IncrementalAlterConfigsResponse::default() };
+    let check = |requested: &AlterConfigsResource| {
+        let names = requested.configs.iter().map(|c| {
             let is_null = c.value.is_none() && c.config_operation != DELETE;
             (&c.name, is_null)
         });
-        check_resource(&twice, asked.resource_type, &asked.resource_name, names)
+        check_resource(&twice, requested.resource_type, &requested.resource_name, names)
     };
     let is_unknown = |c: &AlterableConfig| !OPERATIONS.contains(&c.config_operation);
-    let checked: Vec<_> = request.resources.iter().map(|asked| (asked, check(asked))).collect();
+    let checked: Vec<_> = request.resources.iter().map(|requested| (requested, check(requested))).collect();
     let mut well_formed = checked.iter().filter(|(_, result)| result.is_ok());
     // Kafka has no specific error for an unknown operation: the whole request fails.
-    let stumbles = well_formed.any(|(asked, _)| asked.configs.iter().any(is_unknown));
-    for (asked, well_formed) in checked {
-        let resource =
-            ConfigResource { kind: ResourceType(asked.resource_type), name: asked.resource_name.clone() };
+    let has_unknown_operation = well_formed.any(|(requested, _)| requested.configs.iter().any(is_unknown));
+    for (requested, well_formed) in checked {
+        let resource = ConfigResource {
+            kind: ResourceType(requested.resource_type),
+            name: requested.resource_name.clone(),
+        };
         let result = well_formed.and_then(|()| {
-            if stumbles {
+            if has_unknown_operation {
                 return Err(Refusal::new(ErrorCode::UnknownServerError, ""));
             }
-            let changes = incremental_changes(context, &resource, &asked.configs)?;
+            let changes = incremental_changes(context, &resource, &requested.configs)?;
             alter(context, &resource, changes)
         });
         let (error_code, error_message) = code_and_message(&result);
         decision.records.extend(result.unwrap_or_default());
-        decision.answer.responses.push(AlterConfigsResourceResponse {
+        decision.response.responses.push(AlterConfigsResourceResponse {
             error_code,
             error_message,
-            resource_type: asked.resource_type,
-            resource_name: asked.resource_name.clone(),
+            resource_type: requested.resource_type,
+            resource_name: requested.resource_name.clone(),
         });
     }
     if request.validate_only {
@@ -200,13 +202,15 @@ pub fn incremental_alter_configs(
 /// The legacy AlterConfigs: configs that the request omits are reset to their defaults.
 pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> Decision<AlterConfigsResponse> {
     let twice = named_twice(request.resources.iter().map(|r| (r.resource_type, &r.resource_name)));
-    let mut decision = Decision { records: Vec::new(), answer: AlterConfigsResponse::default() };
-    for asked in &request.resources {
-        let resource =
-            ConfigResource { kind: ResourceType(asked.resource_type), name: asked.resource_name.clone() };
-        let named: Changes = asked.configs.iter().map(|c| (c.name.clone(), c.value.clone())).collect();
-        let names = asked.configs.iter().map(|c| (&c.name, c.value.is_none()));
-        let checked = check_resource(&twice, asked.resource_type, &asked.resource_name, names);
+    let mut decision = Decision { records: Vec::new(), response: AlterConfigsResponse::default() };
+    for requested in &request.resources {
+        let resource = ConfigResource {
+            kind: ResourceType(requested.resource_type),
+            name: requested.resource_name.clone(),
+        };
+        let named: Changes = requested.configs.iter().map(|c| (c.name.clone(), c.value.clone())).collect();
+        let names = requested.configs.iter().map(|c| (&c.name, c.value.is_none()));
+        let checked = check_resource(&twice, requested.resource_type, &requested.resource_name, names);
         let result = checked.and_then(|()| {
             let present = context.image.configs.values(&resource);
             let mut changes: Changes =
@@ -216,11 +220,11 @@ pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> De
         });
         let (error_code, error_message) = code_and_message(&result);
         decision.records.extend(result.unwrap_or_default());
-        decision.answer.responses.push(LegacyResponse {
+        decision.response.responses.push(LegacyResponse {
             error_code,
             error_message,
-            resource_type: asked.resource_type,
-            resource_name: asked.resource_name.clone(),
+            resource_type: requested.resource_type,
+            resource_name: requested.resource_name.clone(),
         });
     }
     if request.validate_only {
@@ -270,10 +274,10 @@ fn named_twice<'a>(resources: impl Iterator<Item = (i8, &'a Str)>) -> BTreeSet<(
 fn incremental_changes(
     context: &Context<'_>,
     resource: &ConfigResource,
-    asked: &[AlterableConfig],
+    requested: &[AlterableConfig],
 ) -> Result<Changes, Refusal> {
     let mut changes = Changes::new();
-    for config in asked {
+    for config in requested {
         let given = config.value.as_deref().unwrap_or_default();
         let new = match config.config_operation {
             SET => Some(Str::from(given)),

@@ -54,7 +54,7 @@ pub fn create_delegation_token(
         expiration_timestamp_ms: max_ms.min(facts.end_of(facts.renew_ms, 0)),
     };
     let token_id = Str::from(random.uuid().to_string());
-    let answer = CreateDelegationTokenResponse {
+    let response = CreateDelegationTokenResponse {
         principal_type: owner.kind.clone(),
         principal_name: owner.name.clone(),
         token_requester_principal_type: facts.requester.kind.clone(),
@@ -65,7 +65,7 @@ pub fn create_delegation_token(
         token_id: token_id.clone(),
         ..Default::default()
     };
-    Ok(Decision { records: vec![record(&token_id, &token)], answer })
+    Ok(Decision { records: vec![record(&token_id, &token)], response })
 }
 
 fn record(token_id: &Str, token: &DelegationToken) -> Record {
@@ -119,7 +119,7 @@ pub fn renew_delegation_token(
     let (records, expiry_timestamp_ms) = until(token_id, token, expires_ms);
     Ok(Decision {
         records,
-        answer: RenewDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() },
+        response: RenewDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() },
     })
 }
 
@@ -142,7 +142,7 @@ pub fn expire_delegation_token(
     };
     Ok(Decision {
         records,
-        answer: ExpireDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() },
+        response: ExpireDelegationTokenResponse { expiry_timestamp_ms, ..Default::default() },
     })
 }
 
@@ -154,5 +154,5 @@ pub fn remove_expired_tokens(context: &Context<'_>, now_ms: i64) -> Decision<()>
     let remove = |(id, _): (&Str, &DelegationToken)| {
         Record::from(RemoveDelegationTokenRecord { token_id: id.clone(), ..Default::default() })
     };
-    Decision { records: over.map(remove).collect(), answer: () }
+    Decision { records: over.map(remove).collect(), response: () }
 }

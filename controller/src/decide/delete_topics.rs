@@ -75,7 +75,7 @@ pub fn delete_topics(
     }
     // A broker must never see that a topic is gone before it sees the proof.
     records.splice(..0, proofs(context, &deleted));
-    Ok(Decision { records, answer: DeleteTopicsResponse { responses, ..Default::default() } })
+    Ok(Decision { records, response: DeleteTopicsResponse { responses, ..Default::default() } })
 }
 
 /// The records that allow brokers to delete the objects of these topics in the bucket.

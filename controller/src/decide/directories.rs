@@ -79,7 +79,7 @@ pub fn assign_replicas_to_dirs(
         let topic = image.topics.by_id(topic_id).expect("the replica was just assigned");
         records.extend(leave(&after, topic, index, request.broker_id));
     }
-    Ok(Decision { records, answer: AssignReplicasToDirsResponse { directories, ..Default::default() } })
+    Ok(Decision { records, response: AssignReplicasToDirsResponse { directories, ..Default::default() } })
 }
 
 fn assign(

@@ -35,7 +35,7 @@ impl Turn {
 /// changes are rare, and an index by broker would have to be maintained in every image.
 pub(super) fn changes_by_turn(context: &Context<'_>, turn: Turn) -> Vec<Record> {
     let is_live = |id: i32| match turn {
-        Turn::Leaves(gone) | Turn::Forgets(gone) if id == gone => false,
+        Turn::Leaves(departed) | Turn::Forgets(departed) if id == departed => false,
         Turn::Joins(new) if id == new => true,
         _ => context.image.cluster.is_active(id),
     };
@@ -51,11 +51,11 @@ pub(super) fn changes_by_turn(context: &Context<'_>, turn: Turn) -> Vec<Record> 
             if rules.unclean_election {
                 change.election = Election::Unclean;
             }
-            if let Turn::Leaves(gone) | Turn::Forgets(gone) = turn {
-                change.isr.retain(|id| *id != gone);
+            if let Turn::Leaves(departed) | Turn::Forgets(departed) = turn {
+                change.isr.retain(|id| *id != departed);
             }
-            if let Turn::Forgets(gone) = turn {
-                change.unclean_replica = Some(gone);
+            if let Turn::Forgets(departed) = turn {
+                change.unclean_replica = Some(departed);
             }
             records.extend(change.record().map(Record::from));
         }
@@ -104,18 +104,19 @@ pub fn elect_leaders(
     request: &ElectLeadersRequest,
 ) -> Result<Decision<ElectLeadersResponse>, Refusal> {
     if request.topic_partitions.as_ref().is_some_and(Vec::is_empty) {
-        return Ok(Decision { records: Vec::new(), answer: ElectLeadersResponse::default() });
+        return Ok(Decision { records: Vec::new(), response: ElectLeadersResponse::default() });
     }
-    let asked = match request.election_type {
+    let requested = match request.election_type {
         0 => ElectionType::Preferred,
         1 => ElectionType::Unclean,
         other => {
             return Err(Refusal::new(ErrorCode::InvalidRequest, format!("Unknown election type {other}")));
         }
     };
-    let mut decision = Decision { records: Vec::new(), answer: ElectLeadersResponse::default() };
+    let mut decision = Decision { records: Vec::new(), response: ElectLeadersResponse::default() };
     let mut one = |topic: &Str, index: i32| {
-        let result = elect_leader(context, topic, index, asked).map(|record| decision.records.push(record));
+        let result =
+            elect_leader(context, topic, index, requested).map(|record| decision.records.push(record));
         let (error_code, error_message) = code_and_message(&result);
         PartitionResult { partition_id: index, error_code, error_message }
     };
@@ -137,7 +138,7 @@ pub fn elect_leaders(
             }
         }
     }
-    decision.answer.replica_election_results = results;
+    decision.response.replica_election_results = results;
     Ok(decision)
 }
 
@@ -145,14 +146,14 @@ fn elect_leader(
     context: &Context<'_>,
     name: &Str,
     index: i32,
-    asked: ElectionType,
+    requested: ElectionType,
 ) -> Result<Record, Refusal> {
     let unknown = |message| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
     let topic =
         context.image.topics.by_name(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
     let partition =
         topic.partition(index).ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
-    let not_needed = match asked {
+    let not_needed = match requested {
         ElectionType::Preferred => partition.leader == partition.preferred_leader(),
         ElectionType::Unclean => partition.has_leader(),
     };
@@ -162,8 +163,9 @@ fn elect_leader(
     }
     let is_live = |id| context.image.cluster.is_active(id);
     let mut change = Rules::of(context, topic).change(context, (topic.id, index, partition), &is_live);
-    change.election = if asked == ElectionType::Unclean { Election::Unclean } else { Election::Preferred };
-    change.record().map(Record::from).ok_or_else(|| match asked {
+    change.election =
+        if requested == ElectionType::Unclean { Election::Unclean } else { Election::Preferred };
+    change.record().map(Record::from).ok_or_else(|| match requested {
         ElectionType::Preferred => {
             Refusal::new(ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available.")
         }
@@ -214,10 +216,10 @@ fn for_each_partition(
     for topic in context.image.topics.iter() {
         for (index, partition) in topic.partitions.iter() {
             if records.len() >= bounds::ELECTIONS_PER_BALANCE_MAX {
-                return Decision { records, answer: true };
+                return Decision { records, response: true };
             }
             records.extend(decide(topic, *index, partition));
         }
     }
-    Decision { records, answer: false }
+    Decision { records, response: false }
 }

@@ -42,7 +42,7 @@ pub use allowance::Allowance;
 pub use alter_partition::alter_partition;
 pub use bootstrap::{bootstrap_records, register_controller, unregister_controller};
 pub use brokers::{
-    BrokerState, Heard, HeartbeatFacts, controlled_shutdown_reached, fence_broker, heartbeat,
+    BrokerState, Contact, HeartbeatFacts, controlled_shutdown_reached, fence_broker, heartbeat,
     register_broker, unregister_broker,
 };
 pub use client_quotas::alter_client_quotas;
@@ -104,7 +104,7 @@ pub struct Context<'a> {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision<A> {
     pub records: Vec<Record>,
-    pub answer: A,
+    pub response: A,
 }
 
 /// The rejection of all or part of an operation, with Kafka's error code and message.

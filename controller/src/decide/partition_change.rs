@@ -273,8 +273,9 @@ impl<'a> Change<'a> {
 
     /// The replica's reported directory, or else its current one, or else its broker's default.
     fn directory(&self, replica: i32) -> Uuid {
-        let told = self.directories.iter().find(|(id, _)| *id == replica).map(|(_, directory)| *directory);
-        told.or_else(|| self.partition.directory(replica)).unwrap_or_else(|| {
+        let reported =
+            self.directories.iter().find(|(id, _)| *id == replica).map(|(_, directory)| *directory);
+        reported.or_else(|| self.partition.directory(replica)).unwrap_or_else(|| {
             let broker = self.context.image.cluster.broker(replica);
             broker.map_or(Uuid::DIRECTORY_UNASSIGNED, |b| b.default_directory(self.context.level()))
         })

@@ -25,9 +25,9 @@ pub fn create_partitions(
     let single = request.topics.iter().filter(|topic| !twice.contains(&topic.name));
     let added: usize = single.filter_map(|topic| added_count(context, topic)).sum();
     let mut records = Vec::new();
-    let mut answered = BTreeSet::new();
+    let mut handled = BTreeSet::new();
     let mut results = Vec::new();
-    for topic in request.topics.iter().filter(|topic| answered.insert(&topic.name)) {
+    for topic in request.topics.iter().filter(|topic| handled.insert(&topic.name)) {
         let grown = if added > bounds::CONTROLLER_PROPOSAL_RECORDS_MAX {
             Err(Refusal::new(
                 ErrorCode::PolicyViolation,
@@ -46,7 +46,7 @@ pub fn create_partitions(
     if request.validate_only {
         records.clear();
     }
-    Decision { records, answer: CreatePartitionsResponse { results, ..Default::default() } }
+    Decision { records, response: CreatePartitionsResponse { results, ..Default::default() } }
 }
 
 fn added_count(context: &Context<'_>, request: &CreatePartitionsTopic) -> Option<usize> {

@@ -19,8 +19,8 @@ pub(super) fn leave_sources_range(context: &Context<'_>) -> Option<Record> {
     let own = crc32c::crc32c(context.settings.cluster_id.to_string().as_bytes()) >> 2;
     let next_producer_id = (i64::from(own) + 1) << MIRRORING_FROM_BITS;
     (context.image.next_producer_id < next_producer_id).then(|| {
-        let nobody = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, ..Default::default() };
-        Record::from(ProducerIdsRecord { next_producer_id, ..nobody })
+        let unassigned = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, ..Default::default() };
+        Record::from(ProducerIdsRecord { next_producer_id, ..unassigned })
     })
 }
 
@@ -60,10 +60,10 @@ pub fn allocate_producer_ids(
         next_producer_id: next,
         ..Default::default()
     };
-    let answer = AllocateProducerIdsResponse {
+    let response = AllocateProducerIdsResponse {
         producer_id_start: first,
         producer_id_len: bounds::PRODUCER_IDS_PER_BLOCK,
         ..Default::default()
     };
-    Ok(Decision { records: vec![Record::from(record)], answer })
+    Ok(Decision { records: vec![Record::from(record)], response })
 }

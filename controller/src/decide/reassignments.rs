@@ -32,9 +32,9 @@ pub fn alter_partition_reassignments(
 ) -> Decision<AlterPartitionReassignmentsResponse> {
     if request.topics.is_empty() {
         // Kafka skips all validation here and returns the schema's default response.
-        let answer =
+        let response =
             AlterPartitionReassignmentsResponse { error_message: Some(Str::default()), ..Default::default() };
-        return Decision { records: Vec::new(), answer };
+        return Decision { records: Vec::new(), response };
     }
     let mut records = Vec::new();
     let mut responses = Vec::new();
@@ -49,13 +49,13 @@ pub fn alter_partition_reassignments(
         }
         responses.push(ReassignableTopicResponse { name: topic.name.clone(), partitions });
     }
-    let answer = AlterPartitionReassignmentsResponse {
+    let response = AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: request.allow_replication_factor_change,
         error_message: None,
         responses,
         ..Default::default()
     };
-    Decision { records, answer }
+    Decision { records, response }
 }
 
 fn alter(
@@ -156,18 +156,18 @@ pub fn list_partition_reassignments(
         removing_replicas: partition.removing.clone(),
     };
     let of_topic = |topic: &Topic, indexes: Option<&[i32]>| {
-        let asked = |index: &i32| indexes.is_none_or(|indexes| indexes.contains(index));
-        let moving = topic.partitions.iter().filter(|(index, p)| asked(index) && p.is_reassigning());
+        let requested = |index: &i32| indexes.is_none_or(|indexes| indexes.contains(index));
+        let moving = topic.partitions.iter().filter(|(index, p)| requested(index) && p.is_reassigning());
         let partitions: Vec<_> = moving.map(|(index, p)| ongoing((*index, p))).collect();
         let some = !partitions.is_empty();
         some.then(|| OngoingTopicReassignment { name: topic.name.clone(), partitions })
     };
     let topics = match &request.topics {
         None => context.image.topics.iter().filter_map(|topic| of_topic(topic, None)).collect(),
-        Some(asked) => asked
+        Some(requested) => requested
             .iter()
-            .filter_map(|asked| {
-                of_topic(context.image.topics.by_name(&asked.name)?, Some(&asked.partition_indexes))
+            .filter_map(|requested| {
+                of_topic(context.image.topics.by_name(&requested.name)?, Some(&requested.partition_indexes))
             })
             .collect(),
     };

@@ -44,10 +44,11 @@ pub fn alter_scram_credentials(
         let result = if is_twice { Err(Refusal::new(ErrorCode::DuplicateResource, message)) } else { result };
         results.entry(name).or_insert(result);
     }
-    let (mut records, mut answers) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut responses = Vec::new();
     for (user, result) in results {
         let (error_code, error_message) = code_and_message(&result);
-        answers.push(AlterUserScramCredentialsResult {
+        responses.push(AlterUserScramCredentialsResult {
             user: user.clone(),
             error_code,
             error_message,
@@ -55,7 +56,10 @@ pub fn alter_scram_credentials(
         });
         records.extend(result);
     }
-    Decision { records, answer: AlterUserScramCredentialsResponse { results: answers, ..Default::default() } }
+    Decision {
+        records,
+        response: AlterUserScramCredentialsResponse { results: responses, ..Default::default() },
+    }
 }
 
 fn mechanism(name: &str, code: i8) -> Result<ScramMechanism, Refusal> {

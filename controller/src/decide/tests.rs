@@ -127,9 +127,9 @@ impl World {
         let previous = self.image.cluster.broker(id).filter(|_| clean).map_or(-1, |b| b.epoch);
         let incarnation = u128::from(self.dice.next());
         let request = self.registration(id, incarnation, previous);
-        let decision = register_broker(&self.context(), &request, Heard::Not).unwrap();
+        let decision = register_broker(&self.context(), &request, Contact::Ended).unwrap();
         self.apply(&decision.records);
-        assert_eq!(self.broker(id).epoch, decision.answer.broker_epoch);
+        assert_eq!(self.broker(id).epoch, decision.response.broker_epoch);
     }
 
     pub(super) fn heartbeat_of(&self, id: i32) -> BrokerHeartbeatRequest {
@@ -148,7 +148,7 @@ impl World {
     ) -> BrokerState {
         let decision = heartbeat(&self.context(), request, facts).unwrap();
         self.apply(&decision.records);
-        decision.answer.1
+        decision.response.1
     }
 
     pub(super) fn start(&mut self, id: i32) {
@@ -174,9 +174,9 @@ impl World {
             assignments: (0..).zip(replicas).map(assignment).collect(),
             ..Default::default()
         };
-        let answer = self.create_topics(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
-        assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
-        answer.topics[0].topic_id
+        let response = self.create_topics(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+        assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+        response.topics[0].topic_id
     }
 
     pub(super) fn create_topics(
@@ -194,7 +194,7 @@ impl World {
         )
         .unwrap();
         self.apply(&decision.records);
-        decision.answer
+        decision.response
     }
 
     pub(super) fn partition(&self, topic: &str, index: i32) -> &Partition {
@@ -205,18 +205,18 @@ impl World {
         let request = configs::set(kind, resource, name, Some(value));
         let decision = incremental_alter_configs(&self.context(), &request);
         self.apply(&decision.records);
-        decision.answer.responses[0].error_code
+        decision.response.responses[0].error_code
     }
 }
 
-/// Refusals and their words, as (code, message).
+/// The error code and message.
 pub(super) fn refusal<T: std::fmt::Debug>(result: Result<T, Refusal>) -> (ErrorCode, String) {
     let refusal = result.unwrap_err();
     (refusal.code, refusal.message)
 }
 
 #[test]
-fn a_new_cluster_begins_with_the_levels_of_what_this_release_serves() {
+fn a_new_cluster_starts_with_the_feature_levels_of_this_release() {
     let world = World::new();
     let levels: Vec<(String, i16)> =
         world.image.features.iter().map(|(name, level)| (name.to_string(), level)).collect();

@@ -27,10 +27,10 @@ pub fn create_topics(
     let twice: BTreeSet<&Str> =
         request.topics.iter().map(|t| &t.name).filter(|name| !names.insert(*name)).collect();
     let mut records = Vec::new();
-    let mut answered = BTreeSet::new();
+    let mut handled = BTreeSet::new();
     let mut topics = Vec::new();
     let mut created = Vec::new();
-    for topic in request.topics.iter().filter(|topic| answered.insert(&topic.name)) {
+    for topic in request.topics.iter().filter(|topic| handled.insert(&topic.name)) {
         let allowed = if twice.contains(&topic.name) {
             Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
         } else {
@@ -45,9 +45,9 @@ pub fn create_topics(
         topics.push(match result {
             Ok(new) => {
                 created.push(topic.name.clone());
-                let answer = new.answer(context, topic, may_describe_configs(&topic.name));
+                let response = new.response(context, topic, may_describe_configs(&topic.name));
                 records.extend(new.records);
-                answer
+                response
             }
             Err(refusal) => CreatableTopicResult {
                 name: topic.name.clone(),
@@ -60,7 +60,7 @@ pub fn create_topics(
     if request.validate_only {
         records.clear();
     }
-    Ok(Decision { records, answer: CreateTopicsResponse { topics, ..Default::default() } })
+    Ok(Decision { records, response: CreateTopicsResponse { topics, ..Default::default() } })
 }
 
 fn excessive_partitions() -> Refusal {
@@ -117,7 +117,7 @@ struct NewTopic {
 }
 
 impl NewTopic {
-    fn answer(
+    fn response(
         &self,
         context: &Context<'_>,
         topic: &CreatableTopic,

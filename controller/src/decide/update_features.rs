@@ -63,7 +63,7 @@ pub fn update_features(
     };
     Ok(Decision {
         records,
-        answer: UpdateFeaturesResponse { error_message: None, results, ..Default::default() },
+        response: UpdateFeaturesResponse { error_message: None, results, ..Default::default() },
     })
 }
 

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_removed_is_named_by_its_directory_and_the_last_one_stays() {
+    fn removal_needs_the_directory_id_and_keeps_the_last_voter() {
         let remove = |voters: &BTreeSet<RaftId>, old| remove_voter(&dynamic(), voters, old, |_| true);
         let two = remove(&three(), id(3, 13)).unwrap();
         assert_eq!(two, BTreeSet::from([id(1, 11), id(2, 12)]));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_needed_for_a_majority_is_not_removed() {
+    fn a_voter_that_the_majority_needs_is_not_removed() {
         let without_three = |old| remove_voter(&dynamic(), &three(), old, |voter| voter.node != 3);
         assert_eq!(code(without_three(id(1, 11))), ErrorCode::RequestTimedOut);
         assert_eq!(without_three(id(3, 13)).unwrap().len(), 2);
@@ -193,14 +193,14 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_moves_must_be_one_and_support_the_level() {
+    fn an_address_update_needs_a_voter_that_supports_the_level() {
         assert_eq!(update_voter(&dynamic(), &three(), id(3, 13), 0..=1), Ok(()));
         assert_eq!(code(update_voter(&dynamic(), &three(), id(3, 99), 0..=1)), ErrorCode::VoterNotFound);
         assert_eq!(code(update_voter(&dynamic(), &three(), id(3, 13), 0..=0)), ErrorCode::InvalidRequest);
     }
 
     #[test]
-    fn a_seat_needs_a_directory() {
+    fn a_voter_needs_a_directory_id() {
         assert_eq!(Seat { node: 3, directory: Uuid(13) }.id(), Some(id(3, 13)));
         assert_eq!(Seat { node: 3, directory: Uuid::ZERO }.id(), None);
         assert_eq!(Seat { node: -1, directory: Uuid(13) }.id(), None);

@@ -8,13 +8,13 @@ use protocol::{ErrorCode, Str};
 use wire::Context;
 
 use crate::node::Node;
-use crate::voter_requests::{address_of, check_cluster, seat, told};
+use crate::voter_requests::{address_of, check_cluster, error_fields, seat};
 use crate::writer::Error;
 
 pub async fn handle(node: Arc<Node>, _cx: Context, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
     let (error_code, error_message) = match add(&node, &request).await {
         Ok(()) => (ErrorCode::None.code(), None),
-        Err(error) => told(&error),
+        Err(error) => error_fields(&error),
     };
     AddRaftVoterResponse { error_code, error_message, ..Default::default() }
 }

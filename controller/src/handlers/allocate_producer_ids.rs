@@ -15,7 +15,7 @@ pub async fn handle(
 ) -> AllocateProducerIdsResponse {
     let now_ms = node.host.clock().wall_ms();
     match node.perform(move |context, _| decide::allocate_producer_ids(context, &request, now_ms)).await {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => AllocateProducerIdsResponse { error_code: error.code().code(), ..Default::default() },
     }
 }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use protocol::messages::alter_client_quotas_request::EntityData as AskedEntity;
+use protocol::messages::alter_client_quotas_request::EntityData as RequestedEntity;
 use protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse, alter_client_quotas_request};
 use wire::{Context, Operation, Resource};
 
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 use crate::writer::Error;
 
 pub async fn handle(
@@ -16,24 +16,24 @@ pub async fn handle(
     cx: Context,
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
-    let asked = request.entries.clone();
+    let requested = request.entries.clone();
     let altered = match cx.allowed(Operation::AlterConfigs, Resource::CLUSTER) {
         false => Err(Error::not_authorized()),
         true => node.perform(move |context, _| Ok(decide::alter_client_quotas(context, &request))).await,
     };
     altered.unwrap_or_else(|error| {
-        let (error_code, error_message) = told(&error);
+        let (error_code, error_message) = error_fields(&error);
         let refused = |entry: &alter_client_quotas_request::EntryData| EntryData {
             error_code,
             error_message: error_message.clone(),
-            entity: entry.entity.iter().map(as_asked).collect(),
+            entity: entry.entity.iter().map(entity_data).collect(),
             ..Default::default()
         };
-        AlterClientQuotasResponse { entries: asked.iter().map(refused).collect(), ..Default::default() }
+        AlterClientQuotasResponse { entries: requested.iter().map(refused).collect(), ..Default::default() }
     })
 }
 
-fn as_asked(part: &AskedEntity) -> EntityData {
+fn entity_data(part: &RequestedEntity) -> EntityData {
     EntityData {
         entity_type: part.entity_type.clone(),
         entity_name: part.entity_name.clone(),

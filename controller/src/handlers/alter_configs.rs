@@ -11,7 +11,7 @@ use wire::Context;
 
 use crate::authorization::{ConfigChange, take_refused_configs};
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 pub async fn handle(node: Arc<Node>, cx: Context, mut request: AlterConfigsRequest) -> AlterConfigsResponse {
     let committed = node.publisher.committed();
@@ -21,7 +21,7 @@ pub async fn handle(node: Arc<Node>, cx: Context, mut request: AlterConfigsReque
     let ids: Vec<_> = request.resources.iter().map(id).collect();
     let decided = node.perform(move |context, _| Ok(decide::alter_configs(context, &request))).await;
     let mut whole = decided.unwrap_or_else(|error| AlterConfigsResponse {
-        responses: ids.into_iter().map(|id| response(id, told(&error))).collect(),
+        responses: ids.into_iter().map(|id| response(id, error_fields(&error))).collect(),
         ..Default::default()
     });
     whole.responses.extend(responses);

@@ -11,7 +11,7 @@ use crate::node::Node;
 pub async fn handle(node: Arc<Node>, cx: Context, request: AlterPartitionRequest) -> AlterPartitionResponse {
     let version = cx.version;
     match node.perform(move |context, _| decide::alter_partition(context, &request, version)).await {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => AlterPartitionResponse { error_code: error.code().code(), ..Default::default() },
     }
 }

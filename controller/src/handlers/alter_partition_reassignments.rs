@@ -11,7 +11,7 @@ use wire::{Context, Operation};
 
 use crate::authorization::check_cluster;
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 pub async fn handle(
     node: Arc<Node>,
@@ -30,9 +30,9 @@ pub async fn handle(
         Err(error) => Err(error),
     };
     match altered {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => {
-            let (error_code, error_message) = told(&error);
+            let (error_code, error_message) = error_fields(&error);
             let one = |partition: &ReassignablePartition| ReassignablePartitionResponse {
                 partition_index: partition.partition_index,
                 error_code,

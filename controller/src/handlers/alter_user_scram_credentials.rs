@@ -8,7 +8,7 @@ use protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredent
 use wire::{Context, Operation, Resource, scram_credential};
 
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 use crate::writer::Error;
 
 pub async fn handle(
@@ -22,15 +22,20 @@ pub async fn handle(
         false => Err(Error::not_authorized()),
         true => {
             let decide = move |context: &decide::Context<'_>, _: &mut decide::Random<'_>| {
-                Ok(decide::alter_scram_credentials(context, &request, &|mechanism, asked| {
-                    scram_credential(mechanism, &asked.salted_password, asked.salt.clone(), asked.iterations)
+                Ok(decide::alter_scram_credentials(context, &request, &|mechanism, requested| {
+                    scram_credential(
+                        mechanism,
+                        &requested.salted_password,
+                        requested.salt.clone(),
+                        requested.iterations,
+                    )
                 }))
             };
             node.perform(decide).await
         }
     };
     altered.unwrap_or_else(|error| {
-        let (error_code, error_message) = told(&error);
+        let (error_code, error_message) = error_fields(&error);
         let refused = |user| AlterUserScramCredentialsResult {
             user,
             error_code,

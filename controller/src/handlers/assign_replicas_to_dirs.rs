@@ -14,7 +14,7 @@ pub async fn handle(
     request: AssignReplicasToDirsRequest,
 ) -> AssignReplicasToDirsResponse {
     match node.perform(move |context, _| decide::assign_replicas_to_dirs(context, &request)).await {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => AssignReplicasToDirsResponse { error_code: error.code().code(), ..Default::default() },
     }
 }

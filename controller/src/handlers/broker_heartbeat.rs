@@ -23,7 +23,7 @@ pub async fn handle(
     let registered = node.publisher.committed().image.cluster.broker(id).is_some_and(|b| b.epoch == epoch);
     if registered {
         // Renew the session before queueing, so that a long writer queue cannot fence a live broker.
-        node.heard(id, epoch, request.current_metadata_offset, &cx);
+        node.record_contact(id, epoch, request.current_metadata_offset, &cx);
     }
     let facts = node.liveness().facts(id);
     let now = node.host.clock().now();
@@ -34,11 +34,11 @@ pub async fn handle(
     let time_ms = if registered { agree_on_time(&node, &request) } else { 0 };
     let beaten = node.writer.perform(move |context, _| decide::heartbeat(context, &request, facts)).await;
     match beaten {
-        Ok(((answer, state), end_offset)) => {
+        Ok(((response, state), end_offset)) => {
             let (is_active, is_leaving) =
                 (state == BrokerState::Active, state == BrokerState::ControlledShutdown);
             node.liveness().decided(id, is_active, is_leaving, end_offset);
-            BrokerHeartbeatResponse { quota_shares, time_ms, ..answer }
+            BrokerHeartbeatResponse { quota_shares, time_ms, ..response }
         }
         Err(error) => refused(error.code()),
     }

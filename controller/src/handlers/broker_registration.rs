@@ -17,11 +17,11 @@ pub async fn handle(
     request: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
     let id = request.broker_id;
-    let heard = node.liveness().heard_of(id, node.host.clock().now());
-    match node.perform(move |context, _| decide::register_broker(context, &request, heard)).await {
-        Ok(answer) => {
-            node.heard(id, answer.broker_epoch, -1, &cx);
-            answer
+    let contact = node.liveness().last_contact(id, node.host.clock().now());
+    match node.perform(move |context, _| decide::register_broker(context, &request, contact)).await {
+        Ok(response) => {
+            node.record_contact(id, response.broker_epoch, -1, &cx);
+            response
         }
         Err(error) => BrokerRegistrationResponse { error_code: error.code().code(), ..Default::default() },
     }

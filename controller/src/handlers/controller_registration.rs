@@ -6,7 +6,7 @@ use protocol::messages::{ControllerRegistrationRequest, ControllerRegistrationRe
 use wire::Context;
 
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 pub async fn handle(
     node: Arc<Node>,
@@ -14,9 +14,9 @@ pub async fn handle(
     request: ControllerRegistrationRequest,
 ) -> ControllerRegistrationResponse {
     match node.perform(move |context, _| decide::register_controller(context, &request)).await {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => {
-            let (error_code, error_message) = told(&error);
+            let (error_code, error_message) = error_fields(&error);
             ControllerRegistrationResponse { error_code, error_message, ..Default::default() }
         }
     }

@@ -7,7 +7,7 @@ use protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use wire::{Context, Operation, Resource};
 
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 use crate::writer::Error;
 
 pub async fn handle(node: Arc<Node>, cx: Context, request: CreateAclsRequest) -> CreateAclsResponse {
@@ -18,7 +18,7 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: CreateAclsRequest) ->
         true => node.perform(move |context, random| Ok(decide::create_acls(context, &request, random))).await,
     };
     created.unwrap_or_else(|error| {
-        let (error_code, error_message) = told(&error);
+        let (error_code, error_message) = error_fields(&error);
         let results = vec![AclCreationResult { error_code, error_message }; count];
         CreateAclsResponse { results, ..Default::default() }
     })

@@ -61,9 +61,9 @@ async fn create(
     let created =
         node.perform(move |_, random| decide::create_delegation_token(&facts, &request, &of, random));
     match created.await {
-        Ok(answer) => {
-            let hmac = delegation_token_hmac(secret_key, &answer.token_id).into();
-            CreateDelegationTokenResponse { hmac, ..answer }
+        Ok(response) => {
+            let hmac = delegation_token_hmac(secret_key, &response.token_id).into();
+            CreateDelegationTokenResponse { hmac, ..response }
         }
         Err(error) => refused(error.code()),
     }

@@ -10,7 +10,7 @@ use wire::{Context, Operation, Resource};
 use crate::authorization::take_refused;
 use crate::decide;
 use crate::mutation_quotas::CREATE_PARTITIONS_REFUSES_FROM;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 pub async fn handle(
     node: Arc<Node>,
@@ -30,10 +30,10 @@ pub async fn handle(
             Ok(decide::create_partitions(context, &request, allowance, random))
         })
     });
-    let mut answer = match grown.await {
-        Ok(answer) => answer,
+    let mut response = match grown.await {
+        Ok(response) => response,
         Err(error) => {
-            let (error_code, error_message) = told(&error);
+            let (error_code, error_message) = error_fields(&error);
             let refused = |name| {
                 let error_message = error_message.clone();
                 CreatePartitionsTopicResult { name, error_code, error_message }
@@ -44,10 +44,10 @@ pub async fn handle(
             }
         }
     };
-    answer.results.extend(unauthorized.into_iter().map(|name| CreatePartitionsTopicResult {
+    response.results.extend(unauthorized.into_iter().map(|name| CreatePartitionsTopicResult {
         name,
         error_code: ErrorCode::TopicAuthorizationFailed.code(),
         ..Default::default()
     }));
-    answer
+    response
 }

@@ -10,7 +10,7 @@ use wire::{Context, Operation, Resource};
 use crate::authorization::take_refused;
 use crate::decide;
 use crate::mutation_quotas::CREATE_TOPICS_REFUSES_FROM;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 pub async fn handle(node: Arc<Node>, cx: Context, mut request: CreateTopicsRequest) -> CreateTopicsResponse {
     let may_create_all = cx.allowed(Operation::Create, Resource::CLUSTER);
@@ -27,10 +27,10 @@ pub async fn handle(node: Arc<Node>, cx: Context, mut request: CreateTopicsReque
             decide::create_topics(context, &request, &may_describe_configs, allowance, random)
         })
     });
-    let mut answer = match created.await {
-        Ok(answer) => answer,
+    let mut response = match created.await {
+        Ok(response) => response,
         Err(error) => {
-            let (error_code, error_message) = told(&error);
+            let (error_code, error_message) = error_fields(&error);
             let refused = |name| {
                 let error_message = error_message.clone();
                 CreatableTopicResult { name, error_code, error_message, ..Default::default() }
@@ -38,11 +38,11 @@ pub async fn handle(node: Arc<Node>, cx: Context, mut request: CreateTopicsReque
             CreateTopicsResponse { topics: names.into_iter().map(refused).collect(), ..Default::default() }
         }
     };
-    answer.topics.extend(unauthorized.into_iter().map(|name| CreatableTopicResult {
+    response.topics.extend(unauthorized.into_iter().map(|name| CreatableTopicResult {
         name,
         error_code: ErrorCode::TopicAuthorizationFailed.code(),
         error_message: Some(Str::from_static("Authorization failed.")),
         ..Default::default()
     }));
-    answer
+    response
 }

@@ -7,7 +7,7 @@ use protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use wire::{Context, Operation, Resource};
 
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 use crate::writer::Error;
 
 pub async fn handle(node: Arc<Node>, cx: Context, request: DeleteAclsRequest) -> DeleteAclsResponse {
@@ -18,7 +18,7 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: DeleteAclsRequest) ->
         true => node.perform(move |context, _| decide::delete_acls(context, &request)).await,
     };
     deleted.unwrap_or_else(|error| {
-        let (error_code, error_message) = told(&error);
+        let (error_code, error_message) = error_fields(&error);
         let refused = DeleteAclsFilterResult { error_code, error_message, ..Default::default() };
         DeleteAclsResponse { filter_results: vec![refused; count], ..Default::default() }
     })

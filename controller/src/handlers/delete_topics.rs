@@ -9,7 +9,7 @@ use wire::{Context, Operation, Resource};
 
 use crate::decide::{self, TopicAccess};
 use crate::mutation_quotas::DELETE_TOPICS_REFUSES_FROM;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 pub async fn handle(node: Arc<Node>, cx: Context, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let named = |name: &Str| (Some(name.clone()), Uuid::ZERO);
@@ -34,9 +34,9 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: DeleteTopicsRequest) 
         })
     });
     match deleted.await {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => {
-            let (error_code, error_message) = told(&error);
+            let (error_code, error_message) = error_fields(&error);
             let refused = |(name, topic_id)| {
                 let error_message = error_message.clone();
                 DeletableTopicResult { name, topic_id, error_code, error_message }

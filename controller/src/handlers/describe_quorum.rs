@@ -106,13 +106,13 @@ fn replica(node: &Node, metrics: &Metrics, id: RaftId, end_offset: i64) -> Repli
         None => -1,
     };
     let silence = silence(metrics, &id).and_then(|silence| i64::try_from(silence.as_millis()).ok());
-    let heard_ms = if is_self { now_ms } else { silence.map_or(-1, |silence| now_ms - silence) };
+    let last_fetch_ms = if is_self { now_ms } else { silence.map_or(-1, |silence| now_ms - silence) };
     ReplicaState {
         replica_id: id.node,
         log_end_offset,
-        last_fetch_timestamp: heard_ms,
+        last_fetch_timestamp: last_fetch_ms,
         last_caught_up_timestamp: match node.caught_up(&id) {
-            _ if log_end_offset >= end_offset => heard_ms,
+            _ if log_end_offset >= end_offset => last_fetch_ms,
             caught_up => caught_up.map_or(-1, |at| wall_ms(node, at)),
         },
         ..Default::default()
@@ -134,14 +134,14 @@ fn brokers(node: &Node, committed: &Committed, with_directories: bool) -> impl I
     let cluster = committed.image.cluster.clone();
     followers.into_iter().map(move |follower| {
         let first_dir = cluster.broker(follower.id).and_then(|broker| broker.log_dirs.first().copied());
-        let heard_ms = now_ms - i64::try_from(follower.silence.as_millis()).unwrap_or(now_ms);
+        let last_fetch_ms = now_ms - i64::try_from(follower.silence.as_millis()).unwrap_or(now_ms);
         ReplicaState {
             replica_id: follower.id,
             replica_directory_id: first_dir.filter(|_| with_directories).unwrap_or_default(),
             log_end_offset: follower.end_offset,
-            last_fetch_timestamp: heard_ms,
+            last_fetch_timestamp: last_fetch_ms,
             last_caught_up_timestamp: match follower.caught_up {
-                _ if follower.end_offset >= end_offset => heard_ms,
+                _ if follower.end_offset >= end_offset => last_fetch_ms,
                 caught_up => caught_up.map_or(-1, |at| wall_ms(node, at)),
             },
             ..Default::default()

@@ -9,7 +9,7 @@ use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use wire::{Context, Operation, Resource};
 
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 use crate::writer::Error;
 
 pub async fn handle(node: Arc<Node>, cx: Context, request: ElectLeadersRequest) -> ElectLeadersResponse {
@@ -27,9 +27,9 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: ElectLeadersRequest) 
         }
     };
     match elected {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => {
-            let (error_code, error_message) = told(&error);
+            let (error_code, error_message) = error_fields(&error);
             let refused = |topic: &TopicPartitions| {
                 let one = |id: &i32| PartitionResult {
                     partition_id: *id,

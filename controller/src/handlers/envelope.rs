@@ -20,7 +20,7 @@ use crate::raft::rpc;
 pub async fn handle(node: Arc<Node>, cx: Context, request: EnvelopeRequest) -> EnvelopeResponse {
     if rpc::is_request(&request.request_data) {
         let observe = async |id, voter| node.admit_observer(id, voter).await;
-        return answered(node.service.serve(request.request_data, observe).await);
+        return success_response(node.service.serve(request.request_data, observe).await);
     }
     if !node.active().here {
         return refused(ErrorCode::NotController);
@@ -50,16 +50,16 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: EnvelopeRequest) -> E
 async fn change_session(node: &Node, change: SessionChange) -> EnvelopeResponse {
     let now_ms = node.host.clock().wall_ms();
     let changed = node.perform(move |context, _| {
-        Ok(Decision { records: change.records(&context.image.configs, now_ms), answer: Bytes::new() })
+        Ok(Decision { records: change.records(&context.image.configs, now_ms), response: Bytes::new() })
     });
-    changed.await.map_or_else(|error| refused(error.code()), answered)
+    changed.await.map_or_else(|error| refused(error.code()), success_response)
 }
 
 fn refused(code: ErrorCode) -> EnvelopeResponse {
     EnvelopeResponse { error_code: code.code(), ..Default::default() }
 }
 
-fn answered(data: Bytes) -> EnvelopeResponse {
+fn success_response(data: Bytes) -> EnvelopeResponse {
     EnvelopeResponse { response_data: Some(data), ..Default::default() }
 }
 
@@ -93,7 +93,7 @@ async fn forward(
 ) -> EnvelopeResponse {
     let inner = cx.forwarded(&header, sender.principal, sender.is_by_token, sender.address);
     match inner.serve_forwarded(Decoder::for_request(body)).await {
-        Ok(Some(answer)) => answered(answer),
+        Ok(Some(response)) => success_response(response),
         Err(error) => {
             tracing::warn!(key = header.key.name(), %error, "cannot decode a forwarded request");
             refused(ErrorCode::InvalidRequest)

@@ -29,10 +29,15 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: FetchRequest) -> Fetc
         _ => topic.topic_id == Uuid::METADATA_TOPIC,
     };
     if !is_metadata || partition.partition != 0 {
-        return answer(&node, &topic.topic, topic.topic_id, refused(ErrorCode::UnknownTopicOrPartition));
+        return fetch_response(
+            &node,
+            &topic.topic,
+            topic.topic_id,
+            refused(ErrorCode::UnknownTopicOrPartition),
+        );
     }
     let data = fetch(&node, partition, &request).await;
-    answer(&node, &topic.topic, topic.topic_id, data)
+    fetch_response(&node, &topic.topic, topic.topic_id, data)
 }
 
 fn invalid() -> FetchResponse {
@@ -48,7 +53,7 @@ fn refused(code: ErrorCode) -> PartitionData {
     }
 }
 
-fn answer(node: &Node, topic: &Str, topic_id: Uuid, data: PartitionData) -> FetchResponse {
+fn fetch_response(node: &Node, topic: &Str, topic_id: Uuid, data: PartitionData) -> FetchResponse {
     let active = node.active();
     let leader_id = active.node_id.unwrap_or(-1);
     let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch: active.epoch };
@@ -86,8 +91,8 @@ async fn fetch(node: &Node, partition: &FetchPartition, request: &FetchRequest) 
     if node.active() != active {
         return refused(ErrorCode::NotLeaderOrFollower);
     }
-    let asked = request.max_bytes.min(partition.partition_max_bytes);
-    let bytes_max = usize::try_from(asked).unwrap_or(0).min(bounds::CONTROLLER_FETCH_BYTES_MAX);
+    let requested = request.max_bytes.min(partition.partition_max_bytes);
+    let bytes_max = usize::try_from(requested).unwrap_or(0).min(bounds::CONTROLLER_FETCH_BYTES_MAX);
     let read = node.publisher.read(partition.fetch_offset, partition.last_fetched_epoch, bytes_max);
     let end_offset = node.publisher.committed().image.end_offset;
     let data = PartitionData {

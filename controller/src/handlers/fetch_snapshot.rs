@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::ids::METADATA_TOPIC;
-use protocol::messages::fetch_snapshot_request::PartitionSnapshot as Asked;
+use protocol::messages::fetch_snapshot_request::PartitionSnapshot as RequestedSnapshot;
 use protocol::messages::fetch_snapshot_response::{LeaderIdAndEpoch, PartitionSnapshot, TopicSnapshot};
 use protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
 use protocol::{ErrorCode, Records, Str, bounds};
@@ -21,16 +21,16 @@ pub async fn handle(node: Arc<Node>, _cx: Context, request: FetchSnapshotRequest
     }
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(bounds::CONTROLLER_FETCH_BYTES_MAX);
     let [topic] = &request.topics[..] else { return invalid() };
-    let [asked] = &topic.partitions[..] else { return invalid() };
-    let found = if topic.name == *METADATA_TOPIC && asked.partition == 0 {
-        piece(&node, asked, bytes_max)
+    let [requested] = &topic.partitions[..] else { return invalid() };
+    let found = if topic.name == *METADATA_TOPIC && requested.partition == 0 {
+        piece(&node, requested, bytes_max)
     } else {
         Err(ErrorCode::UnknownTopicOrPartition)
     };
     let active = node.active();
     let leader_id = active.node_id.unwrap_or(-1);
     let partition = PartitionSnapshot {
-        index: asked.partition,
+        index: requested.partition,
         current_leader: LeaderIdAndEpoch { leader_id, leader_epoch: active.epoch },
         ..found.unwrap_or_else(|code| PartitionSnapshot { error_code: code.code(), ..Default::default() })
     };
@@ -42,17 +42,21 @@ fn invalid() -> FetchSnapshotResponse {
     FetchSnapshotResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() }
 }
 
-fn piece(node: &Node, asked: &Asked, bytes_max: usize) -> Result<PartitionSnapshot, ErrorCode> {
+fn piece(
+    node: &Node,
+    requested: &RequestedSnapshot,
+    bytes_max: usize,
+) -> Result<PartitionSnapshot, ErrorCode> {
     if !node.active().here {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
     let checkpoint = node.publisher.checkpoint().ok_or(ErrorCode::SnapshotNotFound)?;
-    let id = &asked.snapshot_id;
+    let id = &requested.snapshot_id;
     if (id.end_offset, id.epoch) != (checkpoint.end_offset, checkpoint.epoch) {
         return Err(ErrorCode::SnapshotNotFound);
     }
     let all: Bytes = checkpoint.bytes;
-    let position = usize::try_from(asked.position)
+    let position = usize::try_from(requested.position)
         .ok()
         .filter(|p| *p < all.len())
         .ok_or(ErrorCode::PositionOutOfRange)?;
@@ -63,7 +67,7 @@ fn piece(node: &Node, asked: &Asked, bytes_max: usize) -> Result<PartitionSnapsh
             epoch: checkpoint.epoch,
         },
         size: all.len() as i64,
-        position: asked.position,
+        position: requested.position,
         unaligned_records: Records::from(all.slice(position..end)),
         ..Default::default()
     })

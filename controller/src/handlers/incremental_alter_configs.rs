@@ -11,7 +11,7 @@ use wire::Context;
 
 use crate::authorization::{ConfigChange, take_refused_configs};
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 /// Kafka's `AlterConfigOp.OpType`.
 const DELETE: i8 = 1;
@@ -34,7 +34,7 @@ pub async fn handle(
     let decided =
         node.perform(move |context, _| Ok(decide::incremental_alter_configs(context, &request))).await;
     let mut whole = decided.unwrap_or_else(|error| IncrementalAlterConfigsResponse {
-        responses: ids.into_iter().map(|id| response(id, told(&error))).collect(),
+        responses: ids.into_iter().map(|id| response(id, error_fields(&error))).collect(),
         ..Default::default()
     });
     whole.responses.extend(responses);

@@ -12,7 +12,7 @@ use wire::{Context, Operation};
 
 use crate::authorization::check_cluster;
 use crate::decide::{self, Decision};
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 pub async fn handle(
     node: Arc<Node>,
@@ -21,17 +21,17 @@ pub async fn handle(
 ) -> ListPartitionReassignmentsResponse {
     let topics = request.topics.clone().unwrap_or_default();
     let listed = node.perform(move |context, _| {
-        let answer = decide::list_partition_reassignments(context, &request);
-        Ok(Decision { records: Vec::new(), answer })
+        let response = decide::list_partition_reassignments(context, &request);
+        Ok(Decision { records: Vec::new(), response })
     });
     let listed = match check_cluster(&cx, Operation::Describe) {
         Ok(()) => listed.await,
         Err(error) => Err(error),
     };
     match listed {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => {
-            let (error_code, error_message) = told(&error);
+            let (error_code, error_message) = error_fields(&error);
             let one = |partition_index: &i32| OngoingPartitionReassignment {
                 partition_index: *partition_index,
                 ..Default::default()

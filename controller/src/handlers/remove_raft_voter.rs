@@ -7,7 +7,7 @@ use protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use wire::Context;
 
 use crate::node::Node;
-use crate::voter_requests::{check_cluster, seat, told};
+use crate::voter_requests::{check_cluster, error_fields, seat};
 use crate::writer::Error;
 
 pub async fn handle(
@@ -17,7 +17,7 @@ pub async fn handle(
 ) -> RemoveRaftVoterResponse {
     let (error_code, error_message) = match remove(&node, &request).await {
         Ok(()) => (ErrorCode::None.code(), None),
-        Err(error) => told(&error),
+        Err(error) => error_fields(&error),
     };
     RemoveRaftVoterResponse { error_code, error_message, ..Default::default() }
 }

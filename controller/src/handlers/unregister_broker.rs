@@ -7,7 +7,7 @@ use wire::{Context, Operation};
 
 use crate::authorization::check_cluster;
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 pub async fn handle(
     node: Arc<Node>,
@@ -20,12 +20,12 @@ pub async fn handle(
         Err(error) => Err(error),
     };
     match forgotten {
-        Ok(answer) => {
+        Ok(response) => {
             node.liveness().forget(id);
-            answer
+            response
         }
         Err(error) => {
-            let (error_code, error_message) = told(&error);
+            let (error_code, error_message) = error_fields(&error);
             UnregisterBrokerResponse { error_code, error_message, ..Default::default() }
         }
     }

@@ -7,7 +7,7 @@ use wire::{Context, Operation};
 
 use crate::authorization::check_cluster;
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 pub async fn handle(
     node: Arc<Node>,
@@ -20,7 +20,7 @@ pub async fn handle(
         Err(error) => Err(error),
     };
     result.unwrap_or_else(|error| {
-        let (error_code, error_message) = told(&error);
+        let (error_code, error_message) = error_fields(&error);
         UnregisterControllerResponse { error_code, error_message, ..Default::default() }
     })
 }

@@ -7,7 +7,7 @@ use wire::{Context, Operation};
 
 use crate::authorization::check_cluster;
 use crate::decide;
-use crate::node::{Node, told};
+use crate::node::{Node, error_fields};
 
 pub async fn handle(node: Arc<Node>, cx: Context, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let version = cx.version;
@@ -21,11 +21,11 @@ pub async fn handle(node: Arc<Node>, cx: Context, request: UpdateFeaturesRequest
         Err(error) => Err(error),
     };
     let updated = match (updated, level) {
-        (Ok(answer), Some(level)) => node.raise_kraft_version(level).await.map(|()| answer),
+        (Ok(response), Some(level)) => node.raise_kraft_version(level).await.map(|()| response),
         (updated, _) => updated,
     };
     updated.unwrap_or_else(|error| {
-        let (error_code, error_message) = told(&error);
+        let (error_code, error_message) = error_fields(&error);
         UpdateFeaturesResponse { error_code, error_message, ..Default::default() }
     })
 }

@@ -9,7 +9,7 @@ use wire::Context;
 
 use crate::decide::Refusal;
 use crate::node::Node;
-use crate::voter_requests::{address_of, check_cluster, seat, told};
+use crate::voter_requests::{address_of, check_cluster, error_fields, seat};
 use crate::writer::Error;
 
 pub async fn handle(
@@ -19,7 +19,7 @@ pub async fn handle(
 ) -> UpdateRaftVoterResponse {
     let error_code = match update(&node, &request).await {
         Ok(()) => ErrorCode::None.code(),
-        Err(error) => told(&error).0,
+        Err(error) => error_fields(&error).0,
     };
     let active = node.active();
     let leader_id = active.node_id.unwrap_or(-1);

@@ -127,8 +127,8 @@ fn apply(map: &mut BTreeMap<Bytes, Bytes>, map_bytes: &mut usize, op: &Op) {
         }
         Op::Delete(key) => remove(map, key),
         Op::DeleteRange(from, to) => {
-            let gone: Vec<Bytes> = range(map, from, to).map(|(k, _)| k.clone()).collect();
-            for key in gone {
+            let removed: Vec<Bytes> = range(map, from, to).map(|(k, _)| k.clone()).collect();
+            for key in removed {
                 remove(map, &key);
             }
         }

@@ -32,8 +32,8 @@ impl Rocks {
 
 /// Converts a RocksDB error. A referenced file that is missing also counts as corruption.
 fn io_error(error: rocksdb::Error) -> io::Error {
-    let is_gone = || error.kind() == ErrorKind::IOError && error.as_ref().contains("No such file");
-    if error.kind() == ErrorKind::Corruption || is_gone() {
+    let is_missing = || error.kind() == ErrorKind::IOError && error.as_ref().contains("No such file");
+    if error.kind() == ErrorKind::Corruption || is_missing() {
         io::Error::new(io::ErrorKind::InvalidData, error)
     } else {
         io::Error::other(error)

@@ -52,7 +52,7 @@ fn conforms(fs: &Fs, dir: &Path, kind: KvKind) {
 }
 
 #[test]
-fn both_stores_conform_on_the_machine() {
+fn both_stores_conform_on_the_real_host() {
     let dir = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let path = dir.path().to_owned();
@@ -83,7 +83,7 @@ fn a_second_process_cannot_open_the_same_database() {
     });
 }
 
-/// What a machine that stops now would find: the files of a database that is open.
+/// The files of an open database, as a machine would find them after a crash.
 fn leave_as_it_is(fs: &Fs, from: &Path, to: &Path, mut damage: impl FnMut(&str, &mut Vec<u8>)) {
     fs.create_dir_all(to).unwrap();
     for name in fs.list(from).unwrap().iter().filter(|name| *name != "LOCK") {
@@ -112,7 +112,7 @@ fn promises(fs: &Fs, dir: &Path) -> io::Result<Vec<u8>> {
 }
 
 #[test]
-fn a_write_that_a_loss_of_power_has_torn_is_cut_off_and_all_before_it_is_kept() {
+fn a_torn_write_is_truncated_and_earlier_writes_are_kept() {
     on_the_machine(|fs, dir| {
         let _running = write_promises(fs, &dir.join("db"));
         type Damage = fn(&mut Vec<u8>);
@@ -139,7 +139,7 @@ fn a_write_that_a_loss_of_power_has_torn_is_cut_off_and_all_before_it_is_kept() 
 }
 
 #[test]
-fn a_database_that_is_damaged_elsewhere_is_refused() {
+fn a_database_that_is_damaged_elsewhere_is_rejected() {
     on_the_machine(|fs, dir| {
         drop(write_promises(fs, &dir.join("db")));
         // After reopening, the first writes are in a table and the new ones in the log.

@@ -87,8 +87,8 @@ fn part_at(bytes: &[u8], at: usize) -> Option<(u8, usize)> {
     let crc = u32::from_le_bytes(header[..4].try_into().expect("four bytes"));
     let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
     let kind = header[6];
-    let is_sound = kind != 0 && length <= payload.len() && crc == checksum(kind, &payload[..length]);
-    is_sound.then_some((kind, at + HEADER_BYTES + length))
+    let is_valid = kind != 0 && length <= payload.len() && crc == checksum(kind, &payload[..length]);
+    is_valid.then_some((kind, at + HEADER_BYTES + length))
 }
 
 /// RocksDB masks stored checksums, because the data may itself contain checksums.

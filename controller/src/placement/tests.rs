@@ -40,7 +40,7 @@ fn leaders_and_followers_are_even_without_racks() {
 }
 
 #[test]
-fn replicas_stand_in_as_many_racks_as_there_are() {
+fn replicas_are_spread_over_all_racks() {
     let racks = ["a", "a", "a", "b", "b", "c"];
     let brokers: Vec<_> = (0..).zip(racks).map(|(id, rack)| broker(id, Some(rack), false)).collect();
     for seed in 0..50 {
@@ -64,7 +64,7 @@ fn any_cluster_gets_distinct_replicas_and_a_live_leader() {
         let factor = 1 + (dice() % count) as i16;
         let live: Vec<i32> = brokers.iter().filter(|b| !b.fenced).map(|b| b.id).collect();
         match placed(&brokers, 40, factor, round) {
-            Err(error) => assert_eq!((error, live.is_empty()), (Error::NobodyLive, true)),
+            Err(error) => assert_eq!((error, live.is_empty()), (Error::NoLiveBroker, true)),
             Ok(partitions) => {
                 for replicas in partitions {
                     assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), factor as usize);
@@ -85,17 +85,17 @@ fn fenced_brokers_are_taken_only_when_needed() {
 }
 
 #[test]
-fn what_cannot_be_placed_is_refused() {
+fn impossible_placements_are_rejected() {
     let brokers = [broker(1, None, false), broker(2, None, true)];
     assert_eq!(placed(&brokers, 1, 0, 1), Err(Error::NotPositive(0)));
     assert_eq!(placed(&brokers, 1, -1, 1), Err(Error::NotPositive(-1)));
     assert_eq!(placed(&brokers, 1, 3, 1), Err(Error::TooFewBrokers { wanted: 3, present: 2 }));
-    assert_eq!(placed(&brokers[1..], 1, 1, 1), Err(Error::NobodyLive));
-    assert_eq!(placed(&[], 1, 1, 1), Err(Error::NobodyLive));
+    assert_eq!(placed(&brokers[1..], 1, 1, 1), Err(Error::NoLiveBroker));
+    assert_eq!(placed(&[], 1, 1, 1), Err(Error::NoLiveBroker));
 }
 
 #[test]
-fn the_same_randomness_places_the_same() {
+fn the_same_randomness_gives_the_same_placement() {
     let brokers: Vec<_> = (0..7).map(|id| broker(id, Some(["a", "b"][id as usize % 2]), false)).collect();
     assert_eq!(placed(&brokers, 30, 3, 5), placed(&brokers, 30, 3, 5));
     let starts: BTreeSet<i32> = (0..40).map(|seed| placed(&brokers, 1, 1, seed).unwrap()[0][0]).collect();

@@ -56,7 +56,7 @@ fn connect(host: &Host, controller: &Controller) -> Connection {
     Connection::start(host, controller.connect(), "controller", ConnectionOptions::default())
 }
 
-/// What a broker does, by hand.
+/// Sends the requests of a broker.
 struct Broker {
     id: i32,
     epoch: i64,
@@ -85,12 +85,12 @@ impl Broker {
             ..Default::default()
         };
         loop {
-            let answer = connection.call(4, &request).await.unwrap();
-            match ErrorCode::from_code(answer.error_code) {
+            let response = connection.call(4, &request).await.unwrap();
+            match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => {
                     return Broker {
                         id,
-                        epoch: answer.broker_epoch,
+                        epoch: response.broker_epoch,
                         connection,
                         image: Image::default(),
                         last_epoch: -1,
@@ -110,8 +110,8 @@ impl Broker {
             current_metadata_offset: self.image.end_offset - 1,
             ..Default::default()
         };
-        let answer = self.connection.call(1, &request).await.unwrap();
-        (ErrorCode::from_code(answer.error_code), answer.is_fenced)
+        let response = self.connection.call(1, &request).await.unwrap();
+        (ErrorCode::from_code(response.error_code), response.is_fenced)
     }
 
     async fn fetch_once(&self, max_wait_ms: i32) -> FetchResponse {
@@ -172,8 +172,8 @@ impl Broker {
             let name = Str::from_static("__cluster_metadata");
             let topic = TopicSnapshot { name, partitions: vec![partition] };
             let request = FetchSnapshotRequest { max_bytes: 100, topics: vec![topic], ..Default::default() };
-            let answer = self.connection.call(1, &request).await.unwrap();
-            let part = &answer.topics[0].partitions[0];
+            let response = self.connection.call(1, &request).await.unwrap();
+            let part = &response.topics[0].partitions[0];
             assert_eq!(ErrorCode::from_code(part.error_code), ErrorCode::None);
             all.extend_from_slice(&part.unaligned_records.to_bytes().unwrap());
             if all.len() as i64 == part.size {
@@ -234,12 +234,12 @@ async fn life_of_a_broker(host: Host, controller: Controller) {
 }
 
 #[test]
-fn a_broker_registers_follows_is_unfenced_and_leads_what_is_created() {
+fn a_broker_registers_follows_is_unfenced_and_leads_new_partitions() {
     simulate(life_of_a_broker);
 }
 
 #[test]
-fn the_same_on_the_machine_with_rocksdb_and_again_after_a_restart() {
+fn a_broker_joins_on_the_real_host_with_rocksdb_and_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let path = dir.path().join("meta");
@@ -314,7 +314,7 @@ fn a_silent_broker_is_fenced_after_its_session_and_a_second_incarnation_waits_fo
 }
 
 #[test]
-fn a_long_poll_ends_when_metadata_comes_or_the_time_is_up() {
+fn a_long_poll_ends_on_new_metadata_or_at_its_timeout() {
     simulate(|host, controller| async move {
         let mut broker = Broker::become_active(&host, &controller, 5).await;
         broker.follow(0).await;
@@ -336,7 +336,7 @@ fn a_long_poll_ends_when_metadata_comes_or_the_time_is_up() {
 }
 
 #[test]
-fn a_broker_behind_the_log_takes_the_snapshot_and_goes_on() {
+fn a_broker_behind_the_log_loads_the_snapshot_and_continues() {
     simulate(|host, controller| async move {
         let mut late = Broker::become_active(&host, &controller, 5).await;
         late.create_topic("before").await;
@@ -357,7 +357,7 @@ fn a_broker_behind_the_log_takes_the_snapshot_and_goes_on() {
 }
 
 #[test]
-fn a_forwarded_request_is_answered_as_if_it_had_come_directly() {
+fn a_forwarded_request_gets_the_same_response_as_a_direct_one() {
     simulate(|host, controller| async move {
         let broker = Broker::become_active(&host, &controller, 5).await;
         let mut inner = Encoder::new();
@@ -375,14 +375,14 @@ fn a_forwarded_request_is_answered_as_if_it_had_come_directly() {
             request_principal: principal.into_bytes(),
             ..Default::default()
         };
-        let answer = broker.connection.call(0, &envelope).await.unwrap();
-        assert_eq!(ErrorCode::from_code(answer.error_code), ErrorCode::None);
-        let mut input = Decoder::new(answer.response_data.unwrap());
+        let response = broker.connection.call(0, &envelope).await.unwrap();
+        assert_eq!(ErrorCode::from_code(response.error_code), ErrorCode::None);
+        let mut input = Decoder::new(response.response_data.unwrap());
         assert_eq!(decode_response_header(&mut input, ApiKey::CreateTopics, 7).unwrap(), 99);
         assert_eq!(codes(&CreateTopicsResponse::decode(&mut input, 7).unwrap()), [ErrorCode::None]);
 
-        let nobody = EnvelopeRequest { request_principal: None, ..envelope };
-        let refused = broker.connection.call(0, &nobody).await.unwrap();
+        let anonymous = EnvelopeRequest { request_principal: None, ..envelope };
+        let refused = broker.connection.call(0, &anonymous).await.unwrap();
         assert_eq!(ErrorCode::from_code(refused.error_code), ErrorCode::PrincipalDeserializationFailure);
     });
 }
@@ -414,8 +414,8 @@ fn no_client_acts_as_a_node_by_a_forwarded_request_or_by_a_token() {
             (("Node", "self"), ErrorCode::PrincipalDeserializationFailure),
             (("Group", "self"), ErrorCode::PrincipalDeserializationFailure),
         ] {
-            let answer = broker.connection.call(0, &forwarded(7, &create_topic("t"), of)).await.unwrap();
-            assert_eq!(ErrorCode::from_code(answer.error_code), expected, "{of:?}");
+            let response = broker.connection.call(0, &forwarded(7, &create_topic("t"), of)).await.unwrap();
+            assert_eq!(ErrorCode::from_code(response.error_code), expected, "{of:?}");
         }
         for (kind, expected) in [
             // There are no tokens in this cluster.
@@ -430,11 +430,11 @@ fn no_client_acts_as_a_node_by_a_forwarded_request_or_by_a_token() {
                 ..Default::default()
             };
             let envelope = forwarded(3, &request, ("User", "alice"));
-            let answer = broker.connection.call(0, &envelope).await.unwrap();
-            let mut input = Decoder::new(answer.response_data.unwrap());
+            let response = broker.connection.call(0, &envelope).await.unwrap();
+            let mut input = Decoder::new(response.response_data.unwrap());
             decode_response_header(&mut input, ApiKey::CreateDelegationToken, 3).unwrap();
-            let answer = CreateDelegationTokenResponse::decode(&mut input, 3).unwrap();
-            assert_eq!(ErrorCode::from_code(answer.error_code), expected, "{kind}");
+            let response = CreateDelegationTokenResponse::decode(&mut input, 3).unwrap();
+            assert_eq!(ErrorCode::from_code(response.error_code), expected, "{kind}");
         }
     });
 }
@@ -491,7 +491,7 @@ fn a_controller_describes_its_configs() {
 }
 
 #[test]
-fn a_broker_behind_the_log_is_told_with_its_offset_and_when_it_had_everything() {
+fn a_lagging_broker_is_reported_with_its_offset_and_caught_up_time() {
     simulate(|host, controller| async move {
         let mut broker = Broker::become_active(&host, &controller, 5).await;
         broker.follow(0).await;
@@ -501,10 +501,10 @@ fn a_broker_behind_the_log_is_told_with_its_offset_and_when_it_had_everything() 
         broker.create_topic("t").await;
         broker.fetch_once(0).await;
         let quorum = broker.describe_quorum().await;
-        let told = &quorum.observers[0];
-        assert_eq!((told.replica_id, told.log_end_offset), (5, had));
+        let observer = &quorum.observers[0];
+        assert_eq!((observer.replica_id, observer.log_end_offset), (5, had));
         assert!(quorum.high_watermark > had);
-        assert!((told.last_caught_up_timestamp - at_ms).abs() < 100, "{told:?}, not {at_ms}");
+        assert!((observer.last_caught_up_timestamp - at_ms).abs() < 100, "{observer:?}, not {at_ms}");
     });
 }
 

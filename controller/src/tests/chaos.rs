@@ -12,7 +12,7 @@ pub(super) struct Chaos {
     world: World,
     cluster: Cluster,
     paused: Vec<bool>,
-    /// Voters come and go.
+    /// Voters are added and removed.
     changes_voters: bool,
     voters_changed: Arc<AtomicUsize>,
 }
@@ -47,9 +47,9 @@ impl Chaos {
                 chaos.change_voters();
             }
             for _ in 0..chaos.below(chaos.cluster.len() as u64) {
-                let asked = chaos.any();
-                if !chaos.paused[asked] {
-                    drop(chaos.cluster.ask(asked));
+                let target = chaos.any();
+                if !chaos.paused[target] {
+                    drop(chaos.cluster.start_creation(target));
                 }
             }
             chaos.world.run_for(Duration::from_millis(chaos.below(600)));
@@ -76,19 +76,19 @@ impl Chaos {
         let is_active =
             |n: &usize| runs(n) && self.cluster.controller(*n).is_some_and(|c| c.active().borrow().here);
         let active = (0..self.cluster.len()).find(is_active).filter(|_| self.below(8) > 0);
-        let asked = active.unwrap_or_else(|| self.any());
+        let target = active.unwrap_or_else(|| self.any());
         let n = self.any();
-        if !runs(&asked) || self.below(2) == 0 {
+        if !runs(&target) || self.below(2) == 0 {
             return;
         }
-        let voters = self.cluster.voters(asked);
+        let voters = self.cluster.voters(target);
         let task = match voters.iter().find(|voter| voter.node == n as i32) {
-            Some(voter) => self.cluster.ask_to_remove(asked, *voter),
-            None => self.cluster.ask_to_add(asked, n),
+            Some(voter) => self.cluster.request_remove_voter(target, *voter),
+            None => self.cluster.request_add_voter(target, n),
         };
         let Some(task) = task else { return };
         let changed = self.voters_changed.clone();
-        self.cluster.node(asked).host().spawn("voters changed", async move {
+        self.cluster.node(target).host().spawn("voters changed", async move {
             if matches!(task.await, Ok(Ok(()))) {
                 changed.fetch_add(1, Ordering::Relaxed);
             }

@@ -22,7 +22,7 @@ use crate::raft::types::{RaftId, Voter};
 use crate::writer::{Active, Error};
 use crate::{Controller, ControllerConfig, Joining, Listen};
 
-/// What all nodes together showed.
+/// The observations of all nodes.
 #[derive(Default)]
 pub(super) struct Ledger {
     images: BTreeMap<i64, Image>,
@@ -79,20 +79,20 @@ struct Slot {
 pub(super) struct Cluster {
     slots: Mutex<Vec<Slot>>,
     ledger: Arc<Mutex<Ledger>>,
-    /// How many of the nodes found the quorum whose voters live in its log; None for a quorum of `controller.quorum.voters`.
-    founders: Option<usize>,
+    /// The number of initial voters of a dynamic quorum; None for a quorum of `controller.quorum.voters`.
+    initial_voters: Option<usize>,
     auto_join: bool,
-    /// Where nodes listen that have moved.
+    /// The addresses of nodes that have moved.
     ports: Mutex<BTreeMap<usize, u16>>,
-    /// `controller.quorum.bootstrap.servers`; None: where all of them were at first.
+    /// `controller.quorum.bootstrap.servers`; None means the initial addresses of all nodes.
     servers: Mutex<Option<Vec<String>>>,
     /// Deliberately wrong settings, by node.
-    lies: Mutex<BTreeMap<usize, Lie>>,
+    misconfigurations: Mutex<BTreeMap<usize, Misconfiguration>>,
 }
 
-/// What a config says wrong.
+/// A wrong value in a controller's config.
 #[derive(Clone, Debug)]
-pub(super) enum Lie {
+pub(super) enum Misconfiguration {
     /// `controller.quorum.voters`
     Voters(Vec<(i32, String)>),
     ClusterId(Uuid),
@@ -105,20 +105,20 @@ impl Cluster {
         Cluster {
             slots: Mutex::new((0..size).map(slot).collect()),
             ledger: Arc::default(),
-            founders: None,
+            initial_voters: None,
             auto_join: false,
             ports: Mutex::default(),
             servers: Mutex::default(),
-            lies: Mutex::default(),
+            misconfigurations: Mutex::default(),
         }
     }
 
     /// Gives the node a wrong setting from its next start.
-    pub(super) fn lie_to(&self, n: usize, lie: Lie) {
-        self.lies.lock().unwrap().insert(n, lie);
+    pub(super) fn misconfigure(&self, n: usize, misconfiguration: Misconfiguration) {
+        self.misconfigurations.lock().unwrap().insert(n, misconfiguration);
     }
 
-    /// Why a node ends by itself.
+    /// The fatal error of a node.
     pub(super) fn failed(&self, world: &World, n: usize) -> String {
         let controller = self.controller(n).expect("it runs");
         let failed = self.node(n).host().spawn("failed", async move { controller.failed().await });
@@ -126,12 +126,13 @@ impl Cluster {
     }
 
     /// The first nodes are formatted as voters, the others observe.
-    pub(super) fn dynamic(world: &World, size: usize, founders: usize, auto_join: bool) -> Cluster {
-        let cluster = Cluster { founders: Some(founders), auto_join, ..Cluster::new(world, size) };
+    pub(super) fn dynamic(world: &World, size: usize, initial_voters: usize, auto_join: bool) -> Cluster {
+        let cluster =
+            Cluster { initial_voters: Some(initial_voters), auto_join, ..Cluster::new(world, size) };
         let id = |n| RaftId { node: n as i32, directory: Uuid(9000 + n as u128) };
         let voters: BTreeMap<RaftId, Voter> =
-            (0..founders).map(|n| (id(n), Voter { address: cluster.address(n) })).collect();
-        for n in 0..founders {
+            (0..initial_voters).map(|n| (id(n), Voter { address: cluster.address(n) })).collect();
+        for n in 0..initial_voters {
             let (host, voters) = (cluster.node(n).host(), voters.clone());
             let inner = host.clone();
             let text = format::meta_properties(n as i32, &Uuid(77).into(), id(n).directory);
@@ -192,24 +193,24 @@ impl Cluster {
         // The initial addresses. A node that has moved is still found.
         let first = || (0..size).map(|n| format!("c{n}:9093")).collect();
         let servers = self.servers.lock().unwrap().clone().unwrap_or_else(first);
-        let lie = self.lies.lock().unwrap().get(&n).cloned();
-        let cluster_id = match lie {
-            Some(Lie::ClusterId(another)) => another,
+        let misconfiguration = self.misconfigurations.lock().unwrap().get(&n).cloned();
+        let cluster_id = match misconfiguration {
+            Some(Misconfiguration::ClusterId(another)) => another,
             _ => Uuid(77),
         };
-        let node_id = match lie {
-            Some(Lie::NodeId(another)) => another,
+        let node_id = match misconfiguration {
+            Some(Misconfiguration::NodeId(another)) => another,
             _ => n as i32,
         };
         ControllerConfig {
             node_id,
-            voters: match (self.founders, lie) {
+            voters: match (self.initial_voters, misconfiguration) {
                 (Some(_), _) => Vec::new(),
-                (None, Some(Lie::Voters(voters))) => voters,
+                (None, Some(Misconfiguration::Voters(voters))) => voters,
                 (None, _) => (0..size).map(|n| (n as i32, self.address(n))).collect(),
             },
             joining: Joining {
-                bootstrap_servers: if self.founders.is_some() { servers } else { Vec::new() },
+                bootstrap_servers: if self.initial_voters.is_some() { servers } else { Vec::new() },
                 advertised_address: None,
                 auto_join: self.auto_join,
             },
@@ -272,7 +273,7 @@ impl Cluster {
         self.slots()[n].controller = None;
     }
 
-    /// A new disk: everything on it is gone.
+    /// Replaces the disk with an empty one.
     pub(super) fn wipe(&self, world: &World, n: usize) {
         let host = self.node(n).restart();
         let inner = host.clone();
@@ -286,31 +287,35 @@ impl Cluster {
         self.controller(n).expect("it runs").node.id
     }
 
-    /// Asks `asked` to make `n` a voter. Does not wait.
-    pub(super) fn ask_to_add(&self, asked: usize, n: usize) -> Option<host::Task<Result<(), Error>>> {
-        let (node, new) = (self.controller(asked)?.node.clone(), self.controller(n)?.node.id);
+    /// Asks `target` to make `n` a voter. Does not wait.
+    pub(super) fn request_add_voter(&self, target: usize, n: usize) -> Option<host::Task<Result<(), Error>>> {
+        let (node, new) = (self.controller(target)?.node.clone(), self.controller(n)?.node.id);
         let address = self.address(n);
-        let host = self.node(asked).host();
+        let host = self.node(target).host();
         Some(host.spawn("add voter", async move { node.add_voter(new, address, ADD_LIMIT, true).await }))
     }
 
-    /// Asks `asked` to take the vote from `old`. Does not wait.
-    pub(super) fn ask_to_remove(&self, asked: usize, old: RaftId) -> Option<host::Task<Result<(), Error>>> {
-        let node = self.controller(asked)?.node.clone();
-        Some(self.node(asked).host().spawn("remove voter", async move { node.remove_voter(old).await }))
+    /// Asks `target` to take the vote from `old`. Does not wait.
+    pub(super) fn request_remove_voter(
+        &self,
+        target: usize,
+        old: RaftId,
+    ) -> Option<host::Task<Result<(), Error>>> {
+        let node = self.controller(target)?.node.clone();
+        Some(self.node(target).host().spawn("remove voter", async move { node.remove_voter(old).await }))
     }
 
     /// Sends the request to the active controller until the result is not a retriable error.
     pub(super) fn settle(
         &self,
         world: &World,
-        ask: impl Fn(usize) -> Option<host::Task<Result<(), Error>>>,
+        send: impl Fn(usize) -> Option<host::Task<Result<(), Error>>>,
     ) -> Result<(), ErrorCode> {
         let deadline = world.now() + LIMIT;
         loop {
-            let asked = self.wait_active(world, LIMIT);
-            let answer = ask(asked).and_then(|task| world.block_on(LIMIT, task).expect("it ends").ok());
-            match answer.map(|answer| answer.map_err(|error| error.code())) {
+            let target = self.wait_active(world, LIMIT);
+            let response = send(target).and_then(|task| world.block_on(LIMIT, task).expect("it ends").ok());
+            match response.map(|response| response.map_err(|error| error.code())) {
                 Some(Ok(())) => return Ok(()),
                 Some(Err(ErrorCode::NotController | ErrorCode::RequestTimedOut)) | None => {}
                 Some(Err(code)) => return Err(code),
@@ -335,7 +340,7 @@ impl Cluster {
         }
     }
 
-    /// What every node thinks, for a failed test.
+    /// The state of every node, for the message of a failed test.
     fn states(&self) -> String {
         let state = |n: usize| {
             let Some(controller) = self.controller(n) else { return format!("\n  {n} is down") };
@@ -360,15 +365,17 @@ impl Cluster {
         }
     }
 
-    /// Asks a controller to create a topic; what it acknowledges goes to the ledger. Does not wait.
-    pub(super) fn ask(&self, n: usize) -> Option<host::Task<bool>> {
+    /// Asks a controller to create a topic, and records an acknowledged one in the ledger. Does not wait.
+    pub(super) fn start_creation(&self, n: usize) -> Option<host::Task<bool>> {
         let controller = self.controller(n)?;
         let ledger = self.ledger.clone();
         let (name, topic_id) = ledger.lock().unwrap().new_topic();
         Some(self.node(n).host().spawn("create topic", async move {
             let record = Record::from(TopicRecord { name: name.clone(), topic_id, ..Default::default() });
-            let created =
-                controller.node.perform(move |_, _| Ok(Decision { records: vec![record], answer: () })).await;
+            let created = controller
+                .node
+                .perform(move |_, _| Ok(Decision { records: vec![record], response: () }))
+                .await;
             if created.is_ok() {
                 ledger.lock().unwrap().acknowledged.push(name);
             }
@@ -377,7 +384,7 @@ impl Cluster {
     }
 
     pub(super) fn try_create_topic(&self, world: &World, n: usize) -> bool {
-        let Some(task) = self.ask(n) else { return false };
+        let Some(task) = self.start_creation(n) else { return false };
         world.block_on(LIMIT, task).expect("an operation ends").unwrap_or(false)
     }
 
@@ -392,7 +399,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until all running controllers have the same metadata, and finds everything in it that was acknowledged.
+    /// Waits until all running controllers have the same metadata, and checks that it has every acknowledged topic.
     pub(super) fn check_all_acknowledged(&self, world: &World) {
         let deadline = world.now() + LIMIT;
         loop {

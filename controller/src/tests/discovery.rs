@@ -43,7 +43,7 @@ fn sim_a_client_learns_the_active_controller_while_it_removes_itself() {
         let world = World::new(seed);
         let (cluster, active) = three_voters(&world);
         let former = cluster.id(active);
-        let _removal = cluster.ask_to_remove(active, former).unwrap();
+        let _removal = cluster.request_remove_voter(active, former).unwrap();
         follow_change(&world, &cluster, (active + seed as usize) % 3, former.node, seed);
     }
 }
@@ -65,8 +65,8 @@ fn a_controller_without_a_majority_lists_the_controllers_after_a_wait() {
     let (cluster, active) = three_voters(&world);
     (1..3).for_each(|step| cluster.crash((active + step) % 3, CrashKind::Process));
     world.run_for(2 * bounds::CONTROLLER_QUORUM_SILENCE_MAX);
-    let asked_at = world.now();
+    let requested_at = world.now();
     let response = describe(&world, &cluster, active);
     assert_eq!((response.error_code, response.controller_id, response.brokers.len()), (0, -1, 3));
-    assert_eq!((world.now() - asked_at).as_secs(), bounds::CONTROLLER_ELECTION_WAIT.as_secs());
+    assert_eq!((world.now() - requested_at).as_secs(), bounds::CONTROLLER_ELECTION_WAIT.as_secs());
 }

@@ -7,7 +7,7 @@ use super::LIMIT;
 use super::cluster::Cluster;
 
 #[test]
-fn sim_a_request_that_panics_is_refused_and_the_controller_goes_on() {
+fn sim_a_request_that_panics_fails_and_the_controller_continues() {
     let world = World::new(1);
     let cluster = Cluster::new(&world, 3);
     cluster.start_all(&world);
@@ -15,9 +15,10 @@ fn sim_a_request_that_panics_is_refused_and_the_controller_goes_on() {
     let active = cluster.wait_active(&world, LIMIT);
     cluster.node(active).expect_panics();
     let node = cluster.controller(active).unwrap().node.clone();
-    let asked = async move { node.perform::<()>(|_, _| panic!("as told")).await };
-    let answer = world.block_on(LIMIT, cluster.node(active).host().spawn("ask", asked)).unwrap().unwrap();
-    assert_eq!(answer.map_err(|error| error.code()), Err(ErrorCode::UnknownServerError));
+    let operation = async move { node.perform::<()>(|_, _| panic!("as told")).await };
+    let response =
+        world.block_on(LIMIT, cluster.node(active).host().spawn("ask", operation)).unwrap().unwrap();
+    assert_eq!(response.map_err(|error| error.code()), Err(ErrorCode::UnknownServerError));
     assert!(cluster.try_create_topic(&world, active), "the same controller decides on");
 }
 

@@ -97,14 +97,14 @@ fn sim_a_voter_restored_from_an_older_copy_catches_up_and_counts() {
         assert!(cluster.controller(restored).unwrap().status().is_caught_up, "seed {seed}");
         let after = events_when_idle(&world);
         assert!(after < 2 * idle, "seed {seed}: {after} events in an idle second, {idle} before");
-        // It is one of two that are left.
+        // It is one of the two remaining voters.
         cluster.crash((restored + 1) % 3, CrashKind::Power);
         cluster.create_topics(&world, 2);
     }
 }
 
 #[test]
-fn sim_a_voter_is_not_caught_up_before_it_has_what_the_active_controller_has() {
+fn sim_a_voter_is_not_caught_up_before_it_has_the_leaders_log() {
     let world = World::new(1);
     let cluster = Cluster::new(&world, 3);
     cluster.start_all(&world);
@@ -128,7 +128,7 @@ fn sim_a_voter_is_not_caught_up_before_it_has_what_the_active_controller_has() {
 }
 
 #[test]
-fn sim_a_quorum_whose_nodes_all_moved_finds_itself_by_the_bootstrap_servers() {
+fn sim_a_quorum_whose_nodes_all_moved_reconnects_through_the_bootstrap_servers() {
     for seed in seeds(15) {
         let world = World::new(seed);
         let cluster = Cluster::dynamic(&world, 3, 3, false);

@@ -11,7 +11,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Str, Uuid};
 
-use super::cluster::{Cluster, Lie, call};
+use super::cluster::{Cluster, Misconfiguration, call};
 use super::{LIMIT, seeds};
 use crate::raft::types::RaftId;
 
@@ -58,32 +58,32 @@ fn epoch_of(cluster: &Cluster, n: usize) -> i32 {
 }
 
 #[test]
-fn sim_a_controller_is_added_and_removed_while_work_goes_on() {
+fn sim_a_controller_is_added_and_removed_under_load() {
     for seed in seeds(10) {
         let world = World::new(seed);
         let cluster = Cluster::dynamic(&world, 4, 3, false);
         cluster.start_all(&world);
         cluster.create_topics(&world, 3);
-        // The fourth observes: it has everything, and no vote.
+        // The fourth node is an observer: it has the whole log, but no vote.
         cluster.check_all_acknowledged(&world);
         let (three, new) = (cluster.voters(0), cluster.id(3));
         assert_eq!(three.len(), 3);
         assert!(!three.contains(&new), "seed {seed}");
-        assert_eq!(cluster.settle(&world, |n| cluster.ask_to_add(n, 3)), Ok(()), "seed {seed}");
+        assert_eq!(cluster.settle(&world, |n| cluster.request_add_voter(n, 3)), Ok(()), "seed {seed}");
         let four: Vec<RaftId> = three.iter().copied().chain([new]).collect();
         (0..4).for_each(|n| cluster.wait_voters(&world, n, &four));
-        let again = cluster.settle(&world, |n| cluster.ask_to_add(n, 3));
+        let again = cluster.settle(&world, |n| cluster.request_add_voter(n, 3));
         assert_eq!(again, Err(ErrorCode::DuplicateVoter), "seed {seed}");
         cluster.create_topics(&world, 2);
         // The new voter counts: three of four are a majority, whichever of the first three fails.
-        let gone = (seed % 3) as usize;
-        cluster.crash(gone, CrashKind::Power);
+        let affected = (seed % 3) as usize;
+        cluster.crash(affected, CrashKind::Power);
         cluster.create_topics(&world, 2);
-        cluster.start(&world, gone);
-        assert_eq!(cluster.settle(&world, |n| cluster.ask_to_remove(n, new)), Ok(()), "seed {seed}");
-        // It goes on as an observer, and knows that it is one.
+        cluster.start(&world, affected);
+        assert_eq!(cluster.settle(&world, |n| cluster.request_remove_voter(n, new)), Ok(()), "seed {seed}");
+        // It continues as an observer, and knows its role.
         (0..4).for_each(|n| cluster.wait_voters(&world, n, &three));
-        let again = cluster.settle(&world, |n| cluster.ask_to_remove(n, new));
+        let again = cluster.settle(&world, |n| cluster.request_remove_voter(n, new));
         assert_eq!(again, Err(ErrorCode::VoterNotFound), "seed {seed}");
         cluster.create_topics(&world, 2);
         cluster.check_all_acknowledged(&world);
@@ -91,29 +91,33 @@ fn sim_a_controller_is_added_and_removed_while_work_goes_on() {
 }
 
 #[test]
-fn sim_a_voter_that_lost_its_disk_is_replaced_by_itself() {
+fn sim_a_voter_that_lost_its_disk_rejoins_automatically() {
     for seed in seeds(10) {
         let world = World::new(seed);
         let cluster = Cluster::dynamic(&world, 3, 3, false);
         cluster.start_all(&world);
         cluster.create_topics(&world, 3);
-        let gone = (seed % 3) as usize;
-        let former = cluster.id(gone);
-        cluster.crash(gone, CrashKind::Process);
-        cluster.wipe(&world, gone);
-        cluster.start(&world, gone);
+        let affected = (seed % 3) as usize;
+        let former = cluster.id(affected);
+        cluster.crash(affected, CrashKind::Process);
+        cluster.wipe(&world, affected);
+        cluster.start(&world, affected);
         cluster.check_all_acknowledged(&world);
-        // The node votes already, with the directory that is gone.
-        let early = cluster.settle(&world, |n| cluster.ask_to_add(n, gone));
+        // The node is already a voter, with the id of the lost directory.
+        let early = cluster.settle(&world, |n| cluster.request_add_voter(n, affected));
         assert_eq!(early, Err(ErrorCode::DuplicateVoter), "seed {seed}");
-        assert_eq!(cluster.settle(&world, |n| cluster.ask_to_remove(n, former)), Ok(()), "seed {seed}");
-        assert_eq!(cluster.settle(&world, |n| cluster.ask_to_add(n, gone)), Ok(()), "seed {seed}");
-        let other = (gone + 1) % 3;
+        assert_eq!(
+            cluster.settle(&world, |n| cluster.request_remove_voter(n, former)),
+            Ok(()),
+            "seed {seed}"
+        );
+        assert_eq!(cluster.settle(&world, |n| cluster.request_add_voter(n, affected)), Ok(()), "seed {seed}");
+        let other = (affected + 1) % 3;
         let active = cluster.wait_active(&world, LIMIT);
         let voters = cluster.voters(active);
-        assert!(voters.len() == 3 && voters.contains(&cluster.id(gone)), "seed {seed}: {voters:?}");
+        assert!(voters.len() == 3 && voters.contains(&cluster.id(affected)), "seed {seed}: {voters:?}");
         assert!(!voters.contains(&former), "seed {seed}: {voters:?}");
-        // It is needed now.
+        // The majority now needs this voter.
         cluster.crash(other, CrashKind::Power);
         cluster.create_topics(&world, 2);
         cluster.start(&world, other);
@@ -122,7 +126,7 @@ fn sim_a_voter_that_lost_its_disk_is_replaced_by_itself() {
 }
 
 #[test]
-fn sim_the_active_controller_removes_itself_and_another_one_leads_at_once() {
+fn sim_the_active_controller_removes_itself_and_another_one_leads_immediately() {
     let mut longest = Duration::ZERO;
     for seed in seeds(20) {
         let world = World::new(seed);
@@ -131,8 +135,8 @@ fn sim_the_active_controller_removes_itself_and_another_one_leads_at_once() {
         cluster.create_topics(&world, 3);
         let first = cluster.wait_active(&world, LIMIT);
         let (old, epoch) = (cluster.id(first), epoch_of(&cluster, first));
-        let answer = cluster.ask_to_remove(first, old).unwrap();
-        assert_eq!(world.block_on(LIMIT, answer).unwrap().unwrap(), Ok(()), "seed {seed}");
+        let response = cluster.request_remove_voter(first, old).unwrap();
+        assert_eq!(world.block_on(LIMIT, response).unwrap().unwrap(), Ok(()), "seed {seed}");
         longest = longest.max(without_active(&world, &cluster, epoch));
         let second = cluster.wait_active(&world, LIMIT);
         assert_ne!(first, second, "seed {seed}");
@@ -175,7 +179,7 @@ fn sim_a_controlled_stop_of_the_active_controller_costs_no_election_timeout() {
 }
 
 #[test]
-fn sim_five_voters_lose_two_and_go_on_and_three_stop() {
+fn sim_five_voters_tolerate_two_failures_but_not_three() {
     for seed in seeds(10) {
         let world = World::new(seed);
         let cluster = Cluster::new(&world, 5);
@@ -199,12 +203,12 @@ fn sim_five_voters_lose_two_and_go_on_and_three_stop() {
     }
 }
 
-/// The voters of a static quorum whose node `gone` has just lost its disk and is back.
-fn lose_a_disk(world: &World, cluster: &Cluster, gone: usize) -> (RaftId, Vec<RaftId>) {
-    let former = cluster.id(gone);
-    cluster.crash(gone, CrashKind::Process);
-    cluster.wipe(world, gone);
-    cluster.start(world, gone);
+/// The voters of a static quorum whose node `affected` has just restarted with an empty disk.
+fn lose_a_disk(world: &World, cluster: &Cluster, affected: usize) -> (RaftId, Vec<RaftId>) {
+    let former = cluster.id(affected);
+    cluster.crash(affected, CrashKind::Process);
+    cluster.wipe(world, affected);
+    cluster.start(world, affected);
     (former, (0..cluster.len()).map(|n| cluster.id(n)).collect())
 }
 
@@ -214,14 +218,14 @@ fn sim_a_node_of_a_static_quorum_that_lost_its_disk_votes_again() {
         let world = World::new(seed);
         let cluster = Cluster::new(&world, 3);
         cluster.start_all(&world);
-        // One disk after the other, the active controller's among them, until none is left of the first three.
+        // Replaces each of the three disks in turn, including that of the active controller.
         for turn in 0..3 {
             cluster.create_topics(&world, 1);
-            let gone = ((seed + turn) % 3) as usize;
-            let (_, now) = lose_a_disk(&world, &cluster, gone);
+            let affected = ((seed + turn) % 3) as usize;
+            let (_, now) = lose_a_disk(&world, &cluster, affected);
             (0..3).for_each(|n| cluster.wait_voters(&world, n, &now));
         }
-        // Each is needed again.
+        // The majority needs each voter again.
         let other = (seed % 3) as usize;
         cluster.crash(other, CrashKind::Power);
         cluster.create_topics(&world, 2);
@@ -237,62 +241,70 @@ fn sim_a_static_quorum_changes_its_voters_once_its_level_is_raised() {
         let cluster = Cluster::new(&world, 3);
         cluster.start_all(&world);
         cluster.create_topics(&world, 2);
-        let gone = (seed % 3) as usize;
-        let remove = |id| cluster.settle(&world, |n| cluster.ask_to_remove(n, id));
-        assert_eq!(remove(cluster.id(gone)), Err(ErrorCode::UnsupportedVersion), "seed {seed}");
+        let affected = (seed % 3) as usize;
+        let remove = |id| cluster.settle(&world, |n| cluster.request_remove_voter(n, id));
+        assert_eq!(remove(cluster.id(affected)), Err(ErrorCode::UnsupportedVersion), "seed {seed}");
         let raise = |n: usize| {
             let node = cluster.controller(n)?.node.clone();
             Some(cluster.node(n).host().spawn("raise", async move { node.raise_kraft_version(1).await }))
         };
         assert_eq!(cluster.settle(&world, raise), Ok(()), "seed {seed}");
         // From now on, no node becomes a voter automatically.
-        let (former, _) = lose_a_disk(&world, &cluster, gone);
+        let (former, _) = lose_a_disk(&world, &cluster, affected);
         world.run_for(Duration::from_secs(5));
         let active = cluster.wait_active(&world, LIMIT);
         assert!(cluster.voters(active).contains(&former), "seed {seed}");
         assert_eq!(remove(former), Ok(()), "seed {seed}");
-        assert_eq!(cluster.settle(&world, |n| cluster.ask_to_add(n, gone)), Ok(()), "seed {seed}");
+        assert_eq!(cluster.settle(&world, |n| cluster.request_add_voter(n, affected)), Ok(()), "seed {seed}");
         cluster.create_topics(&world, 2);
-        // Also after everything was read again.
+        // The same holds after a restart.
         (0..3).for_each(|n| cluster.crash(n, CrashKind::Power));
         cluster.start_all(&world);
         cluster.create_topics(&world, 1);
         cluster.check_all_acknowledged(&world);
-        assert!(cluster.voters(gone).contains(&cluster.id(gone)), "seed {seed}");
+        assert!(cluster.voters(affected).contains(&cluster.id(affected)), "seed {seed}");
     }
 }
 
 #[test]
-fn sim_a_controller_that_was_told_wrong_ends_with_a_word_and_the_others_go_on() {
-    let at = |named: [(i32, &str); 3]| Lie::Voters(named.map(|(id, c)| (id, format!("{c}:9093"))).to_vec());
-    let lies = [
+fn sim_a_misconfigured_controller_exits_with_an_error_and_the_others_continue() {
+    let at = |named: [(i32, &str); 3]| {
+        Misconfiguration::Voters(named.map(|(id, c)| (id, format!("{c}:9093"))).to_vec())
+    };
+    let misconfigurations = [
         (
             at([(0, "c0"), (2, "c2"), (7, "c1")]),
             // The node may detect the error first in the log or at the address.
             "lists the nodes 0, 2, 7, but the voters of this cluster are 0, 1, 2|lists node 7 at c1:9093, but node 1 listens there",
         ),
         (at([(0, "c1"), (1, "c0"), (2, "c2")]), "lists node 1 at c0:9093, but node 0 listens there"),
-        (Lie::ClusterId(Uuid(88)), "belongs to cluster AAAAAAAAAAAAAAAAAAAATQ, but this node belongs to"),
-        (Lie::NodeId(1), "listens at c1:9093, which controller.quorum.voters lists for this node"),
+        (
+            Misconfiguration::ClusterId(Uuid(88)),
+            "belongs to cluster AAAAAAAAAAAAAAAAAAAATQ, but this node belongs to",
+        ),
+        (
+            Misconfiguration::NodeId(1),
+            "listens at c1:9093, which controller.quorum.voters lists for this node",
+        ),
     ];
-    for (seed, (lie, expected)) in lies.into_iter().enumerate() {
+    for (seed, (misconfiguration, expected)) in misconfigurations.into_iter().enumerate() {
         for is_wiped in [true, false] {
             let world = World::new(seed as u64);
             let cluster = Cluster::new(&world, 3);
             cluster.start_all(&world);
             cluster.create_topics(&world, 2);
             cluster.crash(2, CrashKind::Process);
-            cluster.lie_to(2, lie.clone());
-            match (&lie, is_wiped) {
-                // The directory itself says of which cluster and node it is.
-                (Lie::ClusterId(_) | Lie::NodeId(_), false) => continue,
+            cluster.misconfigure(2, misconfiguration.clone());
+            match (&misconfiguration, is_wiped) {
+                // The directory stores its cluster id and node id.
+                (Misconfiguration::ClusterId(_) | Misconfiguration::NodeId(_), false) => continue,
                 (_, true) => cluster.wipe(&world, 2),
                 (_, false) => {}
             }
             cluster.start(&world, 2);
             let why = cluster.failed(&world, 2);
-            let is_told = expected.split('|').any(|expected| why.contains(expected));
-            assert!(is_told, "{lie:?}, wiped {is_wiped}: {why}");
+            let is_expected = expected.split('|').any(|expected| why.contains(expected));
+            assert!(is_expected, "{misconfiguration:?}, wiped {is_wiped}: {why}");
             cluster.crash(2, CrashKind::Process);
             cluster.create_topics(&world, 2);
         }
@@ -300,35 +312,35 @@ fn sim_a_controller_that_was_told_wrong_ends_with_a_word_and_the_others_go_on() 
 }
 
 #[test]
-fn sim_nobody_ends_for_the_fault_of_one_other_controller() {
+fn sim_one_misconfigured_controller_stops_no_other() {
     let world = World::new(3);
     let cluster = Cluster::new(&world, 3);
-    cluster.lie_to(2, Lie::ClusterId(Uuid(88)));
+    cluster.misconfigure(2, Misconfiguration::ClusterId(Uuid(88)));
     cluster.start_all(&world);
     assert!(cluster.failed(&world, 2).contains("cluster"));
     // They query it several times and keep waiting for a controller with their cluster id.
     world.run_for(Duration::from_secs(20));
-    let told = |n: usize| cluster.controller(n).unwrap().node.told_wrong.borrow().clone();
-    assert_eq!([told(0), told(1)], [None, None]);
+    let fatal_error = |n: usize| cluster.controller(n).unwrap().node.told_wrong.borrow().clone();
+    assert_eq!([fatal_error(0), fatal_error(1)], [None, None]);
     cluster.crash(2, CrashKind::Process);
     cluster.wipe(&world, 2);
-    cluster.lie_to(2, Lie::ClusterId(Uuid(77)));
+    cluster.misconfigure(2, Misconfiguration::ClusterId(Uuid(77)));
     cluster.start(&world, 2);
     cluster.create_topics(&world, 1);
 }
 
 #[test]
-fn sim_a_voter_that_comes_back_does_not_end_for_a_wrong_node_where_another_should_be() {
+fn sim_a_restarted_voter_does_not_exit_if_a_wrong_node_has_a_peers_address() {
     let world = World::new(4);
     let cluster = Cluster::new(&world, 3);
     cluster.start_all(&world);
     cluster.create_topics(&world, 2);
     cluster.crash(2, CrashKind::Process);
     cluster.wipe(&world, 2);
-    cluster.lie_to(2, Lie::NodeId(1));
+    cluster.misconfigure(2, Misconfiguration::NodeId(1));
     cluster.start(&world, 2);
     assert!(cluster.failed(&world, 2).contains("lists for this node"));
-    // It still answers, like one that is started over and over.
+    // It still responds, like a node in a restart loop.
     cluster.crash(0, CrashKind::Process);
     cluster.start(&world, 0);
     world.run_for(Duration::from_secs(20));
@@ -337,10 +349,10 @@ fn sim_a_voter_that_comes_back_does_not_end_for_a_wrong_node_where_another_shoul
 }
 
 #[test]
-fn sim_a_used_node_id_is_refused_where_voters_live_in_the_log_and_the_voter_stays() {
+fn sim_a_dynamic_quorum_rejects_a_used_node_id_and_keeps_the_voter() {
     let world = World::new(5);
     let cluster = Cluster::dynamic(&world, 4, 3, true);
-    cluster.lie_to(3, Lie::NodeId(1));
+    cluster.misconfigure(3, Misconfiguration::NodeId(1));
     cluster.start_all(&world);
     cluster.create_topics(&world, 2);
     let why = cluster.failed(&world, 3);
@@ -350,7 +362,7 @@ fn sim_a_used_node_id_is_refused_where_voters_live_in_the_log_and_the_voter_stay
 }
 
 #[test]
-fn sim_observers_that_are_told_to_join_by_themselves_do() {
+fn sim_observers_with_auto_join_become_voters() {
     for seed in seeds(10) {
         let world = World::new(seed);
         let cluster = Cluster::dynamic(&world, 3, 1, true);
@@ -359,14 +371,14 @@ fn sim_observers_that_are_told_to_join_by_themselves_do() {
         let all: Vec<RaftId> = (0..3).map(|n| cluster.id(n)).collect();
         (0..3).for_each(|n| cluster.wait_voters(&world, n, &all));
         // The old directory id is removed automatically.
-        let gone = cluster.wait_active(&world, LIMIT);
-        cluster.crash(gone, CrashKind::Process);
+        let affected = cluster.wait_active(&world, LIMIT);
+        cluster.crash(affected, CrashKind::Process);
         cluster.create_topics(&world, 1);
-        cluster.wipe(&world, gone);
-        cluster.start(&world, gone);
-        cluster.wait_voters(&world, gone, &{
+        cluster.wipe(&world, affected);
+        cluster.start(&world, affected);
+        cluster.wait_voters(&world, affected, &{
             let mut all = all.clone();
-            all[gone] = cluster.id(gone);
+            all[affected] = cluster.id(affected);
             all
         });
         cluster.create_topics(&world, 1);
@@ -375,13 +387,13 @@ fn sim_observers_that_are_told_to_join_by_themselves_do() {
 }
 
 #[test]
-fn sim_a_voter_that_moved_tells_where_it_listens_now() {
+fn sim_a_voter_that_moved_reports_its_new_address() {
     for seed in seeds(5) {
         let world = World::new(seed);
         let cluster = Cluster::dynamic(&world, 3, 3, false);
         cluster.start_all(&world);
         cluster.create_topics(&world, 2);
-        // Also the one that led.
+        // The former leader is included.
         let moved = (cluster.wait_active(&world, LIMIT) + seed as usize) % 3;
         cluster.crash(moved, CrashKind::Process);
         cluster.move_to_port(moved, 9999);
@@ -406,7 +418,7 @@ fn sim_a_voter_that_moved_tells_where_it_listens_now() {
 }
 
 #[test]
-fn requests_about_voters_are_refused_with_kafkas_codes() {
+fn requests_about_voters_are_rejected_with_kafkas_codes() {
     let world = World::new(7);
     let cluster = Cluster::dynamic(&world, 5, 3, false);
     cluster.start_all(&world);
@@ -440,21 +452,22 @@ fn requests_about_voters_are_refused_with_kafkas_codes() {
         ErrorCode::RequestTimedOut
     );
     let own = cluster.id(active);
-    let nobody = RaftId { node: 9, ..own };
+    let unknown = RaftId { node: 9, ..own };
     assert_eq!(
         remove(active, RemoveRaftVoterRequest { cluster_id: foreign, ..remove_request(own) }),
         ErrorCode::InconsistentClusterId
     );
     assert_eq!(remove(other, remove_request(own)), ErrorCode::NotLeaderOrFollower);
-    assert_eq!(remove(active, remove_request(nobody)), ErrorCode::VoterNotFound);
+    assert_eq!(remove(active, remove_request(unknown)), ErrorCode::VoterNotFound);
     assert_eq!(
         remove(active, remove_request(RaftId { directory: Uuid::ZERO, ..own })),
         ErrorCode::InvalidRequest
     );
     // One of two concurrent requests is rejected and must be retried.
-    let both = [3, 4].map(|n| cluster.ask_to_add(active, n).unwrap());
+    let both = [3, 4].map(|n| cluster.request_add_voter(active, n).unwrap());
     let both = both.map(|task| world.block_on(LIMIT, task).unwrap().unwrap());
-    let refused: Vec<_> = both.iter().filter_map(|answer| answer.as_ref().err()).map(|e| e.code()).collect();
+    let refused: Vec<_> =
+        both.iter().filter_map(|response| response.as_ref().err()).map(|e| e.code()).collect();
     assert_eq!(refused, [ErrorCode::RequestTimedOut], "{both:?}");
 }
 
@@ -485,14 +498,14 @@ fn a_voter_is_updated_and_the_quorum_is_described_with_its_observers() {
         },
         ..Default::default()
     };
-    let ask = |request| call::<UpdateRaftVoterRequest>(&world, &cluster, active, request);
-    let code = |request| ErrorCode::from_code(ask(request).error_code);
+    let send = |request| call::<UpdateRaftVoterRequest>(&world, &cluster, active, request);
+    let code = |request| ErrorCode::from_code(send(request).error_code);
     assert_eq!(code(request(epoch - 1, voter.node, (0, 1))), ErrorCode::FencedLeaderEpoch);
     assert_eq!(code(request(epoch + 1, voter.node, (0, 1))), ErrorCode::UnknownLeaderEpoch);
     assert_eq!(code(request(epoch, voter.node, (0, 0))), ErrorCode::InvalidRequest);
     assert_eq!(code(request(epoch, voter.node, (2, 1))), ErrorCode::InvalidRequest);
     assert_eq!(code(request(epoch, 9, (0, 1))), ErrorCode::VoterNotFound);
-    let updated = ask(request(epoch, voter.node, (0, 1)));
+    let updated = send(request(epoch, voter.node, (0, 1)));
     assert_eq!(ErrorCode::from_code(updated.error_code), ErrorCode::None);
     let leader = &updated.current_leader;
     assert_eq!((leader.leader_id, leader.leader_epoch, leader.port), (active as i32, epoch, 9093));
@@ -503,8 +516,8 @@ fn a_voter_is_updated_and_the_quorum_is_described_with_its_observers() {
         ..Default::default()
     };
     let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
-    let answer = call::<DescribeQuorumRequest>(&world, &cluster, active, request);
-    let partition = &answer.topics[0].partitions[0];
+    let response = call::<DescribeQuorumRequest>(&world, &cluster, active, request);
+    let partition = &response.topics[0].partitions[0];
     let directories: Vec<Uuid> = partition.current_voters.iter().map(|v| v.replica_directory_id).collect();
     assert_eq!(directories, (0..3).map(|n| cluster.id(n).directory).collect::<Vec<_>>());
     let observers: Vec<(i32, Uuid, i64)> = partition
@@ -514,12 +527,12 @@ fn a_voter_is_updated_and_the_quorum_is_described_with_its_observers() {
         .collect();
     assert_eq!(observers, [(3, cluster.id(3).directory, partition.high_watermark)]);
     assert!(partition.observers[0].last_caught_up_timestamp > 0);
-    // The observer says where it listens too: so it can be added by its id.
-    assert_eq!(answer.nodes.iter().map(|n| n.node_id).collect::<Vec<_>>(), [0, 1, 2, 3]);
+    // The observer also reports its address, so it can be added by its id.
+    assert_eq!(response.nodes.iter().map(|n| n.node_id).collect::<Vec<_>>(), [0, 1, 2, 3]);
 }
 
 #[test]
-fn sim_a_lone_controller_that_moved_says_so_in_its_log() {
+fn sim_a_lone_controller_that_moved_records_its_new_address() {
     let world = World::new(5);
     let cluster = Cluster::dynamic(&world, 1, 1, false);
     cluster.start_all(&world);
@@ -536,7 +549,7 @@ fn sim_a_lone_controller_that_moved_says_so_in_its_log() {
 }
 
 #[test]
-fn sim_controllers_register_once_in_each_life() {
+fn sim_controllers_register_once_for_each_start() {
     for seed in seeds(5) {
         let world = World::new(seed);
         let cluster = Cluster::new(&world, 3);

@@ -25,23 +25,23 @@ fn a_brokers_epoch_is_the_offset_of_its_record_and_it_starts_fenced() {
 }
 
 #[test]
-fn another_incarnation_is_refused_while_the_former_is_heard_of() {
+fn another_incarnation_is_rejected_while_the_previous_one_is_alive() {
     let mut world = World::new().with_brokers(1);
     let request = world.registration(1, 5, -1);
-    let refused = register_broker(&world.context(), &request, Heard::Lately).map(|d| d.answer);
+    let refused = register_broker(&world.context(), &request, Contact::Recent).map(|d| d.response);
     assert_eq!(refusal(refused).0, DuplicateBrokerRegistration);
     let same =
         BrokerRegistrationRequest { incarnation_id: world.broker(1).incarnation_id, ..request.clone() };
     let epoch = world.broker(1).epoch;
-    let amended = register_broker(&world.context(), &same, Heard::Lately).unwrap();
-    assert_eq!(amended.answer.broker_epoch, epoch);
+    let amended = register_broker(&world.context(), &same, Contact::Recent).unwrap();
+    assert_eq!(amended.response.broker_epoch, epoch);
     world.apply(&amended.records);
     assert!(!world.broker(1).fenced, "an amended registration stays as it stands");
-    assert!(register_broker(&world.context(), &request, Heard::Not).is_ok());
+    assert!(register_broker(&world.context(), &request, Contact::Ended).is_ok());
 }
 
 #[test]
-fn who_was_not_heard_of_yet_is_replaced_only_by_a_broker_at_the_same_address() {
+fn a_broker_without_contact_yet_is_replaced_only_from_the_same_address() {
     let mut world = World::new().with_brokers(1);
     let at = |port: u16| {
         let listener =
@@ -49,22 +49,22 @@ fn who_was_not_heard_of_yet_is_replaced_only_by_a_broker_at_the_same_address() {
         BrokerRegistrationRequest { listeners: vec![listener], ..world.registration(1, 5, -1) }
     };
     let (here, elsewhere) = (at(9092), at(9093));
-    let first = register_broker(&world.context(), &here, Heard::Not).unwrap();
+    let first = register_broker(&world.context(), &here, Contact::Ended).unwrap();
     world.apply(&first.records);
     let again = |request: &BrokerRegistrationRequest, incarnation: u128| {
         let request = BrokerRegistrationRequest { incarnation_id: Uuid(incarnation), ..request.clone() };
-        register_broker(&world.context(), &request, Heard::NotYet).map(|d| d.answer)
+        register_broker(&world.context(), &request, Contact::Pending).map(|d| d.response)
     };
     assert_eq!(refusal(again(&elsewhere, 6)).0, DuplicateBrokerRegistration);
     assert!(again(&here, 7).is_ok(), "it has come back");
 }
 
 #[test]
-fn registrations_that_do_not_fit_are_refused() {
+fn incompatible_registrations_are_rejected() {
     let world = World::new().with_brokers(1);
     let good = world.registration(2, 5, -1);
     let try_one = |request: BrokerRegistrationRequest| {
-        register_broker(&world.context(), &request, Heard::Not).map(|d| d.answer)
+        register_broker(&world.context(), &request, Contact::Ended).map(|d| d.response)
     };
     assert!(try_one(good.clone()).is_ok());
     let cluster = BrokerRegistrationRequest { cluster_id: Str::from("other"), ..good.clone() };
@@ -117,7 +117,7 @@ fn fencing_moves_leaders_within_the_isr() {
 }
 
 #[test]
-fn without_elr_the_last_one_stays_in_the_isr() {
+fn without_elr_the_last_replica_stays_in_the_isr() {
     let mut world = World::without_elr().with_brokers(2);
     world.create("t", &[&[1, 2]]);
     world.fence(2);
@@ -132,7 +132,7 @@ fn without_elr_the_last_one_stays_in_the_isr() {
 }
 
 #[test]
-fn below_min_isr_who_leaves_stays_eligible() {
+fn a_replica_that_leaves_below_min_isr_stays_eligible() {
     let mut world = World::new().with_brokers(3);
     world.create("t", &[&[1, 2, 3]]);
     assert_eq!(world.set_config(2, "t", "min.insync.replicas", "2"), 0);
@@ -211,7 +211,7 @@ fn a_controlled_shutdown_moves_leaders_first() {
 }
 
 #[test]
-fn a_broker_that_leads_nothing_may_go_at_once() {
+fn a_broker_that_leads_nothing_may_stop_immediately() {
     let mut world = World::new().with_brokers(2);
     world.create("t", &[&[1, 2]]);
     let request = BrokerHeartbeatRequest { want_shut_down: true, ..world.heartbeat_of(2) };
@@ -234,16 +234,16 @@ fn the_last_replica_cannot_be_moved_and_becomes_leaderless_on_shutdown() {
 }
 
 #[test]
-fn a_ghost_is_told_that_its_epoch_is_stale() {
+fn an_old_incarnation_gets_a_stale_epoch_error() {
     let mut world = World::new().with_brokers(1);
     let ghost = world.heartbeat_of(1);
     world.register(1, true);
     let new = world.broker(1).epoch;
     let message = format!("Expected broker epoch {new}, but got broker epoch {}", ghost.broker_epoch);
-    let refused = heartbeat(&world.context(), &ghost, IDLE).map(|d| d.answer);
+    let refused = heartbeat(&world.context(), &ghost, IDLE).map(|d| d.response);
     assert_eq!(refusal(refused), (StaleBrokerEpoch, message));
     let unknown = BrokerHeartbeatRequest { broker_id: 9, ..ghost };
-    let refused = heartbeat(&world.context(), &unknown, IDLE).map(|d| d.answer);
+    let refused = heartbeat(&world.context(), &unknown, IDLE).map(|d| d.response);
     assert_eq!(
         refusal(refused),
         (StaleBrokerEpoch, "No broker registration found for broker id 9".to_owned())
@@ -258,7 +258,7 @@ fn an_unregistered_broker_is_in_no_isr_or_elr() {
     world.apply(&decision.records);
     assert_eq!(state(&world, "t"), (2, vec![2], vec![], 1));
     assert_eq!(world.partition("t", 0).replicas, [1, 2]);
-    let refused = unregister_broker(&world.context(), 1).map(|d| d.answer);
+    let refused = unregister_broker(&world.context(), 1).map(|d| d.response);
     assert_eq!(
         refusal(refused),
         (BrokerIdNotRegistered, "Broker ID 1 is not currently registered".to_owned())
@@ -266,7 +266,7 @@ fn an_unregistered_broker_is_in_no_isr_or_elr() {
 }
 
 #[test]
-fn a_broker_that_comes_under_the_id_of_a_drained_one_takes_replicas() {
+fn a_new_broker_with_the_id_of_a_drained_one_receives_replicas() {
     let mut world = World::new().with_brokers(2);
     let resource = metadata::ConfigResource::broker(1);
     for (name, value) in [("cordoned.log.dirs", "*"), ("max.connections", "7")] {
@@ -285,7 +285,7 @@ fn with_two_log_dirs() -> World {
         log_dirs: vec![Uuid(5_001), Uuid(6_001)],
         ..world.registration(1, 3, -1)
     };
-    let decision = register_broker(&world.context(), &request, Heard::Not).unwrap();
+    let decision = register_broker(&world.context(), &request, Contact::Ended).unwrap();
     world.apply(&decision.records);
     world.heartbeat(&world.heartbeat_of(1), IDLE);
     world
@@ -329,7 +329,7 @@ fn a_late_fetch_does_not_bring_back_a_replica_whose_log_dir_has_failed() {
         log_dirs: vec![Uuid(5_001), Uuid(6_001)],
         ..world.registration(1, 4, -1)
     };
-    let decision = register_broker(&world.context(), &registration, Heard::Not).unwrap();
+    let decision = register_broker(&world.context(), &registration, Contact::Ended).unwrap();
     world.apply(&decision.records);
     world.heartbeat(&world.heartbeat_of(1), IDLE);
     let of_both = partitions::report(&world, "t", &[2, 1]);
@@ -351,7 +351,7 @@ fn a_broker_without_a_working_log_dir_is_fenced() {
 }
 
 #[test]
-fn who_was_left_in_sync_and_could_not_lead_leads_after_unclean_stops_of_all() {
+fn an_in_sync_replica_that_could_not_lead_is_elected_after_unclean_stops_of_all() {
     let mut world = with_two_log_dirs();
     world.create("t", &[&[1, 2]]);
     partitions::assign(&mut world, 1, "t", Uuid(5_001));
@@ -396,20 +396,20 @@ fn cordoned_directories_take_no_new_replicas() {
 }
 
 #[test]
-fn producer_ids_are_given_out_once() {
+fn producer_ids_are_allocated_once() {
     let mut world = World::new().with_brokers(2);
     let mut next = 0;
     for id in [1, 2, 1] {
         let epoch = world.broker(id).epoch;
         let request = protocol::messages::AllocateProducerIdsRequest { broker_id: id, broker_epoch: epoch };
         let decision = allocate_producer_ids(&world.context(), &request, 0).unwrap();
-        assert_eq!((decision.answer.producer_id_start, decision.answer.producer_id_len), (next, 1000));
+        assert_eq!((decision.response.producer_id_start, decision.response.producer_id_len), (next, 1000));
         world.apply(&decision.records);
         next += 1000;
     }
     let ghost = protocol::messages::AllocateProducerIdsRequest { broker_id: 1, broker_epoch: 0 };
     assert_eq!(
-        refusal(allocate_producer_ids(&world.context(), &ghost, 0).map(|d| d.answer)).0,
+        refusal(allocate_producer_ids(&world.context(), &ghost, 0).map(|d| d.response)).0,
         StaleBrokerEpoch
     );
 }

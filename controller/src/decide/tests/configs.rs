@@ -9,7 +9,7 @@ use protocol::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, UpdateFeaturesRequest, alter_configs_request,
 };
 
-/// A request that sets one config, or takes it back.
+/// A request that sets or deletes one config.
 pub(super) fn set(
     kind: i8,
     resource: &str,
@@ -40,7 +40,7 @@ pub(super) fn change(
 pub(super) fn alter(world: &mut World, request: &IncrementalAlterConfigsRequest) -> (ErrorCode, String) {
     let decision = incremental_alter_configs(&world.context(), request);
     world.apply(&decision.records);
-    let response = &decision.answer.responses[0];
+    let response = &decision.response.responses[0];
     (
         ErrorCode::from_code(response.error_code),
         response.error_message.as_deref().unwrap_or_default().to_owned(),
@@ -57,7 +57,7 @@ fn value(world: &World, topic: &str, name: &str) -> Option<String> {
 }
 
 #[test]
-fn topic_configs_are_set_and_taken_back() {
+fn topic_configs_are_set_and_deleted() {
     let mut world = World::new().with_brokers(1);
     world.create("t", &[&[1]]);
     assert_eq!(alter(&mut world, &set(2, "t", "retention.ms", Some("5"))), ok());
@@ -70,7 +70,7 @@ fn topic_configs_are_set_and_taken_back() {
 }
 
 #[test]
-fn changes_that_cannot_be_are_refused() {
+fn invalid_changes_are_rejected() {
     let mut world = World::new().with_brokers(1);
     world.create("t", &[&[1]]);
     let cases = [
@@ -114,9 +114,9 @@ fn changes_that_cannot_be_are_refused() {
     assert_eq!(alter(&mut world, &request), (InvalidConfig, message.to_owned()));
 }
 
-/// Kafka looks at the value before it looks for the topic.
+/// Kafka validates the value before it checks that the topic exists.
 #[test]
-fn an_empty_entry_added_to_a_list_is_refused_for_its_value() {
+fn an_empty_entry_added_to_a_list_is_rejected_for_its_value() {
     let mut world = World::new().with_brokers(1);
     world.create("t", &[&[1]]);
     for topic in ["t", "u"] {
@@ -132,7 +132,7 @@ fn an_empty_entry_added_to_a_list_is_refused_for_its_value() {
 }
 
 #[test]
-fn the_old_request_takes_back_what_it_does_not_name() {
+fn legacy_alter_configs_resets_omitted_configs() {
     let mut world = World::new().with_brokers(1);
     world.create("t", &[&[1]]);
     world.set_config(2, "t", "retention.ms", "5");
@@ -145,7 +145,7 @@ fn the_old_request_takes_back_what_it_does_not_name() {
     let resource = alter_configs_request::AlterConfigsResource { resource_type: 2, resource_name, configs };
     let request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
     let decision = alter_configs(&world.context(), &request);
-    assert_eq!(decision.answer.responses[0].error_code, 0);
+    assert_eq!(decision.response.responses[0].error_code, 0);
     world.apply(&decision.records);
     assert_eq!(
         (value(&world, "t", "retention.ms"), value(&world, "t", "segment.ms")),
@@ -154,7 +154,7 @@ fn the_old_request_takes_back_what_it_does_not_name() {
 }
 
 #[test]
-fn another_min_isr_makes_the_elr_void() {
+fn changing_min_isr_clears_the_elr() {
     let mut world = World::new().with_brokers(2);
     world.create("t", &[&[1, 2]]);
     world.set_config(2, "t", "min.insync.replicas", "2");
@@ -217,7 +217,7 @@ fn the_level_of_the_quorum_is_raised_without_a_metadata_record_and_never_lowered
 }
 
 #[test]
-fn metadata_version_is_not_lowered_below_what_records_need() {
+fn metadata_version_is_not_lowered_across_record_changes() {
     let world = World::without_elr().with_brokers(1);
     let message = "Invalid metadata.version 29. Refusing to perform the requested downgrade because it might delete metadata \
                    information.";
@@ -230,7 +230,7 @@ fn metadata_version_is_not_lowered_below_what_records_need() {
 }
 
 #[test]
-fn elr_is_switched_with_what_belongs_to_it() {
+fn switching_elr_also_updates_the_dependent_state() {
     let mut world = World::without_elr().with_brokers(2);
     world.create("t", &[&[1, 2]]);
     world.set_config(4, "", "min.insync.replicas", "2");
@@ -328,7 +328,7 @@ fn lists_grow_and_shrink_by_entries() {
 }
 
 #[test]
-fn a_new_topic_is_answered_with_what_holds_for_it_and_why() {
+fn create_topics_returns_the_effective_configs_and_their_sources() {
     let mut world = World::new().with_brokers(1);
     world.settings.properties.insert(Str::from("log.retention.hours"), Str::from("2"));
     world.settings.properties.insert(Str::from("log.segment.bytes"), Str::from("2000000"));
@@ -345,8 +345,8 @@ fn a_new_topic_is_answered_with_what_holds_for_it_and_why() {
         configs: config.into(),
         ..Default::default()
     };
-    let answer = world.create_topics(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
-    let configs = answer.topics[0].configs.as_ref().unwrap();
+    let response = world.create_topics(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+    let configs = response.topics[0].configs.as_ref().unwrap();
     let found = |name: &str| {
         let config = configs.iter().find(|c| c.name == *name).unwrap();
         (config.value.as_deref().unwrap_or("null").to_owned(), config.config_source)
@@ -388,7 +388,7 @@ fn an_internal_topic_keeps_the_policy_that_it_needs() {
 }
 
 #[test]
-fn a_cluster_with_a_mirror_gives_out_no_producer_ids_of_its_sources() {
+fn a_cluster_with_a_mirror_allocates_no_producer_ids_of_its_sources() {
     const MIRROR: i8 = 100;
     let mut world = World::new().with_brokers(1);
     let refused = alter(&mut world, &set(MIRROR, "m", "topics", Some("a")));
@@ -450,7 +450,7 @@ fn a_quota_for_a_user_and_an_ip_address_is_rejected_with_kafkas_message() {
     let request = protocol::messages::AlterClientQuotasRequest { entries: vec![entry], ..Default::default() };
     let world = World::new();
     let decision = crate::decide::alter_client_quotas(&world.context(), &request);
-    let result = &decision.answer.entries[0];
+    let result = &decision.response.entries[0];
     assert_eq!(ErrorCode::from_code(result.error_code), InvalidRequest);
     let message = "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId";
     assert_eq!(result.error_message.as_deref(), Some(message));
@@ -497,7 +497,7 @@ fn a_group_setting_outside_its_range_gets_the_allowed_values() {
 }
 
 #[test]
-fn a_dead_letter_topic_that_can_never_take_letters_is_rejected() {
+fn an_unusable_dead_letter_topic_is_rejected() {
     let (mut world, name) = (World::new(), "errors.deadletterqueue.topic.name");
     for (topic, why) in [("jobs.dead", "must start with \"dlq.\""), ("dlq.a/b", "must be a topic name")] {
         let (code, message) = alter(&mut world, &set(32, "g", name, Some(topic)));

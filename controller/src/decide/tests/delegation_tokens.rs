@@ -13,19 +13,19 @@ fn facts(user: &str, now_ms: i64, lifetime_max_ms: i64, renew_ms: i64) -> TokenF
     TokenFacts { requester, now_ms, latest_ms: now_ms, lifetime_max_ms, renew_ms }
 }
 
-/// Makes a token of Ann, and returns its id and its end.
+/// Creates a token for Ann, and returns its id and expiry time.
 fn create(world: &mut World, facts: &TokenFacts, max_lifetime_ms: i64) -> (Str, i64) {
     let request = CreateDelegationTokenRequest { max_lifetime_ms, ..Default::default() };
     let mut next = || world.dice.next();
     let owner = Principal::user(Str::from("ann"));
     let decision = create_delegation_token(facts, &request, &owner, &mut Random(&mut next)).unwrap();
     world.apply(&decision.records);
-    assert!(decision.answer.expiry_timestamp_ms <= decision.answer.max_timestamp_ms);
-    (decision.answer.token_id, decision.answer.max_timestamp_ms)
+    assert!(decision.response.expiry_timestamp_ms <= decision.response.max_timestamp_ms);
+    (decision.response.token_id, decision.response.max_timestamp_ms)
 }
 
 #[test]
-fn periods_from_settings_and_clients_that_are_too_long_end_at_the_largest_time() {
+fn excessive_token_periods_saturate_at_the_largest_time() {
     const MAX: i64 = i64::MAX;
     for (lifetime_max_ms, renew_ms, requested_ms, ends_ms) in [
         (MAX, MAX, -1, MAX),
@@ -40,22 +40,22 @@ fn periods_from_settings_and_clients_that_are_too_long_end_at_the_largest_time()
         assert_eq!(max_ms, ends_ms, "{facts:?} {requested_ms}");
         for period_ms in [-1, 1, MAX] {
             let renewed = renew_delegation_token(&world.context(), &facts, &id, period_ms).unwrap();
-            assert!((NOW_MS..=ends_ms).contains(&renewed.answer.expiry_timestamp_ms), "{period_ms}");
+            assert!((NOW_MS..=ends_ms).contains(&renewed.response.expiry_timestamp_ms), "{period_ms}");
         }
         let expired = expire_delegation_token(&world.context(), &facts, &id, MAX).unwrap();
-        assert_eq!(expired.answer.expiry_timestamp_ms, ends_ms);
+        assert_eq!(expired.response.expiry_timestamp_ms, ends_ms);
     }
 }
 
 #[test]
-fn only_its_owner_ends_a_token_and_also_after_it_has_expired() {
+fn only_the_owner_can_expire_a_token_even_an_expired_one() {
     let mut world = World::new();
     let (id, _) = create(&mut world, &facts("ann", NOW_MS, 1000, 1000), -1);
     let later = |user| facts(user, NOW_MS + 2000, 1000, 1000);
     let code = |user, period_ms| {
         let ended = expire_delegation_token(&world.context(), &later(user), &id, period_ms);
         ended
-            .map(|decision| (decision.answer.expiry_timestamp_ms, decision.records.len()))
+            .map(|decision| (decision.response.expiry_timestamp_ms, decision.records.len()))
             .map_err(|e| e.code)
     };
     assert_eq!(code("eve", -1), Err(ErrorCode::DelegationTokenOwnerMismatch));

@@ -45,7 +45,7 @@ fn an_unclean_restart_is_registered_with_the_same_records() {
     let (world, mut kafkas) = at(3850, 3855);
     let Some(Record::RegisterBroker(theirs)) = kafkas.pop() else { panic!("the registration comes last") };
     let request = world.registration(1, 9, -1);
-    let mut ours = register_broker(&world.context(), &request, Heard::Not).unwrap().records;
+    let mut ours = register_broker(&world.context(), &request, Contact::Ended).unwrap().records;
     let Some(Record::RegisterBroker(mine)) = ours.pop() else { panic!("the registration comes last") };
     assert_eq!(ours, kafkas);
     assert_eq!(
@@ -60,11 +60,11 @@ fn an_unclean_restart_is_registered_with_the_same_records() {
 fn a_broker_that_is_back_leads_again_with_the_same_records() {
     let (world, kafkas) = at(3856, 3861);
     let decision = heartbeat(&world.context(), &world.heartbeat_of(1), IDLE).unwrap();
-    assert_eq!((decision.records, decision.answer.1), (kafkas, BrokerState::Active));
+    assert_eq!((decision.records, decision.response.1), (kafkas, BrokerState::Active));
 }
 
 #[test]
-fn cordoned_directories_are_told_with_the_same_record() {
+fn cordoned_directories_are_stored_with_the_same_record() {
     let (world, kafkas) = at(3861, 3862);
     let request = BrokerHeartbeatRequest { cordoned_log_dirs: Some(vec![]), ..world.heartbeat_of(1) };
     assert_eq!(heartbeat(&world.context(), &request, IDLE).unwrap().records, kafkas);
@@ -96,7 +96,7 @@ fn the_first_producer_ids_are_given_with_the_same_record() {
 }
 
 #[test]
-fn a_new_cluster_begins_as_kafkas_but_for_our_own_level() {
+fn a_new_cluster_starts_like_kafkas_except_for_weir_version() {
     let (world, mut kafkas) = at(0, 10);
     // Kafka wraps them in a metadata transaction.
     kafkas.pop();
@@ -116,10 +116,10 @@ fn a_new_cluster_begins_as_kafkas_but_for_our_own_level() {
 }
 
 #[test]
-fn a_new_topic_is_answered_with_the_same_configs() {
+fn create_topics_returns_the_same_configs() {
     let (world, _) = at(3881, 3881);
     let own = metadata::configs::Values::from([(Str::from("cleanup.policy"), Str::from("compact"))]);
-    // Our own configs are answered too.
+    // The response also has Weir's own configs.
     let is_kafkas = |name: &str| !name.starts_with("weir.");
     let ours: Vec<String> = catalog::effective_topic_configs(&world.context(), &own)
         .into_iter()

@@ -22,11 +22,11 @@ pub(super) fn assign(world: &mut World, id: i32, topic: &str, directory: Uuid) {
         directories: vec![dirs::DirectoryData { id: directory, topics }],
     };
     let decision = assign_replicas_to_dirs(&world.context(), &request).unwrap();
-    assert_eq!(decision.answer.directories[0].topics[0].partitions[0].error_code, 0);
+    assert_eq!(decision.response.directories[0].topics[0].partitions[0].error_code, 0);
     world.apply(&decision.records);
 }
 
-/// What the leader of partition 0 would report.
+/// The AlterPartition data that the leader of partition 0 would send.
 pub(super) fn report(world: &World, topic: &str, isr: &[i32]) -> (i32, PartitionData) {
     let p = world.partition(topic, 0);
     let member = |id: &i32| Member {
@@ -55,16 +55,16 @@ pub(super) fn alter(world: &mut World, topic: &str, (leader, data): (i32, Partit
     };
     let decision = alter_partition(&world.context(), &request, 3).unwrap();
     world.apply(&decision.records);
-    let answer = &decision.answer.topics[0].partitions[0];
-    if answer.error_code == 0 {
+    let response = &decision.response.topics[0].partitions[0];
+    if response.error_code == 0 {
         let p = world.partition(topic, 0);
         assert_eq!(
-            (answer.leader_id, answer.leader_epoch, answer.partition_epoch),
+            (response.leader_id, response.leader_epoch, response.partition_epoch),
             (p.leader, p.leader_epoch, p.partition_epoch)
         );
-        assert_eq!(answer.isr, p.isr);
+        assert_eq!(response.isr, p.isr);
     }
-    ErrorCode::from_code(answer.error_code)
+    ErrorCode::from_code(response.error_code)
 }
 
 #[test]
@@ -88,18 +88,18 @@ fn a_leader_that_copies_newer_records_gets_a_leader_epoch_that_is_not_older() {
     let mut world = World::new().with_brokers(3);
     world.create("t", &[&[1, 2, 3]]);
     let before = world.partition("t", 0).clone();
-    let ask = |world: &World, min_leader_epoch| {
+    let send = |world: &World, min_leader_epoch| {
         let (leader, data) = report(world, "t", &[1]);
         (leader, PartitionData { min_leader_epoch, ..data })
     };
-    let raise = ask(&world, 57);
+    let raise = send(&world, 57);
     assert_eq!(alter(&mut world, "t", raise), ErrorCode::None);
     let raised = world.partition("t", 0).clone();
     let expected = Partition { leader_epoch: 57, partition_epoch: before.partition_epoch + 1, ..before };
     assert_eq!(raised, expected, "nothing else changes, whatever ISR the request names");
-    let beyond = ask(&world, i32::MAX);
+    let beyond = send(&world, i32::MAX);
     assert_eq!(alter(&mut world, "t", beyond), InvalidRequest, "elections need room");
-    let older = ask(&world, 3);
+    let older = send(&world, 3);
     assert_eq!(alter(&mut world, "t", older), ErrorCode::None);
     assert_eq!(world.partition("t", 0).isr, [1], "a report like others");
 }
@@ -123,7 +123,7 @@ fn a_replica_leaves_the_isr_unless_no_other_member_can_lead() {
 }
 
 #[test]
-fn reports_that_are_late_or_wrong_are_refused() {
+fn stale_or_invalid_isr_changes_are_rejected() {
     let mut world = World::new().with_brokers(3);
     world.create("t", &[&[1, 2]]);
     let shrunk = report(&world, "t", &[1]);
@@ -152,7 +152,7 @@ fn reports_that_are_late_or_wrong_are_refused() {
 }
 
 #[test]
-fn a_recovering_leader_tells_that_it_recovered() {
+fn a_recovering_leader_reports_its_recovery() {
     let mut world = World::new().with_brokers(1);
     world.create("t", &[&[1]]);
     world.register(1, false);
@@ -169,7 +169,7 @@ fn elect(world: &mut World, election_type: i8, topic: Option<&str>) -> Vec<(Erro
     let decision = elect_leaders(&world.context(), &request).unwrap();
     world.apply(&decision.records);
     let results =
-        decision.answer.replica_election_results.into_iter().flat_map(|topic| topic.partition_result);
+        decision.response.replica_election_results.into_iter().flat_map(|topic| topic.partition_result);
     results
         .map(|r| {
             (ErrorCode::from_code(r.error_code), r.error_message.map(|m| m.to_string()).unwrap_or_default())
@@ -178,7 +178,7 @@ fn elect(world: &mut World, election_type: i8, topic: Option<&str>) -> Vec<(Erro
 }
 
 #[test]
-fn preferred_leaders_are_elected_when_asked() {
+fn preferred_leaders_are_elected_on_request() {
     let mut world = World::new().with_brokers(2);
     world.create("t", &[&[1, 2]]);
     world.fence(1);
@@ -198,7 +198,7 @@ fn preferred_leaders_are_elected_when_asked() {
     let wrong =
         ElectLeadersRequest { election_type: 5, topic_partitions: Option::None, ..Default::default() };
     assert_eq!(
-        refusal(elect_leaders(&world.context(), &wrong).map(|d| d.answer)).1,
+        refusal(elect_leaders(&world.context(), &wrong).map(|d| d.response)).1,
         "Unknown election type 5"
     );
 }
@@ -213,7 +213,7 @@ fn leaders_are_balanced_within_the_isr() {
     let expanded = report(&world, "t", &[2, 1]);
     alter(&mut world, "t", expanded);
     let decision = balance_leaders(&world.context());
-    assert!(!decision.answer);
+    assert!(!decision.response);
     world.apply(&decision.records);
     assert_eq!(world.partition("t", 0).leader, 1);
 }
@@ -236,7 +236,7 @@ fn unclean_elections_happen_only_where_allowed() {
 }
 
 #[test]
-fn an_unclean_election_can_be_asked_for() {
+fn an_unclean_election_can_be_requested() {
     let mut world = World::without_elr().with_brokers(2);
     world.create("t", &[&[1, 2]]);
     assert_eq!(elect(&mut world, 1, Some("t"))[0].0, ElectionNotNeeded);
@@ -257,7 +257,7 @@ fn reassign(world: &mut World, topic: &str, replicas: Option<&[i32]>, any_factor
     };
     let decision = alter_partition_reassignments(&world.context(), &request);
     world.apply(&decision.records);
-    ErrorCode::from_code(decision.answer.responses[0].partitions[0].error_code)
+    ErrorCode::from_code(decision.response.responses[0].partitions[0].error_code)
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn replicas_move_when_the_new_ones_are_in_sync() {
 }
 
 #[test]
-fn a_reassignment_can_be_taken_back() {
+fn a_reassignment_can_be_cancelled() {
     let mut world = World::new().with_brokers(3);
     world.create("t", &[&[1, 2]]);
     assert_eq!(reassign(&mut world, "t", Some(&[3]), true), ErrorCode::None);
@@ -294,7 +294,7 @@ fn a_reassignment_can_be_taken_back() {
 }
 
 #[test]
-fn a_return_that_was_cut_short_is_completed() {
+fn an_interrupted_return_is_completed() {
     let mut world = World::new().with_brokers(1);
     world.create("t", &[&[1], &[1]]);
     world.fence(1);

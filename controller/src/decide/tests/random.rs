@@ -61,7 +61,7 @@ fn operation(world: &mut World) -> Vec<Record> {
             let previous = world.image.cluster.broker(id).filter(|_| clean).map_or(-1, |b| b.epoch);
             let incarnation = u128::from(world.dice.next());
             let request = world.registration(id, incarnation, previous);
-            register_broker(&world.context(), &request, Heard::Not).unwrap().records
+            register_broker(&world.context(), &request, Contact::Ended).unwrap().records
         }
         3..=6 if registered => beat(world, id),
         7 if registered => fence_broker(&world.context(), id).records,

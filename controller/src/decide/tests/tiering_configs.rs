@@ -22,12 +22,12 @@ fn world() -> World {
 }
 
 /// Sets each `name=value` and deletes each `name`, in one request.
-fn edit(world: &mut World, kind: i8, resource: &str, words: &str) -> (ErrorCode, String) {
+fn edit(world: &mut World, kind: i8, resource: &str, edits: &str) -> (ErrorCode, String) {
     let one = |word| match str::split_once(word, '=') {
         Some((name, value)) => (name, 0, Some(value)),
         None => (word, 1, None),
     };
-    alter(world, &change(kind, resource, &words.split(' ').map(one).collect::<Vec<_>>()))
+    alter(world, &change(kind, resource, &edits.split(' ').map(one).collect::<Vec<_>>()))
 }
 
 #[track_caller]
@@ -52,18 +52,18 @@ const CONFLICTS: [(&str, &str); 12] = [
 
 #[test]
 fn conflicting_settings_are_rejected_only_for_tiered_topics() {
-    for (words, part) in CONFLICTS {
+    for (edits, part) in CONFLICTS {
         let mut world = world();
-        assert_rejected(edit(&mut world, TOPIC, "tiered", words), InvalidConfig, part);
-        assert_eq!(edit(&mut world, TOPIC, "plain", words), ok(), "{words}");
-        assert_eq!(edit(&mut world, TOPIC, "plain", "segment.ms=5000"), ok(), "{words}");
+        assert_rejected(edit(&mut world, TOPIC, "tiered", edits), InvalidConfig, part);
+        assert_eq!(edit(&mut world, TOPIC, "plain", edits), ok(), "{edits}");
+        assert_eq!(edit(&mut world, TOPIC, "plain", "segment.ms=5000"), ok(), "{edits}");
         assert_rejected(edit(&mut world, TOPIC, "plain", "remote.storage.enable=TRUE"), InvalidConfig, part);
     }
 }
 
 #[test]
 fn settings_at_their_limits_are_accepted() {
-    for words in [
+    for edits in [
         "cleanup.policy=",
         "retention.ms=10 local.retention.ms=10 remote.copy.lag.ms=10",
         "retention.bytes=10 local.retention.bytes=10 remote.copy.lag.bytes=10",
@@ -73,7 +73,7 @@ fn settings_at_their_limits_are_accepted() {
         "remote.log.copy.disable=true",
         "remote.log.copy.disable=true retention.ms=10 local.retention.ms=10",
     ] {
-        assert_eq!(edit(&mut world(), TOPIC, "tiered", words), ok(), "{words}");
+        assert_eq!(edit(&mut world(), TOPIC, "tiered", edits), ok(), "{edits}");
     }
 }
 
@@ -103,11 +103,11 @@ fn a_new_topic_is_validated_and_an_internal_one_cannot_be_tiered() {
 #[test]
 fn turning_tiering_off_needs_the_confirmation_in_every_form() {
     let confirmation = "remote.log.delete.on.disable=true";
-    for words in ["remote.storage.enable=false", "remote.storage.enable"] {
+    for edits in ["remote.storage.enable=false", "remote.storage.enable"] {
         let mut world = world();
-        assert_rejected(edit(&mut world, TOPIC, "tiered", words), InvalidConfig, confirmation);
-        assert_eq!(edit(&mut world, TOPIC, "plain", words), ok());
-        assert_eq!(edit(&mut world, TOPIC, "tiered", &format!("{words} {confirmation}")), ok());
+        assert_rejected(edit(&mut world, TOPIC, "tiered", edits), InvalidConfig, confirmation);
+        assert_eq!(edit(&mut world, TOPIC, "plain", edits), ok());
+        assert_eq!(edit(&mut world, TOPIC, "tiered", &format!("{edits} {confirmation}")), ok());
     }
     let replace_all = |name: &str, value: &str| {
         let resource = alter_configs_request::AlterConfigsResource {
@@ -119,7 +119,7 @@ fn turning_tiering_off_needs_the_confirmation_in_every_form() {
             }],
         };
         let request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
-        ErrorCode::from_code(alter_configs(&world().context(), &request).answer.responses[0].error_code)
+        ErrorCode::from_code(alter_configs(&world().context(), &request).response.responses[0].error_code)
     };
     assert_eq!(replace_all("retention.ms", "1000"), InvalidConfig);
     assert_eq!(replace_all("remote.log.delete.on.disable", "true"), ErrorCode::None);
@@ -143,14 +143,14 @@ fn a_conflict_from_a_later_default_does_not_block_other_changes() {
 fn broker_defaults_are_validated_against_the_layers_below_them() {
     let mut world = world();
     world.settings.properties.insert("log.retention.hours".into(), "1".into());
-    for (resource, words, part) in [
+    for (resource, edits, part) in [
         ("", "log.local.retention.ms=3600001", "more than log.retention.ms=3600000"),
         ("1", "log.local.retention.ms=-1", "log.local.retention.ms=-1"),
         ("", "log.retention.bytes=5 log.local.retention.bytes=6", "log.local.retention.bytes=6"),
         ("1", "log.remote.copy.lag.ms=3600001", "log.remote.copy.lag.ms=3600001"),
         ("", "log.local.retention.bytes=5 log.remote.copy.lag.bytes=6", "log.remote.copy.lag.bytes=6"),
     ] {
-        assert_rejected(edit(&mut world, BROKER, resource, words), InvalidRequest, part);
+        assert_rejected(edit(&mut world, BROKER, resource, edits), InvalidRequest, part);
     }
     assert_eq!(edit(&mut world, BROKER, "", "log.local.retention.ms=3600000"), ok());
     assert_rejected(edit(&mut world, BROKER, "1", "log.retention.ms=5"), InvalidRequest, "=3600000");

@@ -28,11 +28,11 @@ fn manual(name: &str, assignments: &[(i32, &[i32])]) -> CreatableTopic {
 
 /// Code and message of each topic.
 fn create_all(world: &mut World, topics: Vec<CreatableTopic>) -> Vec<(ErrorCode, String)> {
-    let answer = world.create_topics(&CreateTopicsRequest { topics, ..Default::default() });
+    let response = world.create_topics(&CreateTopicsRequest { topics, ..Default::default() });
     let outcome = |t: protocol::messages::create_topics_response::CreatableTopicResult| {
         (ErrorCode::from_code(t.error_code), t.error_message.map(|m| m.to_string()).unwrap_or_default())
     };
-    answer.topics.into_iter().map(outcome).collect()
+    response.topics.into_iter().map(outcome).collect()
 }
 
 fn create_one(world: &mut World, topic: CreatableTopic) -> (ErrorCode, String) {
@@ -70,7 +70,7 @@ fn defaults_come_from_the_controllers_settings() {
 }
 
 #[test]
-fn names_are_checked_in_kafkas_words() {
+fn names_are_validated_with_kafkas_messages() {
     let mut world = World::new().with_brokers(1);
     let long = "a".repeat(250);
     for (name, reason) in [
@@ -91,7 +91,7 @@ fn names_are_checked_in_kafkas_words() {
 }
 
 #[test]
-fn names_that_metrics_cannot_tell_apart_collide() {
+fn names_with_the_same_metric_name_collide() {
     let mut world = World::new().with_brokers(1);
     let both = create_all(&mut world, vec![topic("a.b", 1, 1), topic("a_b", 1, 1)]);
     assert_eq!(both[0], ok());
@@ -103,7 +103,7 @@ fn names_that_metrics_cannot_tell_apart_collide() {
 }
 
 #[test]
-fn a_name_given_twice_is_answered_once() {
+fn a_duplicate_name_gets_one_result() {
     let mut world = World::new().with_brokers(1);
     let outcome = create_all(&mut world, vec![topic("a", 1, 1), topic("b", 1, 1), topic("a", 2, 1)]);
     assert_eq!(outcome, [(InvalidRequest, "Duplicate topic name.".to_owned()), ok()]);
@@ -111,7 +111,7 @@ fn a_name_given_twice_is_answered_once() {
 }
 
 #[test]
-fn counts_that_cannot_be_are_refused() {
+fn invalid_counts_are_rejected() {
     let mut world = World::new().with_brokers(2);
     let cases = [
         (0, 1, InvalidPartitions, "Number of partitions was set to an invalid non-positive value."),
@@ -145,7 +145,7 @@ fn counts_that_cannot_be_are_refused() {
     let mut next = || 0;
     let refused =
         create_topics(&world.context(), &many, &|_| true, &mut Allowance::default(), &mut Random(&mut next))
-            .map(|d| d.answer);
+            .map(|d| d.response);
     let message = "Excessively large number of partitions per request.".to_owned();
     assert_eq!(refusal(refused), (PolicyViolation, message));
 }
@@ -217,13 +217,13 @@ fn manual_assignments_are_checked() {
 }
 
 #[test]
-fn validating_only_writes_nothing_and_answers_as_if() {
+fn validate_only_writes_nothing_and_returns_the_usual_response() {
     let mut world = World::new().with_brokers(1);
     let before = world.image.end_offset;
     let request =
         CreateTopicsRequest { topics: vec![topic("t", 3, 1)], validate_only: true, ..Default::default() };
-    let answer = world.create_topics(&request);
-    assert_eq!((answer.topics[0].error_code, answer.topics[0].num_partitions), (0, 3));
+    let response = world.create_topics(&request);
+    assert_eq!((response.topics[0].error_code, response.topics[0].num_partitions), (0, 3));
     assert_eq!(world.image.end_offset, before);
 }
 
@@ -265,7 +265,7 @@ fn delete(
     let outcome = |r: protocol::messages::delete_topics_response::DeletableTopicResult| {
         (r.name.map(|n| n.to_string()), r.topic_id, ErrorCode::from_code(r.error_code))
     };
-    decision.answer.responses.into_iter().map(outcome).collect()
+    decision.response.responses.into_iter().map(outcome).collect()
 }
 
 fn by_name(name: &str) -> DeleteTopicState {
@@ -315,7 +315,7 @@ fn one_topic_named_in_two_ways_is_not_deleted() {
 }
 
 #[test]
-fn who_may_not_see_a_topic_does_not_learn_its_name() {
+fn an_unauthorized_client_does_not_learn_the_topic_name() {
     let mut world = World::new().with_brokers(1);
     let a = world.create("a", &[&[1]]);
     let blind = TopicAccess { may_describe: &|_| false, may_delete: &|_| false };
@@ -340,7 +340,7 @@ fn grow(world: &mut World, name: &str, count: i32, assignments: Option<&[&[i32]]
     let decision =
         create_partitions(&world.context(), &request, &mut Allowance::default(), &mut Random(&mut next));
     world.apply(&decision.records);
-    let result = &decision.answer.results[0];
+    let result = &decision.response.results[0];
     (ErrorCode::from_code(result.error_code), result.error_message.as_deref().unwrap_or_default().to_owned())
 }
 
@@ -367,17 +367,17 @@ fn partitions_are_only_ever_added() {
 }
 
 #[test]
-fn whoever_has_used_up_his_allowance_creates_and_deletes_nothing() {
+fn an_exhausted_mutation_quota_blocks_creations_and_deletions() {
     let mut world = World::new().with_brokers(1);
     world.create("old", &[&[1], &[1]]);
     let request = CreateTopicsRequest { topics: vec![topic("new", 3, 1)], ..Default::default() };
-    let gone = DeleteTopicsRequest { topics: vec![by_name("old")], ..Default::default() };
+    let deletion = DeleteTopicsRequest { topics: vec![by_name("old")], ..Default::default() };
     let mut next = || 7;
     let mut act = |allowance: &mut Allowance| {
         let created =
             create_topics(&world.context(), &request, &|_| true, allowance, &mut Random(&mut next)).unwrap();
-        let deleted = delete_topics(&world.context(), &gone, &ALL, allowance).unwrap();
-        let codes = [created.answer.topics[0].error_code, deleted.answer.responses[0].error_code];
+        let deleted = delete_topics(&world.context(), &deletion, &ALL, allowance).unwrap();
+        let codes = [created.response.topics[0].error_code, deleted.response.responses[0].error_code];
         (codes.map(ErrorCode::from_code), created.records.len() + deleted.records.len())
     };
     let mut allowance = Allowance::default();
@@ -388,7 +388,7 @@ fn whoever_has_used_up_his_allowance_creates_and_deletes_nothing() {
 }
 
 #[test]
-fn a_request_creates_topics_until_its_allowance_is_used_up() {
+fn a_request_creates_topics_until_its_quota_is_exhausted() {
     let world = World::new().with_brokers(1);
     let topics = (0..40).map(|n| topic(&format!("t{n}"), 5, 1)).collect();
     let request = CreateTopicsRequest { topics, ..Default::default() };
@@ -396,13 +396,13 @@ fn a_request_creates_topics_until_its_allowance_is_used_up() {
     let mut allowance = Allowance { left: Some(11.0), ..Allowance::default() };
     let created =
         create_topics(&world.context(), &request, &|_| true, &mut allowance, &mut Random(&mut next)).unwrap();
-    let codes: Vec<_> = created.answer.topics.iter().map(|t| ErrorCode::from_code(t.error_code)).collect();
+    let codes: Vec<_> = created.response.topics.iter().map(|t| ErrorCode::from_code(t.error_code)).collect();
     assert_eq!((&codes[..3], allowance.used), (&[ErrorCode::None; 3][..], 15));
     assert_eq!(codes[3..], [ErrorCode::ThrottlingQuotaExceeded; 37]);
 }
 
 #[test]
-fn a_request_without_time_is_refused_without_a_word() {
+fn a_request_without_a_timeout_is_rejected_without_a_message() {
     let refused = in_time(0).expect_err("its time is up");
     assert_eq!((refused.code, refused.text()), (ErrorCode::RequestTimedOut, Option::None));
     assert!(in_time(-1).is_err() && in_time(1).is_ok());
@@ -410,7 +410,7 @@ fn a_request_without_time_is_refused_without_a_word() {
 }
 
 #[test]
-fn an_internal_topic_gets_its_shape_from_whoever_makes_it() {
+fn an_internal_topic_gets_its_configs_regardless_of_its_creator() {
     let offsets = protocol::InternalTopic::ConsumerOffsets.name();
     let mut world = World::new().with_brokers(3);
     let deleting = CreatableTopicConfig {

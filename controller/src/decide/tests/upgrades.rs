@@ -36,7 +36,7 @@ fn a_broker_of_an_old_release_blocks_the_new_levels() {
     let mut world = old_cluster().with_brokers(1);
     let mut request = world.registration(2, 7, -1);
     request.features.iter_mut().find(|f| f.name == *METADATA_VERSION).unwrap().max_supported_version = 30;
-    world.apply(&register_broker(&world.context(), &request, Heard::Not).unwrap().records);
+    world.apply(&register_broker(&world.context(), &request, Contact::Ended).unwrap().records);
     let levels = [(METADATA_VERSION, 33), (TRANSACTION_VERSION, 2), (SHARE_VERSION, 1), (STREAMS_VERSION, 1)];
     for (name, level) in levels {
         assert!(refusal(update(&world, name, level, 1)).1.contains("Broker 2"), "{name}");
@@ -91,7 +91,7 @@ fn create_acl(world: &mut World, host: &str, mirror: &str) -> ErrorCode {
     let mut dice = Dice(world.dice.next());
     let decision = create_acls(&world.context(), &request, &mut Random(&mut || dice.next()));
     world.apply(&decision.records);
-    ErrorCode::from_code(decision.answer.results[0].error_code)
+    ErrorCode::from_code(decision.response.results[0].error_code)
 }
 
 #[test]
