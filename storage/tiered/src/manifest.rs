@@ -103,12 +103,12 @@ impl Document for Manifest {
     const KIND: &'static str = "manifest";
 
     fn check(&self) -> Result<(), &'static str> {
-        let is_sound =
+        let is_valid =
             self.segments.iter().all(|segment| (0..segment.end_offset).contains(&segment.base_offset))
                 && self.segments.windows(2).all(|pair| pair[0].end_offset == pair[1].base_offset)
                 && self.segments.first().is_none_or(|first| first.end_offset > self.log_start)
                 && self.epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1);
-        if is_sound && self.log_start >= 0 { Ok(()) } else { Err("its offsets are out of order") }
+        if is_valid && self.log_start >= 0 { Ok(()) } else { Err("its offsets are out of order") }
     }
 
     /// Also reads its pages.

@@ -90,9 +90,9 @@ impl RangeRequest {
             let (all, from) = (response.await?, (block.position - position) as usize);
             let range = from..from + block.size_bytes as usize;
             let verified = move |fs: &Fs| {
-                let is_sound =
+                let is_valid =
                     all.get(range.clone()).is_some_and(|bytes| crc_fast::crc32_iscsi(bytes) == block.crc);
-                is_sound.then(|| job(fs, all.slice(range)))
+                is_valid.then(|| job(fs, all.slice(range)))
             };
             let damaged = || RemoteError::damaged(&key, format!("wrong checksum at byte {}", block.position));
             disk.run_beside(verified).await?.ok_or_else(damaged)
