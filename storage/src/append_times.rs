@@ -102,7 +102,7 @@ impl AppendTimes {
     pub(crate) fn note(&mut self, from: Offset, timestamp: i64, now_ms: i64) {
         let delay = (timestamp >= 0).then(|| now_ms.saturating_sub(timestamp));
         let is_near = |a: i64, b: i64| a.saturating_sub(b).saturating_abs() <= EXACT_MS;
-        let is_told = match self.marks.last().map_or(AppendTime::After { ms: 0 }, |mark| mark.time) {
+        let is_covered = match self.marks.last().map_or(AppendTime::After { ms: 0 }, |mark| mark.time) {
             AppendTime::After { ms } => delay.is_some_and(|delay| is_near(delay, ms)),
             AppendTime::At { ms } => is_near(now_ms, ms),
         };
@@ -112,7 +112,7 @@ impl AppendTimes {
             (Some((least, most)), Some(delay)) => Some((least.min(delay), most.max(delay))),
             _ => None,
         };
-        if is_told {
+        if is_covered {
             return;
         }
         let is_steady = self.delays.is_some_and(|(least, most)| is_near(most, least));
@@ -205,10 +205,10 @@ impl AppendTimes {
     pub(crate) fn adopt(&mut self, marks: &[AppendMark]) {
         let Some(first) = marks.first() else { return };
         let kept = self.marks.partition_point(|mark| mark.from < first.from);
-        let told = if self.at(Offset(first.from.0 - 1)) == first.time { &marks[1..] } else { marks };
-        if self.marks[kept..] != *told {
+        let new_marks = if self.at(Offset(first.from.0 - 1)) == first.time { &marks[1..] } else { marks };
+        if self.marks[kept..] != *new_marks {
             self.drop_from(first.from);
-            told.iter().for_each(|mark| self.push(*mark));
+            new_marks.iter().for_each(|mark| self.push(*mark));
         }
         // If this replica becomes leader, it does not know the delays since the last mark.
         self.delays = None;
@@ -233,8 +233,8 @@ impl AppendTimes {
 
     /// Drops the marks for records before the log start.
     pub(crate) fn advance_start(&mut self, start: Offset) {
-        let gone = self.marks.partition_point(|mark| mark.from <= start).saturating_sub(1);
-        self.marks.drain(..gone);
+        let removed = self.marks.partition_point(|mark| mark.from <= start).saturating_sub(1);
+        self.marks.drain(..removed);
     }
 
     pub(crate) fn write_if_due(&mut self, fs: &Fs, dir: &Path, now_ms: i64) {

@@ -143,7 +143,7 @@ pub struct Log {
     cleaned_to: i64,
     unflushed: Unflushed,
     /// The range that a checkpoint may wrongly report as durable after a truncation.
-    doubt: Option<truncate::Doubt>,
+    unsynced: Option<truncate::UnsyncedRange>,
     /// Bytes appended since the last producer snapshot.
     bytes_since_snapshot: u64,
     recovered_bytes: u64,
@@ -415,7 +415,7 @@ impl Log {
         })?;
         self.flush(fs)?;
         self.unflushed.forget_below(fs, &self.dir, self.recovery_point)?;
-        if self.doubt.take().is_some() {
+        if self.unsynced.take().is_some() {
             // A clean shutdown writes the checkpoints next. A start that finds stale ones writes a new marker.
             truncate::remove_mark(fs, &self.dir)?;
         }
@@ -479,8 +479,8 @@ impl Log {
             fs.remove_file(&producer_snapshot::path(&self.dir, offset))?;
         }
         repair::remove_saved_below(fs, &self.dir, &names, base_offset)?;
-        let gone = self.segments.drain(..keep_from).collect();
-        self.deleted.extend(Segment::mark_deleted(fs, &self.dir, gone)?);
+        let removed = self.segments.drain(..keep_from).collect();
+        self.deleted.extend(Segment::mark_deleted(fs, &self.dir, removed)?);
         self.names_changed += 1;
         Ok(())
     }

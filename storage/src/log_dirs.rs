@@ -271,10 +271,10 @@ impl LogDir {
     pub fn says_more_than(&self, logs: &BTreeMap<(String, i32), LogCheckpoint>) -> bool {
         let Checkpoints { recovery_points, log_starts, high_watermarks, cleaned } = &self.checkpoints;
         let kinds = CheckpointKind::ALL.iter().zip([recovery_points, log_starts, high_watermarks, cleaned]);
-        let more = |kind: &CheckpointKind, log: &(String, i32), told: i64| {
-            logs.get(log).is_none_or(|truth| told > kind.of(truth))
+        let more = |kind: &CheckpointKind, log: &(String, i32), stored: i64| {
+            logs.get(log).is_none_or(|truth| stored > kind.of(truth))
         };
-        kinds.into_iter().any(|(kind, told)| told.iter().any(|(log, told)| more(kind, log, *told)))
+        kinds.into_iter().any(|(kind, stored)| stored.iter().any(|(log, stored)| more(kind, log, *stored)))
     }
 
     /// Lists the logs by topic and partition. Removes unfinished copies left by Weir or Kafka, and ignores other
@@ -410,8 +410,8 @@ impl LogDir {
             let line =
                 |((topic, p), log): (&(String, i32), &LogCheckpoint)| format!("{topic} {p} {}", kind.of(log));
             // Most logs are never cleaned.
-            let is_told = |log: &LogCheckpoint| *kind != CheckpointKind::Cleaned || log.cleaned_to > 0;
-            let lines: Vec<String> = logs.iter().filter(|(_, log)| is_told(log)).map(line).collect();
+            let is_listed = |log: &LogCheckpoint| *kind != CheckpointKind::Cleaned || log.cleaned_to > 0;
+            let lines: Vec<String> = logs.iter().filter(|(_, log)| is_listed(log)).map(line).collect();
             checkpoint::write(fs, &self.path.join(kind.file_name()), &lines)
         })
     }

@@ -159,7 +159,7 @@ impl OffsetIndex {
     /// Keeps the leading entries that are in order and before `offset` and `position`. Returns the last one.
     ///
     /// After a crash, entries beyond the recovery point may be torn or refer to lost data.
-    pub(crate) fn keep_sound(
+    pub(crate) fn keep_valid(
         &mut self,
         fs: &Fs,
         offset: i64,

@@ -69,7 +69,7 @@ pub(crate) struct Segment {
     /// `segment.bytes` at the last append.
     pub(crate) bytes_max: u64,
     /// Whether the warning about future timestamps was logged for this segment.
-    pub(crate) told_of_future: bool,
+    pub(crate) warned_of_future: bool,
     /// The offset and position after the batch that was listed last. Share groups make many small consecutive reads,
     /// which then need no index search.
     pub(crate) listed_end: Option<(i64, u64)>,
@@ -132,7 +132,7 @@ impl Segment {
             is_longer: false,
             allocated_bytes: 0,
             bytes_max: SEGMENT_BYTES_MAX,
-            told_of_future: false,
+            warned_of_future: false,
             listed_end: None,
             listed: 0..0,
             inherited_bytes: 0,
@@ -260,11 +260,11 @@ impl Segment {
         (self.size_bytes, self.end_offset, self.allocated_bytes) = (position, end_offset, 0);
         self.forget_positions();
         self.damage.retain(|damage| damage.positions.end <= position);
-        self.offset_index.keep_sound(fs, i64::MAX, position)?;
+        self.offset_index.keep_valid(fs, i64::MAX, position)?;
         let start = self.anchor(fs, i64::MAX)?;
         let next = self.walk(fs, start, |_| true)?.next_offset;
         self.end_offset = next;
-        self.time_index.keep_sound(fs, next)?;
+        self.time_index.keep_valid(fs, next)?;
         self.txn_index.truncate(fs, next)?;
         self.bytes_since_index_entry = 0;
         self.timestamps_known = false;

@@ -99,7 +99,7 @@ impl TimeIndex {
     }
 
     /// Keeps the leading entries that are in ascending order and before `offset`.
-    pub(crate) fn keep_sound(&mut self, fs: &Fs, offset: i64) -> io::Result<()> {
+    pub(crate) fn keep_valid(&mut self, fs: &Fs, offset: i64) -> io::Result<()> {
         let bytes = self.entries.all(fs)?;
         let (mut keep, mut last) = (0, None);
         for entry in bytes.chunks_exact(ENTRY_BYTES).map(decode) {

@@ -147,23 +147,23 @@ impl TxnIndex {
         if !self.exists || self.damaged {
             return Ok(());
         }
-        let keep = self.count_sound(&self.entries(fs)?, offset);
+        let keep = self.count_valid(&self.entries(fs)?, offset);
         fs.open(&self.path(), OpenMode::ReadWrite)?.set_len((keep * ENTRY_BYTES) as u64)?;
         self.dirty = true;
         Ok(())
     }
 
     /// Counts the leading entries that are valid, in order, and have a marker below `offset`.
-    fn count_sound(&self, entries: &[AbortedTransaction], offset: i64) -> usize {
+    fn count_valid(&self, entries: &[AbortedTransaction], offset: i64) -> usize {
         let mut last = i64::MIN;
-        let is_sound = |e: &&AbortedTransaction| {
+        let is_valid = |e: &&AbortedTransaction| {
             let is_in_place =
                 e.last_offset < offset && e.last_offset > last && e.last_offset >= self.base_offset;
             last = e.last_offset;
             // A marker always follows its records, so an entry of zeros is invalid.
             is_in_place && e.first_offset < e.last_offset && e.last_stable_offset >= 0
         };
-        entries.iter().take_while(is_sound).count()
+        entries.iter().take_while(is_valid).count()
     }
 
     /// Whether the file is damaged or empty and must be rebuilt from the batches. It counts as empty until `replace`.
@@ -174,8 +174,8 @@ impl TxnIndex {
         let length = fs.open(&self.path(), OpenMode::Read)?.len()?;
         let entries = self.entries(fs)?;
         self.last_offset_max = entries.last().map_or(-1, |last| last.last_offset);
-        let sound = self.count_sound(&entries, i64::MAX) * ENTRY_BYTES;
-        self.damaged = sound == 0 || sound as u64 != length;
+        let valid_bytes = self.count_valid(&entries, i64::MAX) * ENTRY_BYTES;
+        self.damaged = valid_bytes == 0 || valid_bytes as u64 != length;
         if self.damaged {
             tracing::warn!(file = %self.path().display(), "rebuilding an empty or damaged transaction index");
         }

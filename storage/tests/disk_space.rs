@@ -11,7 +11,7 @@ use protocol::ids::LeaderEpoch;
 use storage::{LeaderBatch, Log, LogConfig, LogFiles, Origin};
 
 const MIB: u64 = 1 << 20;
-/// What a file system may add to a file: the rest of its last block, and blocks that list its extents.
+/// The overhead of a file: the rest of its last block, and blocks that list its extents.
 const OVERHEAD_BYTES: u64 = 64 << 10;
 
 /// The length of a file, and the disk space beyond it.

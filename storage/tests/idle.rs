@@ -19,7 +19,7 @@ fn open_files() -> usize {
 
 const COUNT: usize = 1000;
 
-/// Opens logs, writes 40 batches to each, and lets them rest.
+/// Opens logs, writes 40 batches to each, and leaves them idle.
 fn fill(fs: &Fs, dir: &std::path::Path, numbers: std::ops::Range<usize>) -> Vec<Log> {
     let config = LogConfig::default();
     let mut builder = BatchBuilder::new(BatchOptions::default());
@@ -60,7 +60,7 @@ fn thousands_of_idle_logs_cost_little_and_hold_no_files() {
     let _entered = runtime.enter();
     let disk = host::real::host().disk(&path);
     let job = disk.run_slow(move |fs| {
-        // What the first ones make the allocator take is not a log's.
+        // The allocator's initial growth must not count as the memory of a log.
         let first = fill(fs, &path, 0..200);
         let (before, files_before) = (resident_bytes(), open_files());
         let rest = fill(fs, &path, 200..200 + COUNT);

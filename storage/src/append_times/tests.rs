@@ -6,7 +6,8 @@ use super::*;
 
 const START_MS: i64 = 1_797_723_388_217;
 
-/// Producers whose clocks are ahead by so much take turns, a batch every `pause_ms`; returns by how much the worst answer is wrong.
+/// Producers with these clock offsets take turns, with a batch every `pause_ms`. Returns the largest error of an append
+/// time.
 fn error_ms(ahead_ms: &[i64], pause_ms: i64, batches: i64) -> (i64, usize) {
     let mut times = AppendTimes::default();
     let mut appended = Vec::new();
@@ -22,7 +23,7 @@ fn error_ms(ahead_ms: &[i64], pause_ms: i64, batches: i64) -> (i64, usize) {
 }
 
 #[test]
-fn clocks_that_are_right_need_no_mark_and_wrong_ones_a_single_one() {
+fn correct_clocks_need_no_mark_and_wrong_clocks_need_one() {
     assert_eq!(error_ms(&[0], 5, 10_000), (7, 0));
     for ahead_ms in [3_600_000, -3_600_000, 250] {
         assert_eq!(error_ms(&[ahead_ms], 5, 10_000), (0, 1), "{ahead_ms}");
@@ -30,7 +31,7 @@ fn clocks_that_are_right_need_no_mark_and_wrong_ones_a_single_one() {
 }
 
 #[test]
-fn producers_with_different_clocks_are_told_apart_by_moments() {
+fn producers_with_different_clocks_get_absolute_marks() {
     let (error, marks) = error_ms(&[0, 90_000, -4_000], 5, 5_000);
     assert!(error <= EXACT_MS && marks <= 260, "{error} {marks}");
     let (_, marks) = error_ms(&[0, 90_000], 50, 100_000);
@@ -38,7 +39,7 @@ fn producers_with_different_clocks_are_told_apart_by_moments() {
 }
 
 #[test]
-fn a_producer_that_stays_alone_is_told_by_its_clock_again() {
+fn a_single_remaining_producer_gets_relative_marks_again() {
     let mut times = AppendTimes::default();
     for n in 0..2_000 {
         let now_ms = START_MS + n * 20;
@@ -50,14 +51,14 @@ fn a_producer_that_stays_alone_is_told_by_its_clock_again() {
 }
 
 #[test]
-fn batches_without_a_time_have_one() {
+fn batches_without_a_timestamp_get_an_append_time() {
     let mut times = AppendTimes::default();
     (0..100).for_each(|n| times.note(Offset(n), -1, START_MS + n * 60));
     assert!((0..100).all(|n| (times.at(Offset(n)).of(-1) - START_MS - n * 60).abs() <= EXACT_MS));
 }
 
 #[test]
-fn a_replica_that_copies_in_pieces_knows_the_same() {
+fn a_replica_that_copies_in_pieces_has_the_same_append_times() {
     let mut leader = AppendTimes::default();
     for n in 0..300 {
         leader.note(Offset(n), START_MS + n * 40 + (n % 3) * 10_000, START_MS + n * 40);
@@ -91,7 +92,7 @@ fn replace(fs: &Fs, dir: &Path, content: &[u8]) {
 }
 
 #[test]
-fn what_was_written_is_read_again_and_damage_counts_as_nothing() {
+fn written_marks_round_trip_and_a_damaged_file_is_ignored() {
     on_disk(|fs, dir| {
         let mut times = AppendTimes::default();
         (0..10).for_each(|n| times.note(Offset(n), START_MS * (n % 2), START_MS + n * 200));

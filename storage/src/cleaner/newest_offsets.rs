@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_follows_the_records_where_they_are_few() {
+    fn memory_is_proportional_to_a_small_number_of_records() {
         assert!(NewestOffsets::new(128 << 20, 0, 10, (0, 0)).slots.len() <= 1000);
         let mut few = NewestOffsets::new(128 << 20, 0, 1000, (0, 0));
         assert!((0..1000_i64).all(|offset| few.note(&offset.to_be_bytes(), offset)));

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_is_given_up_only_if_nothing_of_it_stays() {
+    fn a_batch_is_dropped_only_if_no_record_survives() {
         let survivors = |offsets, noted: &[i64]| {
             let mut survivors = Survivors::new(offsets);
             noted.iter().for_each(|offset| survivors.note(*offset));

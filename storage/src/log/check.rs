@@ -153,7 +153,7 @@ impl Check {
     pub fn copy(self, to: i64) -> (Checked, IntactRange) {
         let (mut offsets, mut batches) = (self.from..self.from, Vec::new());
         let result = self.checker().and_then(|mut checker| {
-            while offsets.end < to && self.goes_on(checker.at) {
+            while offsets.end < to && self.has_more(checker.at) {
                 match checker.step()? {
                     None => {
                         offsets.end = offsets.end.max(self.extent.end_offset);
@@ -192,14 +192,14 @@ impl Check {
         Ok(checker)
     }
 
-    fn goes_on(&self, at: Cursor) -> bool {
+    fn has_more(&self, at: Cursor) -> bool {
         at.position - self.start.position < self.bytes || at.next_offset <= self.from
     }
 
     /// Returns None at a header that does not fit.
     fn follow_headers(&self) -> io::Result<Option<Cursor>> {
         let mut checker = self.checker()?;
-        while self.goes_on(checker.at) && checker.at.position < self.extent.size_bytes {
+        while self.has_more(checker.at) && checker.at.position < self.extent.size_bytes {
             if checker.intact()?.is_none() {
                 return Ok(None);
             }

@@ -214,8 +214,8 @@ impl Log {
             segment.end_offset = log.end_of_segment(first + cleaned.sources.len() - 1);
             log.swaps += 1;
             segment.mark_durable(cleaned.size_bytes);
-            let gone = log.segments.splice(first..first + cleaned.sources.len(), [segment]).collect();
-            let deleted = Segment::mark_deleted(fs, &log.dir, gone)?;
+            let removed = log.segments.splice(first..first + cleaned.sources.len(), [segment]).collect();
+            let deleted = Segment::mark_deleted(fs, &log.dir, removed)?;
             log.deleted.extend(deleted);
             for snapshot in cleaned.sources[1..].iter().map(|base| producer_snapshot::path(&log.dir, *base)) {
                 if fs.exists(&snapshot) {

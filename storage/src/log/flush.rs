@@ -94,7 +94,7 @@ impl Log {
     /// When writing fails, or the log is already offline.
     pub fn prepare_flush(&mut self, fs: &Fs) -> io::Result<Flush> {
         self.guarded(|log| {
-            log.end_doubt(fs)?;
+            log.clear_unsynced(fs)?;
             log.unflushed.forget_below(fs, &log.dir, log.recovery_point)?;
             let is_much = log.bytes_since_snapshot >= STATE_EVERY_BYTES;
             if is_much {

@@ -14,7 +14,7 @@ use protocol::ids::Offset;
 
 use super::append::marker_of;
 use super::recover::{self, Recovery};
-use super::truncate::{self, Doubt};
+use super::truncate::{self, UnsyncedRange};
 use super::unflushed::Unflushed;
 use super::{Log, LogConfig, tiered};
 use crate::append_times::AppendTimes;
@@ -123,8 +123,9 @@ impl Log {
         // Records without a leader epoch mean that the log was not closed, so it needs recovery.
         let has_records = segments.iter().any(|segment| segment.size_bytes > 0);
         let is_clean = files.clean && (leader_epochs.latest().is_some() || !has_records);
-        let doubt = if is_clean { None } else { Doubt::read(fs, &dir, files.recovery_point)? };
-        let recovery_point = doubt.map_or(files.recovery_point, |doubt| files.recovery_point.min(doubt.from));
+        let unsynced = if is_clean { None } else { UnsyncedRange::read(fs, &dir, files.recovery_point)? };
+        let recovery_point =
+            unsynced.map_or(files.recovery_point, |unsynced| files.recovery_point.min(unsynced.from));
         let lost_aborts_from = Segment::find_damaged_txn_indexes(fs, &mut segments)?;
         let durable_end = durable_end(files, recovery_point, &names, &segments, &unflushed);
         mark_emptied_segments(fs, &mut segments, durable_end)?;
@@ -133,7 +134,7 @@ impl Log {
         let recover = if is_clean { recover::load_active } else { recover::recover };
         let recovery = recover(fs, place, &mut segments, &mut leader_epochs, config)?;
         if !is_clean {
-            truncate::finish_cut(fs, &dir, segments.last_mut().expect("a log has a segment"), doubt)?;
+            truncate::finish_cut(fs, &dir, segments.last_mut().expect("a log has a segment"), unsynced)?;
         }
         let Recovery { from, log_end_offset, checked_bytes, .. } = recovery;
         leader_epochs.truncate_from_end(log_end_offset);
@@ -166,7 +167,7 @@ impl Log {
             lacks_producer_batches: false,
             cleaned_to: files.cleaned_to.min(log_end_offset),
             unflushed,
-            doubt,
+            unsynced,
             bytes_since_snapshot: 0,
             recovered_bytes: checked_bytes,
             deleted,
@@ -185,7 +186,7 @@ impl Log {
         }
         if !is_clean {
             // The process may have died after closing or truncating the log, but before writing the checkpoint.
-            self.doubt_checkpoint(fs, self.log_end_offset, files.recovery_point)?;
+            self.mark_unsynced(fs, self.log_end_offset, files.recovery_point)?;
         }
         self.leader_epochs.truncate_from_start(start);
         self.delete_segments_below(fs, start)?;

@@ -211,12 +211,12 @@ fn read_batches(
 /// Finds where recovery can start: at the batch of the last index entry below `from`, if that entry is valid. Returns
 /// the position and the lowest valid offset there. Removes all later index entries.
 fn believed(fs: &Fs, segment: &mut Segment, from: i64) -> io::Result<(u64, i64)> {
-    let entry = segment.offset_index.keep_sound(fs, from, segment.size_bytes)?;
+    let entry = segment.offset_index.keep_valid(fs, from, segment.size_bytes)?;
     if let Some((offset, position)) = entry
         && let Some(located) = segment.batch_at(fs, position)?
         && located.header.last_offset().0 == offset
     {
-        segment.time_index.keep_sound(fs, offset + 1)?;
+        segment.time_index.keep_valid(fs, offset + 1)?;
         return Ok((position, located.header.base_offset.0));
     }
     segment.offset_index.clear(fs)?;
@@ -235,16 +235,16 @@ pub(super) fn load_active(
 ) -> io::Result<Recovery> {
     let segment = segments.last_mut().expect("a log has a segment");
     let (length, base_offset) = (segment.size_bytes, segment.base_offset);
-    let sound = segment.offset_index.check(fs, length)? && segment.time_index.check(fs)?;
+    let is_valid = segment.offset_index.check(fs, length)? && segment.time_index.check(fs)?;
     let from = segment.offset_index.lookup(fs, i64::MAX)?;
     let (mut next, mut end) = (base_offset, from);
     scan::headers(segment.log_file(fs)?, from, length, SCAN_BYTES, |located| {
         (next, end) = (located.header.next_offset().0, located.end());
         true
     })?;
-    if !sound || end != length || place.durable_end > base_offset && next != place.durable_end {
+    if !is_valid || end != length || place.durable_end > base_offset && next != place.durable_end {
         // The producer snapshot and the aborted transactions stay valid if only batches are damaged.
-        let from = if sound { place.durable_end.max(base_offset) } else { base_offset };
+        let from = if is_valid { place.durable_end.max(base_offset) } else { base_offset };
         return recover_segment(fs, segment, (from, place.durable_end), &mut Epochs::of(epochs), config);
     }
     segment.end_offset = next;

@@ -107,8 +107,8 @@ impl Log {
             let youngest_ms = self.youngest_ms(fs, count)?;
             let segment = &mut self.segments[count];
             if !is_old(youngest_ms) {
-                if youngest_ms > now_ms && !segment.told_of_future && is_old(segment.modified_ms(fs)?) {
-                    segment.told_of_future = true;
+                if youngest_ms > now_ms && !segment.warned_of_future && is_old(segment.modified_ms(fs)?) {
+                    segment.warned_of_future = true;
                     warn_of_future(&self.dir, youngest_ms);
                 }
                 break;

@@ -37,7 +37,7 @@ fn files(clean: bool) -> LogFiles {
     LogFiles { dir, topic_id, recovery_point: 0, log_start_offset: 0, cleaned_to: 0, clean }
 }
 
-/// A batch of `count` records whose values tell `tag`.
+/// A batch of `count` records whose values contain `tag`.
 fn batch(tag: u64, count: usize, timestamp: i64) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     for n in 0..count {
@@ -140,7 +140,7 @@ fn expected(tags: std::ops::Range<u64>, count: usize) -> Vec<(i64, String)> {
 }
 
 #[test]
-fn a_log_gives_back_what_was_appended_across_segments_and_openings() {
+fn appended_records_are_read_back_across_segments_and_restarts() {
     on_disk(|fs| {
         let config = small_segments();
         let mut log = open(fs, false, &config);
@@ -169,7 +169,7 @@ fn a_log_gives_back_what_was_appended_across_segments_and_openings() {
 }
 
 #[test]
-fn after_a_crash_little_is_read_of_what_a_flush_covers() {
+fn crash_recovery_reads_little_of_the_flushed_data() {
     on_disk(|fs| {
         let config = LogConfig::default();
         let mut log = open(fs, false, &config);
@@ -221,7 +221,7 @@ fn a_read_ends_below_its_upper_bound_and_gives_at_least_one_batch() {
 }
 
 #[test]
-fn timestamps_find_their_offsets() {
+fn offsets_are_found_by_timestamp() {
     on_disk(|fs| {
         let config = small_segments();
         let mut log = open(fs, false, &config);
@@ -305,7 +305,8 @@ fn a_follower_keeps_offsets_and_epochs_and_may_have_gaps() {
     });
 }
 
-/// KAFKA-18723: an answer is a place in the leader's file, and the leader may have cut that and followed another one meanwhile.
+/// KAFKA-18723: a response refers to a range of the leader's file. The leader may have truncated that file and followed
+/// another leader meanwhile.
 #[test]
 fn a_follower_takes_no_records_of_a_newer_epoch_than_it_fetched_under() {
     on_disk(|fs| {
@@ -316,10 +317,10 @@ fn a_follower_takes_no_records_of_a_newer_epoch_than_it_fetched_under() {
             (b.header.base_offset, b.header.leader_epoch) = (Offset(base), LeaderEpoch(epoch));
             b.to_bytes()
         };
-        let answer = Bytes::from([given(0, 5), given(2, 6), given(4, 5)].concat());
-        let under_five = log.append_as_follower(fs, answer.clone(), LeaderEpoch(5), 0, &config);
+        let response = Bytes::from([given(0, 5), given(2, 6), given(4, 5)].concat());
+        let under_five = log.append_as_follower(fs, response.clone(), LeaderEpoch(5), 0, &config);
         assert!(matches!(under_five, Ok(Some(Appended { last_offset: Offset(1), .. }))), "{under_five:?}");
-        let rest = answer.slice(given(0, 5).len()..);
+        let rest = response.slice(given(0, 5).len()..);
         let nothing = log.append_as_follower(fs, rest.clone(), LeaderEpoch(5), 0, &config);
         assert!(matches!(nothing, Ok(None)), "{nothing:?}");
         log.append_as_follower(fs, rest, LeaderEpoch(6), 0, &config).expect("appended");
@@ -341,7 +342,7 @@ fn idempotent(sequence: i32, transactional: bool) -> Bytes {
 }
 
 #[test]
-fn producers_and_transactions_survive_openings_of_both_kinds() {
+fn producers_and_transactions_survive_clean_and_unclean_restarts() {
     on_disk(|fs| {
         let config = small_segments();
         let mut log = open(fs, false, &config);
@@ -382,9 +383,9 @@ fn producers_and_transactions_survive_openings_of_both_kinds() {
     });
 }
 
-/// The records of this producer are from 1970: their time says nothing about when it wrote them.
+/// This producer's timestamps are from 1970, so they do not show when it wrote the records.
 #[test]
-fn a_producer_of_old_events_is_forgotten_when_it_was_idle_for_long_enough_across_restarts() {
+fn a_producer_of_old_events_expires_by_its_idle_time_across_restarts() {
     on_disk(|fs| {
         let config = LogConfig { producer_expiration: Duration::from_secs(10), ..LogConfig::default() };
         let at = Duration::from_millis;
@@ -404,7 +405,7 @@ fn a_producer_of_old_events_is_forgotten_when_it_was_idle_for_long_enough_across
 }
 
 #[test]
-fn a_failed_write_puts_the_log_offline_for_good() {
+fn a_failed_write_takes_the_log_offline_permanently() {
     let world = World::new(9);
     let node = world.node("a");
     let disk = node.host().disk(Path::new("/d"));
@@ -431,13 +432,13 @@ fn a_failed_write_puts_the_log_offline_for_good() {
         matches!(append_with(u64::MAX, 1), (Err(AppendError::Io(_)), true, true)),
         "it is not tried again"
     );
-    // A gap in the sequence would make a producer begin a new epoch, and write again what is here and elsewhere.
+    // A sequence gap would make a producer start a new epoch and write duplicates, here and in other partitions.
     assert!(matches!(append_with(u64::MAX, 2), (Err(AppendError::Io(_)), true, true)), "nor judged");
     assert!(matches!(append_with(u64::MAX, 0), (Err(AppendError::Io(_)), true, true)), "nor a repetition");
 }
 
 #[test]
-fn old_segments_go_when_all_their_records_are_old_and_committed() {
+fn segments_are_deleted_when_all_their_records_are_old_and_committed() {
     on_disk(|fs| {
         let config = small_segments();
         let mut log = open(fs, false, &config);
@@ -447,7 +448,7 @@ fn old_segments_go_when_all_their_records_are_old_and_committed() {
         let bases: Vec<i64> = log.segments.iter().map(|s| s.base_offset).collect();
         assert!(bases.len() > 3);
         let old = Retention { age_ms_max: Some(1_000), size_bytes_max: None };
-        // The newest record of the first segment has this time; a millisecond earlier its segment is young enough.
+        // The time of the first segment's newest record. A millisecond earlier, the segment has not expired.
         let newest_ms = 1000 * (bases[1] / 2 - 1) + 1;
         assert_eq!(
             log.delete_old_segments(fs, old, newest_ms + 1_001).expect("done"),

@@ -30,16 +30,16 @@ pub(super) fn remove_mark(fs: &Fs, dir: &Path) -> io::Result<()> {
 
 /// An offset range that a stale checkpoint may wrongly report as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Doubt {
+pub(super) struct UnsyncedRange {
     pub(super) from: i64,
     /// The highest recovery point that a checkpoint can contain.
     to: i64,
 }
 
-impl Doubt {
+impl UnsyncedRange {
     /// Returns None if there is no marker or the truncation removed no durable data. If the marker is damaged, returns
     /// the whole range below the recovery point.
-    pub(super) fn read(fs: &Fs, dir: &Path, recovery_point: i64) -> io::Result<Option<Doubt>> {
+    pub(super) fn read(fs: &Fs, dir: &Path, recovery_point: i64) -> io::Result<Option<UnsyncedRange>> {
         if !fs.exists(&mark(dir)) {
             return Ok(None);
         }
@@ -47,20 +47,26 @@ impl Doubt {
         if text.is_empty() {
             return Ok(None);
         }
-        let told = text.strip_suffix('\n').and_then(|line| line.split_once(' '));
-        let told = told.and_then(|(from, to)| Some(Doubt { from: from.parse().ok()?, to: to.parse().ok()? }));
-        Ok(Some(told.unwrap_or(Doubt { from: 0, to: recovery_point })))
+        let range = text.strip_suffix('\n').and_then(|line| line.split_once(' '));
+        let range = range
+            .and_then(|(from, to)| Some(UnsyncedRange { from: from.parse().ok()?, to: to.parse().ok()? }));
+        Ok(Some(range.unwrap_or(UnsyncedRange { from: 0, to: recovery_point })))
     }
 }
 
 /// Makes an interrupted truncation durable. The files already reflect its completed steps.
-pub(super) fn finish_cut(fs: &Fs, dir: &Path, active: &mut Segment, doubt: Option<Doubt>) -> io::Result<()> {
+pub(super) fn finish_cut(
+    fs: &Fs,
+    dir: &Path,
+    active: &mut Segment,
+    unsynced: Option<UnsyncedRange>,
+) -> io::Result<()> {
     if !fs.exists(&mark(dir)) {
         return Ok(());
     }
     active.sync(fs)?;
     fs.sync_dir(dir)?;
-    if doubt.is_some() { Ok(()) } else { remove_mark(fs, dir) }
+    if unsynced.is_some() { Ok(()) } else { remove_mark(fs, dir) }
 }
 
 impl Log {
@@ -93,10 +99,10 @@ impl Log {
 
     fn cut(&mut self, fs: &Fs, end: i64) -> io::Result<()> {
         let keep = self.segments.partition_point(|segment| segment.base_offset < end).max(1);
-        let mut gone = self.segments.split_off(keep);
-        if !gone.is_empty() {
-            gone.reverse();
-            Segment::delete_all(fs, &self.dir, gone)?;
+        let mut removed = self.segments.split_off(keep);
+        if !removed.is_empty() {
+            removed.reverse();
+            Segment::delete_all(fs, &self.dir, removed)?;
             // If a power failure restored the deleted segments after a truncated one, the log would have a gap.
             fs.sync_dir(&self.dir)?;
         }
@@ -133,7 +139,7 @@ impl Log {
     }
 
     fn begin_cut(&mut self, fs: &Fs, end: i64) -> io::Result<()> {
-        if self.doubt_checkpoint(fs, end, self.recovery_point)? {
+        if self.mark_unsynced(fs, end, self.recovery_point)? {
             return Ok(());
         }
         fs.open(&mark(&self.dir), OpenMode::Create)?;
@@ -142,33 +148,36 @@ impl Log {
 
     /// Records that a checkpoint may contain `to` although the log is durable only up to `from`. Returns false if no
     /// range is in doubt.
-    pub(super) fn doubt_checkpoint(&mut self, fs: &Fs, from: i64, to: i64) -> io::Result<bool> {
-        let new = Some(Doubt { from, to }).filter(|doubt| doubt.from < doubt.to);
-        let both = |a: Doubt, b: Doubt| Doubt { from: a.from.min(b.from), to: a.to.max(b.to) };
-        let doubt = match (self.doubt, new) {
+    pub(super) fn mark_unsynced(&mut self, fs: &Fs, from: i64, to: i64) -> io::Result<bool> {
+        let new = Some(UnsyncedRange { from, to }).filter(|unsynced| unsynced.from < unsynced.to);
+        let both = |a: UnsyncedRange, b: UnsyncedRange| UnsyncedRange {
+            from: a.from.min(b.from),
+            to: a.to.max(b.to),
+        };
+        let unsynced = match (self.unsynced, new) {
             (Some(known), Some(new)) => Some(both(known, new)),
             (known, new) => known.or(new),
         };
-        if let Some(Doubt { from, to }) = doubt.filter(|_| doubt != self.doubt) {
+        if let Some(UnsyncedRange { from, to }) = unsynced.filter(|_| unsynced != self.unsynced) {
             fs.atomic_write(&mark(&self.dir), format!("{from} {to}\n").as_bytes())?;
-            self.doubt = doubt;
+            self.unsynced = unsynced;
         }
-        Ok(doubt.is_some())
+        Ok(unsynced.is_some())
     }
 
     /// Once the truncated range is rewritten and durable, every checkpoint is valid again.
-    pub(super) fn end_doubt(&mut self, fs: &Fs) -> io::Result<()> {
-        if self.doubt.is_some_and(|doubt| self.recovery_point >= doubt.to) {
+    pub(super) fn clear_unsynced(&mut self, fs: &Fs) -> io::Result<()> {
+        if self.unsynced.is_some_and(|unsynced| self.recovery_point >= unsynced.to) {
             remove_mark(fs, &self.dir)?;
-            self.doubt = None;
+            self.unsynced = None;
         }
         Ok(())
     }
 
     pub(super) fn restart(&mut self, fs: &Fs, start: i64) -> io::Result<()> {
-        let mut gone = std::mem::take(&mut self.segments);
-        gone.reverse();
-        Segment::delete_all(fs, &self.dir, gone)?;
+        let mut removed = std::mem::take(&mut self.segments);
+        removed.reverse();
+        Segment::delete_all(fs, &self.dir, removed)?;
         self.set_tiered(fs, false)?;
         self.segments.push(Segment::create(fs, &self.dir, start)?);
         self.leader_epochs.clear();
@@ -186,9 +195,9 @@ impl Log {
         self.recovery_point = self.recovery_point.min(self.log_end_offset);
         self.high_watermark = self.high_watermark.min(self.log_end_offset);
         self.cleaned_to = self.cleaned_to.min(self.log_end_offset);
-        if let Some(doubt) = self.doubt {
+        if let Some(unsynced) = self.unsynced {
             // A batch that contains the requested end is removed entirely.
-            self.doubt_checkpoint(fs, self.log_end_offset, doubt.to)?;
+            self.mark_unsynced(fs, self.log_end_offset, unsynced.to)?;
         }
         self.leader_epochs.truncate_from_end(self.log_end_offset);
         self.leader_epochs.write(fs)?;
@@ -199,7 +208,7 @@ impl Log {
                 fs.remove_file(&producer_snapshot::path(&self.dir, offset))?;
             }
         }
-        if self.doubt.is_none() && fs.exists(&mark(&self.dir)) {
+        if self.unsynced.is_none() && fs.exists(&mark(&self.dir)) {
             remove_mark(fs, &self.dir)?;
         }
         fs.sync_dir(&self.dir)

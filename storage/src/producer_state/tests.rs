@@ -30,7 +30,7 @@ fn transactional(mut header: BatchHeader) -> BatchHeader {
 }
 
 #[test]
-fn a_sequence_continues_repeats_or_is_refused() {
+fn a_sequence_continues_repeats_or_is_rejected() {
     let mut state = ProducerState::default();
     for n in 0..7 {
         let next = batch(0, n * 2, 2, i64::from(n) * 2);

@@ -40,7 +40,7 @@ pub(super) fn read_all(fs: &Fs, log: &mut Log) -> io::Result<Vec<Bytes>> {
 }
 
 /// # Errors
-/// When the disk fails; what is wrong panics.
+/// If the disk fails. A mismatch panics.
 pub(super) fn check(fs: &Fs, log: &mut Log, model: &Model) -> io::Result<()> {
     let found = read_all(fs, log)?;
     let visible: Vec<&Stored> = model.visible().collect();
@@ -85,7 +85,7 @@ fn check_epochs(log: &Log, visible: &[&Stored]) {
     }
 }
 
-/// What is kept of a producer across openings. Below the log start nobody remembers for certain.
+/// The producer state that survives a restart. State below the log start may be lost.
 fn check_producers(fs: &Fs, log: &Log, model: &Model) -> io::Result<()> {
     let (state, aborted) = model.producers();
     for (id, expected) in state.producers() {
@@ -96,7 +96,7 @@ fn check_producers(fs: &Fs, log: &Log, model: &Model) -> io::Result<()> {
         // As in Kafka, a snapshot keeps one time for a producer: that of the last batch or marker.
         let key = |b: &crate::ProducerBatch| (b.last_sequence, b.last_offset, b.offset_delta);
         assert_eq!(found.batches.back().map(key), Some(key(last)), "the newest batch of producer {id}");
-        // What a client may send again is told from a gap, whatever happened in between.
+        // A retry must always be distinguished from a sequence gap.
         let kept = |producer: &crate::Producer| {
             let visible = producer.batches.iter().filter(|b| b.last_offset >= model.log_start);
             visible.map(key).collect::<Vec<_>>()

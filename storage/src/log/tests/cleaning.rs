@@ -8,7 +8,7 @@
 //!     producers      continue with their next sequence number
 //!     the end        of the log is that of its last batch: a copy of the log ends there too
 //!
-//! `WEIR_SIM_SEED` replays one seed; `WEIR_SIM_SEEDS` says how many are tried.
+//! `WEIR_SIM_SEED` replays one seed; `WEIR_SIM_SEEDS` sets the number of seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,15 +23,15 @@ use crate::cleaner::{Cleaning, CleaningRules, CleaningStep};
 const KEYS: u64 = 7;
 const DELETE_RETENTION_MS: i64 = 1000;
 
-/// What must be noticed.
+/// Injected bugs that the simulation must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sabotage {
     None,
-    /// Tombstones go with the first cleaning that sees them.
+    /// The first cleaning that sees a tombstone removes it.
     EarlyTombstones,
-    /// Old segments go before the new one is there.
+    /// Old segments are deleted before the new one exists.
     SwapOutOfOrder,
-    /// Gaps that a loss of power left between segments are taken for cleaned ones.
+    /// Gaps that a power loss left between segments are mistaken for compaction.
     NoMarks,
 }
 
@@ -41,9 +41,9 @@ struct Entry {
     key: u64,
     value: Option<String>,
     producer: Option<i64>,
-    /// Where its transaction ended, and whether that was a commit.
+    /// The offset at which its transaction ended, and whether it committed.
     ended: Option<(i64, bool)>,
-    /// A tombstone may go from then on.
+    /// The earliest time at which a tombstone may be removed.
     horizon_ms: i64,
 }
 
@@ -53,18 +53,18 @@ struct History {
     /// The last sequence number of each producer, by the last offset of its batch.
     sequences: BTreeMap<i64, BTreeMap<i64, i32>>,
     log_start: i64,
-    /// What a loss of power cannot take.
+    /// The part that survives a power loss.
     flushed_end: i64,
     end: i64,
     now_ms: i64,
-    /// What the checkpoints say.
+    /// The values in the checkpoints.
     recovery_point: i64,
     cleaned_to: i64,
     cleanings: usize,
 }
 
 impl History {
-    /// A crash took what is behind `end`.
+    /// A crash has removed the records after `end`.
     fn cut(&mut self, end: i64) {
         self.entries.retain(|offset, _| *offset < end);
         for entry in self.entries.values_mut() {
@@ -137,7 +137,7 @@ impl Life<'_> {
             entries.push(Entry { key, value, producer, ended, horizon_ms: i64::MAX });
         }
         {
-            // Whether it is written before a crash is seen afterwards.
+            // A crash may lose the write; the test finds out after the restart.
             let mut history = self.history();
             history.entries.extend((base..).zip(entries));
             if let Some(id) = producer {
@@ -172,7 +172,7 @@ impl Life<'_> {
         Ok(())
     }
 
-    /// A cleaning begins, or goes on a little.
+    /// Starts a cleaning, or advances it by a few steps.
     fn clean(&mut self) -> Result<(), Failed> {
         let now_ms = self.history().now_ms;
         let Some(mut cleaning) = self.cleaning.take() else {
@@ -181,7 +181,7 @@ impl Life<'_> {
             if found.dirty_bytes > 0 || self.dice.below(3) == 0 {
                 let rules = rules(&mut self.dice, self.sabotage);
                 self.cleaning = Some(self.log.begin_cleaning(self.fs, &found, rules, now_ms)?);
-                // Every tombstone that it may see counts from now on.
+                // The retention of every tombstone that this cleaning may see starts now.
                 let horizon_ms = now_ms + DELETE_RETENTION_MS;
                 let mut history = self.history();
                 let seen = history.entries.values_mut().filter(|entry| entry.value.is_none());
@@ -190,7 +190,7 @@ impl Life<'_> {
             return Ok(());
         };
         let step = match cleaning.step(self.fs, 1 + self.dice.below(1500)) {
-            // A source went with the start of the log.
+            // A source segment was deleted when the log start advanced.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             step => step?,
         };
@@ -239,7 +239,7 @@ impl Life<'_> {
                 Ok(())
             }
             21 => {
-                // A segment that was cleaned twice left its name twice.
+                // A segment that was cleaned twice is listed twice.
                 let left: BTreeSet<PathBuf> = self.log.take_deleted().into_iter().collect();
                 left.iter().try_for_each(|left| self.fs.remove_file(left))?;
                 Ok(())
@@ -254,7 +254,7 @@ fn key_of(record: &Record) -> u64 {
     u64::from_be_bytes(record.key.as_deref().expect("a key").try_into().expect("eight bytes"))
 }
 
-/// Batches and records of all that can be read.
+/// Every readable batch with its records.
 fn read_records(fs: &Fs, log: &mut Log) -> io::Result<Vec<(Batch, Vec<Record>)>> {
     let batches = read_all(fs, log)?.into_iter().map(|bytes| {
         let batch = Batch::read(&bytes).expect("a sound batch");
@@ -264,7 +264,7 @@ fn read_records(fs: &Fs, log: &mut Log) -> io::Result<Vec<(Batch, Vec<Record>)>>
     Ok(batches.collect())
 }
 
-/// What a client at read_committed shows: it leaves out what it is told was aborted.
+/// The records that a read_committed client returns. It skips the transactions that are listed as aborted.
 fn committed(fs: &Fs, log: &Log, read: &[(Batch, Vec<Record>)]) -> io::Result<Vec<i64>> {
     let mut aborted = log.aborted_transactions(fs, log.log_start_offset(), log.log_end_offset())?;
     aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
@@ -309,9 +309,9 @@ fn check(fs: &Fs, log: &mut Log, history: &History) -> Result<(), Failed> {
     }
     for (key, offset) in newest {
         let entry = &history.entries[&offset];
-        let may_be_gone = entry.value.is_none() && entry.horizon_ms <= history.now_ms;
+        let may_be_removed = entry.value.is_none() && entry.horizon_ms <= history.now_ms;
         assert!(
-            present.contains_key(&offset) || may_be_gone,
+            present.contains_key(&offset) || may_be_removed,
             "the newest record of key {key}, {offset}, is gone"
         );
     }
@@ -333,13 +333,13 @@ fn check(fs: &Fs, log: &mut Log, history: &History) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Whether a failure was made by the simulation.
+/// Whether the simulation injected the failure.
 fn expect_injected(error: &Failed) {
     let text = error.to_string();
     assert!(["crashed", "os error 5"].iter().any(|known| text.contains(known)), "{text}");
 }
 
-/// One life, up to its crash or the end of its operations.
+/// One run of the process, until it crashes or has performed all operations.
 fn live(world: &World, node: &Node, history: &Shared, sabotage: Sabotage, forgets_snapshots: bool) {
     let disk = node.host().disk(Path::new("/d"));
     let (shared, mut dice) = (Arc::clone(history), Dice::new(world.random()));
@@ -381,7 +381,7 @@ fn live(world: &World, node: &Node, history: &Shared, sabotage: Sabotage, forget
         }
         Ok(())
     };
-    // The job of a node that dies in it gives no answer.
+    // A job returns no result if its node crashes.
     let ended = world.block_on(Duration::from_secs(3600), async move { disk.run(life_to_end(life)).await });
     if let Ok(Ok(Err(error))) = &ended {
         expect_injected(&error.clone().into());
@@ -389,7 +389,7 @@ fn live(world: &World, node: &Node, history: &Shared, sabotage: Sabotage, forget
     assert!(ended.is_ok(), "{ended:?}");
 }
 
-/// An error as text, which leaves the job.
+/// Converts an error to text, so that the job can return it.
 fn life_to_end(
     life: impl FnOnce(&Fs) -> Result<(), Failed> + Send + 'static,
 ) -> impl FnOnce(&Fs) -> Result<(), String> + Send + 'static {
@@ -424,7 +424,7 @@ fn run_seed(seed: u64, sabotage: Sabotage) -> usize {
 }
 
 #[test]
-fn sim_cleaning_keeps_what_readers_may_see() {
+fn sim_cleaning_keeps_all_visible_records() {
     let (mut cleanings, mut count) = (0, 0);
     for seed in seeds() {
         match std::panic::catch_unwind(|| run_seed(seed, Sabotage::None)) {
@@ -441,16 +441,16 @@ fn is_found(sabotage: Sabotage) -> bool {
 }
 
 #[test]
-fn sim_finds_tombstones_that_go_early() {
+fn sim_detects_tombstones_that_are_removed_early() {
     assert!(is_found(Sabotage::EarlyTombstones));
 }
 
 #[test]
-fn sim_finds_a_swap_without_its_order() {
+fn sim_detects_a_swap_in_the_wrong_order() {
     assert!(is_found(Sabotage::SwapOutOfOrder));
 }
 
 #[test]
-fn sim_finds_holes_of_a_loss_of_power_that_are_taken_for_cleaned() {
+fn sim_detects_power_loss_gaps_that_are_mistaken_for_compaction() {
     assert!(is_found(Sabotage::NoMarks));
 }

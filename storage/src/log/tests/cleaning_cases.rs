@@ -48,7 +48,7 @@ pub(super) fn clean_stable(
     }
 }
 
-/// A topic that was compacted later: nothing has replaced its records without a key.
+/// Compaction was enabled later, so the topic has records without a key, which nothing replaces.
 #[test]
 fn records_without_a_key_outlive_every_cleaning() {
     on_disk(|fs| {
@@ -71,9 +71,9 @@ fn records_without_a_key_outlive_every_cleaning() {
     });
 }
 
-/// Events of the past are as young as their arrival, and those of the future do not stay young.
+/// Records with past or future timestamps both age from their append time.
 #[test]
-fn the_compaction_lags_count_from_when_records_came_in() {
+fn compaction_lags_count_from_the_append_time() {
     on_disk(|fs| {
         let config = small_segments();
         let hour_ms = 3_600_000;

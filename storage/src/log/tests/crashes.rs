@@ -8,7 +8,7 @@
 //!     both      the log is a byte-exact prefix of the model, without gaps, torn writes or truncated batches;
 //!               indexes, timestamps, epochs, producers and aborted transactions agree with the batches
 //!
-//! `WEIR_SIM_SEED` replays one seed; `WEIR_SIM_SEEDS` says how many are tried.
+//! `WEIR_SIM_SEED` replays one seed; `WEIR_SIM_SEEDS` sets the number of seeds.
 
 use host::sim::{CrashKind, DiskFaults, Node};
 use protocol::batch::Batch;
@@ -22,22 +22,22 @@ const _: Option<&str> = option_env!("OPTIMIZE_TESTS");
 
 const FAULT: &str = "the fault is not noticed";
 
-/// What the suite must notice; see the tests at the end.
+/// Injected bugs that the simulation must detect; see the tests at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sabotage {
     None,
-    /// A flush says that it is done and does nothing.
+    /// A flush reports success but does nothing.
     NoFlush,
     /// A torn batch passes the CRC check.
     NoCrc,
-    /// Recovery believes the page cache, after a failed sync too.
+    /// Recovery trusts the page cache, even after a failed sync.
     BelievesCache,
 }
 
-/// What a life is started with, apart from the disk.
+/// The inputs of a process start, apart from the disk.
 struct Boot {
     recovery_point: i64,
-    /// Only what was flushed must be there: the power went, or a sync may have failed.
+    /// Only flushed records must survive, because the power failed or a sync may have failed.
     is_forgetful: bool,
     dice: Dice,
     sabotage: Sabotage,
@@ -78,7 +78,7 @@ struct Life<'a> {
     dice: Dice,
     sabotage: Sabotage,
     config: LogConfig,
-    /// It was stopped in order, and the checkpoint written with it.
+    /// The shutdown was clean and wrote the checkpoint.
     is_reopened: bool,
 }
 
@@ -123,7 +123,7 @@ impl Life<'_> {
         Ok(())
     }
 
-    /// Several batches of a leader at once, with a gap before them.
+    /// Several batches of a leader in one append, with a gap before them.
     fn follow(&mut self) -> Done {
         let gap = self.dice.below(4) as i64;
         let mut base = self.model().end() + gap;
@@ -153,7 +153,7 @@ impl Life<'_> {
         }
         let flush = self.log.prepare_flush(self.fs)?;
         if self.dice.below(3) == 0 {
-            // Others go on while the disk is busy.
+            // Other operations continue while the disk is busy.
             let batch = self.batch(None, false);
             self.append(batch)?;
         }
@@ -194,7 +194,7 @@ impl Life<'_> {
                 opened => break opened?,
             }
         };
-        // One whose records are all below its start knows no epoch, and is looked at.
+        // A log whose records are all below its start has no epoch, so it is scanned.
         let is_read_again = self.log.recovered_bytes() > 0 && end > log_start_offset;
         assert!(!is_read_again, "after a stop in order nothing is read again");
         self.model().flushed_end = end;
@@ -232,7 +232,7 @@ impl Life<'_> {
         Ok(())
     }
 
-    /// After an error that the log outlives: it is as it was, or as far as it came.
+    /// After an error that leaves the log online, the operation had no effect or a partial one.
     fn settle(&mut self) {
         let (start, end) = (self.log.log_start_offset().0, self.log.log_end_offset().0);
         let mut model = self.model();
@@ -245,7 +245,7 @@ impl Life<'_> {
     }
 }
 
-/// Opens the log after a crash and brings the model to what must be there.
+/// Opens the log after a crash, and reduces the model to the records that must have survived.
 fn reopen_after_crash<'a>(fs: &'a Fs, model: Shared, boot: &Boot) -> Result<Life<'a>, Failed> {
     if boot.sabotage == Sabotage::NoCrc {
         forge_checksums(fs)?;
@@ -274,8 +274,8 @@ fn reopen_after_crash<'a>(fs: &'a Fs, model: Shared, boot: &Boot) -> Result<Life
         model.batches.retain(|b| b.next() <= end);
         model.log_start = log_start;
         let expected: Vec<Bytes> = model.visible().map(|b| b.bytes.clone()).collect();
-        let told = || format!("found {:?}, expected {:?}", offsets(&found), offsets(&expected));
-        assert!(found == expected, "the log holds the first batches of the model: {}", told());
+        let describe = || format!("found {:?}, expected {:?}", offsets(&found), offsets(&expected));
+        assert!(found == expected, "the log holds the first batches of the model: {}", describe());
         assert!(model.end() == end || found.is_empty(), "the log ends with its last batch");
         model.flushed_end = model.flushed_end.min(end);
         model.learn_sequences();
@@ -290,7 +290,7 @@ fn offsets(batches: &[Bytes]) -> Vec<(i64, i64)> {
     batches.iter().map(|b| ends(b).expect("a batch")).collect()
 }
 
-/// Makes the checksum of every torn batch fit, as if recovery did not look.
+/// Corrects the checksum of every torn batch, as if recovery did not verify it.
 fn forge_checksums(fs: &Fs) -> Done {
     let dir = files(false).dir;
     if !fs.is_dir(&dir) {
@@ -309,14 +309,14 @@ fn forge_checksums(fs: &Fs) -> Done {
     Ok(())
 }
 
-/// A disk that fails, or a node that dies, is no finding; nor are too many open files.
+/// Disk failures, crashes and too many open files are expected, and do not fail the test.
 fn expect_injected(error: &Failed) {
     let text = error.to_string();
     assert!(["crashed", "os error 5", "os error 24"].iter().any(|known| text.contains(known)), "{text}");
 }
 
-/// One life, up to its crash or the end of its operations. Returns a recovery point that a checkpoint may hold, and
-/// whether the log was opened.
+/// One run of the process, until it crashes or has performed all operations. Returns a recovery point that a checkpoint
+/// may hold, and whether the log was opened.
 fn live(world: &World, node: &Node, model: &Shared, boot: Boot) -> (i64, bool) {
     let disk = node.host().disk(Path::new("/d"));
     let point = Arc::new(Mutex::new((boot.recovery_point, false)));
@@ -331,7 +331,7 @@ fn live(world: &World, node: &Node, model: &Shared, boot: Boot) -> (i64, bool) {
         known.lock().expect("unpoisoned").1 = true;
         for _ in 0..operations {
             let done = life.step();
-            // Checkpoints are written now and then: one may be older than a cut, and say more than is there.
+            // Checkpoints are periodic, so one may precede a truncation and exceed the log end.
             let (now, mut known) = (life.log.recovery_point().0, known.lock().expect("unpoisoned"));
             if life.dice.below(2) == 0 || std::mem::take(&mut life.is_reopened) {
                 known.0 = now;
@@ -345,13 +345,13 @@ fn live(world: &World, node: &Node, model: &Shared, boot: Boot) -> (i64, bool) {
             }
         }
     };
-    // The job of a node that dies in it gives no answer.
+    // A job returns no result if its node crashes.
     let ended = world.block_on(Duration::from_secs(3600), async move { opened.run(life_in_job).await });
     assert!(ended.is_ok(), "{ended:?}");
     *point.lock().expect("unpoisoned")
 }
 
-/// Several lives of one log.
+/// Runs one log through several restarts.
 fn run_seed(seed: u64, sabotage: Sabotage) {
     let world = World::new(seed);
     let node = world.node("a");
@@ -404,71 +404,71 @@ fn fails(seed: u64, sabotage: Sabotage) -> bool {
 }
 
 #[test]
-fn sim_crashes_lose_nothing_that_was_promised() {
+fn sim_crashes_lose_no_acknowledged_records() {
     for seed in seeds() {
         assert!(!fails(seed, Sabotage::None), "seed {seed} fails: WEIR_SIM_SEED={seed} replays it");
     }
 }
 
-/// A process died in a cut, the next one as well, and a loss of power brought back what was cut.
+/// Two processes in a row crash during a truncation, and a power loss could then restore the truncated records.
 #[test]
-fn sim_crash_in_a_cut_and_a_loss_of_power_bring_nothing_back() {
+fn sim_a_crash_during_truncation_and_a_power_loss_restore_no_truncated_records() {
     run_seed(1179, Sabotage::None);
 }
 
-/// What recovery wrote again of an aborted transaction below the recovery point was lost with the power after the next crash.
+/// Recovery rewrites an aborted transaction below the recovery point. A crash and a power loss must not lose it.
 #[test]
-fn sim_index_entries_that_recovery_made_again_outlive_two_crashes() {
+fn sim_rebuilt_index_entries_survive_two_crashes() {
     run_seed(3911, Sabotage::None);
 }
 
-/// Recovery dropped an aborted transaction that was durable, and died before what it wrote in its place was.
+/// Recovery drops a durable aborted transaction, and may crash before its replacement is durable.
 #[test]
-fn sim_recovery_keeps_what_the_recovery_point_covers() {
+fn sim_recovery_keeps_the_records_below_the_recovery_point() {
     run_seed(7628, Sabotage::None);
 }
 
-/// A segment that was rolled right after a flush kept an index that no flush had made durable.
+/// The index of a segment that is rolled right after a flush must become durable with the next flush.
 #[test]
 fn sim_the_index_of_a_rolled_segment_is_durable_with_the_next_flush() {
     run_seed(8184, Sabotage::None);
 }
 
-/// A segment that was half deleted came back without its aborted transactions.
+/// A partly deleted segment must not reappear without its aborted transactions.
 #[test]
-fn sim_a_deletion_that_is_cut_short_shows_nothing_that_was_aborted() {
+fn sim_an_interrupted_deletion_exposes_no_aborted_records() {
     run_seed(2011, Sabotage::None);
 }
 
-/// A cut that was cut short left an aborted transaction in the index that had been cut from the log.
+/// An interrupted truncation must not leave a truncated transaction in the index of aborted transactions.
 #[test]
-fn sim_a_cut_that_is_cut_short_leaves_no_aborted_transaction_behind() {
+fn sim_an_interrupted_truncation_leaves_no_aborted_transaction_behind() {
     run_seed(1983, Sabotage::None);
 }
 
-/// A segment that was rolled during a flush was taken for durable, its index as well.
+/// A segment that is rolled during a flush must not count as durable, nor must its index.
 #[test]
-fn sim_the_index_of_a_segment_rolled_during_a_flush_is_not_taken_for_durable() {
+fn sim_the_index_of_a_segment_rolled_during_a_flush_does_not_count_as_durable() {
     run_seed(75_585, Sabotage::None);
 }
 
-/// A checkpoint from before a cut said that what was written in its place was durable.
+/// A checkpoint from before a truncation wrongly reports the new records at those offsets as durable.
 #[test]
-fn sim_a_checkpoint_that_is_older_than_a_cut_is_not_believed() {
+fn sim_a_checkpoint_from_before_a_truncation_is_not_trusted() {
     run_seed(227, Sabotage::None);
 }
 
 #[test]
-fn sim_notices_a_flush_that_does_nothing() {
+fn sim_detects_a_flush_that_does_nothing() {
     assert!((0..40).any(|seed| fails(seed, Sabotage::NoFlush)), "{FAULT}");
 }
 
 #[test]
-fn sim_notices_a_recovery_that_skips_the_checksums() {
+fn sim_detects_a_recovery_that_skips_the_checksums() {
     assert!((0..100).any(|seed| fails(seed, Sabotage::NoCrc)), "{FAULT}");
 }
 
 #[test]
-fn sim_notices_a_recovery_that_believes_the_page_cache() {
+fn sim_detects_a_recovery_that_trusts_the_page_cache() {
     assert!((0..200).any(|seed| fails(seed, Sabotage::BelievesCache)), "{FAULT}");
 }

@@ -35,8 +35,8 @@ fn stored(dir: &str) -> Vec<(String, Vec<u8>)> {
     named.collect()
 }
 
-/// Opens the log dir and its log as a broker does, and asks the log everything that Kafka says of it.
-fn open_and_ask(fs: &Fs, meta: &MetaProperties, what: &str) {
+/// Opens the log dir and its log as a broker does, and compares the log with Kafka's dump.
+fn open_and_compare(fs: &Fs, meta: &MetaProperties, what: &str) {
     let path = Path::new("/d");
     let dir = LogDir::open(fs, path, &meta.cluster_id, meta.node_id, Uuid(7)).expect(what);
     let checkpoint = dir.checkpoint("clean", 0);
@@ -53,7 +53,7 @@ fn open_and_ask(fs: &Fs, meta: &MetaProperties, what: &str) {
 }
 
 #[test]
-fn one_damaged_small_file_is_no_reason_not_to_start() {
+fn one_damaged_small_file_does_not_prevent_the_start() {
     let files: Vec<(String, Vec<u8>)> = [stored(""), stored("clean-0/")].concat();
     let is_small = |name: &str| !name.ends_with(".log") && !name.ends_with("dump.txt");
     let damaged: Vec<String> =
@@ -75,13 +75,13 @@ fn one_damaged_small_file_is_no_reason_not_to_start() {
                     let meta = MetaProperties::read(fs, path);
                     if name == "meta.properties" {
                         let Err(LogDirError::Damaged { file, .. }) = meta else { panic!("{what}: {meta:?}") };
-                        // What the message says is the cure.
+                        // Applies the remedy that the message names.
                         fs.remove_file(&file).expect("removed");
                         let meta =
                             MetaProperties { cluster_id: "c".to_owned(), node_id: 1, directory_id: Uuid(7) };
-                        open_and_ask(fs, &meta, &what);
+                        open_and_compare(fs, &meta, &what);
                     } else {
-                        open_and_ask(fs, &meta.expect("sound").expect("it is there"), &what);
+                        open_and_compare(fs, &meta.expect("sound").expect("it is there"), &what);
                     }
                 });
             }
@@ -106,7 +106,7 @@ fn with_damaged_txn_index(fs: &Fs) {
 }
 
 #[test]
-fn a_damaged_index_of_aborted_transactions_is_made_whole_again_also_after_a_crash_in_between() {
+fn a_damaged_transaction_index_is_rebuilt_even_after_another_crash() {
     let mut ends = [0, 0];
     for (operations, kind) in (1..80).flat_map(|n| [(n, CrashKind::Process), (n, CrashKind::Power)]) {
         let world = World::new(operations);

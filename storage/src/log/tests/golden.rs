@@ -10,7 +10,7 @@ use super::checks::read_all;
 use super::*;
 use crate::AbortedTransaction;
 
-/// What dump-log says of a log.
+/// The output of dump-log for one log.
 pub(super) struct Dump {
     /// First offset, last offset, checksum of each batch.
     batches: Vec<(i64, i64, u32)>,
@@ -23,7 +23,7 @@ pub(super) fn golden(kind: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/kafka-4.3.1").join(kind)
 }
 
-/// The value behind `name: ` in a line.
+/// The value after `name: ` in a line.
 fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     let words: Vec<&str> = line.split(' ').collect();
     let at = words.iter().position(|word| word.strip_suffix(':') == Some(name))?;
@@ -78,14 +78,14 @@ fn golden_log(fs: &Fs, clean: bool, recovery_point: i64) -> Log {
     Log::open(fs, &files, &LogConfig::default(), 0).expect("it opens")
 }
 
-/// Everything that dump-log says, asked of the log.
+/// Compares the log with the output of dump-log.
 pub(super) fn agrees(fs: &Fs, log: &mut Log, dump: &Dump, what: &str) {
     let found = read_all(fs, log).expect("read");
-    let told = |bytes: &Bytes| {
+    let summarize = |bytes: &Bytes| {
         let header = Batch::read(bytes).expect("sound").header;
         (header.base_offset.0, header.last_offset().0, header.crc)
     };
-    assert_eq!(found.iter().map(told).collect::<Vec<_>>(), dump.batches, "{what}");
+    assert_eq!(found.iter().map(summarize).collect::<Vec<_>>(), dump.batches, "{what}");
     let end = dump.batches.last().expect("batches").1 + 1;
     assert_eq!(log.log_end_offset().0, end, "{what}");
     let aborted = log.aborted_transactions(fs, Offset(0), Offset(end)).expect("read");
@@ -119,7 +119,7 @@ pub(super) fn agrees(fs: &Fs, log: &mut Log, dump: &Dump, what: &str) {
 }
 
 #[test]
-fn kafkas_log_after_a_stop_in_order_is_read_as_kafka_reads_it() {
+fn kafkas_log_after_a_clean_shutdown_is_read_as_kafka_reads_it() {
     on_disk(|fs| {
         lay_out(fs, "clean", &[]);
         let mut log = golden_log(fs, true, 109);
@@ -130,7 +130,7 @@ fn kafkas_log_after_a_stop_in_order_is_read_as_kafka_reads_it() {
 }
 
 #[test]
-fn kafkas_log_is_made_whole_again_without_its_indexes_and_snapshots() {
+fn kafkas_log_is_recovered_without_its_indexes_and_snapshots() {
     for kind in ["clean", "killed"] {
         for without in [
             &[][..],
@@ -142,7 +142,7 @@ fn kafkas_log_is_made_whole_again_without_its_indexes_and_snapshots() {
                 lay_out(fs, kind, without);
                 let mut log = golden_log(fs, false, 0);
                 let mut dump = dump(kind);
-                // What a killed Kafka had written last stands in no snapshot: its markers ended transactions since.
+                // No snapshot has the last writes of a killed Kafka, whose markers ended transactions.
                 dump.producers.retain(|_, _| kind == "clean");
                 if kind == "killed" {
                     log.set_high_watermark(log.log_end_offset());
@@ -161,7 +161,7 @@ fn kafkas_log_is_made_whole_again_without_its_indexes_and_snapshots() {
 }
 
 #[test]
-fn a_kafka_log_is_written_on_and_keeps_its_producers_sequences() {
+fn kafkas_log_accepts_appends_and_keeps_its_producer_sequences() {
     on_disk(|fs| {
         lay_out(fs, "clean", &[]);
         let mut log = golden_log(fs, true, 109);

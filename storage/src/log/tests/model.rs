@@ -10,7 +10,7 @@ use crate::log::append::marker_of;
 use crate::producer_state::ProducerState;
 use crate::txn_index::AbortedTransaction;
 
-/// One batch as it stands in the log.
+/// One batch as the log stores it.
 #[derive(Clone, Debug)]
 pub(super) struct Stored {
     pub(super) header: BatchHeader,
@@ -28,10 +28,10 @@ impl Stored {
     }
 }
 
-/// What an operation that has not returned may have done already.
+/// The possible effects of an operation that has not returned.
 #[derive(Clone, Debug, Default)]
 pub(super) struct InFlight {
-    /// Batches that may be there, the first ones of them.
+    /// Batches of which a prefix may have been appended.
     pub(super) appended: Vec<Stored>,
     /// The log may end as early as here.
     pub(super) cut_to: Option<i64>,
@@ -63,7 +63,7 @@ impl Model {
         (self.end(), self.epoch)
     }
 
-    /// The end of the log if it is cut at an offset: a batch goes as a whole.
+    /// The log end after a truncation at an offset, which removes whole batches.
     pub(super) fn cut(&mut self, to: i64) {
         self.batches.retain(|b| b.header.last_offset().0 < to);
         self.flushed_end = self.flushed_end.min(self.end());
@@ -89,7 +89,7 @@ impl Model {
         (state, aborted)
     }
 
-    /// After a crash took some batches: what each producer will send next.
+    /// Recomputes each producer's next sequence after a crash has removed batches.
     pub(super) fn learn_sequences(&mut self) {
         let (state, _) = self.producers();
         self.sequences = state.producers().iter().map(|(id, p)| (*id, p.last_sequence() + 1)).collect();

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn a_slice_can_be_cut_back_to_whole_batches() {
     on_disk(|fs| {
-        // Index entries for every few batches; one batch is larger than what lies between two entries.
+        // Index entries for every few batches; one batch is larger than the index interval.
         let config = LogConfig { index_interval_bytes: 300, ..LogConfig::default() };
         let mut log = open(fs, false, &config);
         let mut ends = Vec::new();

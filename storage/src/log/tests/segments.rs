@@ -36,7 +36,7 @@ fn a_segment_ages_by_its_records_time_and_by_the_brokers() {
 
 /// A topic of constant timestamps is cleaned, too, on a broker that restarts more often than `segment.ms`.
 #[test]
-fn a_segment_goes_on_ageing_after_a_restart() {
+fn a_segment_keeps_its_age_after_a_restart() {
     on_disk(|fs| {
         let config = LogConfig { segment_ms: 1000, ..LogConfig::default() };
         let mut log = open(fs, false, &config);
@@ -90,7 +90,7 @@ fn records_without_a_time_expire_by_that_of_their_file_on_each_replica_and_after
 }
 
 #[test]
-fn records_dated_in_the_future_are_told_of_once_they_hold_up_retention() {
+fn future_timestamps_are_reported_when_they_delay_retention() {
     on_disk(|fs| {
         let config = small_segments();
         let retention = Retention { age_ms_max: Some(1000), size_bytes_max: None };
@@ -100,13 +100,13 @@ fn records_dated_in_the_future_are_told_of_once_they_hold_up_retention() {
         let written_ms = log.segments[0].modified_ms(fs).expect("a time");
         for (age_ms, is_told) in [(0, false), (1000, false), (1001, true)] {
             let deleted = log.delete_old_segments(fs, retention, written_ms + age_ms).expect("looked at");
-            assert_eq!((deleted, log.segments[0].told_of_future), (0, is_told), "after {age_ms} ms");
+            assert_eq!((deleted, log.segments[0].warned_of_future), (0, is_told), "after {age_ms} ms");
         }
     });
 }
 
 #[test]
-fn segments_with_jitter_end_earlier_each_by_its_own_time() {
+fn jitter_rolls_each_segment_earlier_by_a_different_time() {
     on_disk(|fs| {
         let config = LogConfig { segment_ms: 1000, segment_jitter_ms: 900, ..LogConfig::default() };
         let ends = |name: &str| {
@@ -123,7 +123,7 @@ fn segments_with_jitter_end_earlier_each_by_its_own_time() {
 }
 
 #[test]
-fn deleted_segments_lie_aside_until_they_are_taken() {
+fn deleted_segments_are_kept_until_the_caller_collects_them() {
     on_disk(|fs| {
         let config = small_segments();
         let mut log = open(fs, false, &config);
@@ -146,8 +146,7 @@ fn deleted_segments_lie_aside_until_they_are_taken() {
     });
 }
 
-/// After a loss of power: the length of an entry outlived it, and so did an older write of its first eight bytes; the offset
-/// behind them is zero.
+/// After a power loss, an entry has its length and an older write of its first eight bytes; its offset is zero.
 #[test]
 fn a_torn_entry_of_a_time_index_hides_no_timestamp() {
     on_disk(|fs| {

@@ -115,7 +115,7 @@ fn a_truncation_into_the_remote_records_keeps_the_log_start() {
 }
 
 #[test]
-fn lost_epochs_of_remote_records_come_back_from_the_manifest() {
+fn lost_epochs_of_remote_records_are_restored_from_the_manifest() {
     on_disk(|fs| {
         let mut log = filled(fs);
         log.delete_copied_segments(fs, Offset(90)).expect("deleted");
