@@ -5,7 +5,6 @@
 //! Without a config file, the node is a combined broker and controller on loopback, with its data in `./weir-data`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +26,7 @@ use crate::settings::{FirstStart, Settings};
 
 use audit::AuditSettings;
 pub(crate) use log::log_to_stderr;
+use log::write_note;
 
 mod audit;
 mod former_dirs;
@@ -44,7 +44,26 @@ pub type Failure = String;
 
 /// Runs the server until a signal or a failure.
 pub fn run(args: &ServerArgs) -> Result<(), Failure> {
-    let plan = Plan::read(args)?;
+    let settings = read_settings(args)?;
+    if !args.check {
+        log::select_format(&settings);
+    }
+    let ended = Plan::prepare(&settings).and_then(|plan| run_plan(args, plan));
+    if let Err(why) = &ended
+        && log::is_json()
+    {
+        // The caller would print the error as text.
+        log::write_json(tracing::Level::ERROR, &serde_json::json!({"message": why}));
+        host::real::exit_at_once(1);
+    }
+    ended
+}
+
+fn read_settings(args: &ServerArgs) -> Result<Settings, Failure> {
+    Settings::read(args.config.as_deref(), std::env::vars(), &args.set).map_err(|e| e.to_string())
+}
+
+fn run_plan(args: &ServerArgs, plan: Plan) -> Result<(), Failure> {
     if let Some(why) = plan.first_start.as_ref().and_then(|first| first.obstacle.clone()) {
         return Err(why);
     }
@@ -117,10 +136,12 @@ const CLUSTER_ID: &str = "cluster.id";
 impl Plan {
     /// Reads the command line, the environment and the file, and finds directories created by earlier releases.
     pub(crate) fn read(args: &ServerArgs) -> Result<Plan, Failure> {
-        let settings = Settings::read(args.config.as_deref(), std::env::vars(), &args.set);
-        let settings = settings.map_err(|e| e.to_string())?;
+        Plan::prepare(&read_settings(args)?)
+    }
+
+    fn prepare(settings: &Settings) -> Result<Plan, Failure> {
         settings.notes.iter().for_each(|note| write_note(note));
-        let mut plan = Plan::new(&settings)?;
+        let mut plan = Plan::new(settings)?;
         let mut notes = BTreeSet::new();
         let logs = plan.broker.iter_mut().flat_map(|broker| &mut broker.log_dirs);
         for dir in logs.chain(plan.controller.iter_mut().map(|controller| &mut controller.metadata_dir)) {
@@ -452,11 +473,6 @@ fn controller_config(
         kv: KvKind::Rocks,
         broken: controller::decide::Broken::default(),
     })
-}
-
-/// Prints a note to standard error.
-fn write_note(text: &str) {
-    let _ = writeln!(std::io::stderr(), "weir: note: {text}");
 }
 
 /// Starts the node's roles, waits for a signal or a failure, and shuts down. The broker stops first, while the
