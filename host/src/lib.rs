@@ -33,7 +33,9 @@ pub use clock::{Clock, Elapsed, Instant};
 pub use disk::{Disk, DiskGone, is_transient, lasting};
 pub use entropy::Entropy;
 pub use fs::{File, Fs, LockGuard, OpenMode};
-pub use net::{Abort, Chunk, FileRegion, Listener, Net, ReadHalf, SocketOptions, Stream, WriteHalf};
+pub use net::{
+    Abort, Chunk, ConnectOptions, FileRegion, Listener, Net, ReadHalf, SocketOptions, Stream, WriteHalf,
+};
 pub use real::disk::Lane;
 use spawn::Ends;
 pub use spawn::{Task, TaskEnded, current};

@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
@@ -51,9 +52,26 @@ pub struct SocketOptions {
     pub receive_buffer_bytes: Option<u32>,
 }
 
+/// Socket options for an outgoing connection. None keeps the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ConnectOptions {
+    /// It starts when the name is resolved, because a resolver may wait seconds before it asks its second server.
+    pub timeout: Option<Duration>,
+    /// Limits what the kernel takes before it can send it, so that the writer sees the progress on a slow link.
+    pub unsent_bytes_max: Option<u32>,
+}
+
 pub(crate) trait NetSource: Send + Sync {
     fn listen(&self, address: String, options: SocketOptions) -> BoxFuture<'_, io::Result<Listener>>;
     fn connect(&self, address: String) -> BoxFuture<'_, io::Result<Stream>>;
+
+    fn listen_in_family(&self, address: String) -> BoxFuture<'_, io::Result<Listener>> {
+        self.listen(address, SocketOptions::default())
+    }
+
+    fn connect_with(&self, address: String, _: ConnectOptions) -> BoxFuture<'_, io::Result<Stream>> {
+        self.connect(address)
+    }
 }
 
 /// The host's network.
@@ -77,9 +95,19 @@ impl Net {
         self.source.listen(address.to_owned(), options).await
     }
 
+    /// Like `listen`, but `0.0.0.0` accepts only IPv4.
+    pub async fn listen_in_family(&self, address: &str) -> io::Result<Listener> {
+        self.source.listen_in_family(address.to_owned()).await
+    }
+
     /// Connects to `host:port`. The caller must apply a time-out.
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
         self.source.connect(address.to_owned()).await
+    }
+
+    /// Like `connect`, with socket options. Simulations ignore the options.
+    pub async fn connect_with(&self, address: &str, options: ConnectOptions) -> io::Result<Stream> {
+        self.source.connect_with(address.to_owned(), options).await
     }
 
     /// Two ends of one stream in memory.
@@ -154,6 +182,13 @@ impl Stream {
     /// The TLS peer's certificate chain, leaf first. Empty without TLS or if no certificate was requested.
     pub fn peer_certificates(&self) -> &[rustls::pki_types::CertificateDer<'static>] {
         &self.peer_certificates
+    }
+
+    /// Makes the kernel close the connection if the peer takes no data for this long. Simulations ignore it.
+    pub fn set_stall_timeout(&self, timeout: Duration) {
+        if let WriteKind::Real(write) = &self.write.0 {
+            write.set_stall_timeout(timeout);
+        }
     }
 
     /// Splits the stream for use by two tasks. Dropping the write half ends the stream; dropping both closes the

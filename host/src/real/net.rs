@@ -26,7 +26,7 @@ use self::region::Buffers;
 use self::tls::{TlsRead, TlsWrite};
 use super::wake_chain::break_chain;
 use crate::net::{BoxFuture, ListenerKind, NetSource, ReadKind, WriteKind};
-use crate::{Abort, Chunk, Listener, ReadHalf, SocketOptions, Stream, WriteHalf};
+use crate::{Abort, Chunk, ConnectOptions, Listener, ReadHalf, SocketOptions, Stream, WriteHalf};
 
 pub use tls::{accept_tls, connect_tls};
 
@@ -44,19 +44,37 @@ pub(crate) struct RealNet {
     buffers: Arc<Buffers>,
 }
 
+impl RealNet {
+    fn listener(&self, listener: TcpListener) -> io::Result<Listener> {
+        let local = listener.local_addr()?;
+        let buffers = Arc::clone(&self.buffers);
+        Ok(Listener(ListenerKind::Real(RealListener { listener, local, buffers })))
+    }
+}
+
 impl NetSource for RealNet {
     fn listen(&self, address: String, options: SocketOptions) -> BoxFuture<'_, io::Result<Listener>> {
-        Box::pin(async move {
-            let listener = bind(&address, options).await?;
-            let local = listener.local_addr()?;
-            let buffers = Arc::clone(&self.buffers);
-            Ok(Listener(ListenerKind::Real(RealListener { listener, local, buffers })))
-        })
+        Box::pin(async move { self.listener(bind(&address, options).await?) })
+    }
+
+    fn listen_in_family(&self, address: String) -> BoxFuture<'_, io::Result<Listener>> {
+        Box::pin(async move { self.listener(TcpListener::bind(&address).await?) })
     }
 
     fn connect(&self, address: String) -> BoxFuture<'_, io::Result<Stream>> {
+        self.connect_with(address, ConnectOptions::default())
+    }
+
+    fn connect_with(&self, address: String, options: ConnectOptions) -> BoxFuture<'_, io::Result<Stream>> {
         Box::pin(async move {
-            let tcp = connect_to_any(tokio::net::lookup_host(&address).await?.collect()).await?;
+            let connecting = connect_to_any(tokio::net::lookup_host(&address).await?.collect());
+            let connected = tokio::time::timeout(options.timeout.unwrap_or(Duration::MAX), connecting).await;
+            let tcp = connected.map_err(|elapsed| io::Error::new(io::ErrorKind::TimedOut, elapsed))??;
+            #[cfg(target_os = "linux")]
+            if let Some(bytes) = options.unsent_bytes_max {
+                // The connection also works without the option.
+                let _ = socket2::SockRef::from(&tcp).set_tcp_notsent_lowat(bytes);
+            }
             let peer = tcp.peer_addr()?;
             plain(tcp, peer, &self.buffers)
         })
@@ -264,6 +282,13 @@ impl Drop for RealWrite {
 }
 
 impl RealWrite {
+    #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+    pub(crate) fn set_stall_timeout(&self, timeout: Duration) {
+        // The connection also works without the option.
+        #[cfg(target_os = "linux")]
+        let _ = socket2::SockRef::from(&*self.socket).set_tcp_user_timeout(Some(timeout));
+    }
+
     pub(crate) fn abort_handle(&self) -> Abort {
         // Weak: an abort handle that is kept must not keep the socket open.
         let socket = Arc::downgrade(&self.socket);
