@@ -1,1 +1,15 @@
 //! HTTP listeners and a pooled HTTP client, on `host`.
+//!
+//! **Invariant:** sockets, timers and tasks come from the `Host`, so servers and clients also run in the simulation.
+
+mod client;
+mod listener;
+mod runtime;
+mod socket;
+
+pub use client::proxy::{Proxies, Proxy};
+pub use client::{Client, ClientOptions, FetchError, SendError, Versions, is_tls};
+pub use listener::{Listener, ListenerOptions, Mounts, Peer, Tls};
+
+#[cfg(test)]
+mod tests;
