@@ -9,29 +9,27 @@
 //!   all other paths  the web console, which a higher crate provides
 //! ```
 //!
-//! The three probes reveal nothing about the cluster and need no token. Simulations have no HTTP and do not set
-//! `weir.http.address`.
-#![allow(clippy::disallowed_types)] // axum serves tokio's listener.
+//! The three probes reveal nothing about the cluster and need no token.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
 use futures_util::stream;
 use host::Host;
 use protocol::bounds;
 use security::console::HttpPeer;
 use security::{NodeCertificates, NodeSecurity, is_same_secret};
-use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
+use web::{Listener, ListenerOptions, Mounts, Peer, Tls};
 use wire::{BoxFuture, LiveSecurity};
 
 use crate::cluster::metadata_cache::MetadataCache;
@@ -39,10 +37,6 @@ use crate::metrics::exposition::{Pages, ReaderGone};
 use crate::monitoring::collect::{self, QuorumSource, Sources};
 use crate::settings::http_config::HttpConfig;
 use crate::start_error::StartError;
-
-use listener::{HttpListener, Peer};
-
-mod listener;
 
 /// The listener name for settings with the prefix `listener.name.http.`.
 pub(crate) const LISTENER: &str = "HTTP";
@@ -53,48 +47,66 @@ type ConsoleHandler = Box<dyn Fn(HttpPeer, Request) -> BoxFuture<'static, Respon
 #[derive(Clone)]
 pub struct HttpPort {
     pub address: SocketAddr,
-    console: Arc<OnceLock<ConsoleHandler>>,
+    pub mounts: Mounts,
+    security: Option<LiveSecurity>,
 }
 
 impl HttpPort {
-    /// Passes all requests except for metrics and probes to `console`. Call it only once.
+    /// Passes all requests without another route to `console`. Call it only once.
     pub fn serve_console(&self, console: ConsoleHandler) {
-        assert!(self.console.set(console).is_ok(), "a node has one console");
+        let console = Arc::new(console);
+        let security = self.security.clone();
+        let respond = move |Extension(peer): Extension<Peer>, request: Request| {
+            console(http_peer(&peer, security.as_ref()), request)
+        };
+        self.mounts.mount(Router::new().fallback(respond));
     }
+}
 
-    async fn respond(self, peer: HttpPeer, request: Request) -> Response {
-        match self.console.get() {
-            Some(console) => console(peer, request).await,
-            None => StatusCode::NOT_FOUND.into_response(),
-        }
-    }
+fn http_peer(peer: &Peer, security: Option<&LiveSecurity>) -> HttpPeer {
+    let tls = if peer.is_tls { security.cloned() } else { None };
+    HttpPeer { address: peer.address, tls, certificates: peer.certificates.to_vec() }
 }
 
 /// A port that is bound but not served yet.
 pub(crate) struct Bound {
-    listener: TcpListener,
+    listener: Listener,
     port: HttpPort,
-    security: Option<LiveSecurity>,
     config: HttpConfig,
 }
 
-/// Binds the port, and loads the certificate if TLS is enabled.
+/// Like `bind_on`, for the host of the running task.
 pub(crate) async fn bind(
+    wanted: Option<&HttpConfig>,
+    security: &mut NodeSecurity,
+) -> Result<Option<Bound>, StartError> {
+    if wanted.is_none() {
+        return Ok(None);
+    }
+    bind_on(&host::current(), wanted, security).await
+}
+
+/// Binds the port, and loads the certificate if TLS is enabled.
+pub(crate) async fn bind_on(
+    host: &Host,
     wanted: Option<&HttpConfig>,
     security: &mut NodeSecurity,
 ) -> Result<Option<Bound>, StartError> {
     let Some(config @ HttpConfig { address, is_chosen, protocol, .. }) = wanted else { return Ok(None) };
     let security = security.listener(LISTENER, *protocol)?;
-    let failed = |source| StartError::Http { address: address.clone(), source };
-    let listener = match TcpListener::bind(address).await {
+    let tls = security.clone().map(|security| Tls {
+        config: Box::new(move || security.tls()),
+        is_optional: config.accepts_plaintext,
+    });
+    let listener = match Listener::bind(host, address, ListenerOptions { tls, has_http2: false }).await {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse && !is_chosen => {
             tracing::warn!(%address, "HTTP is disabled because the default weir.http.address is in use");
             return Ok(None);
         }
-        listener => listener.map_err(failed)?,
+        listener => listener.map_err(|source| StartError::Http { address: address.clone(), source })?,
     };
-    let port = HttpPort { address: listener.local_addr().map_err(failed)?, console: Arc::default() };
-    Ok(Some(Bound { listener, port, security, config: config.clone() }))
+    let port = HttpPort { address: listener.local_addr(), mounts: listener.mounts().clone(), security };
+    Ok(Some(Bound { listener, port, config: config.clone() }))
 }
 
 /// Serves HTTP on a node without a broker. `properties` holds all of `server.properties`.
@@ -112,7 +124,7 @@ pub async fn serve_controller(
     let nothing = Arc::<MetadataCache>::default();
     let mut security = NodeSecurity::new(host, node_id, properties, nothing, None);
     security.share_certificates(certificates.clone());
-    let Some(bound) = bind(Some(config), &mut security).await? else { return Ok(None) };
+    let Some(bound) = bind_on(host, Some(config), &mut security).await? else { return Ok(None) };
     let port = bound.port();
     let sources = Sources { broker: None, quorum: Arc::new(quorum.into()), certificates };
     host.spawn("http security", security.keep());
@@ -129,18 +141,15 @@ pub async fn serve_metrics(
     address: &str,
     text: impl Fn() -> String + Clone + Send + Sync + 'static,
 ) -> Result<(), StartError> {
-    let listener = TcpListener::bind(address).await;
+    let listener = Listener::bind(host, address, ListenerOptions::default()).await;
     let listener = listener.map_err(|source| StartError::Http { address: address.to_owned(), source })?;
     let metrics = move || {
         let text = text();
         std::future::ready(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
     };
     let router = Router::new().route("/metrics", get(metrics)).route("/healthz", get(|| async { "ok\n" }));
-    host.spawn("http", async move {
-        if let Err(error) = axum::serve(listener, router).await {
-            tracing::warn!(%error, "HTTP server stopped");
-        }
-    });
+    listener.mounts().mount(router);
+    host.spawn("http", listener.serve());
     Ok(())
 }
 
@@ -179,7 +188,7 @@ impl Site {
         self.host.has_all_tasks() && self.sources.is_ready()
     }
 
-    fn is_told_to(&self, headers: &HeaderMap) -> bool {
+    fn has_valid_token(&self, headers: &HeaderMap) -> bool {
         let Some(token) = &self.token else { return true };
         let sent = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         let sent = sent.and_then(|text| text.split_once(' '));
@@ -202,40 +211,33 @@ impl Bound {
             .route("/healthz", get(|| async { "ok\n" }))
             .route("/readyz", get(readyz))
             .route("/readyz/in-sync", get(in_sync))
-            .fallback(move |ConnectInfo(Peer { http: peer, .. }): ConnectInfo<Peer>, request: Request| {
-                self.port.respond(peer, request)
-            })
             .with_state(Site {
-                host: host.clone(),
+                host,
                 sources,
                 scrapes,
                 token: self.config.token.map(Arc::from),
                 has_remote_metrics: self.config.has_remote_metrics,
                 was_in_sync: Arc::default(),
             });
-        let listener = HttpListener::new(host, self.listener, self.security, self.config.accepts_plaintext);
-        if let Err(error) = axum::serve(listener, router.into_make_service_with_connect_info::<Peer>()).await
-        {
-            tracing::warn!(%error, "HTTP server stopped");
-        }
+        self.listener.mounts().mount(router);
+        self.listener.serve().await;
     }
 }
 
-async fn metrics(State(site): State<Site>, peer: ConnectInfo<Peer>, headers: HeaderMap) -> Response {
-    tell(
-        site,
-        &peer,
-        &headers,
-        |host, sources, pages| async move { collect::write(&host, &sources, pages).await },
-    )
+async fn metrics(State(site): State<Site>, peer: Extension<Peer>, headers: HeaderMap) -> Response {
+    stream_metrics(site, &peer, &headers, |host, sources, pages| async move {
+        collect::write(&host, &sources, pages).await
+    })
 }
 
-async fn msk_metrics(State(site): State<Site>, peer: ConnectInfo<Peer>, headers: HeaderMap) -> Response {
-    tell(site, &peer, &headers, |_, sources, pages| async move { collect::write_msk(&sources, pages).await })
+async fn msk_metrics(State(site): State<Site>, peer: Extension<Peer>, headers: HeaderMap) -> Response {
+    stream_metrics(site, &peer, &headers, |_, sources, pages| async move {
+        collect::write_msk(&sources, pages).await
+    })
 }
 
 /// Streams the text as it is generated. Slow clients are cut off, and excess concurrent requests are rejected.
-fn tell<F>(
+fn stream_metrics<F>(
     site: Site,
     peer: &Peer,
     headers: &HeaderMap,
@@ -244,10 +246,10 @@ fn tell<F>(
 where
     F: Future<Output = Result<(), ReaderGone>> + Send + 'static,
 {
-    if !site.has_remote_metrics && !peer.http.is_loopback() {
+    if !site.has_remote_metrics && !http_peer(peer, None).is_loopback() {
         return (StatusCode::FORBIDDEN, "weir.http.remote.metrics.enable is false\n").into_response();
     }
-    if !site.is_told_to(headers) {
+    if !site.has_valid_token(headers) {
         let wanted = [(header::WWW_AUTHENTICATE, "Bearer")];
         return (StatusCode::UNAUTHORIZED, wanted, "weir.http.token is required\n").into_response();
     }
@@ -274,7 +276,7 @@ where
 }
 
 async fn readyz(State(site): State<Site>) -> impl IntoResponse {
-    told(site.is_ready(), "ready\n", "not ready\n")
+    probe_response(site.is_ready(), "ready\n", "not ready\n")
 }
 
 async fn in_sync(State(site): State<Site>) -> impl IntoResponse {
@@ -282,11 +284,11 @@ async fn in_sync(State(site): State<Site>) -> impl IntoResponse {
         site.was_in_sync.store(true, Ordering::Relaxed);
     }
     let is_ready = site.was_in_sync.load(Ordering::Relaxed) && site.is_ready();
-    told(is_ready, "ready, and was in sync\n", "not ready, or not in sync since the start\n")
+    probe_response(is_ready, "ready, and was in sync\n", "not ready, or not in sync since the start\n")
 }
 
-fn told(is_so: bool, yes: &'static str, no: &'static str) -> (StatusCode, &'static str) {
-    if is_so { (StatusCode::OK, yes) } else { (StatusCode::SERVICE_UNAVAILABLE, no) }
+fn probe_response(is_ready: bool, yes: &'static str, no: &'static str) -> (StatusCode, &'static str) {
+    if is_ready { (StatusCode::OK, yes) } else { (StatusCode::SERVICE_UNAVAILABLE, no) }
 }
 
 #[cfg(test)]
@@ -300,8 +302,8 @@ mod tests {
         let host = host::real::host();
         let mut security =
             NodeSecurity::new(&host, 1, BTreeMap::new(), Arc::<MetadataCache>::default(), None);
-        let taken = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = taken.local_addr().expect("it is bound").to_string();
+        let taken = host.net().listen("127.0.0.1:0").await.expect("a free port");
+        let address = taken.local_addr().to_string();
         let default = HttpConfig {
             address,
             is_chosen: false,
@@ -310,9 +312,9 @@ mod tests {
             has_remote_metrics: true,
             token: None,
         };
-        assert!(matches!(bind(Some(&default), &mut security).await, Ok(None)));
+        assert!(matches!(bind_on(&host, Some(&default), &mut security).await, Ok(None)));
         let chosen = HttpConfig { is_chosen: true, ..default };
-        assert!(matches!(bind(Some(&chosen), &mut security).await, Err(StartError::Http { .. })));
+        assert!(matches!(bind_on(&host, Some(&chosen), &mut security).await, Err(StartError::Http { .. })));
     }
 
     #[test]
