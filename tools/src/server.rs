@@ -468,7 +468,7 @@ fn controller_config(
         cluster_id: None,
         session_timeout: Duration::from_millis(configs.int("broker.session.timeout.ms").max(1) as u64),
         properties: values.iter().map(|(n, v)| (Str::from(n.as_str()), Str::from(v.as_str()))).collect(),
-        text_fetcher: Some(web::fetcher()),
+        text_fetcher: None,
         auditor: None,
         kv: KvKind::Rocks,
         broken: controller::decide::Broken::default(),
@@ -489,7 +489,10 @@ async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
         None => None,
     };
     let auditor = audit.clone().map(|log| log as Arc<dyn wire::Auditor>);
-    plan.controller.iter_mut().for_each(|config| config.auditor = auditor.clone());
+    if let Some(config) = &mut plan.controller {
+        config.auditor = auditor.clone();
+        config.text_fetcher = Some(web::fetcher(&host));
+    }
     if let Some(config) = &mut plan.broker {
         (config.auditor, config.audit_log) = (auditor, audit.clone());
     }
@@ -531,7 +534,7 @@ async fn serve_broker(
         Some(mut config) => {
             config.cluster_id = controller.map(|c| c.cluster_id().clone()).or(plan.cluster_id);
             let by_claim = volume_claim::grower(host, &config.server);
-            config.text_fetcher = Some(web::fetcher());
+            config.text_fetcher = Some(web::fetcher(host));
             config.volume_grower = by_claim.or_else(|| volume_command::grower(host, &config.server));
             let endpoints = plan.quorum.endpoints(controller);
             let broker = Broker::start(host, config, endpoints).await.map_err(|e| e.to_string())?;

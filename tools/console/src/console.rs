@@ -34,7 +34,9 @@ const PAGES_IN_FLIGHT_MAX: usize = 64;
 
 /// Sends a request with an absolute URL to an external service. An `https` URL requires trust settings.
 pub type HttpClient =
-    fn(Request<Bytes>, Option<ClientSecurity>) -> BoxFuture<'static, Result<(StatusCode, Bytes), String>>;
+    Box<dyn Fn(Request<Bytes>, Option<ClientSecurity>) -> BoxFuture<'static, HttpResult> + Send + Sync>;
+
+type HttpResult = Result<(StatusCode, Bytes), String>;
 
 type ImageSource = Box<dyn Fn() -> Arc<Image> + Send + Sync>;
 

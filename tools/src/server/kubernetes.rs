@@ -1,11 +1,11 @@
 //! A minimal Kubernetes API client that reads and patches objects with the service account of the pod.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // External services are not simulated.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // The files of the account are not simulated.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http_body_util::Full;
+use host::Host;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
 use serde_json::Value;
@@ -34,17 +34,18 @@ impl From<String> for Failure {
 /// The address of the API and the service account.
 #[derive(Clone, Debug)]
 pub(super) struct Api {
+    host: Host,
     account: PathBuf,
     /// `weir.ssl.weak.certificates.enable`
     takes_weak: bool,
-    host: String,
+    server: String,
     port: u16,
 }
 
 impl Api {
     /// # Errors
     /// Outside of a pod.
-    pub(super) fn of_pod(takes_weak: bool) -> Result<Api, String> {
+    pub(super) fn of_pod(host: &Host, takes_weak: bool) -> Result<Api, String> {
         let variable = |name: &str| {
             std::env::var(name).map_err(|_| format!("not running in a Kubernetes pod: {name} is not set"))
         };
@@ -52,9 +53,10 @@ impl Api {
         let port =
             port.parse().map_err(|_| format!("KUBERNETES_SERVICE_PORT is not a valid port: {port}"))?;
         Ok(Api {
+            host: host.clone(),
             account: PathBuf::from(ACCOUNT),
             takes_weak,
-            host: variable("KUBERNETES_SERVICE_HOST")?,
+            server: variable("KUBERNETES_SERVICE_HOST")?,
             port,
         })
     }
@@ -74,29 +76,28 @@ impl Api {
     }
 
     pub(super) async fn get(&self, path: &str) -> Result<Value, Failure> {
-        self.ask(Method::GET, path, Bytes::new()).await
+        self.send(Method::GET, path, Bytes::new()).await
     }
 
     /// Applies a JSON merge patch (RFC 7386) and returns the object.
     pub(super) async fn merge(&self, path: &str, patch: &Value) -> Result<Value, Failure> {
-        self.ask(Method::PATCH, path, Bytes::from(patch.to_string())).await
+        self.send(Method::PATCH, path, Bytes::from(patch.to_string())).await
     }
 
-    async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<Value, Failure> {
+    async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Value, Failure> {
+        let server =
+            if self.server.contains(':') { format!("[{}]", self.server) } else { self.server.clone() };
         let request = Request::builder()
             .method(method)
-            .uri(path)
-            .header(
-                HOST,
-                if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() },
-            )
+            .uri(format!("https://{server}:{}{path}", self.port))
+            .header(HOST, server)
             .header(ACCEPT, "application/json")
             .header(CONTENT_TYPE, "application/merge-patch+json")
             .header(AUTHORIZATION, format!("Bearer {}", self.read("token")?))
-            .body(Full::new(body))
+            .body(body)
             .map_err(|e| format!("cannot build a request for {path}: {e}"))?;
-        let answer = web::ask((&self.host, self.port), Some(self.trusted()?), request).await;
-        let (status, body) = answer
+        let response = web::exchange(&self.host, Some(self.trusted()?), request).await;
+        let (status, body) = response
             .map_err(|why| Failure { why: format!("the Kubernetes API at {why}"), is_temporary: true })?;
         let value: Value = serde_json::from_slice(&body).unwrap_or_default();
         if status.is_success() {
@@ -127,7 +128,13 @@ pub(super) mod tests {
     use super::*;
 
     fn at(account: &Path, port: u16) -> Api {
-        Api { account: account.to_owned(), takes_weak: false, host: "127.0.0.1".to_owned(), port }
+        Api {
+            host: host::real::host(),
+            account: account.to_owned(),
+            takes_weak: false,
+            server: "127.0.0.1".to_owned(),
+            port,
+        }
     }
 
     /// An API that gives these answers in turn, and what it was asked.

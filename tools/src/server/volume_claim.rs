@@ -34,7 +34,7 @@ pub(super) fn grower(host: &Host, server: &Configs) -> Option<VolumeGrower> {
     let (host, takes_weak) = (host.clone(), server.bool("weir.ssl.weak.certificates.enable"));
     Some(VolumeGrower(Arc::new(move |request| {
         let (host, claim) = (host.clone(), claim.clone());
-        Box::pin(async move { grow(&host, &Api::of_pod(takes_weak)?, &claim, &request).await })
+        Box::pin(async move { grow(&host, &Api::of_pod(&host, takes_weak)?, &claim, &request).await })
     })))
 }
 

@@ -1,99 +1,89 @@
-//! An HTTP/1.1 client for external services. Requests are rare, so each uses a new connection.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // External services are not simulated.
+//! Requests to external services, such as identity providers. They are rare and differ in their trusted certificates,
+//! so each uses a new connection. They ignore the proxy variables.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
+use host::Host;
+use http_body_util::Full;
 use hyper::header::{ACCEPT, HOST, HeaderValue};
-use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
+use hyper::{Request, StatusCode};
 use security::TextFetcher;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use wire::BoxFuture;
+use web::{Client, ClientOptions};
 use wire::client::ClientSecurity;
 
 /// Expected responses, such as a Kubernetes object or a key set, have a few kilobytes.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
 
-/// Sends a request to `host:port`, over TLS if `trust` is given.
-pub(super) async fn ask(
-    (host, port): (&str, u16),
-    trust: Option<Arc<rustls::ClientConfig>>,
-    request: Request<Full<Bytes>>,
+/// Sends a request with an absolute URL. The caller must apply a time-out.
+pub(super) async fn exchange(
+    host: &Host,
+    tls: Option<Arc<rustls::ClientConfig>>,
+    request: Request<Bytes>,
 ) -> Result<(StatusCode, Bytes), String> {
-    let failed = |e: &dyn std::fmt::Display| format!("{host}:{port} does not answer: {e}");
-    let tcp = TcpStream::connect((host, port)).await.map_err(|e| failed(&e))?;
-    let Some(trust) = trust else { return Box::pin(exchange(tcp, request)).await.map_err(|e| failed(&e)) };
-    let name = ServerName::try_from(host.to_owned()).map_err(|e| failed(&e))?;
-    let tls = tokio_rustls::TlsConnector::from(trust).connect(name, tcp).await.map_err(|e| failed(&e))?;
+    let url = request.uri();
+    let port = url.port_u16().unwrap_or(if web::is_tls(url) { 443 } else { 80 });
+    let server = format!("{}:{port}", url.host().unwrap_or_default().trim_matches(['[', ']']));
+    let client = Client::new(host, ClientOptions { tls, ..ClientOptions::default() });
     // Boxed to keep the callers' futures small.
-    Box::pin(exchange(tls, request)).await.map_err(|e| failed(&e))
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: Request<Full<Bytes>>,
-) -> Result<(StatusCode, Bytes), String> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| e.to_string())?;
-    // The connection ends when its sender is dropped.
-    let exchange = async move {
-        let answer = sender.send_request(request).await.map_err(|e| e.to_string())?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
-        Ok((status, body.map_err(|e| e.to_string())?.to_bytes()))
-    };
-    join(exchange, connection).await.0
+    let response = Box::pin(client.fetch(request.map(Full::new), RESPONSE_BYTES_MAX)).await;
+    let response = response.map_err(|e| format!("{server} does not answer: {e}"))?;
+    Ok((response.status(), response.into_body()))
 }
 
 /// Fetches URLs from the configuration, such as that of the token signing keys.
-pub(super) fn fetcher() -> TextFetcher {
-    TextFetcher(Arc::new(|url, security| Box::pin(async move { fetch(&url, security.as_ref()).await })))
+pub(super) fn fetcher(host: &Host) -> TextFetcher {
+    let host = host.clone();
+    TextFetcher(Arc::new(move |url, security| {
+        let host = host.clone();
+        Box::pin(async move { fetch(&host, &url, security.as_ref()).await })
+    }))
 }
 
-async fn fetch(url: &str, security: Option<&ClientSecurity>) -> Result<String, String> {
+pub(super) fn console_client(host: &Host) -> console::HttpClient {
+    let host = host.clone();
+    Box::new(move |request, security| {
+        let host = host.clone();
+        Box::pin(async move { send(&host, request, security.as_ref()).await })
+    })
+}
+
+async fn fetch(host: &Host, url: &str, security: Option<&ClientSecurity>) -> Result<String, String> {
     let request = Request::get(url).header(ACCEPT, "application/json").body(Bytes::new());
-    let (status, body) = send(request.map_err(|e| format!("invalid URL: {e}"))?, security.cloned()).await?;
-    match status.is_success() {
-        true => Ok(String::from_utf8_lossy(&body).into_owned()),
-        false => Err(format!("the server returned {status}")),
+    let (status, body) = send(host, request.map_err(|e| format!("invalid URL: {e}"))?, security).await?;
+    if !status.is_success() {
+        return Err(format!("the server returned {status}"));
     }
+    Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
 /// Sends a request with an absolute URL. It does not follow redirects.
-pub(super) fn send(
+async fn send(
+    host: &Host,
     mut request: Request<Bytes>,
-    security: Option<ClientSecurity>,
-) -> BoxFuture<'static, Result<(StatusCode, Bytes), String>> {
-    Box::pin(async move {
-        let uri = request.uri().clone();
-        let authority = uri.authority().ok_or("the URL has no host")?;
-        let (trust, port) = match uri.scheme_str() {
-            Some("https") => {
-                let trust = security.as_ref().and_then(ClientSecurity::tls);
-                (Some(trust.ok_or("no trusted certificates are available for https")?), 443)
-            }
-            Some("http") => (None, 80),
-            _ => return Err("the URL must begin with https://, http:// or file://".to_owned()),
-        };
-        *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
-        request
-            .headers_mut()
-            .insert(HOST, HeaderValue::from_str(authority.as_str()).map_err(|e| e.to_string())?);
-        let server = (authority.host().trim_matches(['[', ']']), uri.port_u16().unwrap_or(port));
-        let response = tokio::time::timeout(FETCH_LIMIT, ask(server, trust, request.map(Full::new))).await;
-        response.unwrap_or_else(|_| Err("the request timed out".to_owned()))
-    })
+    security: Option<&ClientSecurity>,
+) -> Result<(StatusCode, Bytes), String> {
+    let authority = request.uri().authority().ok_or("the URL has no host")?;
+    let authority = HeaderValue::from_str(authority.as_str()).map_err(|e| e.to_string())?;
+    request.headers_mut().insert(HOST, authority);
+    let tls = match request.uri().scheme_str() {
+        Some("https") => Some(
+            security
+                .and_then(ClientSecurity::tls)
+                .ok_or("no trusted certificates are available for https")?,
+        ),
+        Some("http") => None,
+        _ => return Err("the URL must begin with https://, http:// or file://".to_owned()),
+    };
+    let response = host.clock().timeout(FETCH_LIMIT, exchange(host, tls, request)).await;
+    response.unwrap_or_else(|_| Err("the request timed out".to_owned()))
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
     use std::collections::BTreeMap;
 
     use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
@@ -141,13 +131,13 @@ mod tests {
             let settings = BTreeMap::from([("oauthbearer.sasl.jaas.config".to_owned(), jaas)]);
             // The machine may have no trusted root certificates.
             let access = wire::provider_access(&settings, &url).unwrap_or_default();
-            assert_eq!(fetch(&url, access.as_ref()).await.is_ok(), is_trusted);
+            assert_eq!(fetch(&host::real::host(), &url, access.as_ref()).await.is_ok(), is_trusted);
         }
         server.abort();
     }
 
     #[tokio::test]
-    async fn a_text_is_fetched_and_a_refusal_told() {
+    async fn a_text_is_fetched_and_an_error_status_is_reported() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         let answers = [
@@ -164,9 +154,9 @@ mod tests {
             }
         });
         let url = format!("http://127.0.0.1:{port}/keys?a=b");
-        assert_eq!(fetch(&url, None).await.as_deref(), Ok("{}"));
-        assert!(fetch(&url, None).await.is_err_and(|why| why.contains("404")));
+        assert_eq!(fetch(&host::real::host(), &url, None).await.as_deref(), Ok("{}"));
+        assert!(fetch(&host::real::host(), &url, None).await.is_err_and(|why| why.contains("404")));
         server.await.expect("it ended");
-        assert!(fetch("ftp://x/", None).await.is_err());
+        assert!(fetch(&host::real::host(), "ftp://x/", None).await.is_err());
     }
 }

@@ -85,7 +85,7 @@ fn serve(host: &Host, config: ConsoleConfig, node: NodeAccess, port: &HttpPort) 
         false => port.address,
     };
     let url = format!("{}://{address}{}/", if has_tls { "https" } else { "http" }, config.base_path);
-    let console = Console::start(host, config, node, web::send);
+    let console = Console::start(host, config, node, web::console_client(host));
     port.serve_console(Box::new(move |peer, request| Arc::clone(&console).respond(peer, request)));
     tracing::info!("web console at {url}");
 }
