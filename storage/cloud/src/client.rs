@@ -16,7 +16,6 @@ use protocol::text_file;
 use crate::credentials::Lasting;
 use crate::failure::{Explainer, Failure};
 use crate::location::{BucketLocation, Endpoint, Service, is_name};
-use crate::proxy::Proxies;
 use crate::transport::Transport;
 use crate::variables::Variables;
 use crate::{Caller, StoreSettings};
@@ -99,6 +98,8 @@ impl Client {
 
 /// Everything that a client is built from, except for the content of the credentials file.
 pub(crate) struct Inputs {
+    /// It runs the connections on the store's threads.
+    pub(crate) host: host::Host,
     pub(crate) settings: StoreSettings,
     pub(crate) location: BucketLocation,
     pub(crate) environment: Variables,
@@ -120,7 +121,7 @@ impl Inputs {
     }
 
     fn transport(&self, endpoint: &Endpoint, ca_file: Option<&str>) -> Result<Transport, String> {
-        Transport::new(endpoint.clone(), ca_file, self.takes_weak, Proxies::new(&self.environment))
+        Transport::new(&self.host, endpoint.clone(), ca_file, self.takes_weak, &self.environment)
     }
 
     /// None if the setting is not set.

@@ -7,7 +7,6 @@
 
 mod budget;
 mod client;
-mod connector;
 mod credentials;
 mod directory;
 mod failure;
@@ -15,7 +14,6 @@ mod location;
 mod multipart;
 mod probe;
 mod progress;
-mod proxy;
 mod remote;
 mod responses;
 mod retry;
@@ -33,6 +31,7 @@ use crate::client::Inputs;
 use crate::directory::Directory;
 use crate::location::Location;
 use crate::remote::Remote;
+use crate::threads::Threads;
 use crate::variables::Variables;
 
 /// The stores' own objects in the root begin with this. Listings leave them out.
@@ -103,8 +102,11 @@ fn open_with(
     let store: Arc<dyn ObjectStore> = match Location::parse(&settings.url)? {
         Location::Directory(root) => Arc::new(Directory::new(root, entropy)?),
         Location::Bucket(location) => {
-            let inputs = Inputs { settings: settings.clone(), location, environment, caller, takes_weak };
-            Arc::new(Remote::new(inputs, budget, entropy)?)
+            let threads = Threads::for_requests()?;
+            let host = threads.host();
+            let inputs =
+                Inputs { host, settings: settings.clone(), location, environment, caller, takes_weak };
+            Arc::new(Remote::new(inputs, threads, budget, entropy)?)
         }
     };
     Ok(Bucket::new(store, host.clock().clone()))

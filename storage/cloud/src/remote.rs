@@ -59,12 +59,17 @@ pub(crate) struct Requests {
 }
 
 impl Remote {
-    pub(crate) fn new(inputs: Inputs, budget: Budget, entropy: Entropy) -> Result<Remote, String> {
+    pub(crate) fn new(
+        inputs: Inputs,
+        threads: Threads,
+        budget: Budget,
+        entropy: Entropy,
+    ) -> Result<Remote, String> {
         let file = inputs.read_file()?;
         let client = Arc::new(inputs.build(file.as_deref())?);
         let current = Mutex::new(Current { client, file, read_at: Instant::now() });
         let state = Arc::new(State { inputs, entropy, current, probe: Mutex::new(None) });
-        Ok(Remote { state, threads: Arc::new(Threads::for_requests()?), budget })
+        Ok(Remote { state, threads: Arc::new(threads), budget })
     }
 
     pub(crate) fn run<T: Send + 'static, F: Future<Output = Result<T, StoreError>> + Send + 'static>(

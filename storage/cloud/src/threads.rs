@@ -1,6 +1,7 @@
 //! The threads of one store. Hashing, TLS and file I/O run here, so they never delay the requests of clients.
 
 use bucket::StoreError;
+use host::Host;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::{JoinError, JoinHandle};
 
@@ -42,6 +43,12 @@ impl Threads {
             .build()
             .map_err(|e| format!("cannot start the threads for the object store: {e}"))?;
         Ok(Threads { handle: runtime.handle().clone(), runtime: Some(runtime) })
+    }
+
+    /// A host whose tasks run on these threads.
+    pub(crate) fn host(&self) -> Host {
+        let _entered = self.handle.enter();
+        host::real::host()
     }
 
     pub(crate) fn handle(&self) -> &Handle {

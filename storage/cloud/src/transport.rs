@@ -1,31 +1,31 @@
 //! The HTTP client that `object_store` uses. It repeats failed requests, and ends those that make no progress.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use host::{ConnectOptions, Host};
 use http_body_util::BodyExt;
-use hyper::header::{HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
+use hyper::header::{HeaderValue, USER_AGENT};
 use hyper::{Method, Uri};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,
     HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
+use web::{Client, Proxies, Versions, is_tls};
 use wire::client::ServiceTrust;
 
-use crate::connector::Connector;
 use crate::credentials::Expiry;
 use crate::failure::{Cause, Failure};
 use crate::location::Endpoint;
 use crate::progress::{Progress, Receiving, Sending};
-use crate::proxy::{Proxies, is_tls};
 use crate::responses;
 use crate::retry::Patience;
+use crate::variables::Variables;
 
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Without a limit, the kernel takes megabytes at once, and a slow link would then look like a stalled one.
+const UNSENT_BYTES_MAX: u32 = 256 << 10;
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// A store may be silent while it copies an object or joins its parts.
 const LONG_STALL_TIMEOUT: Duration = Duration::from_secs(600);
@@ -35,9 +35,8 @@ const IDLE_CONNECTIONS_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
-    client: Client<HttpsConnector<Connector>, Sending>,
+    client: Client<Sending>,
     endpoint: Endpoint,
-    proxies: Arc<Proxies>,
     allows_http: bool,
     pub(crate) expiry: Expiry,
 }
@@ -45,22 +44,36 @@ pub(crate) struct Transport {
 impl Transport {
     /// Trusts the system's certificates and those in `ca_file`.
     pub(crate) fn new(
+        host: &Host,
         endpoint: Endpoint,
         ca_file: Option<&str>,
         takes_weak: bool,
-        proxies: Proxies,
+        environment: &Variables,
     ) -> Result<Transport, String> {
+        let proxies = Proxies::new(|name| environment.get(name));
+        for name in proxies.ignored() {
+            tracing::warn!(
+                target: "cloud::proxy",
+                "{name} is ignored for the object store: use http://[USER:PASSWORD@]HOST[:PORT]"
+            );
+        }
         let tls =
             ServiceTrust { file: ca_file, with_system: true, takes_weak }.client_config().map_err(|why| {
                 format!("cannot read a certificate from {why}: set AWS_CA_BUNDLE to a PEM file")
             })?;
-        let proxies = Arc::new(proxies);
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(HttpsConnector::from((Connector(Arc::clone(&proxies)), tls)));
-        Ok(Transport { client, endpoint, proxies, allows_http: true, expiry: Expiry::default() })
+        let options = web::ClientOptions {
+            tls: Some(tls),
+            proxies,
+            versions: Versions::Http1,
+            idle_connections_max: IDLE_CONNECTIONS_MAX,
+            idle_timeout: IDLE_TIMEOUT,
+            socket: ConnectOptions {
+                timeout: Some(CONNECT_TIMEOUT),
+                unsent_bytes_max: Some(UNSENT_BYTES_MAX),
+            },
+        };
+        let client = Client::new(host, options);
+        Ok(Transport { client, endpoint, allows_http: true, expiry: Expiry::default() })
     }
 
     /// Describes the way of a request, for its failures.
@@ -68,7 +81,7 @@ impl Transport {
         let host = uri.host().unwrap_or_default();
         let credential_service = (!self.is_for_store(uri))
             .then(|| uri.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")));
-        let proxy = self.proxies.select(uri).map(ToString::to_string);
+        let proxy = self.client.proxy(uri).map(ToString::to_string);
         move |cause| {
             let failure =
                 Failure { credential_service: credential_service.clone(), proxy: proxy.clone(), cause };
@@ -87,7 +100,7 @@ impl Transport {
         let limit =
             if joins_parts || responses::is_copy(request) { LONG_STALL_TIMEOUT } else { STALL_TIMEOUT };
         let progress = Progress::start();
-        let sent = self.client.request(request.clone().map(|body| Sending::new(body, progress.clone())));
+        let sent = self.client.send(request.clone().map(|body| Sending::new(body, progress.clone())));
         let (head, body) = progress.watch(limit, sent).await?.map_err(|e| Cause::of(&e))?.into_parts();
         let (body, is_success) = (Receiving::new(body, limit), head.status.is_success());
         let is_for_store = self.is_for_store(request.uri());
@@ -125,11 +138,8 @@ impl HttpService for Transport {
         }
         let agent = HeaderValue::from_static(concat!("weir/", env!("CARGO_PKG_VERSION")));
         request.headers_mut().insert(USER_AGENT, agent);
-        // With TLS, the request that opens the tunnel has this header.
-        let proxy = self.proxies.select(&uri).filter(|_| !is_tls(&uri));
-        if let Some(authorization) = proxy.and_then(|proxy| proxy.authorization.clone()) {
-            request.headers_mut().insert(PROXY_AUTHORIZATION, authorization);
-        }
+        let peer = self.client.proxy(&uri).map_or(&uri, |proxy| &proxy.uri);
+        assert!(!cfg!(test) || peer.host() == Some("127.0.0.1"), "tests use only loopback");
         let (patience, mut first_failure, mut retries) = (Patience::current(), None, 0);
         loop {
             let cause = match self.attempt(&request).await {
