@@ -123,10 +123,6 @@ impl Broker {
         assert!(self.quorum.set(quorum).is_ok(), "a process has one controller");
     }
 
-    pub fn http_addr(&self) -> Option<SocketAddr> {
-        self.http.as_ref().map(|port| port.address)
-    }
-
     /// Opens an in-memory connection to the inter-broker listener. None until the broker serves clients.
     pub fn connect(&self) -> Option<host::Stream> {
         let servers = self.lifecycle.servers();
