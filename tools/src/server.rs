@@ -29,6 +29,7 @@ pub(crate) use log::log_to_stderr;
 use log::write_note;
 
 mod audit;
+mod external;
 mod former_dirs;
 mod kubernetes;
 mod log;
@@ -36,7 +37,6 @@ mod remote_storage;
 pub(crate) mod state_topics;
 mod volume_claim;
 mod volume_command;
-mod web;
 mod web_console;
 
 /// The error message of a failed start or run.
@@ -491,7 +491,7 @@ async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
     let auditor = audit.clone().map(|log| log as Arc<dyn wire::Auditor>);
     if let Some(config) = &mut plan.controller {
         config.auditor = auditor.clone();
-        config.text_fetcher = Some(web::fetcher(&host));
+        config.text_fetcher = Some(external::fetcher(&host));
     }
     if let Some(config) = &mut plan.broker {
         (config.auditor, config.audit_log) = (auditor, audit.clone());
@@ -534,7 +534,7 @@ async fn serve_broker(
         Some(mut config) => {
             config.cluster_id = controller.map(|c| c.cluster_id().clone()).or(plan.cluster_id);
             let by_claim = volume_claim::grower(host, &config.server);
-            config.text_fetcher = Some(web::fetcher(host));
+            config.text_fetcher = Some(external::fetcher(host));
             config.volume_grower = by_claim.or_else(|| volume_command::grower(host, &config.server));
             let endpoints = plan.quorum.endpoints(controller);
             let broker = Broker::start(host, config, endpoints).await.map_err(|e| e.to_string())?;

@@ -11,7 +11,7 @@ use hyper::{Method, Request, StatusCode};
 use serde_json::Value;
 use wire::client::ServiceTrust;
 
-use super::web;
+use super::external;
 
 /// The mount point of the pod's service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -96,7 +96,7 @@ impl Api {
             .header(AUTHORIZATION, format!("Bearer {}", self.read("token")?))
             .body(body)
             .map_err(|e| format!("cannot build a request for {path}: {e}"))?;
-        let response = web::exchange(&self.host, Some(self.trusted()?), request).await;
+        let response = external::exchange(&self.host, Some(self.trusted()?), request).await;
         let (status, body) = response
             .map_err(|why| Failure { why: format!("the Kubernetes API at {why}"), is_temporary: true })?;
         let value: Value = serde_json::from_slice(&body).unwrap_or_default();

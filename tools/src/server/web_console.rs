@@ -12,7 +12,7 @@ use protocol::config::SecurityProtocol;
 use security::NodeSecurity;
 use wire::client::{ClientSecurity, Connect};
 
-use super::{Failure, items, protocol_map, web};
+use super::{Failure, external, items, protocol_map};
 
 pub(super) fn serve_on_broker(host: &Host, config: ConsoleConfig, broker: &Arc<Broker>) {
     let own = broker.advertised().iter().find(|it| it.name == broker.config.inter_broker_listener);
@@ -85,7 +85,7 @@ fn serve(host: &Host, config: ConsoleConfig, node: NodeAccess, port: &HttpPort) 
         false => port.address,
     };
     let url = format!("{}://{address}{}/", if has_tls { "https" } else { "http" }, config.base_path);
-    let console = Console::start(host, config, node, web::console_client(host));
+    let console = Console::start(host, config, node, external::console_client(host));
     port.serve_console(Box::new(move |peer, request| Arc::clone(&console).respond(peer, request)));
     tracing::info!("web console at {url}");
 }
