@@ -417,16 +417,16 @@ fn advertised_address(
     let advertised = items(configs, "advertised.listeners").join(",");
     let advertised = parse_listeners("advertised.listeners", &advertised).map_err(|e| e.to_string())?;
     let own = listeners.iter().find(|listener| names.contains(&listener.name));
-    let told = own.map(|own| advertised.iter().find(|told| told.name == own.name).unwrap_or(own));
-    match told {
+    let endpoint = own.map(|own| advertised.iter().find(|endpoint| endpoint.name == own.name).unwrap_or(own));
+    match endpoint {
         // With 127.0.0.1, every other controller would connect to itself.
-        Some(told) if told.is_everywhere() && !quorum.bootstrap.is_empty() => {
-            let name = &told.name;
+        Some(endpoint) if endpoint.is_everywhere() && !quorum.bootstrap.is_empty() => {
+            let name = &endpoint.name;
             Err(format!(
                 "advertised.listeners must contain a reachable address for this controller: {name}://host:port"
             ))
         }
-        told => Ok(told.map(Endpoint::local_address)),
+        endpoint => Ok(endpoint.map(Endpoint::local_address)),
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 
 use crate::remote::{Remote, Requests};
-use crate::retry::Patience;
+use crate::retry::RetryPolicy;
 use crate::threads::ended;
 
 /// S3 requires at least 5 MiB, and Cloudflare R2 requires that all parts but the last have the same size.
@@ -77,7 +77,7 @@ impl Multipart {
                 let upload = store.put_multipart(&requests.path(&key)?).await;
                 Ok(Started { upload: upload.map_err(requests.explain(&key))?, store, requests })
             };
-            self.started = Some(self.remote.run(Patience::Write, start).await?);
+            self.started = Some(self.remote.run(RetryPolicy::Write, start).await?);
         }
         self.wait_until_sending(SENDING_PARTS_MAX - 1).await?;
         let (part, memory) = (self.take_part(), self.memory.take());
@@ -85,7 +85,7 @@ impl Multipart {
         let (sent, explain) = (upload.put_part(part), requests.explain(&self.key));
         let (client, store) = (Arc::clone(&requests.client), Arc::clone(store));
         let send = async move {
-            let result = Patience::Upload.scope(sent).await;
+            let result = RetryPolicy::Upload.scope(sent).await;
             drop(memory);
             // An upload cannot change its form, so only the next one can succeed.
             if let Some(other) = result.as_ref().err().and_then(|error| client.alternative(&store, error)) {
@@ -137,8 +137,8 @@ impl Parts for Multipart {
 
     fn finish(mut self: Box<Self>) -> StoreFuture<'static, ()> {
         // An object of one part has no progress to lose.
-        let patience = if self.started.is_some() { Patience::Upload } else { Patience::Write };
-        self.remote.clone().run(patience, |requests| async move {
+        let policy = if self.started.is_some() { RetryPolicy::Upload } else { RetryPolicy::Write };
+        self.remote.clone().run(policy, |requests| async move {
             if self.is_incomplete {
                 return Err(crate::incomplete(&self.key));
             }

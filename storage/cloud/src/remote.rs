@@ -17,7 +17,7 @@ use crate::client::{Client, Inputs};
 use crate::failure::{Cause, Failure};
 use crate::multipart::Multipart;
 use crate::probe::{Conditions, probe};
-use crate::retry::Patience;
+use crate::retry::RetryPolicy;
 use crate::threads::{Threads, ended};
 use crate::{Caller, OWN_PREFIX, WHOLE_OBJECT_BYTES_MAX};
 
@@ -74,11 +74,11 @@ impl Remote {
 
     pub(crate) fn run<T: Send + 'static, F: Future<Output = Result<T, StoreError>> + Send + 'static>(
         &self,
-        patience: Patience,
+        policy: RetryPolicy,
         request: impl FnOnce(Requests) -> F + Send + 'static,
     ) -> StoreFuture<'static, T> {
         let Remote { state, threads, .. } = self.clone();
-        let request = state.patience(patience).scope(async move { request(state.requests()).await });
+        let request = state.policy(policy).scope(async move { request(state.requests()).await });
         Box::pin(async move { threads.run(request).await })
     }
 
@@ -93,7 +93,7 @@ impl Remote {
             let state = Arc::clone(&self.state);
             let task = self.threads.handle().spawn(async move {
                 let key = format!("{OWN_PREFIX}probe-{:016x}", state.entropy.u64());
-                state.patience(Patience::Write).scope(probe(&state.requests(), &key)).await
+                state.policy(RetryPolicy::Write).scope(probe(&state.requests(), &key)).await
             });
             (task.map(|joined| joined.map_err(ended)?).boxed().shared(), Instant::now())
         };
@@ -102,10 +102,10 @@ impl Remote {
 }
 
 impl State {
-    fn patience(&self, of_broker: Patience) -> Patience {
+    fn policy(&self, of_broker: RetryPolicy) -> RetryPolicy {
         match self.inputs.caller {
             Caller::Broker => of_broker,
-            Caller::Command => of_broker.max(Patience::Command),
+            Caller::Command => of_broker.max(RetryPolicy::Command),
         }
     }
 
@@ -142,7 +142,7 @@ impl ObjectStore for Remote {
 
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Object> {
         let key = key.to_owned();
-        self.run(Patience::Brief, |requests| async move { requests.get(&key, range).await })
+        self.run(RetryPolicy::Brief, |requests| async move { requests.get(&key, range).await })
     }
 
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes, condition: Condition) -> StoreFuture<'a, Version> {
@@ -158,7 +158,7 @@ impl ObjectStore for Remote {
                 }
                 requests.put(&key, bytes.into(), conditions.adapt(condition)).await
             };
-            self.run(Patience::Write, put).await
+            self.run(RetryPolicy::Write, put).await
         })
     }
 
@@ -172,17 +172,17 @@ impl ObjectStore for Remote {
 
     fn copy<'a>(&'a self, from: &'a str, to: &'a str) -> StoreFuture<'a, ()> {
         let (from, to) = (from.to_owned(), to.to_owned());
-        self.run(Patience::Write, |requests| async move { requests.copy(&from, &to).await })
+        self.run(RetryPolicy::Write, |requests| async move { requests.copy(&from, &to).await })
     }
 
     fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
         let keys = keys.to_vec();
-        self.run(Patience::Brief, |requests| async move { requests.delete(&keys).await })
+        self.run(RetryPolicy::Brief, |requests| async move { requests.delete(&keys).await })
     }
 
     fn list<'a>(&'a self, dir: &'a str) -> StoreFuture<'a, Vec<Listed>> {
         let dir = dir.to_owned();
-        self.run(Patience::Brief, |requests| async move {
+        self.run(RetryPolicy::Brief, |requests| async move {
             let path = requests.path(&dir)?;
             let objects: Vec<_> = requests
                 .client
@@ -203,7 +203,7 @@ impl ObjectStore for Remote {
 
     fn list_dirs<'a>(&'a self, dir: &'a str) -> StoreFuture<'a, Vec<String>> {
         let dir = dir.to_owned();
-        self.run(Patience::Brief, |requests| async move {
+        self.run(RetryPolicy::Brief, |requests| async move {
             let listed = requests.client.store().list_with_delimiter(Some(&requests.path(&dir)?)).await;
             let dirs = listed.map_err(requests.explain(&dir))?.common_prefixes;
             Ok(dirs.iter().filter_map(|dir| dir.filename().map(str::to_owned)).collect())

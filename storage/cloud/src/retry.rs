@@ -12,12 +12,12 @@ const BACKOFF_MAX: Duration = Duration::from_millis(if cfg!(test) { 30 } else { 
 
 tokio::task_local! {
     /// The library has no way to pass a value from each operation to the transport.
-    static PATIENCE: Patience;
+    static POLICY: RetryPolicy;
 }
 
 /// How long the requests of an operation are repeated, from the shortest to the longest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Patience {
+pub(crate) enum RetryPolicy {
     /// A client is waiting, or the next round repeats the operation at no cost.
     Brief,
     /// A small write. It may be the last step of an upload.
@@ -27,13 +27,13 @@ pub(crate) enum Patience {
     Upload,
 }
 
-impl Patience {
+impl RetryPolicy {
     pub(crate) fn scope<F: Future>(self, operation: F) -> impl Future<Output = F::Output> {
-        PATIENCE.scope(self, operation)
+        POLICY.scope(self, operation)
     }
 
-    pub(crate) fn current() -> Patience {
-        PATIENCE.try_with(|it| *it).unwrap_or(Patience::Brief)
+    pub(crate) fn current() -> RetryPolicy {
+        POLICY.try_with(|it| *it).unwrap_or(RetryPolicy::Brief)
     }
 
     /// The pause before the next attempt, or None to give up. `failing_for` counts from the first failure, and
@@ -45,9 +45,9 @@ impl Patience {
         failing_for: Duration,
         jitter: u8,
     ) -> Option<Duration> {
-        let is_upload = self == Patience::Upload;
+        let is_upload = self == RetryPolicy::Upload;
         let (is_lasting, retry_after) = match cause {
-            Cause::Response(it) if it.is_temporary() => (self != Patience::Brief, it.retry_after),
+            Cause::Response(it) if it.is_temporary() => (self != RetryPolicy::Brief, it.retry_after),
             // An unknown error within a response 200.
             Cause::Response(it) if it.status.is_success() && !it.code.is_empty() => (false, None),
             Cause::Connection(_) => (is_upload, None),
@@ -58,9 +58,9 @@ impl Patience {
         let backoff = backoff - backoff / 512 * u32::from(jitter);
         let pause = backoff.max(retry_after.unwrap_or_default());
         let limit = Duration::from_secs(match self {
-            Patience::Brief => 10,
-            Patience::Write => 30,
-            Patience::Command | Patience::Upload => 120,
+            RetryPolicy::Brief => 10,
+            RetryPolicy::Write => 30,
+            RetryPolicy::Command | RetryPolicy::Upload => 120,
         });
         ((is_lasting || retries < RETRIES_MIN) && failing_for.saturating_add(pause) <= limit).then_some(pause)
     }
@@ -78,22 +78,22 @@ mod tests {
     #[test]
     fn retries_end_at_the_limit_of_the_operation() {
         let (throttled, broken) = (response(503, None), Cause::Connection(String::new()));
-        for (patience, cause, seconds) in [
-            (Patience::Write, &throttled, 30),
-            (Patience::Command, &throttled, 120),
-            (Patience::Upload, &broken, 120),
+        for (policy, cause, seconds) in [
+            (RetryPolicy::Write, &throttled, 30),
+            (RetryPolicy::Command, &throttled, 120),
+            (RetryPolicy::Upload, &broken, 120),
         ] {
-            let pause_after = |seconds| patience.pause(cause, u32::MAX, Duration::from_secs(seconds), 255);
-            assert!(pause_after(seconds - 1).is_some() && pause_after(seconds).is_none(), "{patience:?}");
+            let pause_after = |seconds| policy.pause(cause, u32::MAX, Duration::from_secs(seconds), 255);
+            assert!(pause_after(seconds - 1).is_some() && pause_after(seconds).is_none(), "{policy:?}");
         }
-        assert_eq!(Patience::Command.pause(&broken, RETRIES_MIN, Duration::ZERO, 0), None);
-        assert_eq!(Patience::Upload.pause(&response(403, None), 0, Duration::ZERO, 0), None);
+        assert_eq!(RetryPolicy::Command.pause(&broken, RETRIES_MIN, Duration::ZERO, 0), None);
+        assert_eq!(RetryPolicy::Upload.pause(&response(403, None), 0, Duration::ZERO, 0), None);
     }
 
     #[test]
     fn no_retry_comes_before_the_time_that_the_store_names() {
         let pause =
-            |wanted| Patience::Upload.pause(&response(429, Some(wanted)), 0, Duration::from_secs(1), 0);
+            |wanted| RetryPolicy::Upload.pause(&response(429, Some(wanted)), 0, Duration::from_secs(1), 0);
         assert_eq!(pause(Duration::from_secs(7)), Some(Duration::from_secs(7)));
         assert_eq!(pause(Duration::MAX), None);
     }

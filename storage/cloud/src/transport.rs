@@ -20,7 +20,7 @@ use crate::failure::{Cause, Failure};
 use crate::location::Endpoint;
 use crate::progress::{Progress, Receiving, Sending};
 use crate::responses;
-use crate::retry::Patience;
+use crate::retry::RetryPolicy;
 use crate::variables::Variables;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -140,7 +140,7 @@ impl HttpService for Transport {
         request.headers_mut().insert(USER_AGENT, agent);
         let peer = self.client.proxy(&uri).map_or(&uri, |proxy| &proxy.uri);
         assert!(!cfg!(test) || peer.host() == Some("127.0.0.1"), "tests use only loopback");
-        let (patience, mut first_failure, mut retries) = (Patience::current(), None, 0);
+        let (policy, mut first_failure, mut retries) = (RetryPolicy::current(), None, 0);
         loop {
             let cause = match self.attempt(&request).await {
                 Ok(response) => return Ok(response),
@@ -149,7 +149,7 @@ impl HttpService for Transport {
             let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
             let mut jitter = [0];
             let _ = aws_lc_rs::rand::fill(&mut jitter);
-            match patience.pause(&cause, retries, failing_for, jitter[0]) {
+            match policy.pause(&cause, retries, failing_for, jitter[0]) {
                 Some(pause) => tokio::time::sleep(pause).await,
                 None => return Err(self.failure(&uri)(cause)),
             }
