@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::Instant;
+use host::{Backoff, Instant};
 use metadata::features::KRAFT_VERSION;
 
 use crate::node::Node;
@@ -64,7 +64,7 @@ pub(crate) async fn ask_around(node: Arc<Node>) {
     let mut unproven: BTreeMap<String, Option<i32>> = named.chain(servers).collect();
     let others = unproven.keys().filter(|address| **address != node.advertised_address).count();
     let mut seen = Seen { others, ..Seen::default() };
-    let mut round = ROUND;
+    let mut backoff = Backoff::new(node.host.entropy(), ROUND, ROUND_MAX);
     while !unproven.is_empty() {
         for (address, expected) in unproven.clone() {
             match hello(&node.access, &address, &node.cluster_id, node.id, ANSWER_LIMIT).await {
@@ -91,8 +91,7 @@ pub(crate) async fn ask_around(node: Arc<Node>) {
             node.told_wrong.send_replace(Some(why));
             return;
         }
-        node.host.clock().sleep(round).await;
-        round = (round * 2).min(ROUND_MAX);
+        node.host.clock().sleep(backoff.next_wait()).await;
     }
 }
 

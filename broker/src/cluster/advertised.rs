@@ -7,25 +7,25 @@
 
 use std::time::Duration;
 
-use host::Host;
+use host::{Backoff, Host};
 use metadata::Endpoint;
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 const FIRST_WAIT: Duration = Duration::from_secs(1);
 /// A host name may become resolvable only some time after the broker starts.
-const PATIENCE: Duration = Duration::from_secs(3);
+const ATTEMPTS_BEFORE_WARNING: u64 = 3;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Checks the advertised listeners of a running broker until all are reachable.
 pub async fn check(host: &Host, advertised: &[Endpoint]) {
     let mut missing = advertised.to_vec();
-    let (mut wait, mut waited, mut is_said) = (FIRST_WAIT, Duration::ZERO, false);
-    loop {
+    let mut backoff = Backoff::new(host.entropy(), FIRST_WAIT, WAIT_MAX);
+    for attempt in 1.. {
         let mut still = Vec::new();
         for endpoint in missing {
             match find(host, &endpoint).await {
                 Err(why) => still.push((endpoint, why)),
-                Ok(()) if is_said => {
+                Ok(()) if attempt > ATTEMPTS_BEFORE_WARNING => {
                     tracing::info!(listener = %endpoint.name, "advertised listener is reachable again")
                 }
                 Ok(()) => {}
@@ -34,7 +34,7 @@ pub async fn check(host: &Host, advertised: &[Endpoint]) {
         if still.is_empty() {
             return;
         }
-        if waited >= PATIENCE && !is_said {
+        if attempt == ATTEMPTS_BEFORE_WARNING {
             for (endpoint, why) in &still {
                 let Endpoint { name, host, port, .. } = endpoint;
                 tracing::warn!(
@@ -42,12 +42,9 @@ pub async fn check(host: &Host, advertised: &[Endpoint]) {
                      {why}; check advertised.listeners"
                 );
             }
-            is_said = true;
         }
         missing = still.into_iter().map(|(endpoint, _)| endpoint).collect();
-        host.clock().sleep(wait).await;
-        waited += wait;
-        wait = (wait * 2).min(WAIT_MAX);
+        host.clock().sleep(backoff.next_wait()).await;
     }
 }
 

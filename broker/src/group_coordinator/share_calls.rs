@@ -1,12 +1,12 @@
 //! The group coordinator's calls to the share coordinator, for many partitions at once.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::share_state::{ShareKey, StateResult};
 use coordinator::{PartitionErrors, ShareStateChange};
 use futures_util::future::join_all;
-use host::{Host, Instant};
+use host::{Host, WarningLimiter};
 use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str};
 
@@ -22,7 +22,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct ShareCalls {
     host: Host,
     client: Arc<StateClient>,
-    last_warning: Mutex<Option<Instant>>,
+    warnings: WarningLimiter,
 }
 
 pub(crate) fn share_key(group: &Str, PartitionId { topic_id, partition }: PartitionId) -> ShareKey {
@@ -31,7 +31,8 @@ pub(crate) fn share_key(group: &Str, PartitionId { topic_id, partition }: Partit
 
 impl ShareCalls {
     pub(super) fn new(host: &Host, client: &Arc<StateClient>) -> ShareCalls {
-        ShareCalls { host: host.clone(), client: Arc::clone(client), last_warning: Mutex::default() }
+        let warnings = WarningLimiter::new(host.clock(), 1, WARNING_INTERVAL);
+        ShareCalls { host: host.clone(), client: Arc::clone(client), warnings }
     }
 
     /// Makes one attempt at a change.
@@ -42,7 +43,7 @@ impl ShareCalls {
             ids.iter().zip(results).filter_map(|(id, result)| Some((*id, result.err()?))).collect();
         // The share coordinator's broker may not know a new topic yet.
         if let Some(error) = errors.values().find(|error| **error != ErrorCode::UnknownTopicOrPartition)
-            && (change.has_caller || self.is_warning_due())
+            && (change.has_caller || self.warnings.admit().is_some())
         {
             tracing::warn!(
                 group = %change.group_id,
@@ -52,16 +53,6 @@ impl ShareCalls {
             );
         }
         errors
-    }
-
-    fn is_warning_due(&self) -> bool {
-        let now = self.host.clock().now();
-        let mut last = self.last_warning.lock().expect("no code that holds this lock panics");
-        let is_due = last.is_none_or(|last| now >= last + WARNING_INTERVAL);
-        if is_due {
-            *last = Some(now);
-        }
-        is_due
     }
 
     async fn change_one(&self, change: &ShareStateChange, id: PartitionId) -> Result<(), ErrorCode> {

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use host::Backoff;
 use protocol::batch::HEADER_BYTES;
 use protocol::messages::DescribeProducersRequest;
 use protocol::messages::describe_producers_request::TopicRequest;
@@ -76,12 +77,15 @@ impl Repairer {
         let (clock, dir) = (self.logs.host.clock(), self.logs.replicas.damage.of(log_dir));
         loop {
             dir.repair_due.notified().await;
-            let mut wait = RETRY_WAIT_MIN;
+            let mut backoff = Backoff::new(self.logs.host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX);
+            let mut is_requested = true;
             // A replica that is being opened reports its damage before it is listed, so there is always a second pass.
-            while self.repair_all(log_dir).await || wait == RETRY_WAIT_MIN {
+            while self.repair_all(log_dir).await || is_requested {
                 // Cancellation is safe: the notification only triggers an earlier pass.
-                let is_requested = clock.timeout(wait, dir.repair_due.notified()).await.is_ok();
-                wait = if is_requested { RETRY_WAIT_MIN } else { (wait * 2).min(RETRY_WAIT_MAX) };
+                is_requested = clock.timeout(backoff.next_wait(), dir.repair_due.notified()).await.is_ok();
+                if is_requested {
+                    backoff.reset();
+                }
             }
         }
     }

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use host::Host;
+use host::{Host, WarningLimiter};
 use metadata::Endpoint;
 use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::{ErrorCode, Records, Str, bounds};
-use security::{AuditLog, NumberedLine};
+use security::NumberedLine;
 use wire::client::{ClientSecurity, Cluster, ClusterOptions, NodeOptions};
 
 use crate::cluster::auto_creation;
@@ -19,6 +19,7 @@ use crate::cluster::metadata_cache::MetadataCache;
 use crate::settings::config::BrokerConfig;
 
 const RETRY_WAIT: Duration = Duration::from_secs(5);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The components that the writer of the audit topic uses.
 pub(crate) struct AuditContext<'a> {
@@ -35,25 +36,24 @@ pub(crate) struct AuditContext<'a> {
 pub(crate) async fn run(context: &AuditContext<'_>) {
     let topic = Str::from(context.config.server.string("weir.audit.topic"));
     let Some(log) = context.config.audit_log.clone().filter(|_| !topic.is_empty()) else { return };
-    let (cluster, clock, mut said) = (client(context), context.host.clock(), String::new());
+    let cluster = client(context);
+    let clock = context.host.clock();
+    let warnings = WarningLimiter::new(clock, 1, WARNING_INTERVAL);
     loop {
         let lines = log.unpublished().await;
         match publish(context, &cluster, &topic, &lines).await {
-            Ok(last) => published(&log, last, &mut said).await,
+            Ok(last) => {
+                warnings.reset();
+                log.published(last).await;
+            }
             Err(why) => {
-                if said != why {
+                if warnings.admit().is_some() {
                     tracing::warn!(%topic, why, "cannot write the audit log to weir.audit.topic; retrying");
-                    said = why;
                 }
                 clock.sleep(RETRY_WAIT).await;
             }
         }
     }
-}
-
-async fn published(log: &AuditLog, last: u64, said: &mut String) {
-    said.clear();
-    log.published(last).await;
 }
 
 /// A client of this broker's own cluster, with the inter-broker credentials.

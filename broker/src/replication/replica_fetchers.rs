@@ -244,6 +244,8 @@ impl Fetcher {
     }
 
     /// Delays the partition's next fetch. The backoff grows with each failure, up to `wait_max`.
+    ///
+    /// It has no jitter, unlike `host::Backoff`, so that partitions that failed together share their next request.
     pub(crate) fn failed(
         &self,
         of: &FollowedPartition,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::share_state::{CallKind, ShareKey, ShareState, StateCall, StateResult};
+use host::Backoff;
 use metadata::NO_LEADER;
 use protocol::{ErrorCode, InternalTopic, Str};
 use wire::client::ClientSecurity;
@@ -85,17 +86,16 @@ impl StateClient {
         let (call, text) = (StateCall { kind, key: key.clone(), arguments }, key.to_string());
         let clock = self.logs.host.clock();
         let attempts = async {
-            let mut backoff = BACKOFF_MIN;
+            let mut backoff = Backoff::new(self.logs.host.entropy(), BACKOFF_MIN, BACKOFF_MAX);
             loop {
                 match self.attempt(&text, call.clone()).await {
                     Err(
                         ErrorCode::NotCoordinator
                         | ErrorCode::CoordinatorNotAvailable
                         | ErrorCode::CoordinatorLoadInProgress,
-                    ) => clock.sleep(backoff).await,
+                    ) => clock.sleep(backoff.next_wait()).await,
                     result => return result,
                 }
-                backoff = BACKOFF_MAX.min(2 * backoff);
             }
         };
         clock.timeout(self.timeout, attempts).await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use host::Backoff;
 use metadata::Image;
 use metadata::config_layers::Source;
 use protocol::ids::{Offset, PartitionId};
@@ -71,7 +72,12 @@ pub(super) async fn repeat(
     let (clock, partition) = (logs.host.clock(), &partition);
     let millis = |name| Duration::from_millis(logs.config.server.long(name).unsigned_abs());
     let regular = millis("remote.log.manager.task.interval.ms");
-    let (mut leadership, mut failures) = (Leadership::default(), 0u32);
+    let mut leadership = Leadership::default();
+    let mut backoff = Backoff::new(
+        logs.host.entropy(),
+        millis("remote.log.manager.task.retry.backoff.ms"),
+        millis("remote.log.manager.task.retry.backoff.max.ms"),
+    );
     loop {
         let image = logs.metadata.applied();
         let Some(remote) = partition.remote().filter(|_| needs_rounds(logs, partition, &image)) else {
@@ -104,22 +110,23 @@ pub(super) async fn repeat(
             result = Box::pin(round.run(&mut leadership)) => result,
         };
         let next = round.step(result).unwrap_or(Next::Regular);
-        failures = if round.report() { failures.saturating_add(1) } else { 0 };
+        let has_failed = round.report();
+        if !has_failed {
+            backoff.reset();
+        }
         let wait = match next {
             Next::Now => continue,
-            _ if failures > 0 => {
-                let wait = millis("remote.log.manager.task.retry.backoff.ms")
-                    .saturating_mul(1 << (failures - 1).min(16));
-                wait.min(millis("remote.log.manager.task.retry.backoff.max.ms"))
-                    .min(interval.max(regular.min(SOON)))
-            }
+            _ if has_failed => interval.max(regular.min(SOON)),
             Next::Soon => interval.min(SOON),
             Next::Regular if round.is_short_of_space() => interval.min(SOON),
             Next::Regular => interval,
         };
         drop(round);
         // The jitter spreads the requests of partitions that started together.
-        let wait = wait.mul_f64(1.0 - logs.host.entropy().below(200) as f64 / 1000.0);
+        let mut wait = wait.mul_f64(1.0 - logs.host.entropy().below(200) as f64 / 1000.0);
+        if has_failed {
+            wait = wait.min(backoff.next_wait());
+        }
         let _ = clock.timeout(wait, partition.tiering_due()).await;
     }
 }

@@ -3,12 +3,12 @@
 //! **Invariant:** a partition is given up only if it can never accept the marker. Otherwise a commit could be partial.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::{Markers, TopicPartition};
 use futures_util::future::join_all;
-use host::Instant;
+use host::{Backoff, Instant, WarningLimiter};
 use metadata::NO_LEADER;
 use protocol::ErrorCode;
 use protocol::messages::WriteTxnMarkersRequest;
@@ -36,8 +36,8 @@ pub(super) struct MarkerSender {
     metrics: Arc<TransactionMetrics>,
     local_appends: Semaphore,
     slow_retries: Semaphore,
-    last_warning: Mutex<Instant>,
-    last_override_warning: Mutex<Option<Instant>>,
+    delay_warnings: WarningLimiter,
+    override_warnings: WarningLimiter,
 }
 
 impl MarkerSender {
@@ -46,15 +46,15 @@ impl MarkerSender {
         security: Option<ClientSecurity>,
         metrics: Arc<TransactionMetrics>,
     ) -> MarkerSender {
-        let (peers, local_appends) = (Peers::new(&writer.logs, security), Semaphore::new(LOCAL_APPENDS_MAX));
+        let clock = writer.logs.host.clock();
         MarkerSender {
-            writer,
-            peers,
+            peers: Peers::new(&writer.logs, security),
             metrics,
-            local_appends,
+            local_appends: Semaphore::new(LOCAL_APPENDS_MAX),
             slow_retries: Semaphore::new(SLOW_RETRIES_MAX),
-            last_warning: Mutex::default(),
-            last_override_warning: Mutex::default(),
+            delay_warnings: WarningLimiter::new(clock, 1, WARNING_INTERVAL),
+            override_warnings: WarningLimiter::new(clock, 1, WARNING_INTERVAL),
+            writer,
         }
     }
 
@@ -78,7 +78,8 @@ impl MarkerSender {
             self.warn_of_override(markers);
         }
         let clock = self.writer.logs.host.clock();
-        let (start, mut wait) = (clock.now(), RETRY_WAIT_MIN);
+        let start = clock.now();
+        let mut backoff = Backoff::new(self.writer.logs.host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX);
         let (mut missing, mut fenced) = (markers.partitions.clone(), Vec::new());
         loop {
             let by_leader = self.by_leader(std::mem::take(&mut missing));
@@ -100,19 +101,15 @@ impl MarkerSender {
             }
             // This coordinator may get a successor while it waits.
             marker.coordinator_epoch = coordinator_epoch;
-            let _permit = if wait == RETRY_WAIT_MAX { self.slow_retries.acquire().await.ok() } else { None };
-            clock.sleep(wait).await;
-            wait = (wait * 2).min(RETRY_WAIT_MAX);
+            let _permit = if backoff.is_at_max() { self.slow_retries.acquire().await.ok() } else { None };
+            clock.sleep(backoff.next_wait()).await;
         }
     }
 
     fn warn_of_override(&self, markers: &Markers) {
-        let now = self.writer.logs.host.clock().now();
-        let mut last = self.last_override_warning.lock().expect("no code that holds this lock panics");
         if let Some((topic, partition)) = markers.partitions.first()
-            && last.is_none_or(|last| now >= last + WARNING_INTERVAL)
+            && self.override_warnings.admit().is_some()
         {
-            *last = Some(now);
             tracing::warn!(
                 transactional_id = &*markers.transactional_id,
                 %topic,
@@ -184,9 +181,7 @@ impl MarkerSender {
             }
             _ => {
                 let now = self.writer.logs.host.clock().now();
-                let mut last_warning = self.last_warning.lock().expect("no code that holds this lock panics");
-                if now >= start.max(*last_warning) + WARNING_INTERVAL {
-                    *last_warning = now;
+                if now >= start + WARNING_INTERVAL && self.delay_warnings.admit().is_some() {
                     tracing::warn!(transactional_id, %topic, partition, %error, "a transaction cannot end until this partition accepts its marker; check it with `weir topic describe`");
                 }
                 true

@@ -1,9 +1,8 @@
 //! Rate-limited warnings about misbehaving peers.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
-use host::{Clock, Instant};
+use host::{Clock, WarningLimiter};
 
 /// The number of lines per window. Further lines are counted, and the next logged line reports the count.
 const LINES_PER_WINDOW: u32 = protocol::bounds::REFUSALS_LOGGED_PER_SECOND;
@@ -12,44 +11,21 @@ const WINDOW: Duration = Duration::from_secs(1);
 /// Limits the rate of warnings, so that a peer cannot fill the disk with them.
 #[derive(Debug)]
 pub(crate) struct Complaints {
-    clock: Clock,
-    state: Mutex<State>,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    window: Instant,
-    lines: u32,
-    suppressed: u64,
+    limiter: WarningLimiter,
 }
 
 impl Complaints {
     pub(crate) fn new(clock: &Clock) -> Complaints {
-        Complaints { clock: clock.clone(), state: Mutex::default() }
+        Complaints { limiter: WarningLimiter::new(clock, LINES_PER_WINDOW, WINDOW) }
     }
 
     /// Logs a warning unless the rate limit is reached.
     pub(crate) fn warn(&self, line: impl FnOnce() -> String) {
-        match self.admit() {
+        match self.limiter.admit() {
             Some(0) => tracing::warn!("{}", line()),
             Some(n) => tracing::warn!("{} ({n} similar messages were suppressed)", line()),
             None => {}
         }
-    }
-
-    /// Returns the number of lines suppressed since the last logged one, or None to suppress this line too.
-    fn admit(&self) -> Option<u64> {
-        let now = self.clock.now();
-        let mut state = self.state.lock().expect("the lock is not poisoned");
-        if now - state.window >= WINDOW {
-            (state.window, state.lines) = (now, 0);
-        }
-        if state.lines == LINES_PER_WINDOW {
-            state.suppressed += 1;
-            return None;
-        }
-        state.lines += 1;
-        Some(std::mem::take(&mut state.suppressed))
     }
 }
 
@@ -61,7 +37,7 @@ mod tests {
     fn a_flood_is_cut_and_goes_on_in_the_next_window() {
         let world = host::sim::World::new(1);
         let complaints = Complaints::new(world.host().clock());
-        let logged = || (0..1000).filter_map(|_| complaints.admit()).collect::<Vec<_>>();
+        let logged = || (0..1000).filter_map(|_| complaints.limiter.admit()).collect::<Vec<_>>();
         assert_eq!(logged(), [0; LINES_PER_WINDOW as usize]);
         world.run_for(WINDOW);
         assert_eq!(logged()[..2], [1000 - u64::from(LINES_PER_WINDOW), 0]);

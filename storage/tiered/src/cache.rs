@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use host::{Host, Instant};
+use host::{Host, Instant, WarningLimiter};
 use tokio::sync::watch;
 
 use crate::error::RemoteError;
@@ -85,26 +85,20 @@ struct State<V> {
     bytes_max: u64,
     used_up_bytes_max: u64,
     downloads: usize,
-    warned_at: Option<Instant>,
 }
 
 pub(crate) struct Cache<V> {
     host: Host,
     state: Mutex<State<V>>,
+    warnings: WarningLimiter,
 }
 
 impl<V: Send + Sync + 'static> Cache<V> {
     /// Values that are used up take at most `used_up_bytes_max`, even if there is room.
     pub(crate) fn new(host: &Host, bytes_max: u64, used_up_bytes_max: u64) -> Arc<Cache<V>> {
-        let state = State {
-            entries: BTreeMap::new(),
-            bytes: 0,
-            bytes_max,
-            used_up_bytes_max,
-            downloads: 0,
-            warned_at: None,
-        };
-        Arc::new(Cache { host: host.clone(), state: Mutex::new(state) })
+        let state = State { entries: BTreeMap::new(), bytes: 0, bytes_max, used_up_bytes_max, downloads: 0 };
+        let warnings = WarningLimiter::new(host.clock(), 1, WARNING_INTERVAL);
+        Arc::new(Cache { host: host.clone(), state: Mutex::new(state), warnings })
     }
 
     fn state(&self) -> MutexGuard<'_, State<V>> {
@@ -207,8 +201,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
         let (slot, bytes) = match loaded {
             Ok((value, bytes)) => (Slot::Ready(Arc::new(value)), state.charged(bytes)),
             Err(error) => {
-                if state.warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL) {
-                    state.warned_at = Some(now);
+                if self.warnings.admit().is_some() {
                     tracing::warn!(object = key.0, %error, "cannot read from tiered storage");
                 }
                 (Slot::Failed(Some(error)), 0)

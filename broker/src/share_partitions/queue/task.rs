@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use coordinator::share_partition::{DeadLetters, DeliverySettings, SharePartition, Version};
 use coordinator::share_state::ShareState;
+use host::{Backoff, WarningLimiter};
 use protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
@@ -19,6 +20,8 @@ use crate::share_partitions::{SharePartitions, lock};
 
 pub(super) const RETRY_WAIT: Duration = Duration::from_millis(100);
 const DEAD_LETTER_RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The time between two warnings with the same reason.
+const DEAD_LETTER_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 const DEAD_LETTER_RANGES_MAX: usize = 1000;
 /// How often a queue without requests checks that this broker still leads its partition.
 const CHECK_INTERVAL_MS: i64 = 10_000;
@@ -157,7 +160,10 @@ impl QueueTask {
     }
 
     async fn write_dead_letters(&self) {
-        let (queue, mut wait, mut last_warning) = (&self.queue, RETRY_WAIT, String::new());
+        let queue = &self.queue;
+        let mut backoff = Backoff::new(queue.logs.host.entropy(), RETRY_WAIT, DEAD_LETTER_RETRY_WAIT_MAX);
+        let warnings = WarningLimiter::new(queue.clock(), 1, DEAD_LETTER_WARNING_INTERVAL);
+        let mut is_retry = false;
         loop {
             let letters =
                 queue.inspect(|machine| machine.dead_letters().take(DEAD_LETTER_RANGES_MAX).collect());
@@ -167,24 +173,39 @@ impl QueueTask {
                 continue;
             }
             let Err(reason) = Box::pin(self.write_and_archive(&letters)).await else {
-                (wait, last_warning) = (RETRY_WAIT, String::new());
+                backoff.reset();
+                is_retry = false;
                 lock(&queue.state).obstacle = Str::default();
                 continue;
             };
             // The first failure is usually a leader election.
-            if wait > RETRY_WAIT && reason != last_warning {
-                let (group, topic, partition) =
-                    (&queue.key.group_id, &queue.partition.topic, queue.key.partition);
-                tracing::warn!(%group, %topic, partition, reason, "cannot write to the dead-letter queue; retrying");
-                lock(&queue.state).obstacle = format!("dead letters cannot be written to {reason}").into();
-                last_warning = reason;
+            if is_retry {
+                self.report_dead_letter_failure(&reason, &warnings);
             }
-            queue.clock().sleep(wait).await;
-            wait = (wait * 2).min(DEAD_LETTER_RETRY_WAIT_MAX);
+            is_retry = true;
+            queue.clock().sleep(backoff.next_wait()).await;
             // This write fails and ends the retries if the group was deleted.
             let now = queue.clock().now();
             lock(&queue.state).lease.request(now, now);
             queue.write_due.notify_one();
+        }
+    }
+
+    fn report_dead_letter_failure(&self, reason: &str, warnings: &WarningLimiter) {
+        let queue = &self.queue;
+        let obstacle = Str::from(format!("dead letters cannot be written to {reason}"));
+        let previous = std::mem::replace(&mut lock(&queue.state).obstacle, obstacle.clone());
+        if previous != obstacle {
+            warnings.reset();
+        }
+        if warnings.admit().is_some() {
+            tracing::warn!(
+                group = %queue.key.group_id,
+                topic = %queue.partition.topic,
+                partition = queue.key.partition,
+                reason,
+                "cannot write to the dead-letter queue; retrying"
+            );
         }
     }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::{Host, Instant};
+use host::{Backoff, Host, Instant};
 use protocol::bounds::{CLIENT_RETRY_MAX, CLIENT_RETRY_WAIT_MAX, CLIENT_RETRY_WAIT_MIN};
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -306,8 +306,7 @@ impl Cluster {
         Retry {
             host: self.inner.host.clone(),
             deadline: clock.now() + options.retry_max,
-            next_wait: options.retry_wait_min,
-            wait_max: options.retry_wait_max,
+            backoff: Backoff::new(self.inner.host.entropy(), options.retry_wait_min, options.retry_wait_max),
             retry_unconnected: options.retry_unconnected,
             attempts: 0,
         }
@@ -336,8 +335,7 @@ fn refused(topic: &Str, partition: i32, code: ErrorCode) -> ClusterError {
 pub(super) struct Retry {
     host: Host,
     deadline: Instant,
-    next_wait: Duration,
-    wait_max: Duration,
+    backoff: Backoff,
     retry_unconnected: bool,
     attempts: u32,
 }
@@ -353,11 +351,14 @@ impl Retry {
         let clock = self.host.clock();
         let is_unconnected = matches!(error, ClusterError::Call(CallError::Connect { .. }));
         let is_final = !error.is_retriable() || is_unconnected && !self.retry_unconnected;
-        if is_final || clock.now() + self.next_wait >= self.deadline {
+        if is_final {
             return false;
         }
-        clock.sleep(self.next_wait).await;
-        self.next_wait = (self.next_wait * 2).min(self.wait_max);
+        let wait = self.backoff.next_wait();
+        if clock.now() + wait >= self.deadline {
+            return false;
+        }
+        clock.sleep(wait).await;
         self.attempts += 1;
         true
     }

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Host, Instant, Stream};
+use host::{Backoff, Host, Instant, Stream};
 use protocol::bounds::{
     CLIENT_CONNECT_TIMEOUT, CLIENT_RECONNECT_WAIT_MAX, CLIENT_RECONNECT_WAIT_MIN, CLIENT_REQUEST_TIMEOUT,
 };
@@ -114,11 +114,9 @@ struct Inner {
     state: Mutex<State>,
 }
 
-#[derive(Default)]
 struct State {
     session: Option<Session>,
-    /// Attempts that failed since the last success.
-    failures: u32,
+    backoff: Backoff,
     not_before: Instant,
     last_error: Option<CallError>,
 }
@@ -142,8 +140,10 @@ impl Node {
             Some(connect) => Target::Through(Arc::clone(target.name()), connect),
             None => target,
         };
-        let inner =
-            Inner { host: host.clone(), target, options, failed: AtomicU64::new(0), state: Mutex::default() };
+        let backoff = Backoff::new(host.entropy(), options.reconnect_wait_min, options.reconnect_wait_max);
+        let state =
+            Mutex::new(State { session: None, backoff, not_before: Instant::default(), last_error: None });
+        let inner = Inner { host: host.clone(), target, options, failed: AtomicU64::new(0), state };
         Node { inner: Arc::new(inner) }
     }
 
@@ -195,13 +195,12 @@ impl Node {
             Ok(session) => {
                 // The back-off also applies if a peer accepts and immediately closes the connection.
                 state.not_before = clock.now() + inner.options.reconnect_wait_min;
-                state.failures = 0;
+                state.backoff.reset();
                 state.session = Some(session.clone());
                 Ok(session)
             }
             Err(error) => {
-                state.not_before = clock.now() + inner.wait_after(state.failures);
-                state.failures = state.failures.saturating_add(1);
+                state.not_before = clock.now() + state.backoff.next_wait();
                 state.last_error = Some(error.clone());
                 inner.failed.fetch_add(1, Ordering::SeqCst);
                 Err(error)
@@ -226,13 +225,6 @@ impl std::fmt::Debug for Node {
 impl Inner {
     fn connect_error(&self, reason: impl Into<Arc<str>>) -> CallError {
         CallError::Connect { peer: Arc::clone(self.target.name()), reason: reason.into() }
-    }
-
-    /// The back-off doubles with each failure. A fifth of it is random, so that clients do not all reconnect together.
-    fn wait_after(&self, failures: u32) -> Duration {
-        let wait = self.options.reconnect_wait_min.saturating_mul(1 << failures.min(16));
-        let wait = wait.min(self.options.reconnect_wait_max);
-        wait.mul_f64(0.8 + self.host.entropy().below(400) as f64 / 1000.0)
     }
 
     async fn connect(&self) -> Result<Session, CallError> {
