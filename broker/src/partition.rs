@@ -162,6 +162,12 @@ impl Offsets {
             Isolation::LogEnd => self.log_end,
         }
     }
+
+    fn assert_ordered(&self) {
+        assert!(self.log_start <= self.last_stable, "the last stable offset is within the log: {self:?}");
+        assert!(self.last_stable <= self.high_watermark, "only committed records are stable: {self:?}");
+        assert!(self.high_watermark <= self.log_end, "the high watermark is within the log: {self:?}");
+    }
 }
 
 impl Partition {
@@ -357,6 +363,11 @@ impl State {
         } else {
             log.last_stable_offset()
         };
+        // A disk error can interrupt a truncation between two of these offsets.
+        if log.failure().is_none() {
+            self.offsets.assert_ordered();
+        }
+        self.assert_replication_fits_role();
         self.oldest_transaction = log.observe_transactions(|| self.context.clock.now());
         let readable = self.offsets.high_watermark == self.offsets.log_end;
         let bytes = match self.membership.role {

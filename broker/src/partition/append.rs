@@ -87,6 +87,7 @@ impl Partition {
             let batch = LeaderBatch { batch, origin, epoch, timestamp_type: settings.timestamp_type, now_ms };
             let appended = log.append(fs, batch, &settings.log)?;
             let mut state = partition.state();
+            assert_eq!(state.membership.leader_epoch, epoch.0, "the lock of the log holds the leader epoch");
             partition.count_append(&mut state, &appended, records, bytes);
             state.observe(&mut log);
             Ok::<_, AppendError>((appended, epoch))

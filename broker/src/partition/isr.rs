@@ -96,7 +96,23 @@ impl State {
         (id, self.replication.followers.get(id).map_or(-1, |follower| follower.broker_epoch))
     }
 
+    /// Checks that nothing remains from an earlier role or epoch.
+    pub(super) fn assert_replication_fits_role(&self) {
+        let membership = &self.membership;
+        if let Some(pending) = &membership.pending {
+            assert!(membership.leads_in(pending.leader_epoch), "an ISR change ends with its leader epoch");
+            assert_eq!(
+                pending.partition_epoch, membership.partition_epoch,
+                "an ISR change is based on the current ISR"
+            );
+        }
+        if membership.role == Role::Follower {
+            assert!(self.replication.followers.iter().next().is_none(), "a follower has no followers");
+        }
+    }
+
     fn ask(&mut self, isr: Vec<(i32, i64)>) -> IsrChange {
+        assert!(self.membership.pending.is_none(), "at most one ISR change is pending");
         let change = IsrChange {
             leader_epoch: self.membership.leader_epoch,
             partition_epoch: self.membership.partition_epoch,

@@ -139,7 +139,8 @@ impl ReplicaFetchers {
         });
         let id = partition.id;
         running.fetcher.add(partition, leader_epoch);
-        fetchers.assigned.insert(id, key);
+        let former = fetchers.assigned.insert(id, key);
+        assert!(former.is_none_or(|former| former == key), "a partition belongs to at most one fetcher");
     }
 
     fn spawn(&self, fetcher: &Arc<Fetcher>, leader: i32) -> Task<()> {

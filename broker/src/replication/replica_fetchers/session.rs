@@ -80,6 +80,7 @@ impl FetchSession {
         &mut self,
         changed: impl Iterator<Item = (usize, (PartitionId, FetchState))>,
     ) -> SessionUpdate {
+        assert!(self.is_open(), "a full fetch follows a request without a response");
         let session_epoch = std::mem::replace(&mut self.epoch, INITIAL_EPOCH);
         let named = changed.filter(|(_, (id, one))| self.told.insert(*id, *one) != Some(*one));
         let named = named.map(|(place, _)| place).collect();
