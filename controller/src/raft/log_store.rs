@@ -149,6 +149,7 @@ impl Mirror {
                 self.entries_bytes -= codec::entry_bytes(&old);
             }
         }
+        assert!(!self.entries.is_empty() || self.entries_bytes == 0, "only stored entries count as bytes");
     }
 }
 

@@ -51,6 +51,11 @@ impl State {
 
     /// The bytes to publish, if the entry has records.
     fn apply(&mut self, entry: &Entry) -> io::Result<(Applied, Option<Bytes>)> {
+        let index = entry.log_id.index;
+        assert!(
+            self.applied.is_none_or(|applied| applied.index < index),
+            "entry {index} is applied once and in order"
+        );
         self.applied = Some(entry.log_id);
         let epoch = i32::try_from(entry.log_id.leader_id.term).map_err(io::Error::other)?;
         let published = match &entry.payload {
