@@ -265,7 +265,9 @@ impl TransactionShard {
 
     /// Makes `next` the state of `id` in memory and in the log, and starts its time-out or its markers.
     fn store(&mut self, id: &Str, next: Transaction, turn: &mut Turn<'_>) {
-        let id = self.transactions.get_key_value(id).map_or_else(|| id.detached(), |(id, _)| id.clone());
+        let current = self.transactions.get_key_value(id);
+        next.assert_follows(current.map(|(_, transaction)| transaction));
+        let id = current.map_or_else(|| id.detached(), |(id, _)| id.clone());
         turn.effects.entries.push(records::entry(&id, &next, self.feature_level));
         let state = next.state;
         if state == State::Ongoing {

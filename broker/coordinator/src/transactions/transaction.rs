@@ -56,6 +56,20 @@ impl State {
         matches!(self, State::Empty | State::CompleteCommit | State::CompleteAbort)
     }
 
+    /// Whether this state may replace `previous`, which is None for a new transactional id.
+    fn may_follow(self, previous: Option<State>) -> bool {
+        let Some(previous) = previous else { return self == State::Empty };
+        match previous {
+            State::Ongoing => self == State::Ongoing || self.is_prepared(),
+            State::PrepareCommit => self == State::CompleteCommit,
+            State::PrepareAbort => self == State::CompleteAbort,
+            // A retry stores the same state again, and an abort needs no open transaction.
+            State::Empty | State::CompleteCommit | State::CompleteAbort => {
+                self == previous || matches!(self, State::Empty | State::Ongoing | State::PrepareAbort)
+            }
+        }
+    }
+
     /// Whether the transaction commits, if that is decided.
     fn is_commit(self) -> Option<bool> {
         match self {
@@ -108,6 +122,18 @@ impl Transaction {
             previous_epoch: None,
             is_ended_by_producer: false,
         }
+    }
+
+    /// Checks the result of a transition. It holds for any `previous` that the log can contain.
+    pub(super) fn assert_follows(&self, previous: Option<&Transaction>) {
+        let state = self.state;
+        let previous = previous.map(|previous| previous.state);
+        assert!(state.may_follow(previous), "{state:?} cannot follow {previous:?}");
+        if matches!(state, State::Empty | State::Ongoing) {
+            assert!(self.producer.epoch <= EPOCH_MAX, "an epoch remains for fencing {:?}", self.producer);
+        }
+        assert!(!state.is_idle() || self.partitions.is_empty(), "{state:?} has no partitions");
+        assert!(state.is_prepared() || self.next_id.is_none(), "{state:?} has no next producer id");
     }
 
     /// The protocol version for records and markers. Kafka writes 0 for version 1, too.

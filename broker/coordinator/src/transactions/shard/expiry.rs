@@ -32,7 +32,9 @@ impl TransactionShard {
         let mut bytes = 0;
         for _ in 0..STEP_IDS_MAX {
             let Some(id) = self.timeouts.take_due(turn.now.timer_ms) else { return };
-            self.store(&id, self.transactions[&id].fence(self.feature_level, turn.now.wall_ms), turn);
+            let open = &self.transactions[&id];
+            assert_eq!(open.state, State::Ongoing, "only an open transaction has a deadline");
+            self.store(&id, open.fence(self.feature_level, turn.now.wall_ms), turn);
             if let Some(markers) = turn.effects.actions.last_mut() {
                 markers.is_timed_out |= markers.transactional_id == id;
             }
