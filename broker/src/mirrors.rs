@@ -35,6 +35,7 @@ use metadata::{Image, Mirror};
 use protocol::ids::PartitionId;
 use protocol::messages::describe_log_dirs_response::MirrorLook;
 use protocol::{ErrorCode, Str};
+use tracing::Instrument;
 
 use copying::Copying;
 use producer::SourceProducer;
@@ -102,7 +103,7 @@ impl Mirrors {
                     copying::run(copying).await;
                 }
             };
-            let task = OwnedTask(context.host.spawn("mirror", run));
+            let task = OwnedTask(context.host.spawn("mirror", run.instrument(copying::span(&name))));
             running.insert(name, RunningMirror { values, status, producer, copying: weak, task });
         }
     }
@@ -111,9 +112,10 @@ impl Mirrors {
     async fn restart_at_stalls(&self, host: &Host, disk: &Disk) {
         loop {
             disk.until_stalled(true).await;
-            for mirror in self.running().values_mut() {
+            for (name, mirror) in self.running().iter_mut() {
                 if let Some(copying) = mirror.copying.upgrade() {
-                    mirror.task = OwnedTask(host.spawn("mirror", copying::run(copying)));
+                    let run = copying::run(copying).instrument(copying::span(name));
+                    mirror.task = OwnedTask(host.spawn("mirror", run));
                 }
             }
             disk.until_stalled(false).await;

@@ -1,6 +1,8 @@
 //! Starts the background tasks of a broker and gives each the components that it needs.
 //!
 //! A panic in a task of `spawn` ends the process. A task of `keep_running` is restarted.
+//!
+//! Each task runs in a span with its name. Spans have the level debug, so they do not change the default log lines.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +11,7 @@ use host::Task;
 use metadata::{Changes, Image};
 use protocol::bounds;
 use security::{NodeCertificates, NodeSecurity, SecurityRefresh};
+use tracing::Instrument;
 use wire::{Bound, ConnectionQuotas};
 
 use super::Broker;
@@ -257,6 +260,7 @@ impl Broker {
     }
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let task = task.instrument(tracing::debug_span!("task", name));
         self.abort_at_stop(self.host.spawn(name, self.host.background(task)));
     }
 
@@ -266,9 +270,11 @@ impl Broker {
         run: impl Fn(Arc<Broker>) -> F + Send + 'static,
     ) {
         let broker = Arc::clone(self);
-        self.abort_at_stop(
-            self.host.spawn_restarting(name, move || broker.host.background(run(Arc::clone(&broker)))),
-        );
+        let make = move || {
+            let task = run(Arc::clone(&broker)).instrument(tracing::debug_span!("task", name));
+            broker.host.background(task)
+        };
+        self.abort_at_stop(self.host.spawn_restarting(name, make));
     }
 
     fn abort_at_stop(&self, task: Task<()>) {

@@ -17,6 +17,7 @@ use metadata::Image;
 use protocol::config::Value;
 use protocol::ids::PartitionId;
 use storage::{CheckpointKind, Cleanable, CleaningStats};
+use tracing::Instrument;
 
 use crate::maintenance::log_dir_moves::LogDirMoves;
 use crate::partition::{Cleaned, CleaningPace, Partition};
@@ -150,7 +151,10 @@ async fn clean(
     cleaner.running().insert(partition.id);
     // Check for a move after registering the compaction. A move uses the opposite order.
     let is_free = settings.compacted && !moves.concerns(partition.id);
-    let is_cleaner = is_free && clean_log(logs, cleaner, &partition, &settings, found, pace).await;
+    let span =
+        tracing::debug_span!("compaction", topic = %partition.topic, partition = partition.id.partition);
+    let is_cleaner =
+        is_free && clean_log(logs, cleaner, &partition, &settings, found, pace).instrument(span).await;
     cleaner.running().remove(&partition.id);
     is_cleaner
 }

@@ -17,6 +17,7 @@ use protocol::config::Value;
 use protocol::ids::{Offset, PartitionId};
 use storage::CheckpointKind;
 use tokio::sync::Notify;
+use tracing::Instrument;
 
 use crate::disks::log_dirs::{Dir, UnfinishedMove};
 use crate::maintenance::log_cleaner::LogCleaner;
@@ -155,7 +156,9 @@ async fn work(context: &MoveContext<'_>) {
         // Wake another worker for the remaining moves.
         moves.changed.notify_one();
         if let Some(partition) = context.logs.replicas.find(id) {
-            move_replica(context, &partition, &to).await;
+            let span =
+                tracing::debug_span!("log_dir_move", topic = %partition.topic, partition = id.partition);
+            move_replica(context, &partition, &to).instrument(span).await;
         }
         moves.finish(id, &to);
     }

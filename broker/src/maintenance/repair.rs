@@ -16,6 +16,7 @@ use protocol::messages::DescribeProducersRequest;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::{ErrorCode, stored_batches};
 use storage::{AbortedTransaction, Damage, IntactRange, Patch};
+use tracing::Instrument;
 use wire::client::ClientSecurity;
 
 use super::log_cleaner::LogCleaner;
@@ -103,7 +104,9 @@ impl Repairer {
                 return false;
             }
             let is_requested = partition.is_repair_requested();
-            let result = self.repair(&partition, None).await;
+            let span =
+                tracing::debug_span!("repair", topic = %partition.topic, partition = partition.id.partition);
+            let result = self.repair(&partition, None).instrument(span).await;
             partition.end_repair_attempt();
             remains |= !partition.damage().is_empty();
             let (topic, index, log_dir) = (&partition.topic, partition.id.partition, log_dir.display());

@@ -7,6 +7,7 @@ use host::{Host, Instant};
 use metadata::{Image, Mirror};
 use protocol::{ErrorCode, Str, bounds};
 use tokio::sync::Notify;
+use tracing::Instrument;
 use wire::client::{
     CallError, ClientSecurity, Cluster, ClusterError, ClusterOptions, ConnectionOptions, NodeOptions,
     SecurityError,
@@ -69,11 +70,17 @@ pub(super) fn prepare(
     }
 }
 
+/// The span of all tasks of a mirror.
+pub(super) fn span(name: &str) -> tracing::Span {
+    tracing::debug_span!(parent: None, "mirror", name)
+}
+
 /// Runs until it is aborted. Cancellation is safe: each append is one disk job.
 pub(super) async fn run(copying: Arc<Copying>) {
     let host = &copying.context.host;
     let now = host.clock().now();
-    let _groups = OwnedTask(host.spawn("mirrored groups", groups::run(Arc::clone(&copying))));
+    let _groups =
+        OwnedTask(host.spawn("mirrored groups", groups::run(Arc::clone(&copying)).in_current_span()));
     let (mut fetchers, mut keepers) =
         (Fetchers::default(), (TopicKeeper::default(), AccessKeeper::default()));
     let (clock, mut look_at) = (host.clock(), now);

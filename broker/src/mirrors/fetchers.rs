@@ -17,6 +17,7 @@ use metadata::{ConfigResource, Image};
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Uuid, batch, bounds};
+use tracing::Instrument;
 use wire::client::{Node, Target, View};
 
 use super::OwnedTask;
@@ -69,7 +70,8 @@ impl Fetchers {
             let Some(leader) = wanted.get(&partition.id) else { continue };
             let (fetcher, _) = self.running.entry(*leader).or_insert_with(|| {
                 let fetcher = Arc::new(Fetcher::default());
-                let run = run(Arc::clone(copying), Arc::clone(&fetcher), *leader);
+                let span = tracing::debug_span!("mirror_fetcher", source_leader = *leader);
+                let run = run(Arc::clone(copying), Arc::clone(&fetcher), *leader).instrument(span);
                 (fetcher, OwnedTask(copying.context.host.spawn("mirror fetcher", run)))
             });
             fetcher.add(Arc::clone(partition), *epoch);

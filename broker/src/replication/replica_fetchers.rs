@@ -26,6 +26,7 @@ use protocol::Str;
 use protocol::config::Configs;
 use protocol::ids::PartitionId;
 use tokio::sync::Notify;
+use tracing::Instrument;
 use wire::client::ClientSecurity;
 
 use crate::cluster::controller_link::ControllerLink;
@@ -145,7 +146,10 @@ impl ReplicaFetchers {
 
     fn spawn(&self, fetcher: &Arc<Fetcher>, leader: i32) -> Task<()> {
         let (context, fetcher) = (Arc::clone(&self.context), Arc::clone(fetcher));
-        let run = move || run::run(Arc::clone(&context), Arc::clone(&fetcher), leader);
+        let run = move || {
+            let span = tracing::debug_span!(parent: None, "replica_fetcher", leader);
+            run::run(Arc::clone(&context), Arc::clone(&fetcher), leader).instrument(span)
+        };
         self.context.host.spawn_restarting("replica fetcher", run)
     }
 

@@ -9,6 +9,7 @@ use metadata::config_layers::Source;
 use protocol::ids::{Offset, PartitionId};
 use storage::{ClosedSegment, Retention};
 use tiered::{Manifest, RemoteError, RemoteLog, RemoteSegment, RemoteStore};
+use tracing::Instrument;
 
 use super::leader::Leadership;
 use super::mark::Marking;
@@ -101,13 +102,14 @@ pub(super) async fn repeat(
             interval,
             failure,
         };
+        let span = tracing::debug_span!("tiering_round", topic = %partition.topic, partition = partition.id.partition);
         // Cancellation is safe: the claim is dropped, and the next leader sweeps the objects.
         let result = tokio::select! {
             biased;
             // A request without a response must not delay the first round in a new role.
             () = partition.leaves(role) => Ok(Next::Now),
             // Boxed, because thousands of replicas wait for their next round.
-            result = Box::pin(round.run(&mut leadership)) => result,
+            result = Box::pin(round.run(&mut leadership).instrument(span)) => result,
         };
         let next = round.step(result).unwrap_or(Next::Regular);
         let has_failed = round.report();

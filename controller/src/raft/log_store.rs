@@ -24,6 +24,7 @@ use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use protocol::{Decoder, Encoder, bounds};
 use tokio::sync::{mpsc, oneshot};
+use tracing::Instrument;
 
 use super::codec;
 use super::types::{Entry, LogId, TypeConfig, Vote};
@@ -175,7 +176,8 @@ impl LogStore {
         let mirror =
             disk.run_slow(move |fs| Mirror::load(&*reading, fs)).await.map_err(io::Error::other)??;
         let (writes, queue) = mpsc::channel(bounds::CONTROLLER_LOG_WRITES_MAX);
-        host.spawn("raft log writer", write_loop(disk, kv, queue));
+        let name = "raft log writer";
+        host.spawn(name, write_loop(disk, kv, queue).instrument(tracing::debug_span!("task", name)));
         Ok(LogStore { shared: Arc::new(Shared { mirror: Mutex::new(mirror), writes }) })
     }
 
