@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_forgets_and_the_last_one_forgets_the_group() {
+    fn a_tombstone_removes_an_offset_and_the_last_one_removes_the_group() {
         let mut offsets = Offsets::default();
         offsets.apply(&key(), Some(&value(5)), None);
         assert_eq!(offsets.get("g", &("t".into(), 0)).map(|c| c.offset), Some(5));

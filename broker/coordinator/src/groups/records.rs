@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_type_is_carried_through_and_rubbish_is_not() {
+    fn an_unknown_type_is_preserved_and_invalid_bytes_are_rejected() {
         let unknown = Entry { key: Bytes::from_static(&[0x7f, 0, 1, 2]), value: None };
         assert_eq!(read(&unknown), Ok(Change::Other));
         let cut = Entry { key: Bytes::from_static(&[0, 1, 0, 9, b'g']), value: None };

@@ -147,10 +147,10 @@ impl GroupShard {
             return effects.respond(ticket, classic::refused_join(&request.member_id, error));
         }
         if is_of_consumers {
-            let answer = self.join_consumers(now, join, effects);
+            let response = self.join_consumers(now, join, effects);
             // Kafka returns no member id when a consumer group rejects a join.
-            let answer = answer.unwrap_or_else(|e| classic::refused_join(&Str::default(), e));
-            return effects.respond(ticket, answer);
+            let response = response.unwrap_or_else(|e| classic::refused_join(&Str::default(), e));
+            return effects.respond(ticket, response);
         }
         if !is_there {
             let id = request.group_id.detached();
@@ -178,17 +178,17 @@ impl GroupShard {
             Some(group) if !group.is_empty() => ErrorCode::InconsistentGroupProtocol,
             _ => ErrorCode::UnknownMemberId,
         };
-        let answer = synced.unwrap_or(Err(error)).unwrap_or_else(classic::refused_sync);
-        effects.respond(ticket, answer);
+        let response = synced.unwrap_or(Err(error)).unwrap_or_else(classic::refused_sync);
+        effects.respond(ticket, response);
     }
 
     fn heartbeat(&mut self, now: Moment, request: &HeartbeatRequest, effects: &mut Effects) -> ErrorCode {
         let id = &request.group_id;
-        let heard = self.on_group(now, effects, id, |group, turn| group.heartbeat(turn, request));
-        heard.unwrap_or_else(|| {
-            let heard = self
+        let result = self.on_group(now, effects, id, |group, turn| group.heartbeat(turn, request));
+        result.unwrap_or_else(|| {
+            let result = self
                 .on_consumer_group(now, effects, id, |group, turn| group.heartbeat_of_classic(turn, request));
-            heard.unwrap_or(Err(ErrorCode::UnknownMemberId)).err().unwrap_or(ErrorCode::None)
+            result.unwrap_or(Err(ErrorCode::UnknownMemberId)).err().unwrap_or(ErrorCode::None)
         })
     }
 
@@ -297,9 +297,9 @@ impl GroupShard {
 
 /// If the group does not exist, each member gets UNKNOWN_MEMBER_ID and the request itself succeeds.
 fn all_members_unknown(request: &LeaveGroupRequest) -> LeaveGroupResponse {
-    let unknown = |asked: &MemberIdentity| MemberResponse {
-        member_id: asked.member_id.clone(),
-        group_instance_id: asked.group_instance_id.clone(),
+    let unknown = |identity: &MemberIdentity| MemberResponse {
+        member_id: identity.member_id.clone(),
+        group_instance_id: identity.group_instance_id.clone(),
         error_code: ErrorCode::UnknownMemberId.code(),
         ..Default::default()
     };

@@ -126,12 +126,12 @@ impl ClassicGroup {
         match self.state {
             // The member missed the response to its previous join, and gets the same generation again.
             State::CompletingRebalance if is_the_same => {
-                let answer = self.generation_for(name);
-                turn.effects.respond(ticket, answer);
+                let response = self.generation_for(name);
+                turn.effects.respond(ticket, response);
             }
             State::Stable if is_the_same && !self.is_leader(name) => {
-                let answer = self.generation_for(name);
-                turn.effects.respond(ticket, answer);
+                let response = self.generation_for(name);
+                turn.effects.respond(ticket, response);
             }
             // A leader rejoins to compute a new assignment, for example because it found new partitions.
             State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
@@ -166,19 +166,19 @@ impl ClassicGroup {
             protocol_name: self.protocol.clone(),
             leader: self.leader.clone().unwrap_or_default(),
             member_id: name.clone(),
-            members: if self.is_leader(name) { self.told_members() } else { Vec::new() },
+            members: if self.is_leader(name) { self.members_for_leader() } else { Vec::new() },
             ..Default::default()
         }
     }
 
-    pub(super) fn told_members(&self) -> Vec<JoinGroupResponseMember> {
+    pub(super) fn members_for_leader(&self) -> Vec<JoinGroupResponseMember> {
         let protocol = self.protocol.as_deref().unwrap_or("");
-        let told = |member: &Member| JoinGroupResponseMember {
+        let describe = |member: &Member| JoinGroupResponseMember {
             member_id: member.id.clone(),
             group_instance_id: member.instance_id.clone(),
             metadata: member.metadata(protocol),
             ..Default::default()
         };
-        self.members.values().map(told).collect()
+        self.members.values().map(describe).collect()
     }
 }

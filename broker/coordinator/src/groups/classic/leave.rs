@@ -12,15 +12,15 @@ impl ClassicGroup {
     pub(crate) fn leave(&mut self, turn: &mut Turn<'_>, request: &LeaveGroupRequest) -> LeaveGroupResponse {
         let mut response = LeaveGroupResponse::default();
         let mut has_left = false;
-        for asked in &request.members {
-            let found = self.leaving(asked);
+        for identity in &request.members {
+            let found = self.leaving(identity);
             if let Ok(name) = &found {
                 self.remove(name, turn);
                 has_left = true;
             }
             response.members.push(MemberResponse {
-                member_id: asked.member_id.clone(),
-                group_instance_id: asked.group_instance_id.clone(),
+                member_id: identity.member_id.clone(),
+                group_instance_id: identity.group_instance_id.clone(),
                 error_code: found.err().unwrap_or(ErrorCode::None).code(),
                 ..Default::default()
             });
@@ -32,17 +32,17 @@ impl ClassicGroup {
     }
 
     /// The member id that a request refers to: a member, a pending id, or the current owner of an instance id.
-    fn leaving(&self, asked: &MemberIdentity) -> Result<Str, ErrorCode> {
-        let instance = asked.group_instance_id.as_ref();
-        if asked.member_id.is_empty()
+    fn leaving(&self, identity: &MemberIdentity) -> Result<Str, ErrorCode> {
+        let instance = identity.group_instance_id.as_ref();
+        if identity.member_id.is_empty()
             && let Some(instance) = instance
         {
             return self.instances.get(instance).cloned().ok_or(ErrorCode::UnknownMemberId);
         }
-        if self.pending.contains(&asked.member_id) {
-            return Ok(asked.member_id.detached());
+        if self.pending.contains(&identity.member_id) {
+            return Ok(identity.member_id.detached());
         }
-        self.check_member(&asked.member_id, instance)?;
-        Ok(asked.member_id.detached())
+        self.check_member(&identity.member_id, instance)?;
+        Ok(identity.member_id.detached())
     }
 }

@@ -18,12 +18,12 @@ pub(crate) struct Protocol {
 }
 
 impl Protocol {
-    pub(crate) fn list(asked: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
+    pub(crate) fn list(requested: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
         let copy = |p: &JoinGroupRequestProtocol| Protocol {
             name: p.name.detached(),
             metadata: detached(&p.metadata),
         };
-        asked.iter().map(copy).collect()
+        requested.iter().map(copy).collect()
     }
 }
 

@@ -111,13 +111,13 @@ impl ClassicGroup {
         self.go_to(State::CompletingRebalance, turn.now);
         let names: Vec<Str> = self.members.keys().cloned().collect();
         for name in names {
-            let answer = self.generation_for(&name);
+            let response = self.generation_for(&name);
             let member = self.members.get_mut(&name).expect("it was listed a moment ago");
             member.is_new = false;
             if let PendingRequest::Join(ticket) =
                 std::mem::replace(&mut member.awaits, PendingRequest::Nothing)
             {
-                turn.effects.respond(ticket, answer);
+                turn.effects.respond(ticket, response);
             }
             self.restart_heartbeat(&name, turn);
             self.pending_sync.insert(name);
@@ -147,8 +147,8 @@ impl ClassicGroup {
         match member.awaits {
             // If the consumer is still running, it retries without a member id.
             PendingRequest::Join(ticket) => {
-                let answer = super::join::refused(&Str::default(), ErrorCode::UnknownMemberId);
-                turn.effects.respond(ticket, answer);
+                let response = super::join::refused(&Str::default(), ErrorCode::UnknownMemberId);
+                turn.effects.respond(ticket, response);
             }
             PendingRequest::Sync(ticket) => {
                 turn.effects.respond(ticket, super::sync::refused(ErrorCode::UnknownMemberId));

@@ -25,7 +25,7 @@ impl ClassicGroup {
         self.restart_heartbeat(&name, turn);
         match self.state {
             State::Stable if self.select_protocol() == self.protocol => {
-                self.go_on_stable(turn, join.version, &name, leader_before);
+                self.rejoin_stable_group(turn, join.version, &name, leader_before);
             }
             State::Stable | State::CompletingRebalance => self.prepare_rebalance(turn),
             State::PreparingRebalance => self.complete_if_all_joined(turn),
@@ -58,21 +58,27 @@ impl ClassicGroup {
 
     /// Only the member id changes, so there is no rebalance. A leader must not assign: from version 9 on the response
     /// sets `skip_assignment`, and older versions get the previous member id as the leader.
-    fn go_on_stable(&mut self, turn: &mut Turn<'_>, version: i16, name: &Str, leader_before: Option<Str>) {
+    fn rejoin_stable_group(
+        &mut self,
+        turn: &mut Turn<'_>,
+        version: i16,
+        name: &Str,
+        leader_before: Option<Str>,
+    ) {
         let error = self.write(turn).err().unwrap_or(ErrorCode::None);
         let is_leader = self.is_leader(name);
-        let told = self.generation_for(name);
-        let answer = if version >= 9 {
-            JoinGroupResponse { skip_assignment: is_leader, ..told }
+        let generation = self.generation_for(name);
+        let response = if version >= 9 {
+            JoinGroupResponse { skip_assignment: is_leader, ..generation }
         } else {
             let leader = leader_before.unwrap_or_default();
-            JoinGroupResponse { leader, members: Vec::new(), ..told }
+            JoinGroupResponse { leader, members: Vec::new(), ..generation }
         };
         let member = self.members.get_mut(name).expect("it is in the group");
         member.is_new = false;
         if let PendingRequest::Join(ticket) = std::mem::replace(&mut member.awaits, PendingRequest::Nothing) {
-            let answer = JoinGroupResponse { error_code: error.code(), ..answer };
-            turn.effects.respond(ticket, answer);
+            let response = JoinGroupResponse { error_code: error.code(), ..response };
+            turn.effects.respond(ticket, response);
         }
     }
 }

@@ -45,8 +45,8 @@ impl ClassicGroup {
             }
             State::Stable => {
                 self.synced(&name, turn);
-                let answer = self.assignment_of(&name);
-                turn.effects.respond(ticket, answer);
+                let response = self.assignment_of(&name);
+                turn.effects.respond(ticket, response);
                 self.restart_heartbeat(&name, turn);
             }
         }
@@ -55,7 +55,7 @@ impl ClassicGroup {
     fn check_sync(&self, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
         self.check_member(&request.member_id, request.group_instance_id.as_ref())?;
         self.check_generation(request.generation_id)?;
-        let differs = |told: &Option<Str>, own: &Option<Str>| told.is_some() && told != own;
+        let differs = |requested: &Option<Str>, own: &Option<Str>| requested.is_some() && requested != own;
         if differs(&request.protocol_type, &self.protocol_type)
             || differs(&request.protocol_name, &self.protocol)
         {
@@ -102,8 +102,8 @@ impl ClassicGroup {
             }
             let PendingRequest::Sync(ticket) = member.awaits else { continue };
             member.awaits = PendingRequest::Nothing;
-            let answer = error.map_or_else(|| self.assignment_of(&name), refused);
-            turn.effects.respond(ticket, answer);
+            let response = error.map_or_else(|| self.assignment_of(&name), refused);
+            turn.effects.respond(ticket, response);
             self.restart_heartbeat(&name, turn);
         }
     }

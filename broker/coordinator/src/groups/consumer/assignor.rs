@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn range_gives_runs_and_keeps_partitions_of_one_number_together() {
+    fn range_assigns_contiguous_and_copartitioned_ranges() {
         let mut subscribers: BTreeMap<Str, Subscriber> =
             ["a", "b", "c"].into_iter().map(|id| (Str::from(id), subscriber(&[1, 2]))).collect();
         let given = Assignor::Range.assign(&subscribers, &|_| 7);
@@ -217,7 +217,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn every_partition_goes_to_one_subscriber_and_nobody_could_take_from_somebody_richer(
+        fn every_partition_has_one_subscriber_and_the_assignment_is_balanced(
             subscriptions in prop::collection::vec(prop::collection::btree_set(0..4u128, 0..4), 1..8),
             counts in prop::collection::vec(0..9i32, 4),
         ) {

@@ -64,9 +64,9 @@ impl ConsumerGroup {
         let id = if is_unknown { join.unique.to_string().into() } else { request.member_id.detached() };
         if join.version >= 4 && is_unknown && request.group_instance_id.is_none() {
             let error_code = ErrorCode::MemberIdRequired.code();
-            let told =
+            let received =
                 JoinGroupResponse { member_id: id, error_code, protocol_name: None, ..Default::default() };
-            return Ok((told, None));
+            return Ok((received, None));
         }
         let subscription: ConsumerProtocolSubscription =
             decode_versioned(first.metadata.clone()).map_err(|_| ErrorCode::UnknownServerError)?;
@@ -77,7 +77,7 @@ impl ConsumerGroup {
         self.subscribe(turn, before.as_ref(), member, None);
         self.advance_classic(turn, &id, &subscription, downgrade.is_some())?;
         self.wait_for_sync(turn, join, &id, downgrade.is_some());
-        let answer = JoinGroupResponse {
+        let response = JoinGroupResponse {
             member_id: id.clone(),
             generation_id: self.members[&id].epoch,
             protocol_type: Some(Str::from_static(CONSUMER)),
@@ -85,7 +85,7 @@ impl ConsumerGroup {
             ..Default::default()
         };
         let is_settled = self.state() == ConsumerState::Stable;
-        Ok((answer, downgrade.map(|downgrade| Downgrade { begins_round: !is_settled, ..downgrade })))
+        Ok((response, downgrade.map(|downgrade| Downgrade { begins_round: !is_settled, ..downgrade })))
     }
 
     /// Whether these protocols are compatible with those of the classic members.
@@ -165,10 +165,10 @@ impl ConsumerGroup {
             request.generation_id,
         )?;
         let protocol = member.classic_protocol();
-        let told_type = request.protocol_type.as_deref();
-        let told_name = request.protocol_name.as_deref();
-        let is_agreed = told_type.is_none_or(|told| told == CONSUMER)
-            && told_name.is_none_or(|told| protocol.is_some_and(|own| own.name == *told));
+        let requested_type = request.protocol_type.as_deref();
+        let requested_name = request.protocol_name.as_deref();
+        let is_agreed = requested_type.is_none_or(|response| response == CONSUMER)
+            && requested_name.is_none_or(|response| protocol.is_some_and(|own| own.name == *response));
         if !is_agreed {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }

@@ -45,8 +45,8 @@ impl ConsumerGroup {
             subscribed_topic_names: member.subscribed_topic_names.iter().cloned().collect(),
             subscribed_topic_regex: member.subscribed_topic_regex.clone(),
             // A member owns a partition until it acknowledges the revocation.
-            assignment: told(&owned, topics),
-            target_assignment: told(self.target.get(&member.id).unwrap_or(&nothing), topics),
+            assignment: to_assignment(&owned, topics),
+            target_assignment: to_assignment(self.target.get(&member.id).unwrap_or(&nothing), topics),
             member_type: if member.classic.is_some() { CLASSIC } else { CONSUMER },
             ..Default::default()
         }
@@ -54,7 +54,7 @@ impl ConsumerGroup {
 }
 
 /// Omits deleted topics, because their names are unknown.
-fn told(partitions: &Partitions, topics: &Topics) -> Assignment {
+fn to_assignment(partitions: &Partitions, topics: &Topics) -> Assignment {
     let topic = |(id, partitions): (&Uuid, &BTreeSet<i32>)| {
         let topic_name = topics.by_id(*id)?.name.clone();
         let partitions = partitions.iter().copied().collect();

@@ -88,7 +88,7 @@ impl ConsumerGroup {
         // The member now uses the consumer protocol, even if it was a classic member before.
         self.end_classic_waits(&id, turn);
         self.restart_session(&id, settings.session_timeout_ms, turn);
-        Ok(self.told(beat, &id, before.as_ref(), settings.heartbeat_interval_ms))
+        Ok(self.heartbeat_response(beat, &id, before.as_ref(), settings.heartbeat_interval_ms))
     }
 
     /// Returns the id of the sender: an existing member, or one that is allowed to join.
@@ -180,7 +180,7 @@ impl ConsumerGroup {
     }
 
     /// Builds the response. It includes the assignment if that has changed or if the request was a full heartbeat.
-    fn told(
+    fn heartbeat_response(
         &self,
         beat: &ConsumerHeartbeat,
         id: &Str,

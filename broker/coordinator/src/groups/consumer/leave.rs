@@ -81,13 +81,17 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`
-    pub(crate) fn named(&self, asked: &MemberIdentity) -> Result<Str, ErrorCode> {
-        let Some(instance) = &asked.group_instance_id else {
-            let is_member = self.members.contains_key(&asked.member_id);
-            return if is_member { Ok(asked.member_id.detached()) } else { Err(ErrorCode::UnknownMemberId) };
+    pub(crate) fn named(&self, identity: &MemberIdentity) -> Result<Str, ErrorCode> {
+        let Some(instance) = &identity.group_instance_id else {
+            let is_member = self.members.contains_key(&identity.member_id);
+            return if is_member {
+                Ok(identity.member_id.detached())
+            } else {
+                Err(ErrorCode::UnknownMemberId)
+            };
         };
         let id = self.instances.get(instance).ok_or(ErrorCode::UnknownMemberId)?;
-        let is_it = asked.member_id.is_empty() || asked.member_id == *id;
+        let is_it = identity.member_id.is_empty() || identity.member_id == *id;
         if is_it { Ok(id.clone()) } else { Err(ErrorCode::FencedInstanceId) }
     }
 

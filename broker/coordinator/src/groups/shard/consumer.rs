@@ -29,15 +29,15 @@ impl GroupShard {
         if request.member_epoch < 0 {
             return self.consumer_leave(now, &id, beat, effects);
         }
-        let answer = self.on_consumer_group(now, effects, &id, |group, turn| group.heartbeat(turn, beat));
-        let answer = answer.expect("it was prepared above");
+        let response = self.on_consumer_group(now, effects, &id, |group, turn| group.heartbeat(turn, beat));
+        let response = response.expect("it was prepared above");
         // A rejected member must not change the group, because the retention of its offsets depends on it.
-        if answer.is_err() && is_new {
+        if response.is_err() && is_new {
             effects.entries.truncate(written);
             self.groups.remove(&id);
             self.groups.extend(former.map(|former| (id, former)));
         }
-        answer
+        response
     }
 
     fn consumer_leave(
@@ -76,17 +76,18 @@ impl GroupShard {
         let Some(Group::Consumer(group)) = self.groups.get(&request.group_id) else {
             unreachable!("the caller has checked the type of the group")
         };
-        let found: Vec<_> = request.members.iter().map(|asked| (asked, group.named(asked))).collect();
+        let found: Vec<_> =
+            request.members.iter().map(|identity| (identity, group.named(identity))).collect();
         let mut leaving: Vec<Str> = found.iter().filter_map(|(_, found)| found.clone().ok()).collect();
         leaving.sort_unstable();
         leaving.dedup();
-        let told = found.into_iter().map(|(asked, found)| MemberResponse {
-            member_id: asked.member_id.clone(),
-            group_instance_id: asked.group_instance_id.clone(),
+        let members = found.into_iter().map(|(identity, found)| MemberResponse {
+            member_id: identity.member_id.clone(),
+            group_instance_id: identity.group_instance_id.clone(),
             error_code: found.err().unwrap_or(ErrorCode::None).code(),
             ..Default::default()
         });
-        let response = LeaveGroupResponse { members: told.collect(), ..Default::default() };
+        let response = LeaveGroupResponse { members: members.collect(), ..Default::default() };
         self.fence(now, &request.group_id, &leaving, effects);
         response
     }

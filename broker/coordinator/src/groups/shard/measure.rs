@@ -38,9 +38,9 @@ impl GroupShard {
     pub(super) fn measure(&mut self, after: Option<&Str>, offsets_max: usize) -> MeasuredPage {
         let behind = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut page = MeasuredPage::default();
-        let mut told = 0;
+        let mut measured = 0;
         for (id, group) in self.groups.range::<Str, _>((behind, Bound::Unbounded)) {
-            if told >= offsets_max {
+            if measured >= offsets_max {
                 page.has_more = true;
                 break;
             }
@@ -60,7 +60,7 @@ impl GroupShard {
                     _ => Vec::new(),
                 },
             };
-            told += measure.offsets.len() + measure.share_partitions.len() + 1;
+            measured += measure.offsets.len() + measure.share_partitions.len() + 1;
             page.groups.push(measure);
         }
         page

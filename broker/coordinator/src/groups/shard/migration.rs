@@ -22,11 +22,11 @@ impl GroupShard {
     ) -> Result<JoinGroupResponse, ErrorCode> {
         let id = &join.request.group_id;
         let joined = self.on_consumer_group(now, effects, id, |group, turn| group.join(turn, join));
-        let (answer, downgrade) = joined.expect("the caller has checked the type of the group")?;
+        let (response, downgrade) = joined.expect("the caller has checked the type of the group")?;
         if let Some(downgrade) = downgrade {
             self.downgrade(now, id, &[], downgrade, effects);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Removes members from a consumer group. Downgrades the group if only classic members remain.

@@ -123,7 +123,7 @@ impl Bench {
     /// Performs an operation that must respond immediately.
     fn call<R: 'static>(&mut self, operation: impl FnOnce(Ticket<R>) -> GroupOperation) -> R {
         let ticket = self.ask(operation);
-        self.answer(ticket).expect("the operation does not wait")
+        self.take_response(ticket).expect("the operation does not wait")
     }
 
     /// Lets time pass, deadline by deadline.
@@ -155,16 +155,16 @@ impl Bench {
         self.shard.group(GROUP).expect("the group is there").state()
     }
 
-    fn answer<R: 'static>(&mut self, ticket: Ticket<R>) -> Option<R> {
+    fn take_response<R: 'static>(&mut self, ticket: Ticket<R>) -> Option<R> {
         self.answers.remove(&ticket.id()).map(|response| response.into_value(ticket))
     }
 
     fn joined(&mut self, ticket: Ticket<JoinGroupResponse>) -> JoinGroupResponse {
-        self.answer(ticket).expect("the join has completed")
+        self.take_response(ticket).expect("the join has completed")
     }
 
     fn synced(&mut self, ticket: Ticket<SyncGroupResponse>) -> SyncGroupResponse {
-        self.answer(ticket).expect("the sync has completed")
+        self.take_response(ticket).expect("the sync has completed")
     }
 
     fn join(&mut self, join: Join) -> Ticket<JoinGroupResponse> {
@@ -174,10 +174,10 @@ impl Bench {
     /// Joins without a member id, and rejoins with the issued one.
     fn join_as_new(&mut self, join: Join) -> (Str, Ticket<JoinGroupResponse>) {
         let ticket = self.join(join.clone());
-        let told = self.joined(ticket);
-        assert_eq!(told.error_code, ErrorCode::MemberIdRequired.code());
-        let ticket = self.join(Join { request: named(join.request, &told.member_id), ..join });
-        (told.member_id, ticket)
+        let response = self.joined(ticket);
+        assert_eq!(response.error_code, ErrorCode::MemberIdRequired.code());
+        let ticket = self.join(Join { request: named(join.request, &response.member_id), ..join });
+        (response.member_id, ticket)
     }
 
     fn sync(
@@ -251,11 +251,11 @@ impl Bench {
         let (a, join_a) = self.join_as_new(consumer("a"));
         let (b, join_b) = self.join_as_new(consumer("b"));
         self.pass(2 * DELAY_MS);
-        let (told_a, told_b) = (self.joined(join_a), self.joined(join_b));
-        assert_eq!((told_a.generation_id, told_b.generation_id), (1, 1));
-        assert_eq!((&told_a.leader, &told_b.leader), (&a, &a));
+        let (joined_a, joined_b) = (self.joined(join_a), self.joined(join_b));
+        assert_eq!((joined_a.generation_id, joined_b.generation_id), (1, 1));
+        assert_eq!((&joined_a.leader, &joined_b.leader), (&a, &a));
         let sync_b = self.sync(&b, 1, &[]);
-        assert_eq!(self.answer(sync_b), None, "it waits for the leader");
+        assert_eq!(self.take_response(sync_b), None, "it waits for the leader");
         let sync_a = self.sync(&a, 1, &[(&a, "of a"), (&b, "of b")]);
         assert_eq!(self.synced(sync_a).assignment, "of a");
         assert_eq!(self.synced(sync_b).assignment, "of b");

@@ -3,42 +3,49 @@
 use super::*;
 
 #[test]
-fn a_new_member_is_given_a_name_and_counts_once_it_comes_back_with_it() {
+fn a_new_member_gets_an_id_and_counts_once_it_rejoins_with_it() {
     let mut bench = Bench::new();
     let first = bench.join(consumer("a"));
-    let told = bench.joined(first);
-    assert_eq!(told.error_code, ErrorCode::MemberIdRequired.code());
-    assert!(told.member_id.starts_with("a-") && told.member_id.len() == 38, "{}", told.member_id);
+    let response = bench.joined(first);
+    assert_eq!(response.error_code, ErrorCode::MemberIdRequired.code());
+    assert!(response.member_id.starts_with("a-") && response.member_id.len() == 38, "{}", response.member_id);
     // A pending member that never rejoins is removed and does not delay the group.
     bench.pass(SESSION_MS);
-    let late = bench.join(again(consumer("a"), &told.member_id));
+    let late = bench.join(again(consumer("a"), &response.member_id));
     assert_eq!(bench.joined(late).error_code, ErrorCode::UnknownMemberId.code());
 
     let old_client = bench.join(Join { version: 3, ..consumer("old") });
     bench.pass(DELAY_MS * 2);
-    let told = bench.joined(old_client);
-    assert_eq!((told.error_code, told.generation_id), (0, 1), "before version 4 it is in at once");
-    assert_eq!(told.leader, told.member_id);
+    let response = bench.joined(old_client);
+    assert_eq!((response.error_code, response.generation_id), (0, 1), "before version 4 it is in at once");
+    assert_eq!(response.leader, response.member_id);
 }
 
 #[test]
-fn the_first_round_waits_a_little_longer_for_each_who_comes() {
+fn each_new_member_extends_the_first_rebalance() {
     let mut bench = Bench::new();
     let (_, a) = bench.join_as_new(consumer("a"));
     bench.pass(DELAY_MS - 1);
     let (_, b) = bench.join_as_new(consumer("b"));
     bench.pass(DELAY_MS - 1);
-    assert_eq!((bench.answer(a), bench.answer(b)), (None, None), "b came, so it waits once more");
+    assert_eq!(
+        (bench.take_response(a), bench.take_response(b)),
+        (None, None),
+        "b came, so it waits once more"
+    );
     bench.pass(2);
-    let told = bench.joined(a);
-    assert_eq!((told.generation_id, told.members.len()), (1, 2), "the leader is told all members");
-    assert_eq!(told.protocol_name.as_deref(), Some("range"));
-    let told = bench.joined(b);
-    assert!(told.members.is_empty() && told.leader != told.member_id, "the others are told the leader alone");
+    let response = bench.joined(a);
+    assert_eq!((response.generation_id, response.members.len()), (1, 2), "the leader is told all members");
+    assert_eq!(response.protocol_name.as_deref(), Some("range"));
+    let response = bench.joined(b);
+    assert!(
+        response.members.is_empty() && response.leader != response.member_id,
+        "the others are told the leader alone"
+    );
 }
 
 #[test]
-fn a_join_makes_the_others_rejoin_and_who_does_not_is_dropped() {
+fn a_join_starts_a_rebalance_that_removes_members_that_do_not_rejoin() {
     let mut bench = Bench::new();
     let (a, b) = bench.two_members();
     let (c, join_c) = bench.join_as_new(consumer("c"));
@@ -51,20 +58,20 @@ fn a_join_makes_the_others_rejoin_and_who_does_not_is_dropped() {
         assert!(matches!(code, ErrorCode::RebalanceInProgress | ErrorCode::UnknownMemberId), "{code:?}");
         bench.pass(SESSION_MS / 2);
     }
-    let (told_a, told_c) = (bench.joined(join_a), bench.joined(join_c));
-    assert_eq!((told_a.generation_id, told_c.generation_id), (2, 2));
-    let members: Vec<&Str> = told_a.members.iter().map(|m| &m.member_id).collect();
+    let (joined_a, joined_c) = (bench.joined(join_a), bench.joined(join_c));
+    assert_eq!((joined_a.generation_id, joined_c.generation_id), (2, 2));
+    let members: Vec<&Str> = joined_a.members.iter().map(|m| &m.member_id).collect();
     assert_eq!(members, [&a, &c]);
     assert_eq!(bench.heartbeat(&b, 2), ErrorCode::UnknownMemberId);
 }
 
 #[test]
-fn the_round_ends_as_soon_as_all_have_joined() {
+fn the_rebalance_ends_as_soon_as_all_members_have_joined() {
     let mut bench = Bench::new();
     let (a, b) = bench.two_members();
     let (_, join_c) = bench.join_as_new(consumer("c"));
     let join_a = bench.join(again(consumer("a"), &a));
-    assert_eq!(bench.answer(join_a), None);
+    assert_eq!(bench.take_response(join_a), None);
     let join_b = bench.join(again(consumer("b"), &b));
     for ticket in [join_a, join_b, join_c] {
         assert_eq!(bench.joined(ticket).generation_id, 2, "no time had to pass");
@@ -85,7 +92,7 @@ fn a_silent_member_is_dropped_after_its_session_time_out() {
 }
 
 #[test]
-fn who_waits_for_the_coordinator_is_not_silent() {
+fn a_session_does_not_expire_while_its_member_waits_for_the_coordinator() {
     let mut bench = Bench::new();
     let (a, b) = bench.two_members();
     let (_, join_c) = bench.join_as_new(consumer("c"));
@@ -104,15 +111,15 @@ fn a_leaving_member_makes_the_others_rejoin_and_the_last_one_empties_the_group()
     assert_eq!(bench.leave(&[(&a, None), ("nobody", None)]), [ErrorCode::None, ErrorCode::UnknownMemberId]);
     assert_eq!(bench.heartbeat(&b, 1), ErrorCode::RebalanceInProgress);
     let join = bench.join(again(consumer("b"), &b));
-    let told = bench.joined(join);
-    assert_eq!((&told.leader, told.generation_id), (&b, 2), "the leader was gone: another leads");
+    let response = bench.joined(join);
+    assert_eq!((&response.leader, response.generation_id), (&b, 2), "the leader was gone: another leads");
     assert_eq!(bench.leave(&[(&b, None)]), [ErrorCode::None]);
     bench.pass(REBALANCE_MS);
     assert_eq!(bench.state(), State::Empty);
 }
 
 #[test]
-fn who_does_not_fetch_its_assignment_is_dropped() {
+fn a_member_that_does_not_sync_is_removed() {
     let mut bench = Bench::new();
     let (a, join_a) = bench.join_as_new(consumer("a"));
     let (b, join_b) = bench.join_as_new(consumer("b"));
@@ -130,7 +137,7 @@ fn who_does_not_fetch_its_assignment_is_dropped() {
 }
 
 #[test]
-fn the_protocol_that_all_have_and_most_like_best_is_chosen() {
+fn the_common_protocol_with_the_most_votes_is_selected() {
     let mut bench = Bench::new();
     let m = Bytes::from_static;
     let (_, a) = bench.join_as_new(joining("a", &[("x", m(b"ax")), ("y", m(b"ay")), ("z", m(b"az"))]));
@@ -143,15 +150,19 @@ fn the_protocol_that_all_have_and_most_like_best_is_chosen() {
     let other_type = bench.join(other_type);
     assert_eq!(bench.joined(other_type).error_code, ErrorCode::InconsistentGroupProtocol.code());
     bench.pass(3 * DELAY_MS);
-    let told = bench.joined(a);
-    assert_eq!(told.protocol_name.as_deref(), Some("y"), "x is not everybody's; y has two votes, z has one");
-    let metadata: Vec<&Bytes> = told.members.iter().map(|m| &m.metadata).collect();
+    let response = bench.joined(a);
+    assert_eq!(
+        response.protocol_name.as_deref(),
+        Some("y"),
+        "x is not everybody's; y has two votes, z has one"
+    );
+    let metadata: Vec<&Bytes> = response.members.iter().map(|m| &m.metadata).collect();
     assert_eq!(metadata, ["ay", "by", "cy"]);
     assert_eq!((bench.joined(b).generation_id, bench.joined(c).generation_id), (1, 1));
 }
 
 #[test]
-fn a_follower_that_joins_again_unchanged_is_told_the_generation_and_a_leader_begins_a_round() {
+fn an_unchanged_rejoin_starts_a_rebalance_only_for_the_leader() {
     let mut bench = Bench::new();
     let (a, b) = bench.two_members();
     let join = bench.join(again(consumer("b"), &b));
@@ -164,7 +175,7 @@ fn a_follower_that_joins_again_unchanged_is_told_the_generation_and_a_leader_beg
     assert_eq!((bench.synced(sync_a).error_code, bench.synced(sync_b).error_code), (0, 0));
     let join = bench.join(again(consumer("a"), &a));
     assert_eq!(
-        (bench.answer(join), bench.state()),
+        (bench.take_response(join), bench.state()),
         (None, State::PreparingRebalance),
         "a leader wants to assign anew"
     );
@@ -181,7 +192,7 @@ fn a_second_join_of_the_same_member_takes_the_place_of_the_first() {
 }
 
 #[test]
-fn answers_for_another_generation_or_protocol_are_refused() {
+fn requests_for_another_generation_or_protocol_are_rejected() {
     let mut bench = Bench::new();
     let (a, _) = bench.two_members();
     for (generation, code) in [(0, ErrorCode::IllegalGeneration), (2, ErrorCode::IllegalGeneration)] {
@@ -203,7 +214,7 @@ fn answers_for_another_generation_or_protocol_are_refused() {
 }
 
 #[test]
-fn a_full_group_lets_nobody_in_and_keeps_who_is_there() {
+fn a_full_group_rejects_new_members_and_keeps_existing_ones() {
     let mut bench = Bench::with(GroupConfig { size_max: 2, ..config() });
     let (a, _) = bench.two_members();
     let ticket = bench.join(consumer("c"));
@@ -212,7 +223,7 @@ fn a_full_group_lets_nobody_in_and_keeps_who_is_there() {
 }
 
 #[test]
-fn an_assignment_that_no_batch_can_hold_is_refused_and_the_round_begins_anew() {
+fn an_assignment_that_exceeds_a_batch_is_rejected_and_the_rebalance_restarts() {
     let mut bench = Bench::with(GroupConfig { batch_bytes_max: 400, ..config() });
     let (a, join) = bench.join_as_new(consumer("a"));
     bench.pass(2 * DELAY_MS);
@@ -235,7 +246,7 @@ fn an_assignment_that_no_batch_can_hold_is_refused_and_the_round_begins_anew() {
 }
 
 #[test]
-fn members_of_groups_that_are_not_there_are_unknown() {
+fn members_of_missing_groups_are_unknown() {
     let mut bench = Bench::new();
     assert_eq!(bench.heartbeat(&"a".into(), 1), ErrorCode::UnknownMemberId);
     let sync = bench.sync(&"a".into(), 1, &[]);

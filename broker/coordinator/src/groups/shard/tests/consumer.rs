@@ -85,11 +85,11 @@ impl Client {
     }
 
     /// Applies a response: revokes and accepts partitions.
-    pub(super) fn hear(&mut self, answer: &Result<ConsumerGroupHeartbeatResponse, Refusal>) {
-        match answer {
-            Ok(told) => {
-                self.epoch = told.member_epoch;
-                if let Some(assignment) = &told.assignment {
+    pub(super) fn handle_response(&mut self, response: &Result<ConsumerGroupHeartbeatResponse, Refusal>) {
+        match response {
+            Ok(received) => {
+                self.epoch = received.member_epoch;
+                if let Some(assignment) = &received.assignment {
                     let topics = assignment.topic_partitions.iter();
                     self.owned = topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, *p))).collect();
                 }
@@ -118,10 +118,14 @@ impl Bench {
         self.call(|ticket| GroupOperation::ConsumerHeartbeat(beat, ticket))
     }
 
-    pub(super) fn say(&mut self, client: &mut Client, topics: &Arc<Topics>) -> Result<(), ErrorCode> {
-        let answer = self.beat(client.request(), topics);
-        client.hear(&answer);
-        answer.map(drop).map_err(|refusal| refusal.code)
+    pub(super) fn send_heartbeat(
+        &mut self,
+        client: &mut Client,
+        topics: &Arc<Topics>,
+    ) -> Result<(), ErrorCode> {
+        let response = self.beat(client.request(), topics);
+        client.handle_response(&response);
+        response.map(drop).map_err(|refusal| refusal.code)
     }
 
     /// Sends heartbeats of all clients until the group is stable.
@@ -129,16 +133,17 @@ impl Bench {
         for _ in 0..4 {
             self.pass(5_000);
             for client in &mut *clients {
-                assert_eq!(self.say(client, topics), Ok(()));
+                assert_eq!(self.send_heartbeat(client, topics), Ok(()));
             }
         }
         assert_eq!(self.consumer_state(), ConsumerState::Stable);
     }
 
     /// The partitions of a member according to ConsumerGroupDescribe.
-    fn told_of(&mut self, member: &str) -> Vec<i32> {
-        let told = self.call(|ticket| GroupOperation::ConsumerDescribe(GROUP.into(), ticket));
-        let member = told.members.into_iter().find(|told| told.member_id == member).expect("a member");
+    fn described_partitions(&mut self, member: &str) -> Vec<i32> {
+        let response = self.call(|ticket| GroupOperation::ConsumerDescribe(GROUP.into(), ticket));
+        let member =
+            response.members.into_iter().find(|response| response.member_id == member).expect("a member");
         member.assignment.topic_partitions.into_iter().flat_map(|topic| topic.partitions).collect()
     }
 
@@ -154,133 +159,140 @@ pub(super) fn counts(clients: &[&Client]) -> Vec<usize> {
 }
 
 #[test]
-fn a_second_member_gets_its_share_once_the_first_has_given_it_back() {
+fn a_second_member_gets_its_partitions_after_the_first_has_revoked_them() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = (Client::new("a"), Client::new("b"));
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     assert_eq!((a.epoch, a.owned.len(), bench.consumer_state()), (2, 4, ConsumerState::Stable));
     bench.pass(1_000);
-    assert_eq!(bench.say(&mut b, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut b, &topics), Ok(()));
     assert_eq!((b.epoch, b.owned.len()), (3, 0), "A still holds everything");
-    let asked = bench.beat(a.request(), &topics).expect("it is a member");
-    assert_eq!(asked.member_epoch, 2, "first it gives back");
-    assert_eq!(bench.say(&mut b, &topics), Ok(()));
+    let requested = bench.beat(a.request(), &topics).expect("it is a member");
+    assert_eq!(requested.member_epoch, 2, "first it gives back");
+    assert_eq!(bench.send_heartbeat(&mut b, &topics), Ok(()));
     assert_eq!(b.owned.len(), 0, "A was asked and has not done it");
-    a.hear(&Ok(asked));
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    a.handle_response(&Ok(requested));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     assert_eq!((a.epoch, a.owned.len()), (3, 2));
-    assert_eq!(bench.say(&mut b, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut b, &topics), Ok(()));
     assert_eq!(counts(&[&a, &b]), [2, 2]);
     assert_eq!(bench.consumer_state(), ConsumerState::Stable);
 }
 
 #[test]
-fn targets_are_not_worked_out_more_often_than_the_interval_says() {
+fn targets_are_computed_at_most_once_per_interval() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = (Client::new("a"), Client::new("b"));
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
-    assert_eq!(bench.say(&mut b, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut b, &topics), Ok(()));
     assert_eq!((b.epoch, bench.consumer_state()), (2, ConsumerState::Assigning), "too early");
     bench.converge(&mut [&mut a, &mut b], &topics);
     assert_eq!(counts(&[&a, &b]), [2, 2]);
 }
 
 #[test]
-fn a_coordinator_whose_clock_is_behind_works_targets_out_all_the_same() {
+fn a_coordinator_whose_clock_is_behind_still_computes_targets() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = (Client::new("a"), Client::new("b"));
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     bench.fail_over();
     bench.wall_ms -= 600_000;
-    assert_eq!(bench.say(&mut b, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut b, &topics), Ok(()));
     bench.converge(&mut [&mut a, &mut b], &topics);
     assert_eq!(counts(&[&a, &b]), [2, 2]);
 }
 
 #[test]
-fn who_does_not_give_back_in_time_is_fenced() {
+fn a_member_that_does_not_revoke_in_time_is_fenced() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = (Client::new("a"), Client::new("b"));
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     bench.pass(1_000);
-    assert_eq!(bench.say(&mut b, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut b, &topics), Ok(()));
     // A sends heartbeats but revokes nothing.
     let stubborn = a.request();
     for _ in 0..REBALANCE_MS / 5_000 {
         drop(bench.beat(stubborn.clone(), &topics));
         bench.pass(5_000);
-        assert_eq!(bench.say(&mut b, &topics), Ok(()));
+        assert_eq!(bench.send_heartbeat(&mut b, &topics), Ok(()));
     }
-    let answer = bench.beat(stubborn, &topics);
-    assert_eq!(answer.map_err(|refusal| refusal.code), Err(ErrorCode::UnknownMemberId));
+    let response = bench.beat(stubborn, &topics);
+    assert_eq!(response.map_err(|refusal| refusal.code), Err(ErrorCode::UnknownMemberId));
     bench.converge(&mut [&mut b], &topics);
     assert_eq!(b.owned.len(), 4);
 }
 
 #[test]
-fn a_silent_member_is_fenced_after_its_session_time_out_and_a_leaving_one_at_once() {
+fn a_silent_member_is_fenced_after_its_session_time_out_and_a_leaving_one_immediately() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b, mut c) = (Client::new("a"), Client::new("b"), Client::new("c"));
     for client in [&mut a, &mut b, &mut c] {
-        assert_eq!(bench.say(client, &topics), Ok(()));
+        assert_eq!(bench.send_heartbeat(client, &topics), Ok(()));
     }
     bench.converge(&mut [&mut a, &mut b, &mut c], &topics);
     let left = bench.beat(ConsumerGroupHeartbeatRequest { member_epoch: -1, ..c.request() }, &topics);
-    assert_eq!(left.map(|told| told.member_epoch), Ok(-1));
+    assert_eq!(left.map(|response| response.member_epoch), Ok(-1));
     for _ in 0..10 {
         bench.pass(5_000);
-        assert_eq!(bench.say(&mut a, &topics), Ok(()));
+        assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     }
     assert_eq!(a.owned.len(), 4, "B fell silent, C has left");
-    assert_eq!(bench.say(&mut b, &topics), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(bench.send_heartbeat(&mut b, &topics), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
-fn a_member_may_be_one_lost_answer_behind_and_no_more() {
+fn a_member_may_miss_at_most_one_response() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 4)]));
     let mut a = Client::new("a");
     let first = a.request();
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     // The response was lost. The member rejoins and gets the same response.
     let again = bench.beat(first, &topics).expect("it may join anew");
     assert_eq!((again.member_epoch, again.assignment.is_some()), (2, true));
     let mut behind = a.clone();
     a.topics.push("u".into());
     bench.pass(1_000);
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     assert_eq!(a.epoch, 3);
-    let told = behind.clone();
-    assert_eq!(bench.say(&mut behind, &topics), Ok(()), "one epoch behind, with its own partitions");
-    behind = told;
+    let response = behind.clone();
+    assert_eq!(
+        bench.send_heartbeat(&mut behind, &topics),
+        Ok(()),
+        "one epoch behind, with its own partitions"
+    );
+    behind = response;
     let mut greedy = behind.clone();
     greedy.owned.insert((id_of("u"), 0));
     let ahead = Client { epoch: 9, ..a.clone() };
     a.topics.push("v".into());
     bench.pass(1_000);
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     for mut wrong in [greedy, ahead, behind] {
-        assert_eq!(bench.say(&mut wrong, &topics), Err(ErrorCode::FencedMemberEpoch), "{wrong:?}");
+        assert_eq!(bench.send_heartbeat(&mut wrong, &topics), Err(ErrorCode::FencedMemberEpoch), "{wrong:?}");
     }
 }
 
 #[test]
-fn a_static_member_that_is_away_for_a_moment_keeps_what_it_has() {
+fn a_static_member_keeps_its_partitions_during_a_short_absence() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = (Client::new("a"), Client::new("b"));
     (a.instance, b.instance) = (Some("ia".into()), Some("ib".into()));
-    assert_eq!((bench.say(&mut a, &topics), bench.say(&mut b, &topics)), (Ok(()), Ok(())));
+    assert_eq!(
+        (bench.send_heartbeat(&mut a, &topics), bench.send_heartbeat(&mut b, &topics)),
+        (Ok(()), Ok(()))
+    );
     bench.converge(&mut [&mut a, &mut b], &topics);
     let mut impostor = Client { id: "x".into(), epoch: 0, owned: OwnedPartitions::new(), ..b.clone() };
-    assert_eq!(bench.say(&mut impostor, &topics), Err(ErrorCode::UnreleasedInstanceId));
+    assert_eq!(bench.send_heartbeat(&mut impostor, &topics), Err(ErrorCode::UnreleasedInstanceId));
     let away = ConsumerGroupHeartbeatRequest { member_epoch: -2, ..b.request() };
-    assert_eq!(bench.beat(away, &topics).map(|told| told.member_epoch), Ok(-2));
+    assert_eq!(bench.beat(away, &topics).map(|response| response.member_epoch), Ok(-2));
     bench.pass(5_000);
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     assert_eq!(a.owned.len(), 2, "nobody gets what B has");
     let mut back = Client { id: "b2".into(), epoch: 0, owned: OwnedPartitions::new(), ..b.clone() };
-    assert_eq!(bench.say(&mut back, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut back, &topics), Ok(()));
     assert_eq!(back.owned, b.owned);
-    assert_eq!(bench.say(&mut b, &topics), Err(ErrorCode::FencedInstanceId));
+    assert_eq!(bench.send_heartbeat(&mut b, &topics), Err(ErrorCode::FencedInstanceId));
 }
 
 #[test]
@@ -350,32 +362,32 @@ fn requests_that_contradict_themselves_are_refused() {
         ),
     ];
     for (what, request, code) in wrong {
-        let answer = bench.beat(request, &topics);
-        assert_eq!(answer.map_err(|refusal| refusal.code), Err(code), "{what}");
+        let response = bench.beat(request, &topics);
+        assert_eq!(response.map_err(|refusal| refusal.code), Err(code), "{what}");
     }
     assert_eq!((bench.shard.group_count(), bench.log.len()), (0, 0), "nothing is left of them");
 }
 
 #[test]
-fn what_a_member_is_to_give_back_is_told_as_its_own() {
+fn partitions_pending_revocation_are_described_as_owned() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = (Client::new("a"), Client::new("b"));
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     bench.pass(1_000);
-    assert_eq!(bench.say(&mut b, &topics), Ok(()));
-    let asked = bench.beat(a.request(), &topics);
-    assert_eq!(bench.told_of("a"), [0, 1, 2, 3], "two of them are pending");
-    a.hear(&asked);
+    assert_eq!(bench.send_heartbeat(&mut b, &topics), Ok(()));
+    let requested = bench.beat(a.request(), &topics);
+    assert_eq!(bench.described_partitions("a"), [0, 1, 2, 3], "two of them are pending");
+    a.handle_response(&requested);
     assert_eq!(a.owned.len(), 2);
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
-    assert_eq!(bench.told_of("a").len(), 2);
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
+    assert_eq!(bench.described_partitions("a").len(), 2);
 }
 
 #[test]
 fn members_commit_in_their_epoch() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 4)]));
     let mut a = Client::new("a");
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     let commit = |bench: &mut Bench, member: &str, epoch| {
         let commit = commit(member, epoch, "t", 5, bench.moment());
         bench.commit(commit).map(|codes| codes[0])
@@ -392,14 +404,14 @@ fn members_commit_in_their_epoch() {
     };
     assert_eq!(bench.fetch(fetch("a", 2)).len(), 1);
     let ticket = bench.ask(|ticket| GroupOperation::Fetch(fetch("a", 7), ticket));
-    assert_eq!(bench.answer(ticket), Some(Err(ErrorCode::StaleMemberEpoch)));
+    assert_eq!(bench.take_response(ticket), Some(Err(ErrorCode::StaleMemberEpoch)));
 }
 
 #[test]
-fn an_empty_group_of_one_kind_gives_way_to_the_other() {
+fn an_empty_group_is_replaced_by_a_group_of_the_other_type() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 4)]));
     let mut a = Client::new("a");
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     let committed = commit("a", 2, "t", 5, bench.moment());
     assert!(bench.commit(committed).is_ok());
     assert_eq!(bench.delete_group(), ErrorCode::NonEmptyGroup);
@@ -413,7 +425,7 @@ fn an_empty_group_of_one_kind_gives_way_to_the_other() {
     bench.pass(SESSION_MS * 2);
     bench.pass(REBALANCE_MS);
     assert_eq!(bench.state(), State::Empty);
-    assert_eq!(bench.say(&mut b, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut b, &topics), Ok(()));
     drop(bench.beat(ConsumerGroupHeartbeatRequest { member_epoch: -1, ..b.request() }, &topics));
     assert_eq!(bench.delete_group(), ErrorCode::None);
     assert_eq!(bench.replayed().group_count(), 0, "all of it was written");
@@ -457,16 +469,16 @@ proptest! {
         let mut sizes = [4, 3];
         let mut world = topics(&[("t", 4), ("u", 3)]);
         let mut clients: Vec<Client> = ["a", "b", "c", "d"].into_iter().map(Client::new).collect();
-        let mut last_heard_ms = [0i64; 4];
+        let mut last_heartbeat_ms = [0i64; 4];
         for step in &steps {
             match *step {
                 Step::ConsumerHeartbeat(c) => {
-                    let _ = bench.say(&mut clients[c], &world);
-                    last_heard_ms[c] = bench.now_ms;
+                    let _ = bench.send_heartbeat(&mut clients[c], &world);
+                    last_heartbeat_ms[c] = bench.now_ms;
                 }
                 Step::Lost(c) => {
                     drop(bench.beat(clients[c].request(), &world));
-                    last_heard_ms[c] = bench.now_ms;
+                    last_heartbeat_ms[c] = bench.now_ms;
                 }
                 Step::Leave(c) => {
                     drop(bench.beat(ConsumerGroupHeartbeatRequest { member_epoch: -1, ..clients[c].request() }, &world));
@@ -482,11 +494,11 @@ proptest! {
                 Step::Pass(ms) => bench.pass(ms),
                 Step::FailOver => {
                     bench.fail_over();
-                    last_heard_ms = [bench.now_ms; 4];
+                    last_heartbeat_ms = [bench.now_ms; 4];
                 }
             }
             // A client whose session has expired stops by itself, as real clients do.
-            for (client, heard) in clients.iter_mut().zip(&last_heard_ms) {
+            for (client, heard) in clients.iter_mut().zip(&last_heartbeat_ms) {
                 if bench.now_ms - heard >= 45_000 {
                     (client.epoch, client.owned) = (0, OwnedPartitions::new());
                 }
@@ -498,7 +510,7 @@ proptest! {
         for _ in 0..12 {
             bench.pass(5_000);
             for client in &mut clients {
-                let _ = bench.say(client, &world);
+                let _ = bench.send_heartbeat(client, &world);
             }
         }
         prop_assert_eq!(bench.consumer_state(), ConsumerState::Stable);

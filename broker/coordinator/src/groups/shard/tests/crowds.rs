@@ -54,9 +54,10 @@ fn a_hundred_thousand_members_join_one_group_and_another_one_does_not_notice() {
     let joins = crowd(&mut bench, CROWD);
     assert_eq!(heartbeat(&mut bench), ErrorCode::None);
     bench.pass(2 * DELAY_MS);
-    let told: Vec<JoinGroupResponse> = joins.into_iter().map(|ticket| bench.joined(ticket)).collect();
-    assert!(told.iter().all(|told| told.error_code == 0 && told.generation_id == 1));
-    let leader = told.iter().find(|told| told.leader == told.member_id).expect("somebody leads");
+    let response: Vec<JoinGroupResponse> = joins.into_iter().map(|ticket| bench.joined(ticket)).collect();
+    assert!(response.iter().all(|response| response.error_code == 0 && response.generation_id == 1));
+    let leader =
+        response.iter().find(|response| response.leader == response.member_id).expect("somebody leads");
     assert_eq!((leader.members.len(), heartbeat(&mut bench)), (CROWD, ErrorCode::None));
     // The group's record exceeds the batch size, so the rebalance starts again, as in Kafka.
     let before = bench.log.len();
@@ -72,8 +73,8 @@ fn a_group_is_closed_when_it_is_full() {
     let tickets = crowd(&mut bench, 4);
     let refused = ErrorCode::GroupMaxSizeReached.code();
     for ticket in &tickets[2..] {
-        let told = bench.joined(*ticket);
-        assert_eq!((told.error_code, told.member_id), (refused, Str::default()));
+        let response = bench.joined(*ticket);
+        assert_eq!((response.error_code, response.member_id), (refused, Str::default()));
     }
     bench.pass(2 * DELAY_MS);
     assert!(tickets[..2].iter().all(|ticket| bench.joined(*ticket).error_code == 0));
@@ -83,7 +84,7 @@ fn a_group_is_closed_when_it_is_full() {
     for (name, expected) in
         [("a", Ok(())), ("b", Ok(())), ("c", Err(ErrorCode::GroupMaxSizeReached)), ("a", Ok(()))]
     {
-        assert_eq!(bench.say(&mut Client::new(name), &world), expected, "{name}");
+        assert_eq!(bench.send_heartbeat(&mut Client::new(name), &world), expected, "{name}");
     }
 }
 
@@ -92,7 +93,7 @@ fn a_hundred_thousand_members_of_the_newer_protocol_cost_another_group_nothing()
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let heartbeat = bystander(&mut bench);
     for n in 0..CROWD {
-        assert_eq!(bench.say(&mut Client::new(&format!("m{n}")), &world), Ok(()));
+        assert_eq!(bench.send_heartbeat(&mut Client::new(&format!("m{n}")), &world), Ok(()));
     }
     assert_eq!(heartbeat(&mut bench), ErrorCode::None);
 }
@@ -112,7 +113,7 @@ fn a_hundred_thousand_groups_are_kept_and_found_again() {
 }
 
 #[test]
-fn an_assignment_of_ten_megabytes_is_refused_and_the_round_begins_anew() {
+fn an_assignment_of_ten_megabytes_is_rejected_and_the_rebalance_restarts() {
     let mut bench = Bench::new();
     let heartbeat = bystander(&mut bench);
     let (a, ticket) = bench.join_as_new(consumer("a"));

@@ -86,10 +86,10 @@ impl Classic {
         let assignment: ConsumerProtocolAssignment =
             decode_versioned(assignment.clone()).expect("an assignment that can be read");
         let topics = assignment.assigned_partitions.iter();
-        let told: OwnedPartitions =
+        let response: OwnedPartitions =
             topics.flat_map(|of| of.partitions.iter().map(|p| (id_of(&of.topic), *p))).collect();
-        let gives_back = !self.is_eager && !self.owned.is_subset(&told);
-        self.owned = told;
+        let gives_back = !self.is_eager && !self.owned.is_subset(&response);
+        self.owned = response;
         self.waits = if gives_back { Phase::ToJoin } else { Phase::Nothing };
     }
 }
@@ -106,9 +106,9 @@ impl Bench {
                 }
                 let ticket = self.join(client.joining(world));
                 client.waits = Phase::Joining(ticket);
-                self.hear(client);
+                self.handle_response(client);
             }
-            Phase::Joining(_) | Phase::Syncing(_) => self.hear(client),
+            Phase::Joining(_) | Phase::Syncing(_) => self.handle_response(client),
             Phase::Nothing => match self.heartbeat(&client.member, client.generation) {
                 ErrorCode::None => {}
                 ErrorCode::RebalanceInProgress => client.waits = Phase::ToJoin,
@@ -117,30 +117,35 @@ impl Bench {
         }
     }
 
-    fn hear(&mut self, client: &mut Classic) {
+    fn handle_response(&mut self, client: &mut Classic) {
         match client.waits {
             Phase::Joining(ticket) => {
-                let Some(told) = self.answer(ticket) else { return };
-                match ErrorCode::from_code(told.error_code) {
+                let Some(response) = self.take_response(ticket) else { return };
+                match ErrorCode::from_code(response.error_code) {
                     ErrorCode::None => {
-                        (client.member, client.generation) = (told.member_id.clone(), told.generation_id);
-                        let given = if told.leader == told.member_id { assign(&told) } else { Vec::new() };
+                        (client.member, client.generation) =
+                            (response.member_id.clone(), response.generation_id);
+                        let given = if response.leader == response.member_id {
+                            assign(&response)
+                        } else {
+                            Vec::new()
+                        };
                         let request = SyncGroupRequest {
                             group_id: GROUP.into(),
-                            generation_id: told.generation_id,
-                            member_id: told.member_id,
+                            generation_id: response.generation_id,
+                            member_id: response.member_id,
                             group_instance_id: client.instance.clone(),
-                            protocol_type: told.protocol_type,
-                            protocol_name: told.protocol_name,
+                            protocol_type: response.protocol_type,
+                            protocol_name: response.protocol_name,
                             assignments: given,
                             ..Default::default()
                         };
                         client.waits =
                             Phase::Syncing(self.ask(|ticket| GroupOperation::Sync(request, ticket)));
-                        self.hear(client);
+                        self.handle_response(client);
                     }
                     ErrorCode::MemberIdRequired => {
-                        client.member = told.member_id;
+                        client.member = response.member_id;
                         client.waits = Phase::ToJoin;
                     }
                     ErrorCode::RebalanceInProgress => client.waits = Phase::ToJoin,
@@ -148,9 +153,9 @@ impl Bench {
                 }
             }
             Phase::Syncing(ticket) => {
-                let Some(told) = self.answer(ticket) else { return };
-                match ErrorCode::from_code(told.error_code) {
-                    ErrorCode::None => client.take(&told.assignment),
+                let Some(response) = self.take_response(ticket) else { return };
+                match ErrorCode::from_code(response.error_code) {
+                    ErrorCode::None => client.take(&response.assignment),
                     ErrorCode::RebalanceInProgress => client.waits = Phase::ToJoin,
                     _ => client.start_anew(),
                 }
@@ -180,8 +185,8 @@ impl Bench {
 }
 
 /// The assignment of a classic leader: each member gets a share, except for partitions that another member still owns.
-fn assign(told: &JoinGroupResponse) -> Vec<SyncGroupRequestAssignment> {
-    let members: Vec<(Str, ConsumerProtocolSubscription)> = told
+fn assign(response: &JoinGroupResponse) -> Vec<SyncGroupRequestAssignment> {
+    let members: Vec<(Str, ConsumerProtocolSubscription)> = response
         .members
         .iter()
         .map(|m| (m.member_id.clone(), decode_versioned(m.metadata.clone()).expect("a subscription")))
@@ -233,7 +238,7 @@ fn settle(bench: &mut Bench, world: &Arc<Topics>, classic: &mut [&mut Classic], 
     for _ in 0..30 {
         classic.iter_mut().for_each(|client| bench.step(client, world));
         newer.iter_mut().for_each(|client| {
-            let _ = bench.say(client, world);
+            let _ = bench.send_heartbeat(client, world);
         });
         bench.pass(1_000);
     }
@@ -244,12 +249,12 @@ fn leaving(client: &Client) -> ConsumerGroupHeartbeatRequest {
 }
 
 #[test]
-fn a_classic_group_is_led_on_as_a_consumer_group_when_a_newer_member_joins() {
+fn a_classic_group_is_upgraded_when_a_consumer_protocol_member_joins() {
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = two_classic(&mut bench, &world);
     let (generation, start) = (a.generation, bench.log.len());
     let mut c = Client::new("c");
-    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
     assert_eq!((c.epoch, c.owned.len()), (generation + 1, 0), "A and B hold everything");
     // The classic group's tombstone, two members, the epoch, their targets, the target epoch and their assignments;
     // then the new member, the next epoch, the changed targets and the new member's assignment.
@@ -273,13 +278,16 @@ fn the_group_goes_back_to_the_classic_protocol_with_its_last_newer_member() {
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = two_classic(&mut bench, &world);
     let (mut c, mut d) = (Client::new("c"), Client::new("d"));
-    assert_eq!((bench.say(&mut c, &world), bench.say(&mut d, &world)), (Ok(()), Ok(())));
+    assert_eq!(
+        (bench.send_heartbeat(&mut c, &world), bench.send_heartbeat(&mut d, &world)),
+        (Ok(()), Ok(()))
+    );
     settle(&mut bench, &world, &mut [&mut a, &mut b], &mut [&mut c, &mut d]);
-    assert_eq!(bench.beat(leaving(&c), &world).map(|told| told.member_epoch), Ok(-1));
+    assert_eq!(bench.beat(leaving(&c), &world).map(|response| response.member_epoch), Ok(-1));
     assert!(!bench.is_classic(), "D still speaks the newer protocol");
     settle(&mut bench, &world, &mut [&mut a, &mut b], &mut [&mut d]);
     let (epoch, start) = (a.generation, bench.log.len());
-    assert_eq!(bench.beat(leaving(&d), &world).map(|told| told.member_epoch), Ok(-1));
+    assert_eq!(bench.beat(leaving(&d), &world).map(|response| response.member_epoch), Ok(-1));
     // Tombstones for all records of the consumer group, including the leaving member's, then one classic record.
     assert_eq!(bench.kinds(start), vec![-8, -8, -8, -7, -7, -7, -6, -5, -5, -5, -4, -3, 2]);
     assert_eq!(
@@ -294,12 +302,12 @@ fn the_group_goes_back_to_the_classic_protocol_with_its_last_newer_member() {
 }
 
 #[test]
-fn a_silent_member_and_one_sent_away_take_the_newer_protocol_with_them_as_well() {
+fn an_expired_or_removed_member_also_causes_a_downgrade() {
     for is_sent_away in [true, false] {
         let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
         let (mut a, mut b) = two_classic(&mut bench, &world);
         let mut c = Client::new("c");
-        assert_eq!(bench.say(&mut c, &world), Ok(()));
+        assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
         settle(&mut bench, &world, &mut [&mut a, &mut b], &mut [&mut c]);
         if is_sent_away {
             assert_eq!(bench.leave(&[("c", None), ("c", None), ("x", None)])[..2], [ErrorCode::None; 2]);
@@ -312,7 +320,7 @@ fn a_silent_member_and_one_sent_away_take_the_newer_protocol_with_them_as_well()
 }
 
 #[test]
-fn the_policy_says_which_way_a_group_may_go() {
+fn the_migration_policy_limits_upgrades_and_downgrades() {
     for (policy, up, down) in [
         (MigrationPolicy::Disabled, false, false),
         (MigrationPolicy::Upgrade, true, false),
@@ -323,11 +331,11 @@ fn the_policy_says_which_way_a_group_may_go() {
         let mut bench = Bench::with(GroupConfig { migration_policy: policy, ..config() });
         two_classic(&mut bench, &world);
         let mut c = Client::new("c");
-        let joined = bench.say(&mut c, &world);
+        let joined = bench.send_heartbeat(&mut c, &world);
         assert_eq!(joined, if up { Ok(()) } else { Err(ErrorCode::GroupIdNotFound) }, "{policy:?}");
         let mut bench = Bench::with(GroupConfig { migration_policy: policy, ..config() });
         let (mut c, mut a) = (Client::new("c"), Classic::new("a"));
-        assert_eq!(bench.say(&mut c, &world), Ok(()));
+        assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
         let ticket = bench.join(a.joining(&world));
         let refused = bench.joined(ticket).error_code == ErrorCode::InconsistentGroupProtocol.code();
         assert_eq!(refused, policy == MigrationPolicy::Disabled, "{policy:?}");
@@ -340,7 +348,7 @@ fn the_policy_says_which_way_a_group_may_go() {
 }
 
 #[test]
-fn groups_that_cannot_be_led_on_stay_what_they_are() {
+fn groups_that_cannot_be_converted_keep_their_type() {
     let world = topics(&[("t", 4)]);
     let mut other = joining("a", &[("x", Bytes::from_static(b"?"))]);
     other.request.protocol_type = "connect".into();
@@ -371,8 +379,8 @@ fn groups_that_cannot_be_led_on_stay_what_they_are() {
         let ticket = bench.ask(|ticket| GroupOperation::Sync(request, ticket));
         assert_eq!(bench.synced(ticket).error_code, 0);
         let before = bench.log.len();
-        let answer = bench.say(&mut Client::new("c"), &world);
-        assert_eq!(answer.err(), code, "{what}");
+        let response = bench.send_heartbeat(&mut Client::new("c"), &world);
+        assert_eq!(response.err(), code, "{what}");
         if code.is_some() {
             assert_eq!((bench.log.len(), bench.heartbeat(&a, 1)), (before, ErrorCode::None), "{what}");
         }
@@ -380,34 +388,34 @@ fn groups_that_cannot_be_led_on_stay_what_they_are() {
 }
 
 #[test]
-fn a_group_too_large_for_the_other_kind_stays_what_it_is() {
+fn a_group_too_large_for_the_other_type_is_not_converted() {
     let world = topics(&[("t", 4)]);
     for (consumer_size_max, code) in [(1, ErrorCode::GroupIdNotFound), (2, ErrorCode::GroupMaxSizeReached)] {
         let mut bench = Bench::with(GroupConfig { consumer_size_max, ..config() });
         two_classic(&mut bench, &world);
-        assert_eq!(bench.say(&mut Client::new("c"), &world), Err(code));
+        assert_eq!(bench.send_heartbeat(&mut Client::new("c"), &world), Err(code));
         assert!(bench.is_classic());
     }
     let mut bench = Bench::with(GroupConfig { batch_bytes_max: 700, ..config() });
     two_classic(&mut bench, &world);
-    assert_eq!(bench.say(&mut Client::new("c"), &world), Err(ErrorCode::UnknownServerError));
+    assert_eq!(bench.send_heartbeat(&mut Client::new("c"), &world), Err(ErrorCode::UnknownServerError));
     assert_eq!(bench.state(), State::Stable);
     let mut bench = Bench::with(GroupConfig { size_max: 1, ..config() });
     let (mut a, mut b, mut c) = (Classic::new("a"), Classic::new("b"), Client::new("c"));
-    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
     settle(&mut bench, &world, &mut [&mut a, &mut b], &mut [&mut c]);
     assert!(bench.beat(leaving(&c), &world).is_ok());
     assert!(!bench.is_classic(), "two are too many for a classic group");
 }
 
 #[test]
-fn who_waits_in_a_classic_round_is_told_to_join_the_consumer_group() {
+fn members_in_a_classic_rebalance_must_rejoin_after_an_upgrade() {
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (a, _) = two_classic(&mut bench, &world);
     let waiting = bench.join(a.joining(&world));
     let (_, waiting_too) = bench.join_as_new(consumer("late"));
-    assert_eq!((bench.answer(waiting), bench.state()), (None, State::PreparingRebalance));
-    assert_eq!(bench.say(&mut Client::new("c"), &world), Ok(()));
+    assert_eq!((bench.take_response(waiting), bench.state()), (None, State::PreparingRebalance));
+    assert_eq!(bench.send_heartbeat(&mut Client::new("c"), &world), Ok(()));
     for ticket in [waiting, waiting_too] {
         assert_eq!(bench.joined(ticket).error_code, ErrorCode::RebalanceInProgress.code());
     }
@@ -418,12 +426,12 @@ fn a_classic_member_that_does_not_join_again_or_fetch_its_assignment_is_fenced()
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = two_classic(&mut bench, &world);
     let mut c = Client::new("c");
-    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
     // B sends heartbeats but ignores the responses.
     for _ in 0..REBALANCE_MS / 1_000 {
         assert_eq!(bench.heartbeat(&b.member, b.generation), ErrorCode::RebalanceInProgress);
         bench.step(&mut a, &world);
-        assert_eq!(bench.say(&mut c, &world), Ok(()));
+        assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
         bench.pass(1_000);
     }
     assert_eq!(bench.heartbeat(&b.member, b.generation), ErrorCode::UnknownMemberId);
@@ -435,7 +443,7 @@ fn a_classic_member_that_does_not_join_again_or_fetch_its_assignment_is_fenced()
     // B has joined and sends heartbeats, but no SyncGroup.
     for _ in 0..REBALANCE_MS / 1_000 {
         let _ = bench.heartbeat(&b.member, generation);
-        assert_eq!(bench.say(&mut c, &world), Ok(()));
+        assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
         bench.step(&mut a, &world);
         bench.pass(1_000);
     }
@@ -450,7 +458,7 @@ fn an_instance_that_changes_its_protocol_keeps_its_place() {
     settle(&mut bench, &world, &mut [&mut a, &mut b], &mut []);
     assert_eq!((a.owned.len(), b.owned.len()), (2, 2));
     let mut newer = Client { instance: Some("ib".into()), ..Client::new("b2") };
-    assert_eq!(bench.say(&mut newer, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut newer, &world), Ok(()));
     settle(&mut bench, &world, &mut [&mut a], &mut [&mut newer]);
     assert_eq!((a.owned.len(), newer.owned.len(), bench.consumer_state()), (2, 2, ConsumerState::Stable));
     let epoch = a.generation;
@@ -458,7 +466,7 @@ fn an_instance_that_changes_its_protocol_keeps_its_place() {
     let mut back = Classic { instance: Some("ib".into()), ..Classic::new("b3") };
     let ticket = bench.join(back.joining(&world));
     back.waits = Phase::Joining(ticket);
-    bench.hear(&mut back);
+    bench.handle_response(&mut back);
     assert!(bench.is_classic(), "the last member of the newer protocol was replaced");
     let replaced = [-8, -7, -5, 5, 7, 8, 5];
     assert_eq!(bench.kinds(start)[..replaced.len()], replaced);
@@ -471,7 +479,7 @@ fn an_instance_that_changes_its_protocol_keeps_its_place() {
 fn requests_of_the_classic_protocol_are_checked_as_in_a_classic_group() {
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut c) = (Classic::new("a"), Client::new("c"));
-    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
     settle(&mut bench, &world, &mut [&mut a], &mut [&mut c]);
     assert_eq!(bench.heartbeat(&"x".into(), 1), ErrorCode::UnknownMemberId);
     assert_eq!(
@@ -516,11 +524,11 @@ fn requests_of_the_classic_protocol_are_checked_as_in_a_classic_group() {
 fn a_classic_member_that_missed_the_last_epoch_loses_nothing_when_the_group_goes_back() {
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut c, mut d) = (Classic::new("a"), Client::new("c"), Client::new("d"));
-    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
     settle(&mut bench, &world, &mut [&mut a], &mut [&mut c]);
-    assert_eq!(bench.say(&mut d, &world), Ok(()), "a newer epoch");
+    assert_eq!(bench.send_heartbeat(&mut d, &world), Ok(()), "a newer epoch");
     for client in [&d, &c] {
-        assert_eq!(bench.beat(leaving(client), &world).map(|told| told.member_epoch), Ok(-1));
+        assert_eq!(bench.beat(leaving(client), &world).map(|response| response.member_epoch), Ok(-1));
     }
     assert!(bench.is_classic());
     let offset = |generation| {
@@ -540,13 +548,13 @@ fn an_upgrade_right_after_a_downgrade_gives_no_partition_to_two_members() {
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = (Classic::new("a"), Classic::new("b"));
     let mut c = Client { topics: vec!["other".into()], ..Client::new("c") };
-    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
     settle(&mut bench, &world, &mut [&mut a], &mut [&mut c]);
     // B's target has two of A's partitions, and A does not know it yet.
     (0..2).for_each(|_| bench.step(&mut b, &world));
     assert!(bench.beat(leaving(&c), &world).is_ok() && bench.is_classic());
     c.epoch = 0;
-    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
     (0..4).for_each(|_| bench.step(&mut b, &world));
     assert_eq!((a.owned.len(), b.owned.len()), (4, 0), "A has revoked nothing");
     settle(&mut bench, &world, &mut [&mut a, &mut b], &mut [&mut c]);
@@ -557,7 +565,7 @@ fn an_upgrade_right_after_a_downgrade_gives_no_partition_to_two_members() {
 fn the_rebalance_after_a_downgrade_continues_on_the_next_coordinator() {
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut c) = (Classic::new("a"), Client::new("c"));
-    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
     settle(&mut bench, &world, &mut [&mut a], &mut [&mut c]);
     assert!(bench.beat(leaving(&c), &world).is_ok() && bench.is_classic());
     bench.fail_over();
@@ -569,10 +577,10 @@ fn the_rebalance_after_a_downgrade_continues_on_the_next_coordinator() {
 fn a_downgrade_by_a_static_member_rebalances_while_another_member_waits_for_partitions() {
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut c) = (Classic::new("a"), Client { instance: Some("i".into()), ..Client::new("c") });
-    assert_eq!(bench.say(&mut c, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(()));
     bench.pass(2_000);
     (0..2).for_each(|_| bench.step(&mut a, &world));
-    (0..2).for_each(|_| assert_eq!(bench.say(&mut c, &world), Ok(())));
+    (0..2).for_each(|_| assert_eq!(bench.send_heartbeat(&mut c, &world), Ok(())));
     assert_eq!((a.waits, a.owned.len(), c.owned.len(), c.epoch), (Phase::Nothing, 0, 2, a.generation));
     let mut back = Classic { instance: Some("i".into()), ..Classic::new("c2") };
     bench.step(&mut back, &world);
@@ -582,10 +590,10 @@ fn a_downgrade_by_a_static_member_rebalances_while_another_member_waits_for_part
 }
 
 #[test]
-fn a_commit_in_an_older_epoch_counts_for_what_was_held_since_then() {
+fn an_older_epoch_commits_only_for_partitions_owned_since_then() {
     let (mut bench, world) = (Bench::new(), topics(&[("t", 4)]));
     let (mut a, mut b) = (Client::new("a"), Client::new("b"));
-    assert_eq!(bench.say(&mut a, &world), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &world), Ok(()));
     let first = a.epoch;
     settle(&mut bench, &world, &mut [], &mut [&mut a, &mut b]);
     assert!(a.epoch > first);
@@ -636,7 +644,7 @@ struct Both {
     classic: Classic,
     newer: Client,
     is_newer: bool,
-    last_heard_ms: i64,
+    last_heartbeat_ms: i64,
 }
 
 impl Both {
@@ -645,9 +653,9 @@ impl Both {
     }
 
     fn act(&mut self, bench: &mut Bench, world: &Arc<Topics>) {
-        self.last_heard_ms = bench.now_ms;
+        self.last_heartbeat_ms = bench.now_ms;
         if self.is_newer {
-            let _ = bench.say(&mut self.newer, world);
+            let _ = bench.send_heartbeat(&mut self.newer, world);
         } else {
             bench.step(&mut self.classic, world)
         }
@@ -701,7 +709,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 120, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn members_of_both_protocols_share_a_group_whatever_they_change_to(
+    fn members_of_both_protocols_share_a_group_across_protocol_changes(
         eager in any::<[bool; 4]>(),
         steps in prop::collection::vec(step(), 1..150),
     ) {
@@ -713,7 +721,7 @@ proptest! {
                 classic: Classic { is_eager, ..Classic::new(name) },
                 newer: Client::new(name),
                 is_newer: false,
-                last_heard_ms: 0,
+                last_heartbeat_ms: 0,
             })
             .collect();
         for step in &steps {
@@ -734,7 +742,7 @@ proptest! {
                 Step::FailOver => {
                     bench.fail_over();
                     let now_ms = bench.now_ms;
-                    clients.iter_mut().for_each(|client| client.last_heard_ms = now_ms);
+                    clients.iter_mut().for_each(|client| client.last_heartbeat_ms = now_ms);
                     // Waiting clients get no response and retry.
                     clients.iter_mut().for_each(|c| c.classic.waits = match c.classic.waits {
                         Phase::Nothing => Phase::Nothing,

@@ -19,7 +19,7 @@ fn of_member(bench: &Bench, member: &Str, generation: i32, offset: i64) -> Commi
 }
 
 #[test]
-fn who_manages_its_partitions_itself_commits_without_a_member() {
+fn a_consumer_with_manual_assignment_commits_without_a_member_id() {
     let mut bench = Bench::new();
     assert_eq!(bench.committed("t"), None);
     let first = simple(&bench, "t", 7);
@@ -33,7 +33,7 @@ fn who_manages_its_partitions_itself_commits_without_a_member() {
 }
 
 #[test]
-fn members_commit_in_their_generation_and_nobody_else_while_they_are_there() {
+fn a_group_with_members_accepts_commits_only_from_its_generation() {
     let mut bench = Bench::new();
     let (a, b) = bench.two_members();
     let good = of_member(&bench, &a, 1, 5);
@@ -59,7 +59,7 @@ fn members_commit_in_their_generation_and_nobody_else_while_they_are_there() {
 }
 
 #[test]
-fn a_commit_is_a_sign_of_life() {
+fn a_commit_extends_the_session() {
     let mut bench = Bench::new();
     let (a, b) = bench.two_members();
     bench.pass(SESSION_MS - 1);
@@ -106,7 +106,7 @@ fn offsets_of_subscribed_topics_and_groups_with_members_are_not_deleted() {
     let ticket =
         bench.ask(|ticket| GroupOperation::DeleteOffsets { group: GROUP.into(), partitions, ticket });
     let codes = vec![ErrorCode::GroupSubscribedToTopic, ErrorCode::None, ErrorCode::None];
-    assert_eq!(bench.answer(ticket), Some(Ok(codes)));
+    assert_eq!(bench.take_response(ticket), Some(Ok(codes)));
     assert_eq!((bench.committed("t"), bench.committed("u")), (Some(5), None));
     assert_eq!(bench.delete_group(), ErrorCode::NonEmptyGroup);
     bench.leave(&[(&a, None), (&b, None)]);
@@ -146,7 +146,7 @@ fn offsets_of_an_empty_group_expire_from_when_it_became_empty() {
 }
 
 #[test]
-fn offsets_without_members_expire_from_their_commit_or_when_their_client_said() {
+fn offsets_without_members_expire_from_their_commit_or_at_the_requested_time() {
     let mut bench = Bench::new();
     let old = simple(&bench, "old", 1);
     let mut own = simple(&bench, "own", 1);
@@ -161,7 +161,7 @@ fn offsets_without_members_expire_from_their_commit_or_when_their_client_said() 
 }
 
 #[test]
-fn a_topic_that_a_stable_group_left_behind_expires_and_its_own_does_not() {
+fn a_stable_group_expires_only_offsets_of_unsubscribed_topics() {
     let mut bench = Bench::new();
     let (a, b) = bench.two_members();
     for topic in ["t", "left"] {
@@ -227,14 +227,23 @@ fn groups_are_listed_and_described_by_state() {
     assert_eq!(list(&mut bench, &["STABLE", "Empty"], &["Classic"]), 1);
     assert_eq!((list(&mut bench, &["Empty"], &[]), list(&mut bench, &[], &["consumer"])), (0, 0));
     let describe = |bench: &mut Bench| bench.call(|ticket| GroupOperation::Describe(GROUP.into(), ticket));
-    let told = describe(&mut bench);
-    assert_eq!((&*told.group_state, &*told.protocol_data, told.members.len()), ("Stable", "range", 2));
-    assert_eq!(told.members.iter().find(|m| m.member_id == a).expect("A is there").member_assignment, "of a");
+    let response = describe(&mut bench);
+    assert_eq!(
+        (&*response.group_state, &*response.protocol_data, response.members.len()),
+        ("Stable", "range", 2)
+    );
+    assert_eq!(
+        response.members.iter().find(|m| m.member_id == a).expect("A is there").member_assignment,
+        "of a"
+    );
     bench.join_as_new(consumer("c"));
-    let told = describe(&mut bench);
-    assert_eq!((&*told.group_state, &*told.protocol_data), ("PreparingRebalance", ""));
-    assert!(told.members.iter().all(|m| m.member_metadata.is_empty()), "there is no protocol to tell it by");
-    let assignment = told.members.iter().find(|m| m.member_id == a).map(|m| m.member_assignment.clone());
+    let response = describe(&mut bench);
+    assert_eq!((&*response.group_state, &*response.protocol_data), ("PreparingRebalance", ""));
+    assert!(
+        response.members.iter().all(|m| m.member_metadata.is_empty()),
+        "there is no protocol to tell it by"
+    );
+    let assignment = response.members.iter().find(|m| m.member_id == a).map(|m| m.member_assignment.clone());
     assert_eq!(assignment.as_deref(), Some(b"of a".as_slice()), "what it has until the round ends");
 }
 
@@ -247,21 +256,21 @@ fn groups_are_measured_page_by_page_each_once() {
             assert_eq!(bench.commit(commit), Ok(vec![ErrorCode::None]));
         }
     }
-    let (mut told, mut after, mut pages) = (Vec::new(), None, 0);
+    let (mut response, mut after, mut pages) = (Vec::new(), None, 0);
     loop {
         // A group with two offsets takes three places.
         let page = bench.shard.measure(after.as_ref(), 6);
         pages += 1;
         after = page.groups.last().map(|group| group.id.clone());
-        told.extend(page.groups);
+        response.extend(page.groups);
         if !page.has_more {
             break;
         }
     }
-    let ids: Vec<&str> = told.iter().map(|group| group.id.as_str()).collect();
+    let ids: Vec<&str> = response.iter().map(|group| group.id.as_str()).collect();
     assert_eq!((ids, pages), (vec!["a", "b", "c", "d", "e"], 3));
     assert!(
-        told.iter().all(|group| group.state == "Empty" && group.members == 0 && group.offsets.len() == 2)
+        response.iter().all(|group| group.state == "Empty" && group.members == 0 && group.offsets.len() == 2)
     );
 }
 
@@ -277,7 +286,7 @@ fn live(bench: &mut Bench, clients: &mut [&mut Client], all: &Arc<Topics>, ms: i
     for _ in 0..ms / 20_000 {
         bench.pass(20_000);
         for client in &mut *clients {
-            assert_eq!(bench.say(client, all), Ok(()));
+            assert_eq!(bench.send_heartbeat(client, all), Ok(()));
         }
     }
 }
@@ -312,7 +321,7 @@ fn offsets_of_an_empty_consumer_group_expire_from_when_it_became_empty() {
     bench.fail_over();
     assert_eq!(bench.committed("t"), Some(5));
     // A member that rejoins restarts the retention time.
-    assert_eq!(bench.say(&mut a, &all), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &all), Ok(()));
     leave(&mut bench, &mut a, &all);
     bench.pass(HOUR_MS - 60_000);
     assert_eq!(bench.committed("t"), Some(5));
@@ -344,7 +353,7 @@ fn offsets_of_an_empty_consumer_group_of_an_earlier_release_expire_from_the_firs
 }
 
 #[test]
-fn offsets_of_a_topic_stay_while_its_only_reader_is_away_from_a_living_group() {
+fn offsets_of_a_topic_stay_while_its_only_consumer_is_absent_from_an_active_group() {
     let (mut bench, all) = (short_retention(), topics(&[("t", 1), ("u", 1)]));
     let (mut a, mut b) = (Client::new("a"), Client { topics: vec!["u".into()], ..Client::new("b") });
     bench.converge(&mut [&mut a, &mut b], &all);
@@ -396,7 +405,7 @@ fn a_refused_member_leaves_the_age_of_an_empty_classic_group_as_it_is() {
     bench.leave(&[(&member, None)]);
     bench.pass(REBALANCE_MS);
     bench.shard.config.consumer_size_max = 0;
-    assert!(bench.say(&mut Client::new("b"), &all).is_err());
+    assert!(bench.send_heartbeat(&mut Client::new("b"), &all).is_err());
     bench.pass(HOUR_MS / 2);
     bench.fail_over();
     bench.pass(HOUR_MS / 4);

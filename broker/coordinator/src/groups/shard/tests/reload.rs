@@ -96,11 +96,11 @@ impl Run {
             }
             Step::Sync(c) => {
                 let client = self.clients[c].clone();
-                let told: Vec<(&Str, &'static str)> = match client.is_leader {
+                let response: Vec<(&Str, &'static str)> = match client.is_leader {
                     true => client.others.iter().zip(["p0", "p1", "p2", "p3"]).collect(),
                     false => Vec::new(),
                 };
-                let ticket = self.bench.sync(&client.member, client.generation, &told);
+                let ticket = self.bench.sync(&client.member, client.generation, &response);
                 self.wait(c, ticket.id());
             }
             Step::Heartbeat(c) => {
@@ -153,37 +153,37 @@ impl Run {
 
     /// Hands out the answers that came, and checks what they claim.
     fn listen(&mut self) {
-        for (ticket, answer) in std::mem::take(&mut self.bench.answers) {
+        for (ticket, response) in std::mem::take(&mut self.bench.answers) {
             self.asked.remove(&ticket);
             let client = self.clients.iter_mut().find(|client| client.waits_for == Some(ticket));
-            let join = answer.value.downcast_ref::<JoinGroupResponse>().cloned();
-            let sync = answer.value.downcast_ref::<SyncGroupResponse>().cloned();
+            let join = response.value.downcast_ref::<JoinGroupResponse>().cloned();
+            let sync = response.value.downcast_ref::<SyncGroupResponse>().cloned();
             match (join, sync) {
-                (Some(told), _) if told.error_code == 0 => {
-                    let generation = (self.life, told.generation_id);
-                    let leader = self.leaders.entry(generation).or_insert_with(|| told.leader.clone());
-                    let is_leader = told.leader == told.member_id && !told.members.is_empty();
+                (Some(received), _) if received.error_code == 0 => {
+                    let generation = (self.life, received.generation_id);
+                    let leader = self.leaders.entry(generation).or_insert_with(|| received.leader.clone());
+                    let is_leader = received.leader == received.member_id && !received.members.is_empty();
                     assert!(
-                        !is_leader || *leader == told.leader || told.skip_assignment,
+                        !is_leader || *leader == received.leader || received.skip_assignment,
                         "two lead {generation:?}"
                     );
                     if let Some(client) = client {
-                        client.member = told.member_id;
-                        client.generation = told.generation_id;
-                        client.is_leader = is_leader && !told.skip_assignment;
-                        client.others = told.members.into_iter().map(|m| m.member_id).collect();
+                        client.member = received.member_id;
+                        client.generation = received.generation_id;
+                        client.is_leader = is_leader && !received.skip_assignment;
+                        client.others = received.members.into_iter().map(|m| m.member_id).collect();
                     }
                 }
-                (Some(told), _) if told.error_code == ErrorCode::MemberIdRequired.code() => {
+                (Some(received), _) if received.error_code == ErrorCode::MemberIdRequired.code() => {
                     if let Some(client) = client {
-                        client.member = told.member_id;
+                        client.member = received.member_id;
                     }
                 }
-                (_, Some(told)) if told.error_code == 0 && !told.assignment.is_empty() => {
+                (_, Some(received)) if received.error_code == 0 && !received.assignment.is_empty() => {
                     let Some(client) = client else { continue };
                     let generation = (self.life, client.generation);
                     let owners = self.owners.entry(generation).or_default();
-                    let owner = owners.entry(told.assignment).or_insert_with(|| client.member.clone());
+                    let owner = owners.entry(received.assignment).or_insert_with(|| client.member.clone());
                     // A static member may own it under a newer name.
                     let is_same =
                         *owner == client.member || owner.split('-').next() == client.member.split('-').next();
@@ -224,7 +224,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_log_tells_the_same_groups_and_every_group_settles(steps in prop::collection::vec(step(), 1..80)) {
+    fn a_load_restores_the_same_groups_and_every_group_becomes_stable(steps in prop::collection::vec(step(), 1..80)) {
         let mut run = Run::new();
         for step in &steps {
             run.step(step);
@@ -235,7 +235,7 @@ proptest! {
 }
 
 #[test]
-fn members_that_were_loaded_are_heard_of_anew() {
+fn a_load_restarts_the_sessions_of_members() {
     let mut bench = Bench::new();
     let (a, b) = bench.two_members();
     bench.pass(SESSION_MS - 1);
@@ -249,7 +249,7 @@ fn members_that_were_loaded_are_heard_of_anew() {
 }
 
 #[test]
-fn a_group_that_is_too_large_for_a_new_limit_begins_a_round_when_it_is_loaded() {
+fn a_group_above_a_new_size_limit_rebalances_when_it_is_loaded() {
     let mut bench = Bench::new();
     let (a, _) = bench.two_members();
     bench.shard.config.size_max = 1;
@@ -258,7 +258,7 @@ fn a_group_that_is_too_large_for_a_new_limit_begins_a_round_when_it_is_loaded() 
 }
 
 #[test]
-fn records_that_cannot_be_read_cost_themselves_alone() {
+fn unreadable_records_do_not_affect_other_records() {
     let mut bench = Bench::new();
     bench.two_members();
     let mut shard = GroupShard::new(config());

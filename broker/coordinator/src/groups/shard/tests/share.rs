@@ -252,21 +252,21 @@ fn offsets_are_altered_one_request_at_a_time_with_rising_epochs_while_members_wa
     let mut bench = cluster(&[("t", 1)]);
     let tickets: Vec<_> = (0..6).map(|offset| bench.alter_share(partition("t", 0), offset)).collect();
     let code = |response: Option<Result<PartitionErrors, Refusal>>| Some(response?.err()?.code);
-    assert_eq!(code(bench.answer(tickets[5])), Some(ErrorCode::CoordinatorLoadInProgress));
+    assert_eq!(code(bench.take_response(tickets[5])), Some(ErrorCode::CoordinatorLoadInProgress));
     for (offset, ticket) in (0..5).zip(tickets) {
         assert_eq!(bench.share_heartbeat("a", 0, &["t"]), Err(ErrorCode::CoordinatorLoadInProgress));
-        assert_eq!(bench.answer(ticket), None);
+        assert_eq!(bench.take_response(ticket), None);
         let change = bench.finish_change(&[]);
         assert_eq!(
             (change.state_epoch, change.initialize[&partition("t", 0)]),
             (offset + 1, i64::from(offset))
         );
-        assert_eq!(bench.answer(ticket), Some(Ok(PartitionErrors::new())));
+        assert_eq!(bench.take_response(ticket), Some(Ok(PartitionErrors::new())));
     }
     assert_eq!(bench.call(|ticket| GroupOperation::Presence(GROUP.into(), ticket)), Presence::None);
     assert_eq!(bench.subscribe_share("a", &["t"]), [partition("t", 0)]);
     let ticket = bench.alter_share(partition("t", 0), 9);
-    assert_eq!(code(bench.answer(ticket)), Some(ErrorCode::NonEmptyGroup));
+    assert_eq!(code(bench.take_response(ticket)), Some(ErrorCode::NonEmptyGroup));
     assert_eq!(bench.delete_group(), ErrorCode::NonEmptyGroup);
     assert_eq!(bench.actions, []);
 }
@@ -287,7 +287,7 @@ fn an_interrupted_deletion_finishes_before_the_topic_gets_new_state() {
     let ticket =
         bench.ask(|ticket| GroupOperation::Share(ShareOperation::DeleteOffsets(GROUP.into(), ids, ticket)));
     bench.finish_change(&[partition("t", 0)]);
-    assert_eq!(bench.answer(ticket), Some(Ok([(id_of("t"), UNAVAILABLE)].into())));
+    assert_eq!(bench.take_response(ticket), Some(Ok([(id_of("t"), UNAVAILABLE)].into())));
     bench.fail_over();
     assert_eq!(bench.subscribe_share("a", &["t"]), []);
     let change = bench.finish_change(&[]);
@@ -302,7 +302,7 @@ fn a_group_is_deleted_only_after_its_state_and_leaves_no_record() {
     for (failed, code, groups) in [(vec![partition("t", 1)], UNAVAILABLE, 1), (vec![], ErrorCode::None, 0)] {
         let ticket = bench.ask(|ticket| GroupOperation::DeleteGroup(GROUP.into(), ticket));
         assert_eq!(bench.finish_change(&failed).delete, [partition("t", 0), partition("t", 1)]);
-        assert_eq!((bench.answer(ticket), bench.replayed().group_count()), (Some(code), groups));
+        assert_eq!((bench.take_response(ticket), bench.replayed().group_count()), (Some(code), groups));
     }
     bench.reload_share_compacted();
     assert_eq!(bench.log, []);
@@ -328,7 +328,10 @@ fn a_share_group_and_a_group_of_another_type_never_replace_each_other() {
     let mut bench = used_group();
     let join = bench.join(consumer("a"));
     assert_eq!(bench.joined(join).error_code, ErrorCode::InconsistentGroupProtocol.code());
-    assert_eq!(bench.say(&mut Client::new("a"), &topics(&[("t", 2)])), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(
+        bench.send_heartbeat(&mut Client::new("a"), &topics(&[("t", 2)])),
+        Err(ErrorCode::GroupIdNotFound)
+    );
     assert_eq!(bench.commit(commit("", -1, "t", 1, bench.moment())), Err(ErrorCode::GroupIdNotFound));
     let listed = bench.shard.list(&["empty".into()], &["Share".into()]);
     assert_eq!(listed[0].protocol_type, "share");

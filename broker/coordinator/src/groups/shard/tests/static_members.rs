@@ -30,11 +30,11 @@ fn a_restarted_instance_takes_its_place_without_a_rebalance_and_fences_the_forme
     let mut bench = Bench::new();
     let (_, b) = stable(&mut bench);
     let join = bench.join(restarted(instance("b", 9)));
-    let told = bench.joined(join);
-    assert_eq!((told.error_code, told.generation_id, told.skip_assignment), (0, 1, false));
-    assert_ne!(told.member_id, b);
+    let response = bench.joined(join);
+    assert_eq!((response.error_code, response.generation_id, response.skip_assignment), (0, 1, false));
+    assert_ne!(response.member_id, b);
     assert_eq!(bench.state(), State::Stable);
-    let sync = bench.sync(&told.member_id, 1, &[]);
+    let sync = bench.sync(&response.member_id, 1, &[]);
     assert_eq!(bench.synced(sync).assignment, "of b");
     assert_eq!(bench.heartbeat(&b, 1), ErrorCode::UnknownMemberId);
     let fenced = HeartbeatRequest {
@@ -45,30 +45,30 @@ fn a_restarted_instance_takes_its_place_without_a_rebalance_and_fences_the_forme
         ..Default::default()
     };
     let ticket = bench.ask(|ticket| GroupOperation::Heartbeat(fenced, ticket));
-    assert_eq!(bench.answer(ticket), Some(ErrorCode::FencedInstanceId));
+    assert_eq!(bench.take_response(ticket), Some(ErrorCode::FencedInstanceId));
     assert!(
-        bench.replayed().group(GROUP).is_some_and(|g| g.members.contains_key(&told.member_id)),
+        bench.replayed().group(GROUP).is_some_and(|g| g.members.contains_key(&response.member_id)),
         "it is written"
     );
 }
 
 #[test]
-fn a_restarted_leader_is_told_not_to_assign() {
+fn a_restarted_leader_skips_the_assignment() {
     let mut bench = Bench::new();
     let (a, _) = stable(&mut bench);
     let join = bench.join(restarted(instance("a", 9)));
-    let told = bench.joined(join);
-    assert!(told.skip_assignment && told.leader == told.member_id && told.members.len() == 2);
+    let response = bench.joined(join);
+    assert!(response.skip_assignment && response.leader == response.member_id && response.members.len() == 2);
     // Before version 9 the response names another member id as the leader.
     let join = bench.join(restarted(restarted(instance("a", 8))));
-    let told_old = bench.joined(join);
-    assert!(!told_old.skip_assignment && told_old.members.is_empty());
-    assert_eq!(told_old.leader, told.member_id);
-    assert_ne!(told_old.leader, a);
+    let joined_old = bench.joined(join);
+    assert!(!joined_old.skip_assignment && joined_old.members.is_empty());
+    assert_eq!(joined_old.leader, response.member_id);
+    assert_ne!(joined_old.leader, a);
 }
 
 #[test]
-fn a_restarted_instance_with_other_protocols_begins_a_round() {
+fn a_restarted_instance_with_other_protocols_starts_a_rebalance() {
     let mut bench = Bench::new();
     stable(&mut bench);
     let mut join = restarted(instance("b", 9));
@@ -80,7 +80,7 @@ fn a_restarted_instance_with_other_protocols_begins_a_round() {
 }
 
 #[test]
-fn static_members_outlive_a_round_that_they_miss_but_not_their_session() {
+fn static_members_survive_a_missed_rebalance_but_not_their_session_time_out() {
     let mut bench = Bench::new();
     let (a, b) = stable(&mut bench);
     bench.join_as_new(consumer("c"));

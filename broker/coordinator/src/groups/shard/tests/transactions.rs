@@ -105,11 +105,11 @@ fn a_classic_group_checks_the_member_only_if_the_producer_names_one() {
 fn a_consumer_group_accepts_epochs_since_the_assignment_of_the_partition() {
     let (mut bench, topics) = (Bench::new(), topics(&[("t", 1), ("u", 1)]));
     let mut a = Client::new("a");
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     let first = a.epoch;
     bench.pass(1_000);
     a.topics.push("u".into());
-    assert_eq!(bench.say(&mut a, &topics), Ok(()));
+    assert_eq!(bench.send_heartbeat(&mut a, &topics), Ok(()));
     for (member, epoch, topic, expected) in [
         ("a", a.epoch, "u", Ok(())),
         ("a", first, "t", Ok(())),

@@ -41,7 +41,7 @@ impl Cluster {
     }
 
     /// Sends a heartbeat. The client's id is also its user name.
-    fn say(&mut self, client: &mut Client) {
+    fn send_heartbeat(&mut self, client: &mut Client) {
         let mut image = Image::default();
         (image.topics, image.acls) = (Arc::clone(&self.topics), Arc::clone(&self.acls));
         self.bench.image = Arc::new(image);
@@ -58,15 +58,15 @@ impl Cluster {
                 address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             }),
         };
-        let answer = self.bench.call(|ticket| GroupOperation::ConsumerHeartbeat(beat, ticket));
-        assert!(answer.is_ok(), "{answer:?}");
-        client.hear(&answer);
+        let response = self.bench.call(|ticket| GroupOperation::ConsumerHeartbeat(beat, ticket));
+        assert!(response.is_ok(), "{response:?}");
+        client.handle_response(&response);
     }
 
     fn converge(&mut self, clients: &mut [&mut Client]) {
         for _ in 0..4 {
             self.bench.pass(5_000);
-            clients.iter_mut().for_each(|client| self.say(client));
+            clients.iter_mut().for_each(|client| self.send_heartbeat(client));
         }
     }
 
@@ -84,7 +84,7 @@ const ALL: [(&str, i32); 3] = [("s.orders", 1), ("s.wages", 1), ("other", 1)];
 fn an_expression_subscribes_to_topics_that_the_member_may_describe() {
     let mut cluster = Cluster::new(&ALL, &[("bob", "s.orders"), ("bob", "other")]);
     let mut bob = member("bob");
-    cluster.say(&mut bob);
+    cluster.send_heartbeat(&mut bob);
     assert_eq!(cluster.owned(&bob), ["s.orders"], "with the first heartbeat");
 }
 
@@ -93,7 +93,7 @@ fn members_with_one_expression_and_different_rights_get_different_topics() {
     let entries = [("bob", "s.orders"), ("ann", "s.orders"), ("ann", "s.wages")];
     let mut cluster = Cluster::new(&ALL, &entries);
     let (mut ann, mut bob) = (member("ann"), member("bob"));
-    cluster.say(&mut bob);
+    cluster.send_heartbeat(&mut bob);
     cluster.converge(&mut [&mut ann, &mut bob]);
     assert_eq!((cluster.owned(&ann), cluster.owned(&bob)), (vec!["s.wages".into()], vec!["s.orders".into()]));
 }
@@ -121,7 +121,7 @@ fn topics_follow_when_rights_change() {
 }
 
 #[test]
-fn a_new_coordinator_gives_nothing_away_before_it_knows_who_the_members_are() {
+fn a_new_coordinator_exposes_no_topics_before_it_knows_the_principals_of_members() {
     let entries = [("bob", "s.orders"), ("ann", "s.orders"), ("ann", "s.wages"), ("ann", "s.new")];
     let mut cluster = Cluster::new(&ALL, &entries);
     let (mut ann, mut bob) = (member("ann"), member("bob"));
@@ -135,8 +135,8 @@ fn a_new_coordinator_gives_nothing_away_before_it_knows_who_the_members_are() {
     // The other member's heartbeat makes the new target.
     for _ in 0..3 {
         cluster.bench.pass(1_000);
-        cluster.say(&mut ann);
-        cluster.say(&mut bob);
+        cluster.send_heartbeat(&mut ann);
+        cluster.send_heartbeat(&mut bob);
         assert_eq!(cluster.owned(&bob), ["s.orders"]);
     }
     cluster.converge(&mut [&mut ann, &mut bob]);
