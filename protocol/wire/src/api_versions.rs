@@ -76,14 +76,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_unsupported_version_answer_is_kafkas_bytes() {
+    fn the_unsupported_version_response_equals_that_of_kafka() {
         let encoded = unsupported_version(7, &(0..=4));
         let host::Chunk::Bytes(bytes) = &encoded.chunks[0] else { panic!("bytes") };
         assert_eq!(&bytes[..], [0, 0, 0, 16, 0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]);
     }
 
     #[test]
-    fn software_words_are_kafkas() {
+    fn software_names_are_validated_as_in_kafka() {
         for good in ["a", "apache-kafka-java", "4.4.0", "0", "A-b.c9"] {
             assert!(is_software_word(good), "{good}");
         }

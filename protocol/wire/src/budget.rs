@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_frame_goes_on_when_the_budget_is_exhausted() {
+    fn one_frame_proceeds_when_the_budget_is_exhausted() {
         let world = host::sim::World::new(1);
         let done = world.block_on(std::time::Duration::from_secs(1), async {
             const FREE: usize = FRAME_BUFFER_BYTES_FIRST;

@@ -23,7 +23,7 @@ pub use node::{Connect, Node, NodeOptions, Pool, Session, Target};
 pub use offsets::NamedPartition;
 pub use records::{FetchOptions, Fetched, Produced};
 pub use relay::{HUNG, Relay};
-pub(crate) use security::in_words as handshake_failure;
+pub(crate) use security::describe_tls_error as handshake_failure;
 pub use security::{ClientSecurity, ServiceTrust, file_of_url, with_java_names, without_files};
 
 pub use crate::security::SecurityError;

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_is_cut_and_goes_on_in_the_next_window() {
+    fn excess_warnings_are_suppressed_until_the_next_window() {
         let world = host::sim::World::new(1);
         let complaints = Complaints::new(world.host().clock());
         let logged = || (0..1000).filter_map(|_| complaints.limiter.admit()).collect::<Vec<_>>();

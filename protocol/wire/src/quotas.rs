@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_beyond_the_rate_wait_and_a_second_s_worth_comes_at_once() {
+    fn connections_above_the_rate_wait_after_a_burst_of_one_second() {
         let limits = ConnectionLimits { created_per_second_max: Some(10), ..ConnectionLimits::default() };
         let quotas = ConnectionQuotas::new(limits);
         let now = Instant::from_start(Duration::from_secs(100));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_of_nothing_lets_one_connection_in_now_and_then() {
+    fn a_rate_of_zero_admits_an_occasional_connection() {
         let created_by_address = AddressRates { default: Some(0.0), named: BTreeMap::new() };
         let quotas = ConnectionQuotas::new(ConnectionLimits { created_by_address, ..Default::default() });
         let (ip, now) = (IpAddr::from([10, 0, 0, 1]), Instant::from_start(Duration::from_secs(100)));

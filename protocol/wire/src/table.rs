@@ -166,8 +166,8 @@ trait Response: Send + 'static {
 
 impl<T: Message> Response for T {
     fn encoded(mut self, to: Addressed, wait_ms: i32) -> Answer {
-        if let Some(told_ms) = self.throttle_time_ms().filter(|_| wait_ms > 0) {
-            *told_ms = wait_ms.max(*told_ms);
+        if let Some(throttle_ms) = self.throttle_time_ms().filter(|_| wait_ms > 0) {
+            *throttle_ms = wait_ms.max(*throttle_ms);
         }
         // If encoding fails, the handler set a field that this version lacks. That bug affects only this response.
         to.message(&self).map_or_else(Answer::unencodable, Answer::Now)
@@ -195,10 +195,10 @@ fn with_throttle_time(chunks: &[Chunk], to: Addressed, wait_ms: i32) -> Option<V
     let schema = value::of_key(to.key, "response")?;
     let mut response = value::decode(schema, &mut Decoder::new(bytes.into()), to.version).ok()?;
     let Value::Struct(fields) = &mut response else { return None };
-    let (_, Value::Int(told_ms)) = fields.iter_mut().find(|(name, _)| *name == "ThrottleTimeMs")? else {
+    let (_, Value::Int(throttle_ms)) = fields.iter_mut().find(|(name, _)| *name == "ThrottleTimeMs")? else {
         return None;
     };
-    *told_ms = i64::from(wait_ms).max(*told_ms);
+    *throttle_ms = i64::from(wait_ms).max(*throttle_ms);
     let mut out = Encoder::new();
     value::encode(schema, &response, &mut out, to.version).ok()?;
     Some(out.into_chunks())
@@ -259,7 +259,7 @@ pub(crate) struct Route {
 pub fn sasl_rows<S: Send + Sync + 'static>() -> [Api<S>; 2] {
     let handshake = |_: Arc<S>, context: Context, _: SaslHandshakeRequest| {
         if matches!(context.listener().protocol, SecurityProtocol::Plaintext | SecurityProtocol::Ssl) {
-            context.shared.complain("uses SASL, but the listener does not; check security.protocol");
+            context.shared.warn_about_client("uses SASL, but the listener does not; check security.protocol");
         }
         let error_code = ErrorCode::IllegalSaslState.code();
         std::future::ready(Reply::Now(SaslHandshakeResponse { error_code, ..Default::default() }))

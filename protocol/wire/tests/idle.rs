@@ -18,9 +18,9 @@ const REQUEST: [u8; 17] = [0, 0, 0, 13, 0, 60, 0, 1, 0, 0, 0, 9, 0, 1, b'a', 0, 
 
 fn is_answered(stream: &mut TcpStream) -> bool {
     stream.write_all(&REQUEST).unwrap();
-    let mut answer = [0; 10];
-    stream.read_exact(&mut answer).unwrap();
-    answer == [0, 0, 0, 6, 0, 0, 0, 9, 0, 0]
+    let mut response = [0; 10];
+    stream.read_exact(&mut response).unwrap();
+    response == [0, 0, 0, 6, 0, 0, 0, 9, 0, 0]
 }
 
 fn resident_bytes() -> usize {

@@ -242,19 +242,19 @@ impl Cluster {
             allow_auto_topic_creation: self.inner.options.allow_auto_topic_creation,
             ..MetadataRequest::default()
         };
-        let answer = self.call_any(&request, true).await?;
-        ClusterError::check(|| "the cluster".to_owned(), answer.error_code, None)?;
-        self.remember(&answer, topics.is_none());
-        Ok(answer)
+        let response = self.call_any(&request, true).await?;
+        ClusterError::check(|| "the cluster".to_owned(), response.error_code, None)?;
+        self.remember(&response, topics.is_none());
+        Ok(response)
     }
 
-    fn remember(&self, answer: &MetadataResponse, all_topics: bool) {
+    fn remember(&self, response: &MetadataResponse, all_topics: bool) {
         let mut slot = self.inner.view.lock().expect("the lock is not poisoned");
         let mut view = if all_topics { View::default() } else { View::clone(&slot) };
-        view.cluster_id = answer.cluster_id.as_ref().map(Str::detached);
-        let addresses = answer.brokers.iter().map(|b| (b.node_id, format!("{}:{}", b.host, b.port)));
+        view.cluster_id = response.cluster_id.as_ref().map(Str::detached);
+        let addresses = response.brokers.iter().map(|b| (b.node_id, format!("{}:{}", b.host, b.port)));
         view.brokers = addresses.collect();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let Some(name) = &topic.name else { continue };
             if topic.error_code == ErrorCode::None.code() {
                 view.topics.insert(name.detached(), topic_view(topic));
@@ -276,8 +276,8 @@ impl Cluster {
         if !fresh && let Some(Ok(leader)) = self.known_leader(topic, partition) {
             return Ok(leader);
         }
-        let answer = self.refresh(Some(std::slice::from_ref(topic))).await?;
-        if let Some(asked) = answer.topics.iter().find(|t| t.name.as_ref() == Some(topic)) {
+        let response = self.refresh(Some(std::slice::from_ref(topic))).await?;
+        if let Some(asked) = response.topics.iter().find(|t| t.name.as_ref() == Some(topic)) {
             ClusterError::check(|| topic.to_string(), asked.error_code, None)?;
         }
         let unknown = ErrorCode::UnknownTopicOrPartition;

@@ -126,14 +126,14 @@ struct Waiting {
     correlation_id: i32,
     key: ApiKey,
     version: i16,
-    answer: oneshot::Sender<Result<Bytes, CallError>>,
+    response: oneshot::Sender<Result<Bytes, CallError>>,
     _permit: OwnedSemaphorePermit,
 }
 
 /// A future for the body of a response.
 #[derive(Debug)]
 pub struct Pending {
-    answer: oneshot::Receiver<Result<Bytes, CallError>>,
+    response: oneshot::Receiver<Result<Bytes, CallError>>,
     peer: Arc<str>,
 }
 
@@ -142,8 +142,8 @@ impl Future for Pending {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         // The sender is dropped with the task, when its node stops.
-        let answer = Pin::new(&mut self.answer).poll(cx);
-        answer.map(|answer| answer.unwrap_or_else(|_| Err(closed_error(&self.peer, TASK_ENDED))))
+        let response = Pin::new(&mut self.answer).poll(cx);
+        response.map(|response| response.unwrap_or_else(|_| Err(closed_error(&self.peer, TASK_ENDED))))
     }
 }
 
@@ -197,8 +197,8 @@ impl Connection {
 
     /// Sends a request and waits for the response.
     pub async fn call<R: Request>(&self, version: i16, request: &R) -> Result<R::Response, CallError> {
-        let answer = self.submit(version, request).await?.await?;
-        decode_body::<R>(version, answer)
+        let response = self.submit(version, request).await?.await?;
+        decode_body::<R>(version, response)
     }
 
     /// Sends an encoded body and waits for the response body.
@@ -216,9 +216,9 @@ impl Connection {
     /// Queues an encoded body.
     pub async fn submit_raw(&self, key: ApiKey, version: i16, body: Body) -> Result<Pending, CallError> {
         let permit = Arc::clone(&self.inner.in_flight).acquire_owned().await.expect("it is never closed");
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         self.enqueue(key, version, body, Some((sender, permit)))?;
-        Ok(Pending { answer, peer: Arc::clone(&self.inner.peer) })
+        Ok(Pending { response, peer: Arc::clone(&self.inner.peer) })
     }
 
     /// Queues a request that has no response: Produce with acks=0.
@@ -256,8 +256,13 @@ impl Connection {
             }
             _ => out.into_chunks().into_iter().chain(body.chunks).collect(),
         };
-        let waiting =
-            waiting.map(|(answer, permit)| Waiting { correlation_id, key, version, answer, _permit: permit });
+        let waiting = waiting.map(|(response, permit)| Waiting {
+            correlation_id,
+            key,
+            version,
+            response,
+            _permit: permit,
+        });
         let sent = queue.outgoing.send(Outgoing { frame: framed(chunks), waiting });
         sent.map_err(|_| closed_error(&state.peer, TASK_ENDED))
     }
@@ -345,7 +350,7 @@ async fn run(
     let waiting = Mutex::new(VecDeque::new());
     let mut guard = Guard { state: &state, waiting: &waiting, incoming };
     let reason = {
-        let reader = pin!(read_answers(read, &waiting, &options));
+        let reader = pin!(read_responses(read, &waiting, &options));
         let writer = pin!(write_requests(write, &waiting, &mut guard.incoming));
         // Declared last, so that it is dropped while the socket is open.
         let _reset = abort.map(ResetOnDrop);
@@ -363,7 +368,7 @@ impl Drop for ResetOnDrop {
 }
 
 /// Delivers responses until the stream ends, and returns the reason.
-async fn read_answers(
+async fn read_responses(
     read: ReadHalf,
     waiting: &Mutex<VecDeque<Waiting>>,
     options: &ConnectionOptions,

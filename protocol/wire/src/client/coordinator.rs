@@ -69,23 +69,23 @@ impl Cluster {
                 OffsetFetchRequestGroup { group_id: group.clone(), topics: None, ..Default::default() };
             OffsetFetchRequest { groups: vec![asked], ..Default::default() }
         };
-        let answer = session.call_up_to(OFFSET_FETCH_BY_NAMES_TO, &request).await?;
+        let response = session.call_up_to(OFFSET_FETCH_BY_NAMES_TO, &request).await?;
         let refused = |what: String, code| ClusterError::check(|| what, code, None);
-        let code = answer.groups.first().map_or(answer.error_code, |group| group.error_code);
+        let code = response.groups.first().map_or(response.error_code, |group| group.error_code);
         refused(format!("group {group}"), code)?;
         let mut found = BTreeMap::new();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             for p in &topic.partitions {
                 refused(format!("{}-{}", topic.name, p.partition_index), p.error_code)?;
-                let told = (p.committed_offset, p.committed_leader_epoch, p.metadata.as_ref());
-                note(&mut found, &topic.name, p.partition_index, told);
+                let committed = (p.committed_offset, p.committed_leader_epoch, p.metadata.as_ref());
+                note(&mut found, &topic.name, p.partition_index, committed);
             }
         }
-        for topic in answer.groups.iter().flat_map(|group| &group.topics) {
+        for topic in response.groups.iter().flat_map(|group| &group.topics) {
             for p in &topic.partitions {
                 refused(format!("{}-{}", topic.name, p.partition_index), p.error_code)?;
-                let told = (p.committed_offset, p.committed_leader_epoch, p.metadata.as_ref());
-                note(&mut found, &topic.name, p.partition_index, told);
+                let committed = (p.committed_offset, p.committed_leader_epoch, p.metadata.as_ref());
+                note(&mut found, &topic.name, p.partition_index, committed);
             }
         }
         Ok(found)
@@ -130,8 +130,8 @@ impl Cluster {
                 ClusterError::check(what, found.error_code, found.error_message.as_ref())?;
                 (found.node_id, format!("{}:{}", found.host, found.port))
             }
-            answer => {
-                let found = answer?.coordinators.into_iter().find(|c| c.key == *key);
+            response => {
+                let found = response?.coordinators.into_iter().find(|c| c.key == *key);
                 let found = found.ok_or_else(|| ClusterError::Incomplete("a broker".to_owned()))?;
                 ClusterError::check(what, found.error_code, found.error_message.as_ref())?;
                 (found.node_id, format!("{}:{}", found.host, found.port))
@@ -173,10 +173,10 @@ impl Cluster {
         loop {
             let (broker_id, node) = self.find_coordinator(key_type, key).await?;
             let error = match node.call(request).await {
-                Ok(answer) => {
-                    let code = ErrorCode::from_code(code_of(&answer));
+                Ok(response) => {
+                    let code = ErrorCode::from_code(code_of(&response));
                     if !is_of_coordinator(code) {
-                        return Ok((broker_id, answer));
+                        return Ok((broker_id, response));
                     }
                     ClusterError::Refused { what: key_type.describe(key), code, message: String::new() }
                 }

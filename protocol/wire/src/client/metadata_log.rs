@@ -107,10 +107,10 @@ impl MetadataLog {
             replica_state: ReplicaState { replica_id: self.replica_id, ..Default::default() },
             ..Default::default()
         };
-        let answer = self.session.call_within(wait + CONTROLLER_CALL_TIMEOUT, &request).await?;
-        check(answer.error_code, -1)?;
-        let endpoints = answer.node_endpoints;
-        let topic = answer.responses.into_iter().next().ok_or(Malformed("it has no topic"))?;
+        let response = self.session.call_within(wait + CONTROLLER_CALL_TIMEOUT, &request).await?;
+        check(response.error_code, -1)?;
+        let endpoints = response.node_endpoints;
+        let topic = response.responses.into_iter().next().ok_or(Malformed("it has no topic"))?;
         let data = topic.partitions.into_iter().next().ok_or(Malformed("it has no partition"))?;
         let leader = data.current_leader.leader_id;
         check(data.error_code, leader).map_err(|error| match error {
@@ -154,9 +154,9 @@ impl MetadataLog {
                 topics: vec![topic],
                 ..Default::default()
             };
-            let answer = self.session.call_within(PIECE_TIMEOUT, &request).await?;
-            check(answer.error_code, -1)?;
-            let topic = answer.topics.into_iter().next().ok_or(Malformed("it has no topic"))?;
+            let response = self.session.call_within(PIECE_TIMEOUT, &request).await?;
+            check(response.error_code, -1)?;
+            let topic = response.topics.into_iter().next().ok_or(Malformed("it has no topic"))?;
             let piece = topic.partitions.into_iter().next().ok_or(Malformed("it has no partition"))?;
             check(piece.error_code, piece.current_leader.leader_id)?;
             let bytes =

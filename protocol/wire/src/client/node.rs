@@ -288,9 +288,9 @@ impl Inner {
         let mut version = *ApiKey::ApiVersions.stable_versions().end();
         loop {
             let body = connection.submit(version, &request).await?.await?;
-            let (answer, newest) = read_api_versions(version, body)?;
-            match ErrorCode::from_code(answer.error_code) {
-                ErrorCode::None => return Ok(answer),
+            let (response, newest) = read_api_versions(version, body)?;
+            match ErrorCode::from_code(response.error_code) {
+                ErrorCode::None => return Ok(response),
                 ErrorCode::UnsupportedVersion if newest < version => version = newest,
                 error => return Err(self.connect_error(format!("ApiVersions: {error}"))),
             }
@@ -304,10 +304,10 @@ fn read_api_versions(version: i16, body: Bytes) -> Result<(ApiVersionsResponse, 
     use super::connection::decode_body;
     // The error code comes first in every version.
     let unknown = body.get(..2) == Some(&ErrorCode::UnsupportedVersion.code().to_be_bytes());
-    let answer = decode_body::<ApiVersionsRequest>(if unknown { 0 } else { version }, body)?;
-    let own = answer.api_keys.iter().find(|k| k.api_key == ApiKey::ApiVersions.code());
+    let response = decode_body::<ApiVersionsRequest>(if unknown { 0 } else { version }, body)?;
+    let own = response.api_keys.iter().find(|k| k.api_key == ApiKey::ApiVersions.code());
     let newest = own.map_or(0, |k| k.max_version);
-    Ok((answer, newest.max(0)))
+    Ok((response, newest.max(0)))
 }
 
 impl Session {
@@ -331,15 +331,15 @@ impl Session {
 
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, CallError> {
         let version = self.version(R::KEY)?;
-        let answer = self.connection.call(version, request);
-        self.in_time(R::KEY, self.request_timeout, answer).await
+        let response = self.connection.call(version, request);
+        self.in_time(R::KEY, self.request_timeout, response).await
     }
 
     /// Like `call`, but with a maximum version, for requests whose newer versions need other fields.
     pub async fn call_up_to<R: Request>(&self, version: i16, request: &R) -> Result<R::Response, CallError> {
         let version = self.version(R::KEY)?.min(version);
-        let answer = self.connection.call(version, request);
-        self.in_time(R::KEY, self.request_timeout, answer).await
+        let response = self.connection.call(version, request);
+        self.in_time(R::KEY, self.request_timeout, response).await
     }
 
     /// Like `call`, for an API that the server does not list in ApiVersions.
@@ -360,8 +360,8 @@ impl Session {
         let version = self.version(R::KEY)?;
         let (session, pending) = (self.clone(), self.connection.submit(version, request).await?);
         Ok(async move {
-            let answer = async { super::connection::decode_body::<R>(version, pending.await?) };
-            session.in_time(R::KEY, limit, answer).await
+            let response = async { super::connection::decode_body::<R>(version, pending.await?) };
+            session.in_time(R::KEY, limit, response).await
         })
     }
 
@@ -383,14 +383,14 @@ impl Session {
         &self,
         key: ApiKey,
         limit: Duration,
-        answer: impl Future<Output = Result<T, CallError>>,
+        response: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
         let peer = self.connection.peer();
         // Cancellation is safe: the connection is closed, so the response is never delivered.
         let error = tokio::select! {
             biased;
-            answer = self.host.clock().timeout(limit, answer) => match answer {
-                Ok(answer) => return answer,
+            response = self.host.clock().timeout(limit, response) => match response {
+                Ok(response) => return response,
                 Err(_) => CallError::TimedOut { peer: Arc::from(peer), key },
             },
             () = until_hung(self.relay.as_deref(), peer) => {

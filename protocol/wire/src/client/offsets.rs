@@ -19,21 +19,21 @@ impl Cluster {
         timestamp: i64,
     ) -> BTreeMap<NamedPartition, Result<i64, ClusterError>> {
         let mut retry = self.retry();
-        let mut answers = BTreeMap::new();
+        let mut responses = BTreeMap::new();
         let mut open: Vec<NamedPartition> = partitions.into_iter().collect();
         loop {
-            let by_leader = self.by_leader(open, retry.is_again(), &mut answers).await;
+            let by_leader = self.by_leader(open, retry.is_again(), &mut responses).await;
             for (leader, asked) in by_leader.into_values() {
-                self.ask_leader(&leader, asked, timestamp, &mut answers).await;
+                self.ask_leader(&leader, asked, timestamp, &mut responses).await;
             }
-            let failed = |(key, answer): (&NamedPartition, &Result<i64, ClusterError>)| match answer {
+            let failed = |(key, response): (&NamedPartition, &Result<i64, ClusterError>)| match response {
                 Err(error) if error.is_retriable() => Some((key.clone(), error.clone())),
                 _ => None,
             };
-            let failed: Vec<_> = answers.iter().filter_map(failed).collect();
+            let failed: Vec<_> = responses.iter().filter_map(failed).collect();
             match failed.first() {
                 Some((_, error)) if retry.wait(error).await => {}
-                _ => return answers,
+                _ => return responses,
             }
             open = failed.into_iter().map(|(key, _)| key).collect();
         }
@@ -44,7 +44,7 @@ impl Cluster {
         &self,
         partitions: Vec<NamedPartition>,
         fresh: bool,
-        answers: &mut BTreeMap<NamedPartition, Result<T, ClusterError>>,
+        responses: &mut BTreeMap<NamedPartition, Result<T, ClusterError>>,
     ) -> BTreeMap<i32, (Leader, Vec<NamedPartition>)> {
         let mut topics: Vec<Str> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
         topics.sort_unstable();
@@ -55,7 +55,7 @@ impl Cluster {
         if (fresh || !is_known)
             && let Err(error) = self.refresh(Some(&topics)).await
         {
-            answers.extend(partitions.into_iter().map(|key| (key, Err(error.clone()))));
+            responses.extend(partitions.into_iter().map(|key| (key, Err(error.clone()))));
             return BTreeMap::new();
         }
         let mut found: BTreeMap<i32, (Leader, Vec<NamedPartition>)> = BTreeMap::new();
@@ -64,7 +64,7 @@ impl Cluster {
                 Ok(leader) => {
                     found.entry(leader.broker_id).or_insert_with(|| (leader, Vec::new())).1.push(key);
                 }
-                Err(error) => drop(answers.insert(key, Err(error))),
+                Err(error) => drop(responses.insert(key, Err(error))),
             }
         }
         found
@@ -75,7 +75,7 @@ impl Cluster {
         leader: &Leader,
         asked: Vec<NamedPartition>,
         timestamp: i64,
-        answers: &mut BTreeMap<NamedPartition, Result<i64, ClusterError>>,
+        responses: &mut BTreeMap<NamedPartition, Result<i64, ClusterError>>,
     ) {
         let mut topics: BTreeMap<Str, Vec<ListOffsetsPartition>> = BTreeMap::new();
         for (topic, partition_index) in &asked {
@@ -86,19 +86,19 @@ impl Cluster {
         let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name, partitions });
         let request =
             ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..ListOffsetsRequest::default() };
-        let answer = match leader.node.call(&request).await {
-            Ok(answer) => answer,
+        let response = match leader.node.call(&request).await {
+            Ok(response) => response,
             Err(error) => {
                 let error = ClusterError::from(error);
-                answers.extend(asked.into_iter().map(|key| (key, Err(error.clone()))));
+                responses.extend(asked.into_iter().map(|key| (key, Err(error.clone()))));
                 return;
             }
         };
         for key in &asked {
             let incomplete = ClusterError::Incomplete(leader.node.name().to_owned());
-            answers.insert(key.clone(), Err(incomplete));
+            responses.insert(key.clone(), Err(incomplete));
         }
-        for topic in answer.topics {
+        for topic in response.topics {
             for p in topic.partitions {
                 let refused = |code| ClusterError::Refused {
                     what: format!("{}-{}", topic.name, p.partition_index),
@@ -109,7 +109,7 @@ impl Cluster {
                     ErrorCode::None => Ok(p.offset),
                     code => Err(refused(code)),
                 };
-                answers.insert((topic.name.detached(), p.partition_index), found);
+                responses.insert((topic.name.detached(), p.partition_index), found);
             }
         }
     }

@@ -72,9 +72,9 @@ impl Cluster {
         let mut retry = self.retry();
         loop {
             // Retrying is safe, because an unused producer id costs nothing.
-            let answer = self.call_any(&request, true).await?;
-            match ClusterError::check(|| "a producer id".to_owned(), answer.error_code, None) {
-                Ok(()) => return Ok((answer.producer_id, answer.producer_epoch)),
+            let response = self.call_any(&request, true).await?;
+            match ClusterError::check(|| "a producer id".to_owned(), response.error_code, None) {
+                Ok(()) => return Ok((response.producer_id, response.producer_epoch)),
                 Err(error) if retry.wait(&error).await => {}
                 Err(error) => return Err(error),
             }
@@ -123,9 +123,9 @@ impl Cluster {
             session.connection().send_one_way(session.version(ProduceRequest::KEY)?, &request)?;
             return Ok(None);
         }
-        let answer = session.call(&request).await?;
+        let response = session.call(&request).await?;
         let written =
-            answer.responses.into_iter().flat_map(|t| t.partition_responses).find(|p| p.index == partition);
+            response.responses.into_iter().flat_map(|t| t.partition_responses).find(|p| p.index == partition);
         let written = written.ok_or_else(|| incomplete(&leader))?;
         ClusterError::check(
             || format!("{topic}-{partition}"),
@@ -203,10 +203,13 @@ impl Cluster {
         let leader = self.leader(topic, partition, fresh).await?;
         let request = fetch_request(topic, partition, offset, options, &leader);
         let limit = self.options().node.request_timeout + options.max_wait;
-        let answer = leader.node.session().await?.call_within(limit, &request).await?;
-        ClusterError::check(|| leader.node.name().to_owned(), answer.error_code, None)?;
-        let read =
-            answer.responses.into_iter().flat_map(|t| t.partitions).find(|p| p.partition_index == partition);
+        let response = leader.node.session().await?.call_within(limit, &request).await?;
+        ClusterError::check(|| leader.node.name().to_owned(), response.error_code, None)?;
+        let read = response
+            .responses
+            .into_iter()
+            .flat_map(|t| t.partitions)
+            .find(|p| p.partition_index == partition);
         let read = read.ok_or_else(|| incomplete(&leader))?;
         ClusterError::check(|| format!("{topic}-{partition} at offset {offset}"), read.error_code, None)?;
         let aborted = read.aborted_transactions.unwrap_or_default();
@@ -250,9 +253,9 @@ impl Cluster {
             topics: vec![ListOffsetsTopic { name: topic.clone(), partitions: vec![asked] }],
             ..ListOffsetsRequest::default()
         };
-        let answer = leader.node.call(&request).await?;
+        let response = leader.node.call(&request).await?;
         let found =
-            answer.topics.into_iter().flat_map(|t| t.partitions).find(|p| p.partition_index == partition);
+            response.topics.into_iter().flat_map(|t| t.partitions).find(|p| p.partition_index == partition);
         let found = found.ok_or_else(|| incomplete(&leader))?;
         ClusterError::check(|| format!("{topic}-{partition}"), found.error_code, None)?;
         Ok(found.offset)

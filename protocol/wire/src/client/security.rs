@@ -120,7 +120,7 @@ impl ClientSecurity {
         let name = name.map_err(|_| untrusted(format!("{host} is not a valid TLS server name")))?;
         let encrypted = host::real::connect_tls(stream, config, name).await;
         encrypted.map_err(|error| match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-            Some(error) => untrusted(in_words(error)),
+            Some(error) => untrusted(describe_tls_error(error)),
             None => {
                 // Kafka and earlier releases close a plaintext listener's connection without a response.
                 let is_closed = matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
@@ -144,12 +144,12 @@ impl ClientSecurity {
         };
         let request =
             SaslHandshakeRequest { mechanism: Str::from_static(login.mechanism()), ..Default::default() };
-        let answer = connection.call(1, &request).await?;
-        if answer.error_code == ErrorCode::IllegalSaslState.code() {
+        let response = connection.call(1, &request).await?;
+        if response.error_code == ErrorCode::IllegalSaslState.code() {
             return Err(refused("the listener does not use SASL; check security.protocol".to_owned()));
         }
-        if answer.error_code != ErrorCode::None.code() {
-            let served: Vec<&str> = answer.mechanisms.iter().map(Str::as_str).collect();
+        if response.error_code != ErrorCode::None.code() {
+            let served: Vec<&str> = response.mechanisms.iter().map(Str::as_str).collect();
             return Err(refused(format!("the listener supports only {}", served.join(", "))));
         }
         let step = |bytes: Vec<u8>| authenticate(connection, bytes);
@@ -180,7 +180,7 @@ impl ClientSecurity {
 }
 
 /// Describes a handshake error and how to fix it.
-pub(crate) fn in_words(error: &rustls::Error) -> String {
+pub(crate) fn describe_tls_error(error: &rustls::Error) -> String {
     use rustls::CertificateError::{
         Expired, ExpiredContext, NotValidForName, NotValidForNameContext, Other, UnknownIssuer,
     };
@@ -211,13 +211,14 @@ async fn authenticate(
     bytes: Vec<u8>,
 ) -> Result<(Bytes, Option<Duration>), CallError> {
     let request = SaslAuthenticateRequest { auth_bytes: Bytes::from(bytes), ..Default::default() };
-    let answer = connection.call(1, &request).await?;
-    if answer.error_code != ErrorCode::None.code() {
-        let why = answer.error_message.as_deref().unwrap_or("the server rejected the credentials").to_owned();
+    let response = connection.call(1, &request).await?;
+    if response.error_code != ErrorCode::None.code() {
+        let why =
+            response.error_message.as_deref().unwrap_or("the server rejected the credentials").to_owned();
         return Err(CallError::Untrusted { peer: Arc::from(connection.peer()), reason: why.into() });
     }
-    let lifetime = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
-    Ok((answer.auth_bytes, lifetime.map(Duration::from_millis)))
+    let lifetime = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+    Ok((response.auth_bytes, lifetime.map(Duration::from_millis)))
 }
 
 impl Token {

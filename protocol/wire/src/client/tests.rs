@@ -31,7 +31,7 @@ fn node(site: &Site, options: NodeOptions) -> Node {
 }
 
 #[test]
-fn requests_are_pipelined_and_each_gets_its_answer() {
+fn requests_are_pipelined_and_each_gets_its_response() {
     let site = Site::new(1, |_| {});
     let (connection, desk) = (connection(&site, ConnectionOptions::default()), Arc::clone(&site.desk));
     site.run(async move {
@@ -53,7 +53,7 @@ fn requests_are_pipelined_and_each_gets_its_answer() {
 }
 
 #[test]
-fn at_most_so_many_are_in_flight() {
+fn requests_in_flight_are_limited() {
     let site = Site::new(1, |_| {});
     let options = ConnectionOptions { in_flight_max: 3, ..ConnectionOptions::default() };
     let (connection, desk) = (connection(&site, options), Arc::clone(&site.desk));
@@ -73,7 +73,7 @@ fn at_most_so_many_are_in_flight() {
 }
 
 #[test]
-fn whoever_waits_is_told_when_the_connection_ends() {
+fn pending_calls_fail_when_the_connection_ends() {
     let site = Site::new(1, |_| {});
     let (connection, server) = (connection(&site, ConnectionOptions::default()), site.server.clone());
     site.run(async move {
@@ -106,7 +106,7 @@ fn dropping_the_last_clone_ends_the_connection() {
 }
 
 /// A connection whose other side answers the first request with these bytes.
-fn answered_with(bytes: impl Into<Bytes>) -> Result<ApiVersionsRequestAnswer, CallError> {
+fn answered_with(bytes: impl Into<Bytes>) -> Result<ApiVersionsRequestResponse, CallError> {
     let (world, bytes) = (World::new(1), bytes.into());
     let host = world.host();
     let (near, far) = host.net().pair();
@@ -116,17 +116,17 @@ fn answered_with(bytes: impl Into<Bytes>) -> Result<ApiVersionsRequestAnswer, Ca
         let pending = connection.submit(3, &ApiVersionsRequest::default()).await.unwrap();
         raw.frame().await.unwrap();
         raw.send(bytes).await;
-        let answer = pending.await;
-        assert!(answer.is_ok() || connection.is_closed());
-        super::connection::decode_body::<ApiVersionsRequest>(3, answer?)
+        let response = pending.await;
+        assert!(response.is_ok() || connection.is_closed());
+        super::connection::decode_body::<ApiVersionsRequest>(3, response?)
     };
     world.block_on(Duration::from_secs(10), call).unwrap()
 }
 
-type ApiVersionsRequestAnswer = <ApiVersionsRequest as Request>::Response;
+type ApiVersionsRequestResponse = <ApiVersionsRequest as Request>::Response;
 
 #[test]
-fn a_server_that_lies_is_not_believed() {
+fn invalid_responses_are_rejected() {
     let good = [0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0];
     assert!(answered_with(framed(&good)).is_ok());
     let other_id = [0, 0, 0, 9, 0, 0, 1, 0, 0, 0, 0, 0];
@@ -143,7 +143,7 @@ fn a_server_that_lies_is_not_believed() {
 }
 
 #[test]
-fn a_node_speaks_the_newest_common_version() {
+fn a_node_uses_the_newest_common_version() {
     let site = Site::new(1, |_| {});
     let node = node(&site, NodeOptions::default());
     let desk = Arc::clone(&site.desk);
@@ -161,7 +161,7 @@ fn a_node_speaks_the_newest_common_version() {
 }
 
 #[test]
-fn an_older_servers_api_versions_is_asked_again_in_its_version() {
+fn api_versions_is_retried_in_the_version_of_an_older_server() {
     let world = World::new(1);
     let host = world.host();
     let asked = async move {
@@ -230,7 +230,7 @@ fn a_call_that_times_out_ends_its_connection() {
 }
 
 #[test]
-fn a_node_in_memory_is_a_node() {
+fn a_node_can_call_a_server_in_memory() {
     let site = Site::new(1, |_| {});
     let node = Node::new(&site.world.host(), Target::in_memory(&site.server), NodeOptions::default());
     site.run(async move {
@@ -243,7 +243,7 @@ fn a_node_in_memory_is_a_node() {
 }
 
 #[test]
-fn a_failure_to_connect_is_told_to_all_who_waited() {
+fn all_waiting_callers_share_a_connection_failure() {
     let world = World::new(1);
     let host = world.host();
     let node = Node::new(&host, Target::address(ADDRESS), NodeOptions::default());

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_told_apart_and_may_stand_on_one_line() {
+    fn key_types_are_recognized_also_on_a_single_line() {
         let text = "Bag Attributes\n-----BEGIN CERTIFICATE-----\nAAEC\n-----END CERTIFICATE-----\n\
                     -----BEGIN EC PARAMETERS-----\nAAAA\n-----END EC PARAMETERS-----\n\
                     -----BEGIN EC PRIVATE KEY-----\nAwQ\n F\n-----END EC PRIVATE KEY-----";

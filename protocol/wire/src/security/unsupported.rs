@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_ask_for_what_is_built_in_start() {
+    fn values_that_select_built_in_behaviour_are_accepted() {
         for definition in config::server().iter().filter(|definition| row(definition.name).is_some()) {
             let default = if let config::Default::Text(text) = definition.default { text } else { "" };
             assert_eq!(refusal(definition.name, default), None, "the default of {}", definition.name);

@@ -93,7 +93,7 @@ fn is_same_host(pattern: &str, name: &str) -> bool {
 }
 
 /// Replaces a signature error of webpki with a description of the weak signature or key, if there is one.
-fn told(error: Error, certificate: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Error {
+fn explain(error: Error, certificate: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Error {
     use CertificateError::{
         BadSignature, UnsupportedSignatureAlgorithmContext, UnsupportedSignatureAlgorithmForPublicKeyContext,
     };
@@ -120,11 +120,11 @@ fn refusal(
     now: UnixTime,
 ) -> Error {
     let old = parsed(certificate).filter(|read| read.version() != X509Version::V3);
-    let Some(old) = old else { return told(error, certificate, intermediates) };
+    let Some(old) = old else { return explain(error, certificate, intermediates) };
     let ends = u64::try_from(old.validity().not_after.timestamp()).unwrap_or(0);
     match ends < now.as_secs() {
         true => CertificateError::Expired.into(),
-        false => match told(CertificateError::BadSignature.into(), certificate, intermediates) {
+        false => match explain(CertificateError::BadSignature.into(), certificate, intermediates) {
             Error::InvalidCertificate(CertificateError::BadSignature) => unknown_issuer(),
             named => named,
         },
@@ -201,7 +201,7 @@ impl ClientCertVerifier for OfClients {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.tls12(message, certificate, signed).map_err(|error| told(error, certificate, &[]))
+        self.trust.tls12(message, certificate, signed).map_err(|error| explain(error, certificate, &[]))
     }
 
     fn verify_tls13_signature(
@@ -210,7 +210,7 @@ impl ClientCertVerifier for OfClients {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.tls13(message, certificate, signed).map_err(|error| told(error, certificate, &[]))
+        self.trust.tls13(message, certificate, signed).map_err(|error| explain(error, certificate, &[]))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -253,7 +253,7 @@ impl ServerCertVerifier for OfServers {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.tls12(message, certificate, signed).map_err(|error| told(error, certificate, &[]))
+        self.trust.tls12(message, certificate, signed).map_err(|error| explain(error, certificate, &[]))
     }
 
     fn verify_tls13_signature(
@@ -262,7 +262,7 @@ impl ServerCertVerifier for OfServers {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.tls13(message, certificate, signed).map_err(|error| told(error, certificate, &[]))
+        self.trust.tls13(message, certificate, signed).map_err(|error| explain(error, certificate, &[]))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -1,8 +1,8 @@
 //! One connection. A single task polls its reader and its writer in turn.
 //!
-//!     handshake:      TLS, if the listener uses it
-//!     read_requests:  wait for room -> frame -> dispatch -> ordered part -> AnswerQueue
-//!     write_answers:  AnswerQueue -> collect ready responses -> socket
+//!     handshake:       TLS, if the listener uses it
+//!     read_requests:   wait for room -> frame -> dispatch -> ordered part -> ResponseQueue
+//!     write_responses: ResponseQueue -> collect ready responses -> socket
 //!
 //! The next request is dispatched when the ordered part of the previous one is done. The rest of a request waits in the
 //! queue. If the peer does not read, responses fill the queue. The server then stops reading requests, and TCP flow
@@ -24,7 +24,7 @@ use protocol::access::Principal;
 use protocol::bounds::{LOG_IN_TIMEOUT, WRITE_BYTES_MAX};
 
 use super::dispatch::{self, Session};
-use super::queue::{AnswerQueue, Next, RequestInfo};
+use super::queue::{Next, RequestInfo, ResponseQueue};
 use super::{Answered, Shared};
 use crate::frame::{Frame, FrameError, FrameReader};
 
@@ -62,7 +62,7 @@ pub(super) async fn run(shared: Arc<Shared>, stream: Stream) {
     // Boxed, so that an idle connection does not keep the memory of the handshake.
     let Some((stream, session)) = Box::pin(handshake(&shared, stream)).await else { return };
     let config = &shared.server.config;
-    let queue = AnswerQueue::new(config.pending_answers_max, config.pending_answer_bytes_max);
+    let queue = ResponseQueue::new(config.pending_answers_max, config.pending_answer_bytes_max);
     let (read, write) = stream.split();
     // Outlives `read_requests`, so that a peer that is still sending gets its responses instead of an error.
     let mut frames = FrameReader::new(read, config.request_bytes_max);
@@ -121,10 +121,10 @@ async fn take_turns(
     session: Session,
     frames: &mut FrameReader,
     write: WriteHalf,
-    queue: &AnswerQueue,
+    queue: &ResponseQueue,
 ) -> End {
     let mut reader = pin!(read_requests(shared, session, frames, queue));
-    let mut writer = pin!(write_answers(shared, write, queue));
+    let mut writer = pin!(write_responses(shared, write, queue));
     let mut is_reading = true;
     std::future::poll_fn(|cx| {
         loop {
@@ -138,7 +138,7 @@ async fn take_turns(
                 return Poll::Ready(end);
             }
             // The writer may have made the room that the reader waits for.
-            if !(is_reading && queue.can_go_on()) {
+            if !(is_reading && queue.can_resume()) {
                 shared.set_peers_turn(queue.is_peers_turn());
                 return Poll::Pending;
             }
@@ -152,7 +152,7 @@ async fn read_requests(
     shared: &Arc<Shared>,
     mut session: Session,
     frames: &mut FrameReader,
-    queue: &AnswerQueue,
+    queue: &ResponseQueue,
 ) -> Option<End> {
     loop {
         queue.room().await;
@@ -207,7 +207,7 @@ async fn next_frame(shared: &Shared, frames: &mut FrameReader) -> Result<Option<
 }
 
 /// Writes responses until the connection ends.
-async fn write_answers(shared: &Shared, mut write: WriteHalf, queue: &AnswerQueue) -> End {
+async fn write_responses(shared: &Shared, mut write: WriteHalf, queue: &ResponseQueue) -> End {
     loop {
         let mut batch = std::future::poll_fn(|cx| gather(shared, queue, cx)).await;
         queue.set_writing(true);
@@ -256,7 +256,7 @@ struct ResponseStats {
 }
 
 /// Collects the responses that are ready, up to about `WRITE_BYTES_MAX`.
-fn gather(shared: &Shared, queue: &AnswerQueue, cx: &mut Context<'_>) -> Poll<Batch> {
+fn gather(shared: &Shared, queue: &ResponseQueue, cx: &mut Context<'_>) -> Poll<Batch> {
     let clock = shared.server.host.clock();
     let mut batch = Batch::new();
     queue.poll_pending(cx, clock);

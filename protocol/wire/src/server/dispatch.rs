@@ -14,7 +14,7 @@ use protocol::header::RequestHeader;
 use protocol::{ApiKey, DecodeError, Decoder, Str};
 
 use super::Shared;
-use super::queue::{AnswerQueue, RequestInfo};
+use super::queue::{RequestInfo, ResponseQueue};
 use super::security::{Gate, LogIn};
 use crate::BoxFuture;
 use crate::answer::Answer;
@@ -103,7 +103,7 @@ pub(super) async fn handle(
     shared: &Arc<Shared>,
     session: &mut Session,
     frame: Frame,
-    queue: &AnswerQueue,
+    queue: &ResponseQueue,
 ) -> bool {
     let traffic = &shared.server.traffic;
     let bytes = 4 + frame.payload.len() as u64;

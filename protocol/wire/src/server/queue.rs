@@ -42,9 +42,9 @@ enum Slot {
     Close(String),
 }
 
-pub(super) struct AnswerQueue {
+pub(super) struct ResponseQueue {
     state: Mutex<State>,
-    answers_max: usize,
+    responses_max: usize,
     bytes_max: usize,
 }
 
@@ -81,8 +81,8 @@ pub(super) enum Next {
     Drained,
 }
 
-impl AnswerQueue {
-    pub(super) fn new(answers_max: usize, bytes_max: usize) -> AnswerQueue {
+impl ResponseQueue {
+    pub(super) fn new(responses_max: usize, bytes_max: usize) -> ResponseQueue {
         let state = State {
             slots: VecDeque::new(),
             first: 0,
@@ -96,7 +96,7 @@ impl AnswerQueue {
             is_half_closed: false,
             is_foreign: false,
         };
-        AnswerQueue { state: Mutex::new(state), answers_max, bytes_max }
+        ResponseQueue { state: Mutex::new(state), responses_max, bytes_max }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -147,11 +147,11 @@ impl AnswerQueue {
     }
 
     fn has_room(&self, state: &State) -> bool {
-        state.slots.len() < self.answers_max && state.memory_bytes < self.bytes_max
+        state.slots.len() < self.responses_max && state.memory_bytes < self.bytes_max
     }
 
     /// Whether the reader is waiting and the queue has room again.
-    pub(super) fn can_go_on(&self) -> bool {
+    pub(super) fn can_resume(&self) -> bool {
         let state = self.lock();
         state.reader_waits && self.has_room(&state)
     }

@@ -113,7 +113,7 @@ impl ListenerSecurity {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
             Err(error) => {
                 let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref());
-                return Err(of_tls.map_or_else(|| error.to_string(), in_words));
+                return Err(of_tls.map_or_else(|| error.to_string(), describe_tls_error));
             }
         };
         let principal = match stream.peer_certificates().first() {
@@ -130,7 +130,7 @@ impl ListenerSecurity {
 }
 
 /// Describes an error in a client's handshake.
-fn in_words(error: &rustls::Error) -> String {
+fn describe_tls_error(error: &rustls::Error) -> String {
     use rustls::CertificateError::{Expired, ExpiredContext, Other, UnknownIssuer};
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage, NoCertificatesPresented};
     match error {

@@ -52,11 +52,11 @@ pub(super) fn now_ms(host: &Host) -> u64 {
 
 impl Shared {
     pub(super) fn new(server: Arc<Inner>, peer: Peer, abort: Abort, admitted: Option<Admitted>) -> Shared {
-        let is_asked = admitted.is_some() && server.config.security.is_some();
+        let must_authenticate = admitted.is_some() && server.config.security.is_some();
         let known_by_ms = now_ms(&server.host) + LOG_IN_TIMEOUT.as_millis() as u64;
         Shared {
             peer,
-            known_by_ms: AtomicU64::new(if is_asked { known_by_ms } else { 0 }),
+            known_by_ms: AtomicU64::new(if must_authenticate { known_by_ms } else { 0 }),
             authorizer: Arc::clone(&server.config.authorizer),
             admitted,
             active_ms: AtomicU64::new(now_ms(&server.host)),
@@ -91,7 +91,7 @@ impl Shared {
     }
 
     /// Logs a warning about the peer, at a limited rate.
-    pub(crate) fn complain(&self, what: &str) {
+    pub(crate) fn warn_about_client(&self, what: &str) {
         self.server.complaints.warn(|| format!("the client at {} {what}", self.peer.address));
     }
 

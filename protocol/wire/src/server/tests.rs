@@ -25,7 +25,7 @@ const NONE: [i32; 0] = [];
 const IDLE: Duration = Duration::from_secs(600);
 
 #[test]
-fn answers_leave_in_the_order_of_the_requests() {
+fn responses_are_sent_in_request_order() {
     for seed in 0..20 {
         let site = Site::new(seed, |_| {});
         let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
@@ -66,7 +66,7 @@ fn the_next_request_waits_for_the_ordered_part_only() {
 }
 
 #[test]
-fn acks_0_is_not_answered_and_holds_nothing_up() {
+fn acks_0_gets_no_response_and_blocks_no_other_request() {
     let site = Site::new(1, |_| {});
     let raw = site.raw();
     site.run(async move {
@@ -154,7 +154,7 @@ fn unknown_keys_and_versions_close_the_connection() {
 }
 
 #[test]
-fn what_was_asked_before_a_bad_request_is_answered() {
+fn requests_before_a_bad_request_get_their_responses() {
     let good_and_bad =
         [metadata_request(1), metadata_request(2), framed(&[0xff; 20]), metadata_request(3)].concat();
     assert_eq!(closed_after(good_and_bad), [1, 2]);
@@ -163,7 +163,7 @@ fn what_was_asked_before_a_bad_request_is_answered() {
 }
 
 #[test]
-fn a_truncated_body_closes_and_a_longer_one_is_taken() {
+fn a_truncated_body_closes_the_connection_and_a_longer_one_is_accepted() {
     let whole = request(5, 9, &ProduceRequest { acks: 1, ..ProduceRequest::default() });
     for cut in 8..whole.len() - 4 {
         assert_eq!(closed_after(framed(&whole[4..4 + cut])), NONE, "cut after {cut}");
@@ -202,7 +202,7 @@ fn random_bytes_never_harm_the_server() {
 }
 
 #[test]
-fn api_versions_of_an_unknown_version_tells_the_range() {
+fn api_versions_of_an_unknown_version_returns_the_range() {
     let site = Site::new(1, |_| {});
     let raw = site.raw();
     site.run(async move {
@@ -224,7 +224,7 @@ fn api_versions_of_an_unknown_version_tells_the_range() {
 }
 
 #[test]
-fn api_versions_tells_the_table_and_remembers_the_software() {
+fn api_versions_returns_the_table_and_records_the_software() {
     use protocol::messages::ApiVersionsResponse;
     use protocol::{ApiKey, Decoder, Message};
     let site = Site::new(1, |_| {});
@@ -238,14 +238,14 @@ fn api_versions_tells_the_table_and_remembers_the_software() {
         };
         raw.send(request(1, 4, &ask("apache-kafka-java"))).await;
         let frame = raw.frame().await.unwrap();
-        let answer = ApiVersionsResponse::decode(&mut Decoder::new(frame.slice(4..)), 4).unwrap();
-        let told: Vec<_> =
-            answer.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
+        let response = ApiVersionsResponse::decode(&mut Decoder::new(frame.slice(4..)), 4).unwrap();
+        let reported: Vec<_> =
+            response.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
         let newest = |key: ApiKey| *key.stable_versions().end();
         let produce = (0, 0, newest(ApiKey::Produce));
         let metadata = (3, 0, newest(ApiKey::Metadata));
         assert_eq!(
-            told,
+            reported,
             [
                 produce,
                 (1, 4, 12),
@@ -256,8 +256,8 @@ fn api_versions_tells_the_table_and_remembers_the_software() {
         );
         raw.send(request(2, 4, &ask("no words"))).await;
         let frame = raw.frame().await.unwrap();
-        let answer = ApiVersionsResponse::decode(&mut Decoder::new(frame.slice(4..)), 4).unwrap();
-        assert_eq!((answer.error_code, answer.api_keys.len()), (ErrorCode::InvalidRequest.code(), 0));
+        let response = ApiVersionsResponse::decode(&mut Decoder::new(frame.slice(4..)), 4).unwrap();
+        assert_eq!((response.error_code, response.api_keys.len()), (ErrorCode::InvalidRequest.code(), 0));
         let context = desk.contexts.lock().unwrap()[0].clone();
         assert_eq!(context.software().unwrap().name, "apache-kafka-java");
         assert_eq!(context.client_id.as_deref(), Some("test"));
@@ -270,7 +270,7 @@ fn api_versions_tells_the_table_and_remembers_the_software() {
 }
 
 #[test]
-fn a_half_closed_peer_gets_what_is_ready() {
+fn a_half_closed_peer_gets_the_completed_responses() {
     let site = Site::new(1, |_| {});
     let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
     site.run(async move {
@@ -287,7 +287,7 @@ fn a_half_closed_peer_gets_what_is_ready() {
 }
 
 #[test]
-fn pending_answers_are_bounded_and_then_nothing_is_read() {
+fn reading_pauses_at_the_limit_of_pending_responses() {
     let site = Site::new(1, |config| config.pending_answers_max = 4);
     let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
     site.run(async move {
@@ -353,7 +353,7 @@ fn idle_and_half_sent_connections_are_closed_and_waiting_ones_are_not() {
 }
 
 #[test]
-fn a_frame_that_trickles_is_given_up() {
+fn a_slow_frame_times_out() {
     let site = Site::new(1, |_| {});
     let (raw, host) = (site.raw(), site.world.host());
     let took = site.run(async move {
@@ -374,7 +374,7 @@ fn a_frame_that_trickles_is_given_up() {
 }
 
 #[test]
-fn a_throttled_connection_is_answered_at_once_and_read_later() {
+fn a_throttled_connection_gets_its_response_immediately_and_is_read_later() {
     let site = Site::new(1, |_| {});
     *site.desk.throttle.lock().unwrap() = Duration::from_secs(2);
     let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
@@ -407,7 +407,7 @@ impl RequestTimeQuotas for Strict {
 }
 
 #[test]
-fn whoever_takes_too_much_time_is_told_how_long_to_wait_and_waits() {
+fn a_client_above_its_request_quota_gets_a_throttle_time_and_is_delayed() {
     let site = Site::new(1, |config| config.request_time_quotas = Some(Arc::new(Strict)));
     let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
     site.run(async move {
@@ -416,9 +416,9 @@ fn whoever_takes_too_much_time_is_told_how_long_to_wait_and_waits() {
         let began = clock.now();
         let asked = MetadataRequest::default();
         raw.send([request(1, 12, &asked), request(2, 12, &asked)].concat()).await;
-        let mut answer = Decoder::new(raw.frame().await.unwrap());
-        decode_response_header(&mut answer, ApiKey::Metadata, 12).unwrap();
-        assert_eq!(MetadataResponse::decode(&mut answer, 12).unwrap().throttle_time_ms, 2000);
+        let mut response = Decoder::new(raw.frame().await.unwrap());
+        decode_response_header(&mut response, ApiKey::Metadata, 12).unwrap();
+        assert_eq!(MetadataResponse::decode(&mut response, 12).unwrap().throttle_time_ms, 2000);
         assert!(clock.now() - began < Duration::from_millis(100));
         assert_eq!(raw.id().await, Some(2));
         assert!(clock.now() - began >= Duration::from_secs(2));
@@ -426,7 +426,7 @@ fn whoever_takes_too_much_time_is_told_how_long_to_wait_and_waits() {
 }
 
 #[test]
-fn stop_answers_what_was_asked_and_takes_no_more() {
+fn stop_completes_pending_requests_and_accepts_no_more() {
     let site = Site::new(1, |_| {});
     let (raw, idle, desk, server) = (site.raw(), site.raw(), Arc::clone(&site.desk), site.server.clone());
     let host = site.world.host();
@@ -475,7 +475,7 @@ fn limited(change: impl FnOnce(&mut ConnectionLimits)) -> Arc<ConnectionQuotas> 
 }
 
 #[test]
-fn a_higher_limit_lets_in_who_waits() {
+fn raising_the_limit_admits_waiting_connections() {
     let quotas = limited(|limits| limits.connections_max = 1);
     let shared = Arc::clone(&quotas);
     let site = Site::new(1, |config| config.quotas = shared);

@@ -92,8 +92,9 @@ impl Scram {
         if let Some(error) = field(&last, "e=") {
             return Err(error.to_owned());
         }
-        let told = field(&last, "v=").and_then(|told| STANDARD.decode(told).ok()).unwrap_or_default();
-        match told == server_signature {
+        let signature =
+            field(&last, "v=").and_then(|signature| STANDARD.decode(signature).ok()).unwrap_or_default();
+        match signature == server_signature {
             true => Ok(()),
             false => {
                 Err("the server's signature is invalid: the server does not know the password and may be an impostor".to_owned())
@@ -127,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_challenge_that_cannot_be_right_is_refused() {
+    fn an_invalid_challenge_is_rejected() {
         for (from, to) in [
             ("r=rO", "r=xO"),
             ("%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0", ""),
@@ -140,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn names_keep_their_signs_and_tokens_say_what_they_are() {
+    fn names_are_escaped_and_tokens_are_marked() {
         let scram = Scram::with_nonce(ScramMechanism::Sha512, "a=b,c", "p", true, "n".to_owned());
         assert_eq!(scram.first_message(), b"n,,n=a=3Db=2Cc,r=n,tokenauth=true");
     }

@@ -10,7 +10,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, ServerConnection};
 
-use super::{ClientSecurity, in_words};
+use super::{ClientSecurity, describe_tls_error};
 use crate::server::{ListenerSecurity, LiveSecurity, NoCredentials, TokenKeys};
 
 fn pem(label: &str, der: &[u8]) -> String {
@@ -108,7 +108,7 @@ fn connect(listener: &LiveSecurity, client: Arc<rustls::ClientConfig>) -> Result
             server.write_tls(&mut wire).expect("in memory");
         }
         client.read_tls(&mut &wire[..]).expect("in memory");
-        client.process_new_packets().map_err(|error| in_words(&error))?;
+        client.process_new_packets().map_err(|error| describe_tls_error(&error))?;
     }
     assert!(!client.is_handshaking() && !server.is_handshaking());
     Ok(())
@@ -143,7 +143,7 @@ fn shown_by_server(own: &Own, trusted: &str, algorithm: &str) -> Result<(), Stri
 }
 
 #[test]
-fn certificates_that_java_trusts_are_good() {
+fn certificates_that_java_trusts_are_accepted() {
     let (params, authority_key) = authority("Authority");
     let root = params.self_signed(&authority_key).expect("signed");
     let trusted = pem("CERTIFICATE", root.der());
@@ -165,8 +165,8 @@ fn certificates_that_java_trusts_are_good() {
     // The common name counts where there is no other, and for a DNS name only.
     for (name, alternative) in [("kafka.example", "other.example"), ("example", "10.0.0.1")] {
         let own = Own::new(signed(named(name, &[alternative])).der(), &key);
-        let told = shown_by_server(&own, &trusted, "https").expect_err("it is for another name");
-        assert!(told.contains("for another name"), "{told}");
+        let reported = shown_by_server(&own, &trusted, "https").expect_err("it is for another name");
+        assert!(reported.contains("for another name"), "{reported}");
         assert_eq!(shown_by_server(&own, &trusted, ""), Ok(()));
     }
 
@@ -179,7 +179,7 @@ fn certificates_that_java_trusts_are_good() {
 }
 
 #[test]
-fn a_certificate_in_the_truststore_stands_for_itself_and_signs_others_only_as_an_authority() {
+fn a_certificate_in_the_truststore_is_trusted_but_signs_others_only_as_an_authority() {
     let key = KeyPair::generate().expect("a key");
     let (authority, _) = authority("alice");
     for (params, may_sign) in [(authority, true), (named("alice", &[]), false)] {
@@ -200,7 +200,7 @@ fn a_certificate_in_the_truststore_stands_for_itself_and_signs_others_only_as_an
 }
 
 #[test]
-fn signatures_by_sha_1_are_taken_if_a_setting_says_so_and_named_otherwise() {
+fn sha_1_signatures_need_a_setting_and_the_error_names_them() {
     let dir = tempfile::tempdir().expect("a directory");
     let openssl = |args: &str| {
         let run = Command::new("openssl").args(args.split(' ')).current_dir(dir.path()).output();
@@ -218,8 +218,8 @@ fn signatures_by_sha_1_are_taken_if_a_setting_says_so_and_named_otherwise() {
     let (own, trusted) = (Own { certificate: read("own.pem"), key: read("own.key") }, read("ca.pem"));
     let setting = "weir.ssl.weak.certificates.enable";
     assert_eq!(shown_by_client(&own, &trusted, (setting, "true")), Ok(()));
-    let told = shown_by_client(&own, &trusted, (setting, "false")).expect_err("refused");
-    assert!(told.contains("CN=old is signed with SHA-1") && told.contains(setting), "{told}");
+    let reported = shown_by_client(&own, &trusted, (setting, "false")).expect_err("refused");
+    assert!(reported.contains("CN=old is signed with SHA-1") && reported.contains(setting), "{reported}");
 }
 
 #[test]

@@ -91,36 +91,38 @@ async fn metadata(broker: Arc<Broker>, _: Context, request: MetadataRequest) -> 
 async fn produce(broker: Arc<Broker>, _: Context, request: ProduceRequest) -> Reply<ProduceResponse> {
     assert_eq!(request.topic_data[0].topic_id, TOPIC_ID);
     let failure = broker.shared.failures.lock().unwrap().pop_front();
-    let mut answer = PartitionProduceResponse::default();
+    let mut response = PartitionProduceResponse::default();
     match failure.map_or_else(|| broker.leads(), Err) {
         Ok(()) => {
             let mut log = broker.shared.log.lock().unwrap();
-            answer.base_offset = log.len() as i64;
+            response.base_offset = log.len() as i64;
             log.push(request.topic_data[0].partition_data[0].records.as_ref().unwrap().to_bytes().unwrap());
         }
-        Err(code) => answer.error_code = code.code(),
+        Err(code) => response.error_code = code.code(),
     }
     if request.acks == 0 {
         return Reply::Nothing;
     }
-    let topic = TopicProduceResponse { partition_responses: vec![answer], ..TopicProduceResponse::default() };
+    let topic =
+        TopicProduceResponse { partition_responses: vec![response], ..TopicProduceResponse::default() };
     ProduceResponse { responses: vec![topic], ..ProduceResponse::default() }.into()
 }
 
 async fn fetch(broker: Arc<Broker>, _: Context, request: FetchRequest) -> Reply<FetchResponse> {
     let asked = &request.topics[0].partitions[0];
     assert_eq!((asked.current_leader_epoch, request.session_epoch), (5, -1));
-    let mut answer = PartitionData::default();
+    let mut response = PartitionData::default();
     match broker.leads() {
         Ok(()) => {
             let log = broker.shared.log.lock().unwrap();
-            answer.high_watermark = log.len() as i64;
-            answer.records =
+            response.high_watermark = log.len() as i64;
+            response.records =
                 Some(Records::from(log.get(asked.fetch_offset as usize).cloned().unwrap_or_default()));
         }
-        Err(code) => answer.error_code = code.code(),
+        Err(code) => response.error_code = code.code(),
     }
-    let topic = FetchableTopicResponse { topic_id: TOPIC_ID, partitions: vec![answer], ..Default::default() };
+    let topic =
+        FetchableTopicResponse { topic_id: TOPIC_ID, partitions: vec![response], ..Default::default() };
     FetchResponse { responses: vec![topic], ..FetchResponse::default() }.into()
 }
 
@@ -131,14 +133,15 @@ async fn list_offsets(
 ) -> Reply<ListOffsetsResponse> {
     let asked = &request.topics[0].partitions[0];
     let end = broker.shared.log.lock().unwrap().len() as i64;
-    let mut answer = ListOffsetsPartitionResponse {
+    let mut response = ListOffsetsPartitionResponse {
         offset: if asked.timestamp == -1 { end } else { 0 },
         ..Default::default()
     };
     if let Err(code) = broker.leads() {
-        answer.error_code = code.code();
+        response.error_code = code.code();
     }
-    let topic = ListOffsetsTopicResponse { partitions: vec![answer], ..ListOffsetsTopicResponse::default() };
+    let topic =
+        ListOffsetsTopicResponse { partitions: vec![response], ..ListOffsetsTopicResponse::default() };
     ListOffsetsResponse { topics: vec![topic], ..ListOffsetsResponse::default() }.into()
 }
 
@@ -213,7 +216,7 @@ fn a_moved_leader_is_found() {
 }
 
 #[test]
-fn retriable_errors_are_retried_and_others_are_told() {
+fn retriable_errors_are_retried_and_others_are_returned() {
     let (world, shared): (_, Arc<Shared>) = (World::new(3), Arc::default());
     let cluster = start(&world, &shared);
     let inner = Arc::clone(&shared);
@@ -242,7 +245,7 @@ fn retriable_errors_are_retried_and_others_are_told() {
 }
 
 #[test]
-fn no_server_at_all_is_an_error_in_the_end() {
+fn a_call_without_any_server_eventually_fails() {
     let world = World::new(4);
     let none = Cluster::new(&world.host(), [], ClusterOptions::default());
     let wrong = Cluster::new(&world.host(), ["nowhere:1".to_owned()], ClusterOptions::default());

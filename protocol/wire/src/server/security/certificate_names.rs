@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rule_is_refused() {
+    fn invalid_rules_are_rejected() {
         let of_shape = ["default", "RULE:^a$", "RULE:^a$/b", "RULE:(/b/", "DEFAULT DEFAULT", "RULE:a/b/Lx"];
         let of_groups = ["RULE:a/$1/", "RULE:(a)/${b}/", "RULE:(a)/$/", "RULE:(a)/$b/"];
         for bad in of_shape.into_iter().chain(of_groups) {
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn signs_of_the_notation_are_escaped() {
+    fn special_characters_are_escaped() {
         assert_eq!(escaped(" a, b=c\\ "), "\\ a\\, b\\=c\\\\\\ ");
         assert_eq!(escaped("Ünal #1"), "Ünal \\#1");
         assert_eq!(escaped("\0a\r"), "\\00a\\\r");

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_shown_the_certificate_of_the_name_by_which_it_came() {
+    fn the_certificate_is_selected_by_sni_host_name() {
         let own = vec![identity(&["old.example"]), identity(&["*.new.example", "new.example"])];
         let ders: Vec<_> = own.iter().map(|(chain, _)| chain[0].clone()).collect();
         let provider = rustls::crypto::aws_lc_rs::default_provider();

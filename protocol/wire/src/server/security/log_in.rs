@@ -85,14 +85,14 @@ pub(super) struct Proof {
 #[derive(Debug)]
 pub(super) struct Refusal {
     /// The message for the client. None selects the generic message for invalid credentials.
-    pub(super) told: Option<&'static str>,
+    pub(super) client_message: Option<&'static str>,
     /// The reason for the log.
     pub(super) why: String,
 }
 
 impl Refusal {
     pub(super) fn because(why: String) -> Refusal {
-        Refusal { told: None, why }
+        Refusal { client_message: None, why }
     }
 
     pub(super) fn malformed(mechanism: &str) -> Refusal {
@@ -103,14 +103,17 @@ impl Refusal {
         Refusal::because(format!("wrong password or unknown user {user:?}"))
     }
 
-    pub(super) fn told(user: &str, told: &'static str) -> Refusal {
-        Refusal { told: Some(told), ..Refusal::wrong(user) }
+    pub(super) fn with_client_message(user: &str, client_message: &'static str) -> Refusal {
+        Refusal { client_message: Some(client_message), ..Refusal::wrong(user) }
     }
 
     pub(super) fn another_id(user: &str) -> Refusal {
-        let told =
+        let client_message =
             "Authentication failed: Client requested an authorization id that is different from username";
-        Refusal { told: Some(told), why: format!("{user:?} requested a different authorization id") }
+        Refusal {
+            client_message: Some(client_message),
+            why: format!("{user:?} requested a different authorization id"),
+        }
     }
 }
 
@@ -299,7 +302,8 @@ impl LogIn {
                         mechanism.name()
                     )
                 };
-                let error_message = Some(refusal.told.map_or_else(|| Str::from(general()), Str::from_static));
+                let error_message =
+                    Some(refusal.client_message.map_or_else(|| Str::from(general()), Str::from_static));
                 let error_code = ErrorCode::SaslAuthenticationFailed.code();
                 (
                     SaslAuthenticateResponse { error_code, error_message, ..Default::default() },
@@ -503,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_stranger_sends_he_is_answered_or_refused() {
+    fn any_unauthenticated_input_gets_a_response_or_is_rejected() {
         let (world, listener) = (World::new(1), listener());
         let host = world.host();
         // "alg" is none: {"alg":"none"} . {"sub":"alice","exp":99999999999}

@@ -31,7 +31,7 @@ pub(super) fn check(users: &Users, message: &[u8]) -> Result<Proof, Refusal> {
         (Ok(()), Some(_)) => {
             Ok(Proof { principal: Principal::user(Str::from(user)), expires_ms: None, is_by_token: false })
         }
-        _ => Err(Refusal::told(user, "Authentication failed: Invalid username or password")),
+        _ => Err(Refusal::with_client_message(user, "Authentication failed: Invalid username or password")),
     }
 }
 
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_right_password_of_a_user_is_taken() {
+    fn only_the_correct_password_is_accepted() {
         let users =
             Users::from([("alice".to_owned(), "s3cret".to_owned()), ("eve".to_owned(), String::new())]);
         let name = |message: &[u8]| check(&users, message).map(|proof| proof.principal.name.to_string());
@@ -56,7 +56,7 @@ mod tests {
         ] {
             assert!(name(wrong).is_err(), "{wrong:?}");
         }
-        let told = |message: &[u8]| check(&users, message).expect_err("refused").told;
-        assert_eq!(told(b"\0alice\0x"), told(b"\0nobody\0x"), "no hint at who there is");
+        let client_message = |message: &[u8]| check(&users, message).expect_err("refused").client_message;
+        assert_eq!(client_message(b"\0alice\0x"), client_message(b"\0nobody\0x"), "no hint at who there is");
     }
 }

@@ -224,17 +224,17 @@ mod tests {
 
     #[test]
     fn the_exchange_is_that_of_rfc_7677() {
-        let (challenged, told) = begun(FIRST);
+        let (challenged, server_first) = begun(FIRST);
         let expected =
             "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
-        assert_eq!(String::from_utf8(told).expect("text"), expected);
+        assert_eq!(String::from_utf8(server_first).expect("text"), expected);
         let Ok((proof, own)) = challenged.check(FINAL.as_bytes()) else { panic!("it is right") };
         assert_eq!(own, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
         assert_eq!(proof.principal.to_string(), "User:user");
     }
 
     #[test]
-    fn a_proof_that_is_not_right_is_refused() {
+    fn a_wrong_proof_is_rejected() {
         for (from, to) in
             [("p=dH", "p=dG"), ("c=biws", "c=eSws"), ("r=rO", "r=rP"), (",p=", ",q="), ("dVQ=", "")]
         {
@@ -244,11 +244,12 @@ mod tests {
     }
 
     #[test]
-    fn a_client_may_say_its_nonce_twice() {
-        let (challenged, told) = begun(FIRST);
-        let told = String::from_utf8(told).expect("text");
-        let without_proof = format!("c=biws,r=rOprNGfwEbeRWgbNEkqO{}", field(&told, "r=").expect("a nonce"));
-        let exchanged = format!("n=user,r=rOprNGfwEbeRWgbNEkqO,{told},{without_proof}");
+    fn a_client_may_repeat_its_nonce() {
+        let (challenged, server_first) = begun(FIRST);
+        let server_first = String::from_utf8(server_first).expect("text");
+        let without_proof =
+            format!("c=biws,r=rOprNGfwEbeRWgbNEkqO{}", field(&server_first, "r=").expect("a nonce"));
+        let exchanged = format!("n=user,r=rOprNGfwEbeRWgbNEkqO,{server_first},{without_proof}");
         let salt = STANDARD.decode(SALT).expect("base64");
         let salted =
             salted_password(ScramMechanism::Sha256, "pencil", &salt, NonZeroU32::MIN.saturating_add(4095));
@@ -262,13 +263,16 @@ mod tests {
 
     #[test]
     fn a_user_that_does_not_exist_is_refused_like_a_wrong_password() {
-        let (nobody, told) = begun(b"n,,n=nobody,r=abc");
-        assert_eq!(told, begun(b"n,,n=nobody,r=abc").1, "the salt stays the same");
-        assert!(String::from_utf8(told).expect("text").ends_with(",i=4096"));
+        let (unknown, server_first) = begun(b"n,,n=nobody,r=abc");
+        assert_eq!(server_first, begun(b"n,,n=nobody,r=abc").1, "the salt stays the same");
+        assert!(String::from_utf8(server_first).expect("text").ends_with(",i=4096"));
         let wrong = FINAL.replace("rOprNGfwEbeRWgbNEkqO", "abc");
-        let (nobody, user) =
-            (nobody.check(wrong.as_bytes()), begun(b"n,,n=user,r=abc").0.check(wrong.as_bytes()));
-        assert_eq!(nobody.err().map(|refusal| refusal.told), user.err().map(|refusal| refusal.told));
+        let (unknown, user) =
+            (unknown.check(wrong.as_bytes()), begun(b"n,,n=user,r=abc").0.check(wrong.as_bytes()));
+        assert_eq!(
+            unknown.err().map(|refusal| refusal.client_message),
+            user.err().map(|refusal| refusal.client_message)
+        );
     }
 
     /// Its only user was made by somebody's tool.
@@ -309,19 +313,20 @@ mod tests {
             let users = OtherSalts(salt, iterations);
             let of = |user: &str| {
                 let first = format!("n,,n={user},r=abc");
-                let Ok((_, told)) = challenge(ScramMechanism::Sha512, &users, first.as_bytes(), OWN) else {
+                let Ok((_, server_first)) = challenge(ScramMechanism::Sha512, &users, first.as_bytes(), OWN)
+                else {
                     panic!("{user}")
                 };
-                let told = String::from_utf8(told).expect("text");
-                let salt = STANDARD.decode(field(&told, "s=").expect("a salt")).expect("base64");
-                (salt, field(&told, "i=").map(str::to_owned))
+                let server_first = String::from_utf8(server_first).expect("text");
+                let salt = STANDARD.decode(field(&server_first, "s=").expect("a salt")).expect("base64");
+                (salt, field(&server_first, "i=").map(str::to_owned))
             };
-            let (user, nobody, another) = (of("user"), of("nobody"), of("another"));
-            assert_eq!((nobody.0.len(), &nobody.1), (user.0.len(), &user.1), "{salt:?}");
-            assert_eq!(nobody, of("nobody"), "it stays the same");
+            let (user, unknown, another) = (of("user"), of("nobody"), of("another"));
+            assert_eq!((unknown.0.len(), &unknown.1), (user.0.len(), &user.1), "{salt:?}");
+            assert_eq!(unknown, of("nobody"), "it stays the same");
             if salt.len() > 1 {
-                assert_eq!(is_salt_of(&nobody.0), is_salt_of(salt), "{:?} for {salt:?}", nobody.0);
-                assert!(nobody.0 != user.0 && nobody.0 != another.0, "{salt:?}");
+                assert_eq!(is_salt_of(&unknown.0), is_salt_of(salt), "{:?} for {salt:?}", unknown.0);
+                assert!(unknown.0 != user.0 && unknown.0 != another.0, "{salt:?}");
             }
         }
     }

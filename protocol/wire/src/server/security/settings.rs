@@ -246,7 +246,7 @@ mod tests {
     const PLAIN: &str = "plain.sasl.jaas.config";
 
     #[test]
-    fn what_cannot_work_is_named_with_its_cure() {
+    fn errors_name_the_invalid_setting_and_its_remedy() {
         use SecurityProtocol::{SaslPlaintext, Ssl};
         let users = "org.apache.kafka.common.security.plain.PlainLoginModule required user_a=s3cret;";
         for (settings, protocol, words) in [

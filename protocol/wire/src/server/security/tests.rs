@@ -156,8 +156,8 @@ fn another_request_in_the_middle_of_an_authentication_gets_illegal_sasl_state() 
             handshake(&mut raw).await;
             raw.send(sent).await;
             if let Some(at) = at {
-                let answer = raw.frame().await.unwrap();
-                assert_eq!((&answer[..4], &answer[at..at + 2]), (&[0, 0, 0, 2][..], &code[..]));
+                let response = raw.frame().await.unwrap();
+                assert_eq!((&response[..4], &response[at..at + 2]), (&[0, 0, 0, 2][..], &code[..]));
             }
             assert_eq!(raw.frame().await, None, "the connection ends");
         });

@@ -76,7 +76,7 @@ fn verify(rules: &TokenRules, keys: &TokenKeys, now_ms: i64, token: &str) -> Res
     else {
         return Err("it is not a signed token (JWS)".to_owned());
     };
-    let (head, said) = (json(header)?, json(claims)?);
+    let (head, payload) = (json(header)?, json(claims)?);
     let is_signed = !(rules.takes_unsigned && head["alg"] == "none" && signature.is_empty());
     if is_signed {
         let signed = &token[..header.len() + 1 + claims.len()];
@@ -84,10 +84,10 @@ fn verify(rules: &TokenRules, keys: &TokenKeys, now_ms: i64, token: &str) -> Res
         let algorithm = head["alg"].as_str().unwrap_or_default();
         keys.verify(head["kid"].as_str(), algorithm, signed.as_bytes(), &signature)?;
         // Kafka requires the issue time.
-        said["iat"].as_f64().ok_or("it has no iat")?;
+        payload["iat"].as_f64().ok_or("it has no iat")?;
     }
     // Providers may send any number, so the conversion and the sum saturate.
-    let moment = |name: &str| said[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
+    let moment = |name: &str| payload[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
     let expires_ms = moment("exp").ok_or("it has no exp")?;
     if expires_ms.saturating_add(rules.skew_ms) <= now_ms {
         return Err("it has expired".to_owned());
@@ -95,11 +95,12 @@ fn verify(rules: &TokenRules, keys: &TokenKeys, now_ms: i64, token: &str) -> Res
     if moment("nbf").is_some_and(|begins_ms| begins_ms.saturating_sub(rules.skew_ms) > now_ms) {
         return Err("it is not valid yet".to_owned());
     }
-    if rules.issuer.is_some() && said["iss"].as_str() != rules.issuer.as_deref() {
-        return Err(format!("its issuer is {}, not sasl.oauthbearer.expected.issuer", said["iss"]));
+    if rules.issuer.is_some() && payload["iss"].as_str() != rules.issuer.as_deref() {
+        return Err(format!("its issuer is {}, not sasl.oauthbearer.expected.issuer", payload["iss"]));
     }
-    check_audience(rules, &said["aud"])?;
-    let subject = said[rules.subject_claim.as_str()].as_str().map(str::trim).filter(|name| !name.is_empty());
+    check_audience(rules, &payload["aud"])?;
+    let subject =
+        payload[rules.subject_claim.as_str()].as_str().map(str::trim).filter(|name| !name.is_empty());
     let subject = subject.ok_or_else(|| format!("it has no {}", rules.subject_claim))?;
     // A token that is accepted only because of the clock skew is valid until that tolerance ends.
     let expires_ms = if expires_ms > now_ms { expires_ms } else { expires_ms.saturating_add(rules.skew_ms) };
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_says_all_that_is_wanted_names_its_user() {
+    fn a_token_with_all_required_claims_authenticates_its_user() {
         let (key, keys) = issuer();
         let Ok(proof) = check(&rules(), &keys, NOW_MS, &message(&key, "k", &claims())) else {
             panic!("refused")
@@ -219,7 +220,11 @@ mod tests {
             let Err(refusal) = check(&rules(), &keys, NOW_MS, &message(&key, "k", &claims)) else {
                 panic!("{claim}")
             };
-            assert!(refusal.why.contains(word) && refusal.told.is_none(), "{claim}: {}", refusal.why);
+            assert!(
+                refusal.why.contains(word) && refusal.client_message.is_none(),
+                "{claim}: {}",
+                refusal.why
+            );
         }
     }
 
@@ -238,11 +243,11 @@ mod tests {
     #[test]
     fn times_that_are_too_large_to_be_added_are_far_away() {
         let (key, keys) = issuer();
-        let patient = TokenRules { skew_ms: i64::MAX, ..rules() };
+        let lenient = TokenRules { skew_ms: i64::MAX, ..rules() };
         for (exp, nbf) in [(json!(1e300), json!(-1e300)), (json!(i64::MAX), json!(i64::MIN))] {
             let mut claims = claims();
             (claims["exp"], claims["nbf"]) = (exp, nbf);
-            for rules in [&rules(), &patient] {
+            for rules in [&rules(), &lenient] {
                 let Ok(proof) = check(rules, &keys, NOW_MS, &message(&key, "k", &claims)) else {
                     panic!("{claims}")
                 };
@@ -289,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn unsigned_tokens_are_for_those_who_ask_for_them() {
+    fn unsigned_tokens_are_accepted_only_if_enabled() {
         let token =
             format!("n,,\x01auth=Bearer {}.{}.\x01\x01", part(&json!({"alg": "none"})), part(&claims()));
         let taken =

@@ -49,7 +49,7 @@ impl TlsEnds {
         let server = ServerConnection::new(Arc::clone(&other.server.config));
         let mut server = Connection::from(server.map_err(|error| error.to_string())?);
         for _ in 0..ROUND_TRIPS_MAX {
-            transfer(&mut client, &mut server).map_err(|error| super::in_words(&error))?;
+            transfer(&mut client, &mut server).map_err(|error| super::describe_tls_error(&error))?;
             transfer(&mut server, &mut client).map_err(|error| handshake_failure(&error))?;
             if !client.is_handshaking() && !server.is_handshaking() {
                 let certificate = server.peer_certificates().and_then(<[_]>::first);

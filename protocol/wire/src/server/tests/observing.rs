@@ -55,7 +55,7 @@ fn watched() -> (Arc<Notes>, Site) {
 }
 
 #[test]
-fn the_time_of_an_answer_is_told_by_where_it_went() {
+fn the_time_of_a_request_is_reported_by_phase() {
     let (notes, site) = watched();
     *site.desk.ordered_part.lock().unwrap() = Duration::from_secs(2);
     let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
@@ -72,25 +72,25 @@ fn the_time_of_an_answer_is_told_by_where_it_went() {
         // The server sees the end a little later.
         desk.host.clock().sleep(Duration::from_secs(1)).await;
     });
-    let told = notes.answered.lock().unwrap().clone();
-    let [produce, metadata] = &told[..] else { panic!("two answers: {told:?}") };
+    let reported = notes.answered.lock().unwrap().clone();
+    let [produce, metadata] = &reported[..] else { panic!("two answers: {reported:?}") };
     let is_about = |duration: Duration, s: u64| (duration.as_secs_f64() - s as f64).abs() < 0.5;
     assert_eq!((produce.key, produce.version, produce.bytes.0), (ApiKey::Produce, 9, lengths.0));
     assert!(
         is_about(produce.local, 0) && is_about(produce.remote, 5) && is_about(produce.queued, 0),
-        "{told:?}"
+        "{reported:?}"
     );
     assert_eq!((metadata.key, metadata.bytes.0), (ApiKey::Metadata, lengths.1));
     assert!(
         is_about(metadata.local, 2) && metadata.remote.is_zero() && is_about(metadata.queued, 3),
-        "{told:?}"
+        "{reported:?}"
     );
-    assert!(told.iter().all(|note| note.bytes.1 > 0));
+    assert!(reported.iter().all(|note| note.bytes.1 > 0));
     assert_eq!(*notes.closed.lock().unwrap(), 1);
 }
 
 #[test]
-fn a_request_without_an_answer_is_told_too() {
+fn a_request_without_a_response_is_also_reported() {
     let (notes, site) = watched();
     let raw = site.raw();
     site.run(async move {
@@ -98,13 +98,13 @@ fn a_request_without_an_answer_is_told_too() {
         raw.send([produce_request(0, 0), produce_request(1, 1)].concat()).await;
         assert_eq!(raw.id().await, Some(1));
     });
-    let told = notes.answered.lock().unwrap().clone();
-    assert_eq!(told.len(), 2);
-    assert_eq!(told[0].bytes.1, 0);
+    let reported = notes.answered.lock().unwrap().clone();
+    assert_eq!(reported.len(), 2);
+    assert_eq!(reported[0].bytes.1, 0);
 }
 
 #[test]
-fn the_error_codes_of_an_answer_are_counted() {
+fn the_error_codes_of_a_response_are_counted() {
     let (notes, site) = watched();
     let raw = site.raw();
     site.run(async move {
@@ -114,12 +114,15 @@ fn the_error_codes_of_an_answer_are_counted() {
         raw.send([fetch_request(0), crate::testing::request(1, 3, &versions)].concat()).await;
         assert_eq!((raw.id().await, raw.id().await), (Some(0), Some(1)));
     });
-    let told = notes.answered.lock().unwrap().clone();
-    assert_eq!((told[0].key, told[0].no_errors, told[0].errors.as_slice()), (ApiKey::Fetch, 2, &[][..]));
+    let reported = notes.answered.lock().unwrap().clone();
+    assert_eq!(
+        (reported[0].key, reported[0].no_errors, reported[0].errors.as_slice()),
+        (ApiKey::Fetch, 2, &[][..])
+    );
     // A client that does not say what it is.
     let invalid = ErrorCode::InvalidRequest.code();
     assert_eq!(
-        (told[1].key, told[1].no_errors, told[1].errors.as_slice()),
+        (reported[1].key, reported[1].no_errors, reported[1].errors.as_slice()),
         (ApiKey::ApiVersions, 0, &[(invalid, 1)][..])
     );
 }
@@ -142,20 +145,20 @@ impl Auditor for Book {
 }
 
 #[test]
-fn an_auditor_is_told_what_was_asked_once_it_is_answered() {
+fn a_request_is_audited_once_it_has_its_response() {
     let book = Arc::new(Book::default());
     let auditor = Arc::clone(&book);
     let site = Site::new(1, |config| config.auditor = Some(auditor));
     let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
-    let told = Arc::clone(&book);
+    let reported = Arc::clone(&book);
     site.run(async move {
         let mut raw = raw.await;
         raw.send([produce_request(0, -1), metadata_request(1)].concat()).await;
         desk.host.clock().sleep(Duration::from_secs(1)).await;
-        assert!(told.0.lock().unwrap().is_empty(), "nothing has come of it yet");
+        assert!(reported.0.lock().unwrap().is_empty(), "nothing has come of it yet");
         desk.commits.add_permits(1);
         assert_eq!((raw.id().await, raw.id().await), (Some(0), Some(1)));
     });
-    let told = book.0.lock().unwrap().clone();
-    assert!(matches!(told[..], [(ApiKey::Produce, 1.., _)]), "{told:?}");
+    let reported = book.0.lock().unwrap().clone();
+    assert!(matches!(reported[..], [(ApiKey::Produce, 1.., _)]), "{reported:?}");
 }

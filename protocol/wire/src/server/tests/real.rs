@@ -48,7 +48,7 @@ fn read_frame(stream: &mut TcpStream) -> Vec<u8> {
 }
 
 #[test]
-fn pipelined_requests_are_answered_in_order_over_tcp() {
+fn pipelined_requests_get_ordered_responses_over_tcp() {
     with_server(|_, _, server| {
         let mut stream = connect(server);
         let all: Vec<u8> = (0..1000).flat_map(metadata_request).collect();
