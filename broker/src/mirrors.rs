@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   mirror resource ──► copying.rs, one task per mirror and broker
-//!       ├─► topics.rs     on one broker, the keeper: creates the source's topics
-//!       ├─► access.rs     on the keeper: copies ACLs and quotas
+//!       ├─► topics.rs     on one broker, the owner: creates the source's topics
+//!       ├─► access.rs     on the owner: copies ACLs and quotas
 //!       ├─► fetchers.rs   fetches from the source's leaders and appends batches unchanged
 //!       │     └─► log_start.rs   applies the source's record deletions
 //!       └─► groups.rs     copies the committed offsets of local groups, up to the end of the copy

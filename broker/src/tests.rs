@@ -143,14 +143,14 @@ impl Rig {
     }
 
     pub(super) async fn produce(&self, topic: &str, acks: i16, records: Bytes) -> PartitionProduceResponse {
-        let mut answer = self.call(9, &produce_request(topic, acks, records)).await;
-        answer.responses.remove(0).partition_responses.remove(0)
+        let mut response = self.call(9, &produce_request(topic, acks, records)).await;
+        response.responses.remove(0).partition_responses.remove(0)
     }
 
     pub(super) async fn fetch(&self, request: &FetchRequest) -> PartitionData {
-        let mut answer = self.call(12, request).await;
-        assert_eq!(answer.error_code, 0);
-        answer.responses.remove(0).partitions.remove(0)
+        let mut response = self.call(12, request).await;
+        assert_eq!(response.error_code, 0);
+        response.responses.remove(0).partitions.remove(0)
     }
 }
 

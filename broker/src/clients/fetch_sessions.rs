@@ -131,7 +131,7 @@ impl FetchContext {
 
 /// The session's result for a whole fetch.
 #[derive(Debug)]
-pub struct SessionAnswer {
+pub struct SessionResponse {
     pub error: ErrorCode,
     /// 0: no session.
     pub session_id: i32,
@@ -273,20 +273,20 @@ impl FetchSessions {
     }
 
     /// Completes a fetch. May create a session, and omits unchanged partitions from an incremental response.
-    pub fn finish(&self, context: &FetchContext, mut answers: Vec<PartitionResponse>) -> SessionAnswer {
+    pub fn finish(&self, context: &FetchContext, mut answers: Vec<PartitionResponse>) -> SessionResponse {
         match &context.0 {
-            Kind::Sessionless => SessionAnswer { error: ErrorCode::None, session_id: 0, answers },
+            Kind::Sessionless => SessionResponse { error: ErrorCode::None, session_id: 0, answers },
             Kind::Full { uses_topic_ids, is_follower } => {
                 let session_id = self.create(*uses_topic_ids, *is_follower, &answers);
-                SessionAnswer { error: ErrorCode::None, session_id, answers }
+                SessionResponse { error: ErrorCode::None, session_id, answers }
             }
             &Kind::Incremental { session_id, .. } => {
                 let Some(mut session) = context.session() else {
                     let error = ErrorCode::InvalidFetchSessionEpoch;
-                    return SessionAnswer { error, session_id, answers: Vec::new() };
+                    return SessionResponse { error, session_id, answers: Vec::new() };
                 };
-                answers.retain(|answered| session.tell(&answered.asked, &answered.data));
-                SessionAnswer { error: ErrorCode::None, session_id, answers }
+                answers.retain(|answered| session.record_if_changed(&answered.asked, &answered.data));
+                SessionResponse { error: ErrorCode::None, session_id, answers }
             }
         }
     }
@@ -296,7 +296,7 @@ impl FetchSessions {
         let mut session = Session::new(self.host.map(), uses_topic_ids);
         for PartitionResponse { asked, data } in answers {
             session.update(asked.clone());
-            session.told(asked, data);
+            session.record_sent(asked, data);
         }
         let size = (session.len(), session.size_bytes());
         let now = self.host.clock().now();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use host::{Backoff, Host};
 use metadata::Endpoint;
 
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const FIRST_WAIT: Duration = Duration::from_secs(1);
 /// A host name may become resolvable only some time after the broker starts.
 const ATTEMPTS_BEFORE_WARNING: u64 = 3;
@@ -53,7 +53,7 @@ async fn find(host: &Host, endpoint: &Endpoint) -> Result<(), String> {
         v6 if v6.contains(':') => format!("[{v6}]:{}", endpoint.port),
         name => format!("{name}:{}", endpoint.port),
     };
-    match host.clock().timeout(ANSWER_LIMIT, host.net().connect(&address)).await {
+    match host.clock().timeout(CONNECT_TIMEOUT, host.net().connect(&address)).await {
         Ok(Ok(_found)) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("no answer".to_owned()),

@@ -101,7 +101,7 @@ impl AutoCreation {
                 Ok(response) => {
                     let refusals = refusals(&response);
                     this.note_failures(&request.topics, &refusals);
-                    this.tell_refusals(refusals);
+                    this.warn_of_refusals(refusals);
                 }
                 Err(error) => tracing::debug!(%error, "topics were not created automatically"),
             }
@@ -115,7 +115,8 @@ impl AutoCreation {
         request: &CreateTopicsRequest,
     ) -> Result<CreateTopicsResponse, String> {
         let Some(cx) = client else {
-            let code_of = |answer: &CreateTopicsResponse| answer.topics.first().map_or(0, |t| t.error_code);
+            let code_of =
+                |response: &CreateTopicsResponse| response.topics.first().map_or(0, |t| t.error_code);
             return self.link.ask(request, code_of).await.map_err(|error| error.to_string());
         };
         let version = *ApiKey::CreateTopics.stable_versions().end();
@@ -124,8 +125,8 @@ impl AutoCreation {
         let body = body.into_bytes().expect("it has no file regions");
         let envelope = envelope(cx, ApiKey::CreateTopics, version, body).expect("a header can be encoded");
         let deadline = self.host.clock().now() + bounds::FORWARD_TIMEOUT;
-        let answer = self.link.forward(&envelope, deadline).await.map_err(|error| error.to_string())?;
-        let mut input = Decoder::new(answer);
+        let response = self.link.forward(&envelope, deadline).await.map_err(|error| error.to_string())?;
+        let mut input = Decoder::new(response);
         decode_response_header(&mut input, ApiKey::CreateTopics, version)
             .and_then(|_| CreateTopicsResponse::decode(&mut input, version))
             .map_err(|error| error.to_string())
@@ -159,7 +160,7 @@ impl AutoCreation {
     }
 
     /// Warns once per reason if an internal topic cannot be created. Groups and transactions need these topics.
-    fn tell_refusals(&self, refusals: Vec<(Str, String)>) {
+    fn warn_of_refusals(&self, refusals: Vec<(Str, String)>) {
         for (name, reason) in refusals {
             let Some(internal) = InternalTopic::of(&name) else { continue };
             let mut refused = self.refused.lock().expect("no code that holds this lock panics");

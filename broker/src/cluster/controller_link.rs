@@ -176,12 +176,12 @@ impl ControllerLink {
     /// Resolves with an error message if the first registration of this broker fails permanently.
     pub async fn refused(&self) -> String {
         let mut refused = self.refused.subscribe();
-        let told = refused.wait_for(Option::is_some).await.map(|why| why.clone());
-        told.ok().flatten().expect("self holds the sender")
+        let reason = refused.wait_for(Option::is_some).await.map(|why| why.clone());
+        reason.ok().flatten().expect("self holds the sender")
     }
 
     /// Before registration, searches the metadata for another broker that has a log directory of this one.
-    fn look_for_twin(&self, image: &Image) {
+    fn detect_duplicate_log_dir(&self, image: &Image) {
         let own = &self.identity;
         let is_twin = |other: &&Arc<Broker>| {
             other.id != own.node_id && other.log_dirs.iter().any(|dir| own.log_dirs.contains(dir))
@@ -319,10 +319,10 @@ impl ControllerLink {
             let id = self.active();
             let lines = self.lines(id);
             match self.unless_replaced(id, lines.own.call(request)).await {
-                Ok(answer) if answer.error_code == ErrorCode::NotController.code() => {
+                Ok(response) if response.error_code == ErrorCode::NotController.code() => {
                     self.is_not_active(id, None);
                 }
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) if !error.is_retriable() => return Err(LinkError::Call(error)),
                 Err(_) => {}
             }
@@ -337,11 +337,11 @@ impl ControllerLink {
     ) -> Result<AlterPartitionResponse, CallError> {
         let id = self.active();
         let lines = self.lines(id);
-        let answer = self.unless_replaced(id, lines.isr.call(request)).await?;
-        if answer.error_code == ErrorCode::NotController.code() {
+        let response = self.unless_replaced(id, lines.isr.call(request)).await?;
+        if response.error_code == ErrorCode::NotController.code() {
             self.is_not_active(id, None);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Sends a request once, as this broker. If `code_of` finds NOT_CONTROLLER, the response is still returned, and the
@@ -353,11 +353,11 @@ impl ControllerLink {
     ) -> Result<R::Response, CallError> {
         let id = self.active();
         let lines = self.lines(id);
-        let answer = self.unless_replaced(id, lines.own.call(request)).await?;
-        if code_of(&answer) == ErrorCode::NotController.code() {
+        let response = self.unless_replaced(id, lines.own.call(request)).await?;
+        if code_of(&response) == ErrorCode::NotController.code() {
             self.is_not_active(id, None);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Forwards a client's request to the active controller and returns the response frame. Retries until a controller
@@ -369,7 +369,7 @@ impl ControllerLink {
     ) -> Result<Bytes, ForwardError> {
         loop {
             match self.host.clock().timeout_at(deadline, self.forward_once(envelope, deadline)).await {
-                Ok(Ok(Some(answer))) => return Ok(answer),
+                Ok(Ok(Some(response))) => return Ok(response),
                 Ok(Ok(None)) => {}
                 Ok(Err(error)) => return Err(error),
                 Err(_) => return Err(ForwardError::TimedOut),
@@ -392,13 +392,13 @@ impl ControllerLink {
         };
         let limit = deadline - self.host.clock().now();
         let called = self.unless_replaced(id, session.call_within(limit, envelope)).await;
-        let answer = called.map_err(|error| {
+        let response = called.map_err(|error| {
             tracing::debug!(%error, "no response to a forwarded request");
             ForwardError::TimedOut
         })?;
-        match ErrorCode::from_code(answer.error_code) {
+        match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
-                answer.response_data.map(Some).ok_or(ForwardError::Refused(ErrorCode::UnknownServerError))
+                response.response_data.map(Some).ok_or(ForwardError::Refused(ErrorCode::UnknownServerError))
             }
             ErrorCode::NotController => {
                 self.is_not_active(id, None);

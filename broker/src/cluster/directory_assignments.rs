@@ -46,7 +46,7 @@ impl DirectoryAssignments {
         loop {
             self.submitted.notified().await;
             loop {
-                let told: Queue = {
+                let sent: Queue = {
                     let queue = self.queue();
                     queue
                         .iter()
@@ -54,15 +54,15 @@ impl DirectoryAssignments {
                         .map(|(id, dir)| (*id, *dir))
                         .collect()
                 };
-                if told.is_empty() {
+                if sent.is_empty() {
                     break;
                 }
-                let answer = link.ask(&request(&link, &told), |answer| answer.error_code).await;
-                match answer {
-                    Ok(answer) if is_final(&answer) => self.settle(&told),
-                    Ok(answer) => {
+                let response = link.ask(&request(&link, &sent), |response| response.error_code).await;
+                match response {
+                    Ok(response) if is_final(&response) => self.settle(&sent),
+                    Ok(response) => {
                         tracing::debug!(
-                            error = answer.error_code,
+                            error = response.error_code,
                             "the controller rejected log dir assignments"
                         );
                         host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
@@ -78,20 +78,20 @@ impl DirectoryAssignments {
 
     /// Removes the sent assignments from the queue unless they have changed since. Per-replica errors are final too:
     /// this broker no longer has the replica or its topic.
-    fn settle(&self, told: &Queue) {
-        self.queue().retain(|id, directory| told.get(id) != Some(directory));
+    fn settle(&self, sent: &Queue) {
+        self.queue().retain(|id, directory| sent.get(id) != Some(directory));
     }
 }
 
 /// Whether the controller has processed the request or rejected it permanently.
-fn is_final(answer: &AssignReplicasToDirsResponse) -> bool {
-    matches!(ErrorCode::from_code(answer.error_code), ErrorCode::None | ErrorCode::UnsupportedVersion)
+fn is_final(response: &AssignReplicasToDirsResponse) -> bool {
+    matches!(ErrorCode::from_code(response.error_code), ErrorCode::None | ErrorCode::UnsupportedVersion)
 }
 
-fn request(link: &ControllerLink, told: &Queue) -> AssignReplicasToDirsRequest {
+fn request(link: &ControllerLink, sent: &Queue) -> AssignReplicasToDirsRequest {
     let (broker_id, broker_epoch) = link.registration();
     let mut directories: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
-    for (id, directory) in told {
+    for (id, directory) in sent {
         let partition = PartitionData { partition_index: id.partition, ..Default::default() };
         directories.entry(*directory).or_default().entry(id.topic_id).or_default().push(partition);
     }

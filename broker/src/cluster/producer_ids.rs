@@ -58,11 +58,11 @@ impl ProducerIds {
         let (broker_id, broker_epoch) = self.link.registration();
         let request = AllocateProducerIdsRequest { broker_id, broker_epoch, ..Default::default() };
         let block = match self.link.call(&request).await {
-            Ok(answer) if answer.error_code == ErrorCode::None.code() => {
-                answer.producer_id_start..answer.producer_id_start + i64::from(answer.producer_id_len)
+            Ok(response) if response.error_code == ErrorCode::None.code() => {
+                response.producer_id_start..response.producer_id_start + i64::from(response.producer_id_len)
             }
-            Ok(answer) => {
-                let error = ErrorCode::from_code(answer.error_code);
+            Ok(response) => {
+                let error = ErrorCode::from_code(response.error_code);
                 tracing::warn!(%error, "the controller rejected the request for producer ids");
                 return Err(NoProducerId::NotYet);
             }

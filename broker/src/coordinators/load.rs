@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_overwritten_is_not_replayed_and_the_order_of_all_else_stays() {
+    async fn replay_skips_overwritten_entries_and_keeps_the_order_of_the_others() {
         let mut notes = Notes::default();
         let host = host::real::host();
         let mut replay = Replay { machine: &mut notes, unread: NewestEntries::new(&host) };

@@ -99,7 +99,7 @@ impl LogDirs {
     ) -> Result<LogDirs, Error> {
         let cluster_id = match cluster_id {
             Some(id) => id.to_string(),
-            None => told_cluster_id(host, paths).await?,
+            None => expected_cluster_id(host, paths).await?,
         };
         let (mut dirs, mut unusable) = (Vec::new(), Vec::new());
         let (mut logs, mut unfinished_moves, mut first_error) = (Vec::new(), Vec::new(), None);
@@ -441,7 +441,7 @@ async fn open(
 
 /// The cluster id in the first formatted dir. An unreadable dir is skipped. Its error is reported when it is opened, or
 /// here if no other dir has an id.
-async fn told_cluster_id(host: &Host, paths: &[PathBuf]) -> Result<String, Error> {
+async fn expected_cluster_id(host: &Host, paths: &[PathBuf]) -> Result<String, Error> {
     let mut first_error = None;
     for path in paths {
         let dir = path.clone();

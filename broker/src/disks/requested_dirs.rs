@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_request_counts_once_and_there_are_only_so_many() {
+    fn the_last_request_applies_once_and_requests_are_limited() {
         let requested = RequestedDirs::default();
         requested.remember("t", 0, Uuid(1));
         requested.remember("t", 0, Uuid(2));

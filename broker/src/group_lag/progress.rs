@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_judged_by_what_becomes_of_them() {
+    fn the_status_of_a_group_follows_from_its_progress() {
         let judged = |consumed, produced, behind, members| {
             after_ten_minutes(consumed, produced, behind, members, None).verdict
         };
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_retention_takes_soon_is_lost_unless_it_is_read_before() {
+    fn records_that_expire_before_they_are_read_are_at_risk() {
         let judged = |consumed, expires_in_ms| {
             after_ten_minutes(consumed, 100, 100_000, 1, Some(expires_in_ms)).verdict
         };
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_already_and_what_a_transaction_holds_up_are_told_apart() {
+    fn lost_records_and_records_behind_a_transaction_are_distinguished() {
         let mut lag = after_ten_minutes(0, 100, 0, 1, None);
         let now_ms = BEGIN_MS + 600_000;
         let committed = lag.committed().expect("told");

@@ -63,10 +63,10 @@ pub(super) async fn ask(group_lag: &GroupLag, groups: &mut [GroupLags]) {
             };
         }
     }
-    let told = ask_leaders(group_lag, &image, elsewhere).await;
+    let response = ask_leaders(group_lag, &image, elsewhere).await;
     for lag in groups.iter_mut().flat_map(|group| &mut group.partitions) {
         if let (None, Some(reader), Some((offsets, backlogs))) =
-            (lag.offsets, &lag.reader, told.get(&lag.partition))
+            (lag.offsets, &lag.reader, response.get(&lag.partition))
         {
             (lag.offsets, lag.backlog) = (Some(*offsets), backlogs.get(reader).cloned());
         }
@@ -95,13 +95,13 @@ impl GroupLag {
             (self.logs.metadata.current(), LookUps::new(self, bounds::METRICS_LOOK_UP_TIMEOUT / 2));
         for topic in &mut response.topics {
             let Some(topic_id) = image.topics.id(&topic.name) else { continue };
-            for told in &mut topic.partitions {
-                let partition = told.partition_index;
+            for reported in &mut topic.partitions {
+                let partition = reported.partition_index;
                 if let Some(asked) = asked.get(&(&topic.name, partition))
                     && let Some(replica) = self.logs.replicas.find(PartitionId { topic_id, partition })
-                    && told.error_code == ErrorCode::None.code()
+                    && reported.error_code == ErrorCode::None.code()
                 {
-                    look_ups.respond(&replica, asked, told).await;
+                    look_ups.respond(&replica, asked, reported).await;
                 }
             }
         }
@@ -141,8 +141,9 @@ impl LookUps<'_> {
             response.unread_for_and_expires_in_ms.extend(times);
             let (record_count, has_lost, obstacle) = backlog
                 .map_or((-1, false, Str::default()), |found| (found.records, found.has_lost, found.obstacle));
-            let told = UnreadBacklog { record_count, first_offset, has_lost, obstacle, ..Default::default() };
-            response.unread_backlogs.push(told);
+            let reported =
+                UnreadBacklog { record_count, first_offset, has_lost, obstacle, ..Default::default() };
+            response.unread_backlogs.push(reported);
         }
     }
 }
@@ -164,8 +165,8 @@ pub(crate) async fn high_watermarks(
             elsewhere.entry(registered.leader).or_default().entry(partition).or_default();
         }
     }
-    let told = ask_leaders(group_lag, &image, elsewhere).await;
-    known.extend(told.into_iter().map(|(partition, (offsets, _))| (partition, offsets.high_watermark)));
+    let response = ask_leaders(group_lag, &image, elsewhere).await;
+    known.extend(response.into_iter().map(|(partition, (offsets, _))| (partition, offsets.high_watermark)));
     known
 }
 
@@ -187,20 +188,21 @@ async fn ask_leader(group_lag: &GroupLag, image: &Image, leader: i32, asked: &La
     let options = NodeOptions { security: group_lag.security.clone(), ..NodeOptions::default() };
     let node = Node::new(&group_lag.logs.host, target, options);
     let clock = group_lag.logs.host.clock();
-    let answer = clock.timeout(bounds::METRICS_LOOK_UP_TIMEOUT, node.call(&request(asked))).await;
+    let response = clock.timeout(bounds::METRICS_LOOK_UP_TIMEOUT, node.call(&request(asked))).await;
     node.disconnect().await;
-    let Ok(Ok(answer)) = answer else { return LagResults::new() };
+    let Ok(Ok(response)) = response else { return LagResults::new() };
     let now_ms = clock.wall_ms();
-    let partitions = answer.topics.into_iter().flat_map(|topic| {
+    let partitions = response.topics.into_iter().flat_map(|topic| {
         let name = topic.name;
-        topic.partitions.into_iter().map(move |told| ((name.clone(), told.partition_index), told))
+        topic.partitions.into_iter().map(move |reported| ((name.clone(), reported.partition_index), reported))
     });
-    let told = partitions.filter(|(_, told)| told.error_code == ErrorCode::None.code());
-    told.filter_map(|(key, told)| {
-        let backlogs = backlogs_of(asked.get(&key)?, &told, now_ms);
-        Some((key, (offsets_of(&told), backlogs)))
-    })
-    .collect()
+    let reported = partitions.filter(|(_, reported)| reported.error_code == ErrorCode::None.code());
+    reported
+        .filter_map(|(key, reported)| {
+            let backlogs = backlogs_of(asked.get(&key)?, &reported, now_ms);
+            Some((key, (offsets_of(&reported), backlogs)))
+        })
+        .collect()
 }
 
 fn request(asked: &LagQuery) -> ListOffsetsRequest {
@@ -231,11 +233,11 @@ fn request(asked: &LagQuery) -> ListOffsetsRequest {
 }
 
 /// A release that does not support the query returns only the end of the log.
-fn offsets_of(told: &ListOffsetsPartitionResponse) -> Offsets {
-    let end = Offset(told.offset);
-    let last_stable = if told.last_stable_offset < 0 { end } else { Offset(told.last_stable_offset) };
+fn offsets_of(response: &ListOffsetsPartitionResponse) -> Offsets {
+    let end = Offset(response.offset);
+    let last_stable = if response.last_stable_offset < 0 { end } else { Offset(response.last_stable_offset) };
     Offsets {
-        log_start: Offset(told.log_start_offset.max(0)),
+        log_start: Offset(response.log_start_offset.max(0)),
         last_stable,
         high_watermark: end,
         log_end: end,
@@ -244,13 +246,13 @@ fn offsets_of(told: &ListOffsetsPartitionResponse) -> Offsets {
 
 fn backlogs_of(
     asked: &[Reader],
-    told: &ListOffsetsPartitionResponse,
+    response: &ListOffsetsPartitionResponse,
     now_ms: i64,
 ) -> BTreeMap<Reader, Backlog> {
-    let (offsets, known) = (offsets_of(told), |ms: i64| (ms >= 0).then_some(ms));
+    let (offsets, known) = (offsets_of(response), |ms: i64| (ms >= 0).then_some(ms));
     let backlog = |(index, (reader, times)): (usize, (&Reader, &[i64]))| {
         // An earlier release reports only the times.
-        let counted = told.unread_backlogs.get(index).cloned().unwrap_or_else(|| UnreadBacklog {
+        let counted = response.unread_backlogs.get(index).cloned().unwrap_or_else(|| UnreadBacklog {
             record_count: if times[0] == Rest::NOTHING_FOR_MS { 0 } else { reader.offsets_left(&offsets) },
             first_offset: reader.offset,
             has_lost: reader.offset < offsets.log_start.0,
@@ -271,7 +273,7 @@ fn backlogs_of(
     };
     asked
         .iter()
-        .zip(told.unread_for_and_expires_in_ms.chunks_exact(2))
+        .zip(response.unread_for_and_expires_in_ms.chunks_exact(2))
         .enumerate()
         .filter_map(backlog)
         .collect()
@@ -283,7 +285,7 @@ mod tests {
 
     #[test]
     fn records_that_never_expire_stay_so_by_a_clock_that_is_ahead() {
-        let told = ListOffsetsPartitionResponse {
+        let response = ListOffsetsPartitionResponse {
             offset: 10,
             // As an earlier release says it whose clock shows 0.
             unread_for_and_expires_in_ms: vec![5, i64::MAX],
@@ -291,7 +293,7 @@ mod tests {
         };
         let reader = Reader { offset: 7, ..Reader::default() };
         let backlog =
-            backlogs_of(std::slice::from_ref(&reader), &told, 1000).remove(&reader).expect("it is told");
+            backlogs_of(std::slice::from_ref(&reader), &response, 1000).remove(&reader).expect("it is told");
         let unread = Unread { offset: 7, since_ms: 995, expires_ms: Some(i64::MAX) };
         assert_eq!((backlog.records, backlog.rest), (3, Some(Rest::Records(unread))));
     }

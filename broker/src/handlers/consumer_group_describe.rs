@@ -18,7 +18,7 @@ pub async fn handle(
 ) -> Reply<ConsumerGroupDescribeResponse> {
     let mut waiting = Vec::with_capacity(request.group_ids.len());
     for group in &request.group_ids {
-        let answer = match cx.allowed(Operation::Describe, Resource::group(group)) {
+        let reply = match cx.allowed(Operation::Describe, Resource::group(group)) {
             true => {
                 broker.groups.check_serves_consumers().and_then(|()| check_group_id(group)).and_then(|()| {
                     broker
@@ -28,12 +28,12 @@ pub async fn handle(
             }
             false => Err(ErrorCode::GroupAuthorizationFailed),
         };
-        waiting.push((group.clone(), answer));
+        waiting.push((group.clone(), reply));
     }
     Reply::later(async move {
         let mut response = ConsumerGroupDescribeResponse::default();
-        for (group, answer) in waiting {
-            let mut described = match response_of(answer).await {
+        for (group, reply) in waiting {
+            let mut described = match response_of(reply).await {
                 Ok(described) => check_topics(&cx, described),
                 Err(error) => {
                     DescribedGroup { group_id: group, error_code: error.code(), ..Default::default() }

@@ -6,7 +6,7 @@ use metadata::Image;
 use protocol::access::Principal;
 use protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use protocol::{Decoder, ErrorCode};
-use security::{token_answer, token_owner, token_refused};
+use security::{token_owner, token_refused, token_response};
 use wire::{Body, Context, Reply};
 
 use crate::broker::Broker;
@@ -21,7 +21,7 @@ pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<B
                     token_refused(&Principal::ANONYMOUS, &Principal::ANONYMOUS, ErrorCode::UnknownServerError)
                 }
             };
-            token_answer(version, refused)
+            token_response(version, refused)
         };
         return forwarding::refused(&cx, body, refuse, ErrorCode::DelegationTokenRequestNotAllowed);
     }

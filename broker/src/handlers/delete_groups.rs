@@ -18,16 +18,16 @@ pub async fn handle(
 ) -> Reply<DeleteGroupsResponse> {
     let mut waiting = Vec::with_capacity(request.groups_names.len());
     for group in request.groups_names {
-        let answer = match cx.allowed(Operation::Delete, Resource::group(&group)) {
+        let reply = match cx.allowed(Operation::Delete, Resource::group(&group)) {
             true => broker.groups.submit(&group, |ticket| GroupOperation::DeleteGroup(group.clone(), ticket)),
             false => Err(ErrorCode::GroupAuthorizationFailed),
         };
-        waiting.push((group, answer));
+        waiting.push((group, reply));
     }
     Reply::later(async move {
         let mut response = DeleteGroupsResponse::default();
-        for (group_id, answer) in waiting {
-            let (Ok(error) | Err(error)) = response_of(answer).await;
+        for (group_id, reply) in waiting {
+            let (Ok(error) | Err(error)) = response_of(reply).await;
             let error_code = error.code();
             response.results.push(DeletableGroupResult { group_id, error_code, ..Default::default() });
         }

@@ -74,11 +74,11 @@ pub async fn handle(
         }
         let deadline = deadline.max(broker.host.clock().now() + FOLLOWERS_WRITE_MAX);
         for ((topic, at), partition, start) in waiting {
-            let answer = &mut response.topics[topic].partitions[at];
+            let reply = &mut response.topics[topic].partitions[at];
             let is_alive = |image: &Image, id| image.cluster.is_active(id);
             match followed(&broker, &partition, start, deadline, is_alive).await {
-                Ok(low_watermark) => answer.low_watermark = low_watermark.0,
-                Err(error) => (answer.low_watermark, answer.error_code) = (-1, error.code()),
+                Ok(low_watermark) => reply.low_watermark = low_watermark.0,
+                Err(error) => (reply.low_watermark, reply.error_code) = (-1, error.code()),
             }
         }
         response

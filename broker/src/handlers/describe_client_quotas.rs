@@ -34,7 +34,7 @@ pub async fn handle(
         Ok(filter) => {
             let quotas = &broker.metadata.current().client_quotas;
             let found = quotas.iter().filter(|(entity, _)| matches(&filter, request.strict, entity));
-            let entries = Some(found.map(|(entity, limits)| told(entity, limits)).collect());
+            let entries = Some(found.map(|(entity, limits)| to_entry(entity, limits)).collect());
             DescribeClientQuotasResponse {
                 entries,
                 error_message: Some(Str::default()),
@@ -101,7 +101,7 @@ fn matches(filter: &BTreeMap<Str, NameFilter>, is_strict: bool, entity: &Entity)
     filter.iter().all(is_wanted) && (!is_strict || entity.len() == filter.len())
 }
 
-fn told(entity: &Entity, limits: &Limits) -> EntryData {
+fn to_entry(entity: &Entity, limits: &Limits) -> EntryData {
     let part = |(kind, name): (&Str, &Option<Str>)| EntityData {
         entity_type: kind.clone(),
         entity_name: name.clone(),

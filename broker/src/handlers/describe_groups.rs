@@ -18,16 +18,16 @@ pub async fn handle(
 ) -> Reply<DescribeGroupsResponse> {
     let mut waiting = Vec::with_capacity(request.groups.len());
     for group in &request.groups {
-        let answer = match cx.allowed(Operation::Describe, Resource::group(group)) {
+        let reply = match cx.allowed(Operation::Describe, Resource::group(group)) {
             true => broker.groups.submit(group, |ticket| GroupOperation::Describe(group.clone(), ticket)),
             false => Err(ErrorCode::GroupAuthorizationFailed),
         };
-        waiting.push((group.clone(), answer));
+        waiting.push((group.clone(), reply));
     }
     Reply::later(async move {
         let mut response = DescribeGroupsResponse::default();
-        for (group, answer) in waiting {
-            let mut described = match response_of(answer).await {
+        for (group, reply) in waiting {
+            let mut described = match response_of(reply).await {
                 Ok(described) => described,
                 Err(error) => {
                     DescribedGroup { group_id: group, error_code: error.code(), ..Default::default() }

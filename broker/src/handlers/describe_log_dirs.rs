@@ -54,7 +54,7 @@ async fn describe(broker: &Broker, request: &DescribeLogDirsRequest, dir: &Dir) 
         let bytes = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
         (result.total_bytes, result.usable_bytes) = (bytes(total), bytes(usable));
     }
-    tell_growth(broker, dir, &mut result);
+    add_growth(broker, dir, &mut result);
     let is_asked = |topic: &str, partition: i32| match &request.topics {
         None => true,
         Some(topics) => topics.iter().any(|t| t.topic == *topic && t.partitions.contains(&partition)),
@@ -134,7 +134,7 @@ fn tier_fields(partition: &Partition) -> DescribeLogDirsPartition {
 }
 
 /// Adds the time until the dir is full and its growth status. -1 means never, or that no command is configured.
-fn tell_growth(broker: &Broker, dir: &Dir, result: &mut DescribeLogDirsResult) {
+fn add_growth(broker: &Broker, dir: &Dir, result: &mut DescribeLogDirsResult) {
     let clock = broker.host.clock();
     let (state, now_ms) = (broker.storage_autoscaling.of(dir.files.path()), clock.wall_ms());
     let bytes = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);

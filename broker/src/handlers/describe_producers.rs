@@ -33,15 +33,15 @@ pub async fn handle(
                 Ok(()) => find(&broker, &image, &topic.name, *index).await,
                 Err(refusal) => Err(refusal.clone()),
             };
-            let mut answer = PartitionResponse { partition_index: *index, ..Default::default() };
+            let mut reply = PartitionResponse { partition_index: *index, ..Default::default() };
             match found {
-                Ok(active_producers) => answer.active_producers = active_producers,
+                Ok(active_producers) => reply.active_producers = active_producers,
                 Err((error, message)) => {
-                    answer.error_code = error.code();
-                    answer.error_message = message.map(Str::from);
+                    reply.error_code = error.code();
+                    reply.error_message = message.map(Str::from);
                 }
             }
-            partitions.push(answer);
+            partitions.push(reply);
         }
         response.topics.push(TopicResponse { name: topic.name.clone(), partitions, ..Default::default() });
     }

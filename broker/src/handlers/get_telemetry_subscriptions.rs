@@ -13,8 +13,8 @@ pub async fn handle(
     request: GetTelemetrySubscriptionsRequest,
 ) -> Reply<GetTelemetrySubscriptionsResponse> {
     let configs = Arc::clone(&broker.metadata.current().configs);
-    let told = broker.telemetry.subscriptions(&cx, &configs, &request);
-    Reply::Now(told.unwrap_or_else(|error| GetTelemetrySubscriptionsResponse {
+    let response = broker.telemetry.subscriptions(&cx, &configs, &request);
+    Reply::Now(response.unwrap_or_else(|error| GetTelemetrySubscriptionsResponse {
         error_code: error.code(),
         ..Default::default()
     }))

@@ -18,14 +18,14 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: HeartbeatRequest)
         return Reply::Now(response(error));
     }
     let group = request.group_id.clone();
-    let answer = match broker.groups.submit(&group, |ticket| GroupOperation::Heartbeat(request, ticket)) {
-        Ok(answer) => answer,
+    let reply = match broker.groups.submit(&group, |ticket| GroupOperation::Heartbeat(request, ticket)) {
+        Ok(reply) => reply,
         // The session time-out restarts after the load, so the member need not react. Kafka does the same.
         Err(ErrorCode::CoordinatorLoadInProgress) => return Reply::Now(response(ErrorCode::None)),
         Err(error) => return Reply::Now(response(error)),
     };
     Reply::later(async move {
-        let (Ok(error) | Err(error)) = answer.await;
+        let (Ok(error) | Err(error)) = reply.await;
         response(error)
     })
 }

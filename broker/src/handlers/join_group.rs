@@ -55,7 +55,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: JoinGroupRequest)
         });
     }
     match submit() {
-        Ok(answer) => Reply::later(async move { joined(answer.await) }),
+        Ok(reply) => Reply::later(async move { joined(reply.await) }),
         Err(error) => Reply::Now(joined(Err(error))),
     }
 }

@@ -29,12 +29,12 @@ pub async fn handle(
         return Reply::Now(refused(error));
     }
     let group = request.group_id.clone();
-    let answer = match broker.groups.submit(&group, |ticket| GroupOperation::Leave(request, ticket)) {
-        Ok(answer) => answer,
+    let reply = match broker.groups.submit(&group, |ticket| GroupOperation::Leave(request, ticket)) {
+        Ok(reply) => reply,
         Err(error) => return Reply::Now(refused(error)),
     };
     Reply::later(async move {
-        match answer.await {
+        match reply.await {
             Ok(response) => for_version(response, version),
             Err(error) => refused(error),
         }

@@ -23,8 +23,8 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: MetadataRequest) 
         return Reply::Now(refused);
     }
     let image = broker.metadata.current();
-    let answer = Answer { broker: &broker, cx: &cx, image: &image, request: &request };
-    let topics = answer.topics();
+    let reply = ResponseBuilder { broker: &broker, cx: &cx, image: &image, request: &request };
+    let topics = reply.topics();
     let mut response = MetadataResponse {
         brokers: listed_brokers(&image, &cx.listener().name),
         cluster_id: Some(broker.cluster_id.clone()),
@@ -84,14 +84,14 @@ fn refuse(cx: &Context, request: &MetadataRequest) -> Option<MetadataResponse> {
     Some(MetadataResponse { error_code, topics: topics.iter().map(topic).collect(), ..Default::default() })
 }
 
-struct Answer<'a> {
+struct ResponseBuilder<'a> {
     broker: &'a Arc<Broker>,
     cx: &'a Context,
     image: &'a Image,
     request: &'a MetadataRequest,
 }
 
-impl Answer<'_> {
+impl ResponseBuilder<'_> {
     fn topics(&self) -> Vec<MetadataResponseTopic> {
         let asked = match &self.request.topics {
             None => return self.all(),
@@ -135,16 +135,16 @@ impl Answer<'_> {
 
     fn by_name(&self, name: &Str, missing: &mut Vec<Str>) -> MetadataResponseTopic {
         let refused = |error: ErrorCode| {
-            let mut answer = MetadataResponseTopic {
+            let mut response = MetadataResponseTopic {
                 error_code: error.code(),
                 name: Some(name.clone()),
                 is_internal: topic_view::is_internal(name),
                 ..Default::default()
             };
             if error != ErrorCode::TopicAuthorizationFailed {
-                self.tell_operations(&mut answer, name);
+                self.add_operations(&mut response, name);
             }
-            answer
+            response
         };
         if !self.may_describe(name) {
             return refused(ErrorCode::TopicAuthorizationFailed);
@@ -169,28 +169,28 @@ impl Answer<'_> {
     }
 
     fn topic(&self, topic: &Arc<Topic>) -> MetadataResponseTopic {
-        let mut answer = MetadataResponseTopic {
+        let mut response = MetadataResponseTopic {
             name: Some(topic.name.clone()),
             topic_id: topic.id,
             is_internal: topic_view::is_internal(&topic.name),
             partitions: topic.partitions.iter().map(|(index, p)| self.partition(*index, p)).collect(),
             ..Default::default()
         };
-        self.tell_operations(&mut answer, &topic.name);
-        answer
+        self.add_operations(&mut response, &topic.name);
+        response
     }
 
     /// Adds the authorized operations, whether or not the topic exists.
-    fn tell_operations(&self, answer: &mut MetadataResponseTopic, name: &Str) {
+    fn add_operations(&self, response: &mut MetadataResponseTopic, name: &Str) {
         if self.cx.version >= 8 && self.request.include_topic_authorized_operations {
-            answer.topic_authorized_operations =
+            response.topic_authorized_operations =
                 self.broker.authorized_operations(self.cx, ResourceType::Topic, name);
         }
     }
 
     fn partition(&self, index: i32, partition: &Partition) -> MetadataResponsePartition {
         let view = PartitionView::new(self.image, &self.cx.listener().name, partition);
-        let mut answer = MetadataResponsePartition {
+        let mut response = MetadataResponsePartition {
             partition_index: index,
             leader_id: partition.leader,
             leader_epoch: partition.leader_epoch,
@@ -204,20 +204,20 @@ impl Answer<'_> {
             let lacks_listener = is_known && self.cx.version >= 6;
             let error =
                 if lacks_listener { ErrorCode::ListenerNotFound } else { ErrorCode::LeaderNotAvailable };
-            answer.error_code = error.code();
-            answer.leader_id = metadata::NO_LEADER;
+            response.error_code = error.code();
+            response.leader_id = metadata::NO_LEADER;
         }
         if self.cx.version == 0 {
             // Version 0 has no list of offline replicas, so they are omitted and the partition gets an error code.
-            answer.replica_nodes.retain(|id| view.is_alive(*id));
-            answer.isr_nodes.retain(|id| view.is_alive(*id));
-            let is_short = answer.replica_nodes.len() < partition.replicas.len()
-                || answer.isr_nodes.len() < partition.isr.len();
-            if is_short && answer.error_code == ErrorCode::None.code() {
-                answer.error_code = ErrorCode::ReplicaNotAvailable.code();
+            response.replica_nodes.retain(|id| view.is_alive(*id));
+            response.isr_nodes.retain(|id| view.is_alive(*id));
+            let is_short = response.replica_nodes.len() < partition.replicas.len()
+                || response.isr_nodes.len() < partition.isr.len();
+            if is_short && response.error_code == ErrorCode::None.code() {
+                response.error_code = ErrorCode::ReplicaNotAvailable.code();
             }
         }
-        answer
+        response
     }
 }
 

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_is_named_twice_stands_once_only_beside_a_refusal() {
+    fn a_duplicate_topic_is_listed_once_only_beside_a_rejection() {
         let none = ErrorCode::None;
         let committed = || {
             vec![
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_topic_without_partitions_is_answered() {
+    fn an_unknown_topic_without_partitions_gets_a_response() {
         let mut builder = ResponseBuilder::default();
         builder.settle(&asked("none"), Vec::new());
         builder.settle(&asked("none"), vec![partition_response(0, ErrorCode::UnknownTopicOrPartition)]);

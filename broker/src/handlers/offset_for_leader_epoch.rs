@@ -57,10 +57,10 @@ async fn find(
     let id = PartitionId { topic_id: known.id, partition: asked.partition };
     let partition = broker.replicas.find(id).ok_or(ErrorCode::NotLeaderOrFollower)?;
     let end = partition.end_of_epoch(asked.leader_epoch, asked.current_leader_epoch).await;
-    let mut answer = EpochEndOffset { partition: asked.partition, ..Default::default() };
+    let mut response = EpochEndOffset { partition: asked.partition, ..Default::default() };
     // If the log never had the epoch, both values are -1 and there is no error.
     if let Some((leader_epoch, end_offset)) = end.map_err(|error| error.code())? {
-        (answer.leader_epoch, answer.end_offset) = (leader_epoch, end_offset.0);
+        (response.leader_epoch, response.end_offset) = (leader_epoch, end_offset.0);
     }
-    Ok(answer)
+    Ok(response)
 }

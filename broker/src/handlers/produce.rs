@@ -92,11 +92,11 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
                 }
             };
             target.partition.metrics.produce_requests.inc();
-            let answer = produce.append(&target, data, &mut waiting, (at, partitions.len())).await;
-            if answer.error_code != ErrorCode::None.code() {
+            let reply = produce.append(&target, data, &mut waiting, (at, partitions.len())).await;
+            if reply.error_code != ErrorCode::None.code() {
                 target.partition.metrics.failed_produce_requests.inc();
             }
-            partitions.push(answer);
+            partitions.push(reply);
         }
         response.responses.push(TopicProduceResponse {
             name: topic.name.clone(),
@@ -140,8 +140,8 @@ fn charge(broker: &Broker, cx: &Context, image: &Image, request: &ProduceRequest
 
 /// A request with acks=0 has no response. As in Kafka, the broker reports an error by closing the connection.
 fn reply_to_acks_0(response: &ProduceResponse) -> Reply<ProduceResponse> {
-    let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    if answers.any(|answer| answer.error_code != ErrorCode::None.code()) {
+    let mut responses = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    if responses.any(|reply| reply.error_code != ErrorCode::None.code()) {
         return Reply::Close("a produce request with acks=0 failed");
     }
     Reply::Nothing
@@ -335,18 +335,18 @@ impl Produce<'_> {
         if error.is_failure() {
             partition.log_failed(&self.broker.log_dirs, &error.to_string());
         }
-        let mut answer = refused(partition.id.partition, code);
+        let mut response = refused(partition.id.partition, code);
         let reports_log_start = matches!(
             error,
             AppendError::NotEnoughReplicas { .. } | AppendError::Log(storage::AppendError::Producer(_))
         );
         if reports_log_start {
-            answer.log_start_offset = partition.offsets().log_start.0;
+            response.log_start_offset = partition.offsets().log_start.0;
         }
         if matches!(error, AppendError::Mirrored { .. }) {
-            answer.error_message = Some(Str::from(error.to_string()));
+            response.error_message = Some(Str::from(error.to_string()));
         }
-        answer
+        response
     }
 }
 
@@ -360,27 +360,27 @@ fn is_reported_first(error: &batch::AppendError) -> bool {
 fn invalid(index: i32, partition: &Partition, error: &batch::AppendError) -> PartitionProduceResponse {
     use batch::AppendError as E;
     partition.metrics.refused(error);
-    let mut answer = refused(index, error.code());
+    let mut response = refused(index, error.code());
     // Kafka reports the log start offset only if the batch reached the log.
     let before_the_log = matches!(
         error,
         E::BatchCount(_) | E::OldFormat(_) | E::Corrupt(_) | E::TooLarge { .. } | E::ZstdBefore7(_)
     );
     if !before_the_log {
-        answer.log_start_offset = partition.offsets().log_start.0;
+        response.log_start_offset = partition.offsets().log_start.0;
     }
     let record_error = |record: &batch::RecordError| BatchIndexAndErrorMessage {
         batch_index: record.index,
         batch_index_error_message: Some(Str::from(record.fault.to_string())),
         ..Default::default()
     };
-    answer.record_errors = error.record_errors().iter().map(record_error).collect();
+    response.record_errors = error.record_errors().iter().map(record_error).collect();
     // Kafka sends a message for rejected records and malformed batches, but not for a wrong CRC.
     let is_no_batch = matches!(error, E::Corrupt(what) if !matches!(what, batch::BatchError::Crc { .. }));
-    if !answer.record_errors.is_empty() || is_no_batch {
-        answer.error_message = Some(Str::from(error.to_string()));
+    if !response.record_errors.is_empty() || is_no_batch {
+        response.error_message = Some(Str::from(error.to_string()));
     }
-    answer
+    response
 }
 
 /// Waits for all commits of a request, up to its time-out.
@@ -396,15 +396,15 @@ async fn wait_for_commits(
     let _held = Held::new(&broker.metrics.waiting.produce);
     for PendingCommit { topic, partition, source, mut commit, of, settings } in waiting {
         if let Some(source) = source {
-            let answer = &mut response.responses[topic].partition_responses[partition];
-            (*answer, commit) = match clock.timeout_at(deadline, source).await {
-                Ok(told) => told,
+            let reply = &mut response.responses[topic].partition_responses[partition];
+            (*reply, commit) = match clock.timeout_at(deadline, source).await {
+                Ok(reported) => reported,
                 Err(_) => {
-                    answer.error_code = ErrorCode::RequestTimedOut.code();
+                    reply.error_code = ErrorCode::RequestTimedOut.code();
                     continue;
                 }
             };
-            if answer.error_code != ErrorCode::None.code() {
+            if reply.error_code != ErrorCode::None.code() {
                 continue;
             }
         }
@@ -427,23 +427,23 @@ impl Broker {
         if cx.version < 10 {
             return;
         }
-        let mut told = BTreeMap::new();
+        let mut reported = BTreeMap::new();
         for topic in &mut response.responses {
-            for answer in &mut topic.partition_responses {
-                if answer.error_code != ErrorCode::NotLeaderOrFollower.code() {
+            for reply in &mut topic.partition_responses {
+                if reply.error_code != ErrorCode::NotLeaderOrFollower.code() {
                     continue;
                 }
                 let Ok(found) = self.resolve(image, cx.version >= 13, &topic.name, topic.topic_id) else {
                     continue;
                 };
-                let Some(partition) = found.partition(answer.index) else { continue };
-                answer.current_leader = LeaderIdAndEpoch {
+                let Some(partition) = found.partition(reply.index) else { continue };
+                reply.current_leader = LeaderIdAndEpoch {
                     leader_id: partition.leader,
                     leader_epoch: partition.leader_epoch,
                     ..Default::default()
                 };
                 if let Some((endpoint, rack)) = self.endpoint(image, partition.leader, &cx.listener().name) {
-                    told.entry(partition.leader).or_insert_with(|| NodeEndpoint {
+                    reported.entry(partition.leader).or_insert_with(|| NodeEndpoint {
                         node_id: partition.leader,
                         host: endpoint.host,
                         port: i32::from(endpoint.port),
@@ -453,6 +453,6 @@ impl Broker {
                 }
             }
         }
-        response.node_endpoints = told.into_values().collect();
+        response.node_endpoints = reported.into_values().collect();
     }
 }

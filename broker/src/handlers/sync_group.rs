@@ -22,9 +22,9 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: SyncGroupRequest)
         return Reply::Now(refused(error));
     }
     let group = request.group_id.clone();
-    let answer = match broker.groups.submit(&group, |ticket| GroupOperation::Sync(request, ticket)) {
-        Ok(answer) => answer,
+    let response = match broker.groups.submit(&group, |ticket| GroupOperation::Sync(request, ticket)) {
+        Ok(response) => response,
         Err(error) => return Reply::Now(refused(error)),
     };
-    Reply::later(async move { answer.await.unwrap_or_else(refused) })
+    Reply::later(async move { response.await.unwrap_or_else(refused) })
 }

@@ -14,9 +14,9 @@ use crate::disks::log_dirs::LogDirs;
 const FILE: &str = "expected-time";
 const WRITTEN_EVERY: Duration = Duration::from_secs(60);
 const RETRY_WAIT: Duration = Duration::from_secs(1);
-const LOOKED_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Smaller differences are not logged.
-const TOLD_MS_MIN: i64 = 60_000;
+const LOGGED_MS_MIN: i64 = 60_000;
 
 /// Reads the stored time from the first log dir that has the file. Must run before any data is deleted.
 pub(crate) async fn recall(host: &Host, log_dirs: &LogDirs) {
@@ -38,10 +38,10 @@ pub(crate) async fn run(clock: &Clock, log_dirs: &LogDirs) {
     }
     let (mut told_ms, mut next_write) = (0, clock.now() + WRITTEN_EVERY);
     loop {
-        clock.sleep(LOOKED_EVERY).await;
+        clock.sleep(CHECK_INTERVAL).await;
         let ahead_ms = clock.jumped_ms();
-        if (ahead_ms - told_ms).abs() >= TOLD_MS_MIN {
-            tell(ahead_ms);
+        if (ahead_ms - told_ms).abs() >= LOGGED_MS_MIN {
+            log_difference(ahead_ms);
             told_ms = ahead_ms;
         }
         if clock.now() >= next_write {
@@ -51,8 +51,8 @@ pub(crate) async fn run(clock: &Clock, log_dirs: &LogDirs) {
     }
 }
 
-fn tell(ahead_ms: i64) {
-    if ahead_ms.abs() < TOLD_MS_MIN {
+fn log_difference(ahead_ms: i64) {
+    if ahead_ms.abs() < LOGGED_MS_MIN {
         tracing::info!("the wall clock shows the expected time again");
     } else {
         tracing::warn!(

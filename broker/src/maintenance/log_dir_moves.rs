@@ -224,12 +224,12 @@ async fn copy_and_switch(
         };
         // The destination must have the log start offset before the copy replaces the log.
         partition.announce_arrival(Some(to.files.path().to_owned()));
-        let told_start = Offset(partition.checkpoint().log_start_offset);
+        let checkpointed_start = Offset(partition.checkpoint().log_start_offset);
         if !context.logs.replicas.write_checkpoints(&CheckpointKind::ALL).await {
             clock.sleep(RETRY_WAIT).await;
         }
         let from = Arc::clone(from);
-        match partition.relocate(near, from, told_start, unique(), clock.latest_ms()).await? {
+        match partition.relocate(near, from, checkpointed_start, unique(), clock.latest_ms()).await? {
             Relocated::Done(former) => return Ok(Outcome::Moved { former }),
             Relocated::Behind(behind) => copy = *behind,
         }

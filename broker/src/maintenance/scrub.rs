@@ -20,7 +20,7 @@ use crate::replication::local_logs::LocalLogs;
 
 const RATE: &str = "weir.log.scrub.bytes.per.second";
 const INTERVAL: &str = "weir.log.scrub.interval.ms";
-const LOOK_EVERY_MS_MAX: u64 = 60_000;
+const CHECK_INTERVAL_MS_MAX: u64 = 60_000;
 /// A step counts as at least this many bytes.
 const STEP_BYTES_MIN: u64 = 64 << 10;
 /// Limits the checks that clients can cause in one log dir.
@@ -64,7 +64,7 @@ async fn scrub(logs: &LocalLogs, log_dir: &Path) {
     let mut now_ms = clock.wall_ms();
     loop {
         let interval_ms = setting(logs, &logs.metadata.applied(), INTERVAL);
-        let pause = Duration::from_millis((interval_ms / 4).clamp(1, LOOK_EVERY_MS_MAX));
+        let pause = Duration::from_millis((interval_ms / 4).clamp(1, CHECK_INTERVAL_MS_MAX));
         sleep_while(logs, pause, INTERVAL, interval_ms).await;
         let passed = (std::mem::replace(&mut now_ms, clock.wall_ms()), now_ms);
         let mut due = logs.replicas.all();

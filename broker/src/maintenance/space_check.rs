@@ -14,7 +14,7 @@ pub(crate) async fn run(logs: &LocalLogs) {
         let mut wait = bounds::LOG_DIR_LOOK_WAIT_MAX;
         for dir in logs.log_dirs.all().filter(|dir| dir.is_usable()) {
             let was_short = dir.room.is_short();
-            let Some(margin) = look(logs, dir).await else { continue };
+            let Some(margin) = check_dir(logs, dir).await else { continue };
             let path = dir.files.path().display();
             match (was_short, dir.room.is_short()) {
                 (false, true) => {
@@ -31,7 +31,7 @@ pub(crate) async fn run(logs: &LocalLogs) {
     }
 }
 
-async fn look(logs: &LocalLogs, dir: &Arc<Dir>) -> Option<u64> {
+async fn check_dir(logs: &LocalLogs, dir: &Arc<Dir>) -> Option<u64> {
     let image = logs.metadata.current();
     let configs = logs.configs(&image);
     let reserve_bytes = match configs.value("weir.log.dir.reserve.bytes") {

@@ -27,7 +27,7 @@ use crate::settings::volume_grower::{GrowthRequest, VolumeGrower};
 pub(crate) use policy::{FillRate, GrowthDecision, GrowthPolicy, GrowthReason, Volume, decide};
 
 /// The same interval as in Amazon MSK. It is short enough for a disk that fills within an hour.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The delay after a failed resize.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
 /// How long to wait for the new size after the command exits.
@@ -143,7 +143,7 @@ async fn watch(logs: &LocalLogs, volumes: &StorageAutoscaling, dir: &Arc<Dir>) {
                 act(logs, volumes, dir, grower, (decision, volume)).await;
             }
         }
-        logs.host.clock().sleep(LOOK_EVERY).await;
+        logs.host.clock().sleep(CHECK_INTERVAL).await;
     }
 }
 

@@ -139,9 +139,9 @@ mod tests {
     fn quantiles_are_within_a_tenth_of_the_truth() {
         let histogram = Histogram::default();
         (1..=10_000).for_each(|value| histogram.record(0, value));
-        for ((_, quantile), told) in QUANTILES.iter().zip(histogram.quantiles(10_000)) {
+        for ((_, quantile), values) in QUANTILES.iter().zip(histogram.quantiles(10_000)) {
             let truth = quantile * 10_000.0;
-            assert!((told - truth).abs() < truth / 10.0, "{quantile}: {told} for {truth}");
+            assert!((values - truth).abs() < truth / 10.0, "{quantile}: {values} for {truth}");
         }
     }
 
@@ -149,9 +149,9 @@ mod tests {
     fn what_was_not_recorded_is_zero() {
         let histogram = Histogram::default();
         (0..10).for_each(|value| histogram.record(0, if value == 9 { 1000 } else { 0 }));
-        let told = histogram.quantiles(10);
-        assert_eq!(told[0], 0.0);
-        assert!(told[5] > 900.0, "{told:?}");
+        let values = histogram.quantiles(10);
+        assert_eq!(values[0], 0.0);
+        assert!(values[5] > 900.0, "{values:?}");
         assert_eq!(Histogram::default().quantiles(0), [0.0; 6]);
     }
 

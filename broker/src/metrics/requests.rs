@@ -185,9 +185,9 @@ impl Requests {
         pages.family(&summary.quantiles);
         for api in self.asked() {
             // No request is empty, so the size histogram has the request count.
-            let told =
+            let reported =
                 of(api).map_or([0.0; QUANTILES.len()], |values| values.quantiles(api.bytes.recorded()));
-            for ((quantile, _), value) in QUANTILES.iter().zip(told) {
+            for ((quantile, _), value) in QUANTILES.iter().zip(reported) {
                 pages.sample(&[("quantile", quantile), ("request", api.name)], value * unit);
             }
         }

@@ -1,8 +1,8 @@
-//! Copies the source's ACLs and quotas. Runs on the mirror's keeper.
+//! Copies the source's ACLs and quotas. Runs on the mirror's owner.
 //!
 //! A copied ACL gets an id that identifies the mirror, and is deleted when it disappears from the source. ACLs that an
-//! operator created in this cluster remain. The keeper tracks copied quotas only in memory. A quota that is removed
-//! from the source while there is no keeper remains until `weir mirror access --exact` is run.
+//! operator created in this cluster remain. The owner tracks copied quotas only in memory. A quota that is removed
+//! from the source while there is no owner remains until `weir mirror access --exact` is run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, Str, bounds};
 use wire::client::{CallError, ClusterError};
 
-use super::copying::{Copying, in_words, is_denied};
+use super::copying::{Copying, is_denied, to_message};
 
 /// The controller rejects very large requests.
 const ENTRIES_PER_REQUEST_MAX: usize = 1000;
@@ -29,12 +29,12 @@ type QuotaKey = (Entity, Str);
 
 /// Copies ACLs and quotas from the source.
 #[derive(Default)]
-pub(super) struct AccessKeeper {
+pub(super) struct AccessSync {
     compared: Option<Instant>,
     quotas: BTreeSet<QuotaKey>,
 }
 
-impl AccessKeeper {
+impl AccessSync {
     /// Copies changes if a check is due. Returns the obstacle, or None if no check ran.
     pub(super) async fn keep(&mut self, copying: &Copying, image: &Image) -> Option<String> {
         let (mirror, now) = (&copying.mirror, copying.context.host.clock().now());
@@ -52,14 +52,14 @@ impl AccessKeeper {
     }
 
     async fn take_over_quotas(&mut self, copying: &Copying, image: &Image) -> Result<(), String> {
-        let answer = match copying.source.call_any(&DescribeClientQuotasRequest::default(), true).await {
+        let response = match copying.source.call_any(&DescribeClientQuotasRequest::default(), true).await {
             // Kafka before 2.6 cannot describe quotas.
             Err(ClusterError::Call(CallError::NoVersion { .. })) => return Ok(()),
-            answer => answer.map_err(|error| in_words(&error))?,
+            response => response.map_err(|error| to_message(&error))?,
         };
         let what = "quotas: grant it DESCRIBE_CONFIGS on its cluster, or set sync.client.quotas=false";
-        check_told(answer.error_code, what)?;
-        let there = quotas(answer);
+        check_code(response.error_code, what)?;
+        let there = quotas(response);
         let value = |(entity, name): &QuotaKey| {
             image.client_quotas.of(entity).and_then(|limits| limits.get(name.as_str())).copied()
         };
@@ -70,12 +70,12 @@ impl AccessKeeper {
         let entries = changed_quotas(changed.chain(gone.map(|key| (key, None))));
         for some in entries.chunks(ENTRIES_PER_REQUEST_MAX) {
             let request = AlterClientQuotasRequest { entries: some.to_vec(), ..Default::default() };
-            let code_of = |answer: &protocol::messages::AlterClientQuotasResponse| {
-                answer.entries.first().map_or(0, |entry| entry.error_code)
+            let code_of = |response: &protocol::messages::AlterClientQuotasResponse| {
+                response.entries.first().map_or(0, |entry| entry.error_code)
             };
             let link = &copying.context.link;
-            let answer = link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
-            for entry in answer.entries {
+            let response = link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
+            for entry in response.entries {
                 check_done(entry.error_code, entry.error_message.as_ref(), "a quota")?;
             }
         }
@@ -85,16 +85,16 @@ impl AccessKeeper {
 }
 
 async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), String> {
-    let answer = copying.source.call_any(&all_entries(), true).await.map_err(|error| in_words(&error))?;
-    let there: BTreeSet<Acl> = match ErrorCode::from_code(answer.error_code) {
+    let response = copying.source.call_any(&all_entries(), true).await.map_err(|error| to_message(&error))?;
+    let there: BTreeSet<Acl> = match ErrorCode::from_code(response.error_code) {
         // The source has no authorizer.
         ErrorCode::SecurityDisabled => BTreeSet::new(),
         _ => {
-            check_told(
-                answer.error_code,
+            check_code(
+                response.error_code,
                 "permissions: grant it DESCRIBE on its cluster, or set sync.acls=false",
             )?;
-            described_entries(answer).filter(|acl| !is_fence(acl)).collect()
+            described_entries(response).filter(|acl| !is_fence(acl)).collect()
         }
     };
     if !copying.context.config.has_authorizer() {
@@ -112,22 +112,22 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), String> 
         let creations = some.iter().map(|acl| acl.creation()).collect();
         let request =
             CreateAclsRequest { creations, mirror: copying.mirror.name.clone(), ..Default::default() };
-        let code_of = |answer: &protocol::messages::CreateAclsResponse| {
-            answer.results.first().map_or(0, |result| result.error_code)
+        let code_of = |response: &protocol::messages::CreateAclsResponse| {
+            response.results.first().map_or(0, |result| result.error_code)
         };
-        let answer = link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
-        for result in answer.results {
+        let response = link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
+        for result in response.results {
             check_done(result.error_code, result.error_message.as_ref(), "an ACL")?;
         }
     }
     for some in gone.chunks(ENTRIES_PER_REQUEST_MAX) {
         let filters = some.iter().map(|acl| acl.exact_filter()).collect();
         let request = DeleteAclsRequest { filters, ..Default::default() };
-        let code_of = |answer: &protocol::messages::DeleteAclsResponse| {
-            answer.filter_results.first().map_or(0, |result| result.error_code)
+        let code_of = |response: &protocol::messages::DeleteAclsResponse| {
+            response.filter_results.first().map_or(0, |result| result.error_code)
         };
-        let answer = link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
-        for result in answer.filter_results {
+        let response = link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
+        for result in response.filter_results {
             check_done(result.error_code, result.error_message.as_ref(), "an ACL")?;
         }
     }
@@ -157,8 +157,8 @@ fn is_fence(acl: &Acl) -> bool {
         && acl.permission_type == Permission::Deny.code()
 }
 
-fn quotas(answer: DescribeClientQuotasResponse) -> Vec<(QuotaKey, f64)> {
-    let entries = answer.entries.unwrap_or_default().into_iter();
+fn quotas(response: DescribeClientQuotasResponse) -> Vec<(QuotaKey, f64)> {
+    let entries = response.entries.unwrap_or_default().into_iter();
     let of_entry = entries.flat_map(|entry| {
         let parts = entry.entity.into_iter();
         let entity: Entity = parts
@@ -193,7 +193,7 @@ fn changed_quotas<'a>(changes: impl Iterator<Item = (&'a QuotaKey, Option<f64>)>
     by_entity.into_iter().map(entry).collect()
 }
 
-fn check_told(code: i16, what: &str) -> Result<(), String> {
+fn check_code(code: i16, what: &str) -> Result<(), String> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
         code if is_denied(code) => Err(format!("the source does not allow this user to describe {what}")),
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_source_revokes_is_taken_away_and_what_was_granted_here_stays() {
+    fn acls_revoked_at_the_source_are_removed_and_local_ones_stay() {
         let allowed = |topic| acl(topic, "User:a", Permission::Allow);
         let values = [(Str::from("bootstrap.servers"), Str::from("a:1"))];
         let mirror = Mirror::parse("old", &values.into_iter().collect()).expect("sound");
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_at_the_source_keeps_nobody_out_here() {
+    fn a_fence_at_the_source_denies_no_access_here() {
         assert!(is_fence(&acl("orders", "User:*", Permission::Deny)));
         for other in [acl("orders", "User:bob", Permission::Deny), acl("*", "User:*", Permission::Deny)] {
             assert!(!is_fence(&other), "{other:?}");

@@ -14,11 +14,11 @@ use wire::client::{
 };
 
 use super::MirrorContext;
-use super::access::AccessKeeper;
+use super::access::AccessSync;
 use super::fetchers::Fetchers;
 use super::groups::{Arrivals, GroupOffsets};
 use super::status::{CopyState, MirrorStatus};
-use super::topics::TopicKeeper;
+use super::topics::TopicSync;
 use super::{OwnedTask, groups};
 use crate::partition::Partition;
 use crate::replication::replication_quotas::Throttle;
@@ -27,7 +27,7 @@ use crate::settings::topic_settings::CopyEnd;
 /// The number of seconds over which the rate is averaged.
 const RATE_WINDOWS: usize = 5;
 /// Kept short: the next refresh retries anyway, and other work waits meanwhile.
-const LOOK_RETRY_MAX: Duration = Duration::from_secs(3);
+const REFRESH_RETRY_MAX: Duration = Duration::from_secs(3);
 
 const FORWARDING: &str = "records forwarded to the source have not been copied back yet";
 const STALLED: &str = "its log dir is stalled: the disk does not respond";
@@ -57,14 +57,14 @@ pub(super) fn prepare(
 ) -> Option<Arc<Copying>> {
     let (name, now) = (mirror.name.clone(), context.host.clock().now());
     if mirror.is_paused {
-        status.looked(now, Ok(None));
+        status.record_refresh(now, Ok(None));
         return None;
     }
     match Copying::new(Arc::clone(context), mirror, Arc::clone(status)) {
         Ok(copying) => Some(Arc::new(copying)),
         Err(why) => {
             tracing::warn!(mirror = %name, why, "cannot start mirror");
-            status.looked(now, Err(why));
+            status.record_refresh(now, Err(why));
             None
         }
     }
@@ -81,15 +81,14 @@ pub(super) async fn run(copying: Arc<Copying>) {
     let now = host.clock().now();
     let _groups =
         OwnedTask(host.spawn("mirrored groups", groups::run(Arc::clone(&copying)).in_current_span()));
-    let (mut fetchers, mut keepers) =
-        (Fetchers::default(), (TopicKeeper::default(), AccessKeeper::default()));
-    let (clock, mut look_at) = (host.clock(), now);
+    let (mut fetchers, mut syncs) = (Fetchers::default(), (TopicSync::default(), AccessSync::default()));
+    let (clock, mut refresh_at) = (host.clock(), now);
     loop {
         let image = copying.context.metadata.applied();
         let led = copying.led();
-        if clock.now() >= look_at || copying.lacks_any(&led) {
-            copying.look(&image, &led, &mut keepers).await;
-            look_at = clock.now() + bounds::MIRROR_LOOK_INTERVAL;
+        if clock.now() >= refresh_at || copying.lacks_any(&led) {
+            copying.refresh(&image, &led, &mut syncs).await;
+            refresh_at = clock.now() + bounds::MIRROR_LOOK_INTERVAL;
         }
         // Do this before fetching: a finalized copy is ahead of its source.
         let is_ending = copying.end_copies(&led).await;
@@ -105,9 +104,9 @@ pub(super) async fn run(copying: Arc<Copying>) {
             biased;
             () = copying.is_stale.notified() => {
                 clock.sleep(bounds::MIRROR_RETRY_WAIT_MIN).await;
-                look_at = clock.now();
+                refresh_at = clock.now();
             }
-            _ = copying.context.metadata.wait_for(clock, look_at, is_new) => {}
+            _ = copying.context.metadata.wait_for(clock, refresh_at, is_new) => {}
         }
     }
 }
@@ -177,8 +176,8 @@ impl Copying {
             && led.iter().any(|(partition, _)| !view.topics.contains_key(&partition.topic))
     }
 
-    /// Whether this broker is the keeper, which the mirror's name selects among the live brokers.
-    fn is_keeper(&self, image: &Image) -> bool {
+    /// Whether this broker is the owner, which the mirror's name selects among the live brokers.
+    fn is_owner(&self, image: &Image) -> bool {
         let active: Vec<i32> = image.cluster.brokers().filter(|b| b.is_active()).map(|b| b.id).collect();
         let sum: usize = self.mirror.name.bytes().map(usize::from).sum();
         active.get(sum % active.len().max(1)) == Some(&self.context.config.node_id)
@@ -191,7 +190,7 @@ impl Copying {
             let (end, is_complete) = partition.copy_end();
             let may_end = match end {
                 CopyEnd::Never => {
-                    self.status.go_on(partition.id);
+                    self.status.resume(partition.id);
                     continue;
                 }
                 CopyEnd::Waiting => {
@@ -221,7 +220,7 @@ impl Copying {
         }
         const LATEST: i64 = -1;
         let found = self.source.offset_for(&partition.topic, partition.id.partition, LATEST).await;
-        let (source_end, end) = (found.map_err(|error| in_words(&error))?, partition.offsets().log_end.0);
+        let (source_end, end) = (found.map_err(|error| to_message(&error))?, partition.offsets().log_end.0);
         if end >= source_end { Ok(()) } else { Err(format!("copied up to {end} of {source_end}")) }
     }
 
@@ -237,20 +236,20 @@ impl Copying {
         }
     }
 
-    async fn look(&self, image: &Image, led: &[LedCopy], (keeper, access): &mut (TopicKeeper, AccessKeeper)) {
-        let is_keeper = self.is_keeper(image);
+    async fn refresh(&self, image: &Image, led: &[LedCopy], (topics, access): &mut (TopicSync, AccessSync)) {
+        let is_owner = self.is_owner(image);
         let mut names: Vec<Str> = led.iter().map(|(partition, _)| partition.topic.clone()).collect();
         names.dedup();
-        let found = match self.source.refresh(if is_keeper { None } else { Some(&names) }).await {
-            Ok(answer) if is_keeper => keeper.keep(self, image, &answer).await.map(Some),
+        let found = match self.source.refresh(if is_owner { None } else { Some(&names) }).await {
+            Ok(response) if is_owner => topics.keep(self, image, &response).await.map(Some),
             Ok(_) => Ok(None),
-            Err(error) => Err(in_words(&error)),
+            Err(error) => Err(to_message(&error)),
         };
         if let Err(why) = &found {
             tracing::info!(mirror = %self.mirror.name, why, "cannot query the mirror source");
         }
-        let is_kept = is_keeper && found.is_ok();
-        self.status.looked(self.context.host.clock().now(), found);
+        let is_kept = is_owner && found.is_ok();
+        self.status.record_refresh(self.context.host.clock().now(), found);
         if is_kept && let Some(obstacle) = Box::pin(access.keep(self, image)).await {
             if !obstacle.is_empty() {
                 tracing::info!(mirror = %self.mirror.name, obstacle, "cannot copy ACLs or quotas from the mirror source");
@@ -285,7 +284,7 @@ fn node_options(mirror: &Mirror) -> Result<NodeOptions, SecurityError> {
 }
 
 fn cluster(host: &Host, mirror: &Mirror, node: NodeOptions) -> Cluster {
-    let options = ClusterOptions { node, retry_max: LOOK_RETRY_MAX, ..Default::default() };
+    let options = ClusterOptions { node, retry_max: REFRESH_RETRY_MAX, ..Default::default() };
     Cluster::new(host, mirror.bootstrap.iter().cloned(), options)
 }
 
@@ -295,7 +294,7 @@ pub(super) fn source(host: &Host, mirror: &Mirror) -> Result<Cluster, SecurityEr
 }
 
 /// Describes an error from the source and how to fix it.
-pub(super) fn in_words(error: &ClusterError) -> String {
+pub(super) fn to_message(error: &ClusterError) -> String {
     match error {
         ClusterError::Call(CallError::Connect { peer, reason }) => {
             format!(

@@ -36,7 +36,7 @@ pub(super) enum Divergence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Remedy {
     /// Skips to this offset and leaves a gap.
-    GoOnAt(Offset),
+    ResumeAt(Offset),
     CutTo(Offset),
     RestartAt(Offset),
     /// Like `RestartAt`, but the source still has all local offsets, so consumers wait until they are copied again.
@@ -48,7 +48,7 @@ impl Remedy {
     /// earlier skip, because the source may reuse those offsets.
     pub(super) fn skips_to(self) -> Offset {
         match self {
-            Remedy::GoOnAt(offset) => offset,
+            Remedy::ResumeAt(offset) => offset,
             Remedy::CutTo(_) | Remedy::RestartAt(_) | Remedy::CopyAgainFrom(_) => Offset::ZERO,
         }
     }
@@ -73,19 +73,19 @@ impl Divergence {
             // Copying again loses no data, so it is allowed with every setting.
             (Divergence::Outdated { .. }, _) => Ok(Remedy::CopyAgainFrom(source_start)),
             (_, OnDivergence::Fail) | (Divergence::Unrelated { .. }, OnDivergence::Skip) => {
-                Err(CopyState::Diverged(self.in_words()))
+                Err(CopyState::Diverged(self.to_message()))
             }
-            (Divergence::Overtaken { start, .. }, OnDivergence::Skip) => Ok(Remedy::GoOnAt(start)),
+            (Divergence::Overtaken { start, .. }, OnDivergence::Skip) => Ok(Remedy::ResumeAt(start)),
             // A truncation that removes nothing would be retried forever.
             (Divergence::Cut { end, here }, OnDivergence::Skip) if end >= here => {
-                Err(CopyState::Diverged(self.in_words()))
+                Err(CopyState::Diverged(self.to_message()))
             }
             (Divergence::Cut { end, .. }, OnDivergence::Skip) => Ok(Remedy::CutTo(end)),
             (_, OnDivergence::Restart) => Ok(Remedy::RestartAt(source_start)),
         }
     }
 
-    pub(super) fn in_words(self) -> String {
+    pub(super) fn to_message(self) -> String {
         const CURE: &str = "set on.divergence=skip to continue with the source's records, or restart to copy the \
              partition again";
         match self {
@@ -186,14 +186,14 @@ mod tests {
     }
 
     #[test]
-    fn every_way_to_part_is_told_with_its_offsets_and_mended_as_the_mirror_says() {
+    fn each_divergence_reports_its_offsets_and_gets_the_configured_remedy() {
         let of = |here, start, end| Divergence::of(at(here), Offset(start), Offset(end));
         let begins = of(0, 500, 900);
         assert_eq!(begins.remedy(OnDivergence::Fail, Offset(500)), Ok(Remedy::RestartAt(Offset(500))));
         let overtaken = of(300, 500, 900);
         let why = overtaken.remedy(OnDivergence::Fail, Offset(500)).expect_err("it stops");
         assert!(why.name() == "diverged" && why.obstacle().contains("300 to 499"), "{why:?}");
-        assert_eq!(overtaken.remedy(OnDivergence::Skip, Offset(500)), Ok(Remedy::GoOnAt(Offset(500))));
+        assert_eq!(overtaken.remedy(OnDivergence::Skip, Offset(500)), Ok(Remedy::ResumeAt(Offset(500))));
         let cut = of(300, 0, 250);
         let why = cut.remedy(OnDivergence::Fail, Offset(0)).expect_err("it stops");
         assert!(why.obstacle().contains("250 to 299"), "{why:?}");
@@ -209,8 +209,8 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_or_a_restart_takes_back_what_was_skipped_before() {
-        assert_eq!(Remedy::GoOnAt(Offset(500)).skips_to(), Offset(500));
+    fn a_truncation_or_a_restart_undoes_an_earlier_skip() {
+        assert_eq!(Remedy::ResumeAt(Offset(500)).skips_to(), Offset(500));
         assert_eq!(Remedy::CutTo(Offset(250)).skips_to(), Offset::ZERO);
         assert_eq!(Remedy::RestartAt(Offset(7)).skips_to(), Offset::ZERO);
     }

@@ -9,7 +9,7 @@ use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ApiKey, ErrorCode, Str, Uuid, bounds};
 use wire::client::{CallError, ClusterError, Node};
 
-use super::copying::in_words;
+use super::copying::to_message;
 use crate::clients::fetch_sessions::INITIAL_EPOCH;
 use crate::partition::MirrorPosition;
 use crate::replication::replica_fetchers::FollowedPartition;
@@ -62,7 +62,7 @@ impl FetchItem {
 
 /// Why a fetch returned no usable response.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NoAnswer {
+pub(super) enum NoResponse {
     #[error(transparent)]
     Call(#[from] CallError),
     #[error("the source returned {0}")]
@@ -72,10 +72,10 @@ pub(super) enum NoAnswer {
     SessionLost(ErrorCode),
 }
 
-impl NoAnswer {
-    pub(super) fn in_words(self) -> String {
+impl NoResponse {
+    pub(super) fn to_message(self) -> String {
         match self {
-            NoAnswer::Call(error) => in_words(&ClusterError::Call(error)),
+            NoResponse::Call(error) => to_message(&ClusterError::Call(error)),
             error => error.to_string(),
         }
     }
@@ -87,7 +87,7 @@ impl NoAnswer {
 pub(super) async fn fetch(
     line: &mut SourceLink,
     asked: &[FetchItem],
-) -> Result<Vec<(FetchItem, PartitionData)>, NoAnswer> {
+) -> Result<Vec<(FetchItem, PartitionData)>, NoResponse> {
     let connection = line.node.session().await?;
     let version = connection.version(ApiKey::Fetch)?;
     let wanted = asked.iter().map(|one| {
@@ -138,33 +138,33 @@ pub(super) async fn fetch(
         forgotten_topics_data: forgotten.collect(),
         ..Default::default()
     };
-    let answer =
+    let response =
         connection.call_within(bounds::MIRROR_FETCH_WAIT + bounds::CLIENT_REQUEST_TIMEOUT, &request).await?;
-    line.session.answered(session_epoch, &answer, is_full(&answer));
-    match ErrorCode::from_code(answer.error_code) {
-        ErrorCode::None => Ok(answers(asked, version, answer)),
+    line.session.answered(session_epoch, &response, is_full(&response));
+    match ErrorCode::from_code(response.error_code) {
+        ErrorCode::None => Ok(answers(asked, version, response)),
         error @ (ErrorCode::FetchSessionIdNotFound
         | ErrorCode::InvalidFetchSessionEpoch
         | ErrorCode::FetchSessionTopicIdError)
             if session_epoch != INITIAL_EPOCH =>
         {
-            Err(NoAnswer::SessionLost(error))
+            Err(NoResponse::SessionLost(error))
         }
-        error => Err(NoAnswer::Refused(error)),
+        error => Err(NoResponse::Refused(error)),
     }
 }
 
 /// Whether the response is so large that the source may have omitted records of other partitions.
-fn is_full(answer: &FetchResponse) -> bool {
-    let all = answer.responses.iter().flat_map(|topic| &topic.partitions);
+fn is_full(response: &FetchResponse) -> bool {
+    let all = response.responses.iter().flat_map(|topic| &topic.partitions);
     let bytes: u64 = all.filter_map(|data| data.records.as_ref()).map(|records| records.len()).sum();
     bytes >= u64::from(bounds::MIRROR_FETCH_BYTES_MAX.unsigned_abs()) / 2
 }
 
-fn answers(asked: &[FetchItem], version: i16, answer: FetchResponse) -> Vec<(FetchItem, PartitionData)> {
+fn answers(asked: &[FetchItem], version: i16, response: FetchResponse) -> Vec<(FetchItem, PartitionData)> {
     let by_name: BTreeMap<_, &FetchItem> = asked.iter().map(|one| (one.called(version), one)).collect();
     let mut found = Vec::new();
-    for topic in answer.responses {
+    for topic in response.responses {
         for data in topic.partitions {
             // Ignore partitions that were not requested.
             if let Some(one) = by_name.get(&(topic.topic_id, topic.topic.clone(), data.partition_index)) {

@@ -21,9 +21,9 @@ use tracing::Instrument;
 use wire::client::{Node, Target, View};
 
 use super::OwnedTask;
-use super::copying::{self, Copying, LedCopy, in_words};
+use super::copying::{self, Copying, LedCopy, to_message};
 use super::divergence::{Divergence, Remedy, has_every_offset, outlasts_tombstones, paused_ms_max};
-use super::fetch::{self, FetchItem, NoAnswer, SourceLink};
+use super::fetch::{self, FetchItem, NoResponse, SourceLink};
 use super::log_start::LogStarts;
 use super::status::CopyState;
 use crate::partition::{MirrorError, MirroredRecords, Partition};
@@ -144,10 +144,10 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
                 line.session.restart();
                 clock.sleep(bounds::MIRROR_RETRY_WAIT_MIN).await;
             }
-            Ok(answers) => {
-                note_answers(&copying, &due, &answers, &mut starts);
+            Ok(responses) => {
+                note_answers(&copying, &due, &responses, &mut starts);
                 let work =
-                    answers.into_iter().map(|(asked, data)| take_over(&copying, &fetcher, asked, data));
+                    responses.into_iter().map(|(asked, data)| take_over(&copying, &fetcher, asked, data));
                 let done = join_all(work).await;
                 if done.iter().any(|(_, is_done)| !is_done) {
                     line.session.restart();
@@ -155,11 +155,11 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
                 skips.extend(done.into_iter().filter_map(|(skip, _)| skip));
                 starts.follow(&copying, &due).await;
             }
-            Err(NoAnswer::SessionLost(_)) => {}
+            Err(NoResponse::SessionLost(_)) => {}
             Err(error) => {
                 // The source omits unchanged partitions, so these copies would appear to wait forever.
                 line.session.restart();
-                let why = error.in_words();
+                let why = error.to_message();
                 for asked in &due {
                     copying.status.set(asked.id(), CopyState::Waiting(why.clone()));
                     fetcher.failed(&asked.followed, clock.now(), copying::waits());
@@ -181,15 +181,15 @@ fn is_paused(copying: &Copying) -> bool {
 fn note_answers(
     copying: &Copying,
     due: &[FetchItem],
-    answers: &[(FetchItem, PartitionData)],
+    responses: &[(FetchItem, PartitionData)],
     starts: &mut LogStarts,
 ) {
-    let told: BTreeSet<PartitionId> = answers.iter().map(|(asked, _)| asked.id()).collect();
+    let response: BTreeSet<PartitionId> = responses.iter().map(|(asked, _)| asked.id()).collect();
     let now = copying.context.host.clock().now();
-    due.iter().filter(|asked| !told.contains(&asked.id())).for_each(|asked| {
+    due.iter().filter(|asked| !response.contains(&asked.id())).for_each(|asked| {
         copying.status.unchanged(asked.id(), now);
     });
-    for (asked, data) in answers.iter().filter(|(_, data)| data.error_code == ErrorCode::None.code()) {
+    for (asked, data) in responses.iter().filter(|(_, data)| data.error_code == ErrorCode::None.code()) {
         starts.note(&asked.followed.partition, Offset(data.log_start_offset), now);
     }
 }
@@ -251,8 +251,8 @@ async fn take_over(
     let now = copying.context.host.clock().now();
     let done = match ErrorCode::from_code(data.error_code) {
         ErrorCode::None if data.diverging_epoch.end_offset >= 0 => {
-            let told = (data.diverging_epoch.epoch, Offset(data.diverging_epoch.end_offset));
-            match partition.common_end(followed.leader_epoch, told).await {
+            let response = (data.diverging_epoch.epoch, Offset(data.diverging_epoch.end_offset));
+            match partition.common_end(followed.leader_epoch, response).await {
                 Ok(end) => {
                     mend(copying, &asked, Divergence::Cut { end, here: asked.log_end }, Offset::ZERO).await
                 }
@@ -314,7 +314,7 @@ enum NotCopied {
     #[error("the source returned {0}")]
     Refused(ErrorCode),
     #[error("{0}")]
-    NoAnswer(String),
+    NoResponse(String),
     #[error(transparent)]
     Local(#[from] MirrorError),
     #[error("{}", .0.obstacle())]
@@ -381,8 +381,9 @@ async fn out_of_range(copying: &Copying, asked: &FetchItem) -> Result<Skip, NotC
     let named = || [(partition.topic.clone(), partition.id.partition)];
     let offset = async |timestamp: i64| {
         let found = copying.source.offsets_for(named(), timestamp).await.into_values().next();
-        let found = found.ok_or_else(|| NotCopied::NoAnswer("the source returned no offsets".to_owned()))?;
-        found.map(Offset).map_err(|error| NotCopied::NoAnswer(in_words(&error)))
+        let found =
+            found.ok_or_else(|| NotCopied::NoResponse("the source returned no offsets".to_owned()))?;
+        found.map(Offset).map_err(|error| NotCopied::NoResponse(to_message(&error)))
     };
     let (start, end) = (offset(EARLIEST).await?, offset(LATEST).await?);
     mend(copying, asked, Divergence::of(asked.position, start, end), start).await
@@ -397,9 +398,9 @@ async fn mend(
     let (partition, epoch) = (&asked.followed.partition, asked.followed.leader_epoch);
     let remedy = divergence.remedy(copying.mirror.on_divergence, source_start).map_err(NotCopied::Stopped)?;
     let (topic, index) = (&partition.topic, partition.id.partition);
-    tracing::info!(%topic, index, why = divergence.in_words(), ?remedy, "realigning a mirrored partition with its source");
+    tracing::info!(%topic, index, why = divergence.to_message(), ?remedy, "realigning a mirrored partition with its source");
     match remedy {
-        Remedy::GoOnAt(_) => {}
+        Remedy::ResumeAt(_) => {}
         Remedy::CutTo(end) => partition.cut_copy(epoch, end).await?,
         Remedy::RestartAt(start) => partition.restart_copy(epoch, start).await?,
         Remedy::CopyAgainFrom(start) => partition.copy_again(epoch, start).await?,

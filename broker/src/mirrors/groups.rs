@@ -24,7 +24,7 @@ use protocol::{ErrorCode, Str, bounds};
 use wire::client::{ClusterError, CommittedOffset};
 
 use super::MirrorContext;
-use super::copying::{Copying, in_words, is_denied};
+use super::copying::{Copying, is_denied, to_message};
 use crate::group_lag;
 use crate::settings::topic_settings::CopyEnd;
 
@@ -100,20 +100,20 @@ async fn groups_at_source(copying: &Copying) -> BTreeMap<Str, OffsetKind> {
     }
     for id in copying.source.view().brokers.keys() {
         let Some(node) = copying.source.broker(*id) else { continue };
-        let answer = match node.call(&ListGroupsRequest::default()).await {
-            Ok(answer) => answer,
+        let response = match node.call(&ListGroupsRequest::default()).await {
+            Ok(response) => response,
             Err(error) => {
                 tracing::debug!(mirror = %copying.mirror.name, %error, "failed to list the groups of the source");
                 continue;
             }
         };
-        if is_denied(ErrorCode::from_code(answer.error_code)) {
+        if is_denied(ErrorCode::from_code(response.error_code)) {
             tracing::warn!(
                 mirror = %copying.mirror.name,
                 "the source denied listing groups; grant DESCRIBE to the mirror's user there"
             );
         }
-        for group in answer.groups {
+        for group in response.groups {
             if let Some(kind) = OffsetKind::of_protocol(&group.protocol_type)
                 && copying.context.groups.coordinates(&group.group_id)
                 && copying.mirror.has_group(&group.group_id)
@@ -149,7 +149,7 @@ impl GroupOffsets {
 
 /// Whether the source's offset replaces the local one. `source` is limited to the end of the copy.
 fn replaces(
-    (source, told): (&CommittedOffset, i64),
+    (source, source_offset): (&CommittedOffset, i64),
     here: Option<&CommittedOffset>,
     seen: Option<&LastSync>,
     has_lived_here: bool,
@@ -159,7 +159,7 @@ fn replaces(
         // Only the mirror has committed here, so it also follows a reset at the source.
         Some(LastSync { left: Some(left), .. }) if left == here => true,
         // The group has consumed here. If its offset at the source changes, it has resumed there.
-        Some(seen) => told != seen.source && source.offset > here.offset,
+        Some(seen) => source_offset != seen.source && source.offset > here.offset,
         None => !has_lived_here && source.offset >= here.offset,
     }
 }
@@ -182,12 +182,12 @@ async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Resul
             tracing::info!(
                 mirror = %mirror.name,
                 %group,
-                why = in_words(&error),
+                why = to_message(&error),
                 "failed to copy the offsets of a group"
             );
             return Ok(Coverage::Denied);
         }
-        Err(error) => return Err(in_words(&error)),
+        Err(error) => return Err(to_message(&error)),
     };
     let image = context.metadata.applied();
     let is_awaited = committed.keys().any(|partition| is_awaited(&image, mirror, partition));
@@ -209,15 +209,15 @@ async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Resul
     let mut offsets = Offsets::new();
     for (partition, mut there) in committed {
         let Some(end) = ends.get(&partition) else { continue };
-        let told = there.offset;
-        there.offset = told.min(end.0);
+        let source_offset = there.offset;
+        there.offset = source_offset.min(end.0);
         let (own, known) = (here.get(&partition), seen.get(&partition));
-        let is_replaced = replaces((&there, told), own, known, has_lived_here);
+        let is_replaced = replaces((&there, source_offset), own, known, has_lived_here);
         let left = (is_replaced || own == Some(&there)).then(|| there.clone());
         if is_replaced && own != Some(&there) {
             offsets.insert(partition.clone(), there);
         }
-        seen.insert(partition, LastSync { source: told, left });
+        seen.insert(partition, LastSync { source: source_offset, left });
     }
     if offsets.is_empty() || kind.store(context, group, &offsets).await? {
         copying.groups.seen().insert(group.clone(), seen);
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_waits_as_long_as_copies_come_forward() {
+    fn a_group_waits_while_copies_make_progress() {
         let (arrivals, group, begun) = (Arrivals::default(), Str::from("g"), Instant::default());
         let asks = |copied: i64, seconds: u64| {
             arrivals.is_given_up(&group, copied, begun + Duration::from_secs(seconds))

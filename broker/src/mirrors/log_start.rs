@@ -13,7 +13,7 @@ use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::{ErrorCode, Str, bounds};
 
-use super::copying::{Copying, in_words};
+use super::copying::{Copying, to_message};
 use super::fetch::FetchItem;
 use super::topics::TOPIC;
 use crate::partition::{MirrorError, Partition};
@@ -135,14 +135,14 @@ async fn source_retention(copying: &Copying, topic: &Str) -> Result<SourceRetent
         ..Default::default()
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let answer = copying.source.call_any(&request, true).await.map_err(|error| in_words(&error))?;
-    let told = answer.results.into_iter().next().unwrap_or_default();
-    match ErrorCode::from_code(told.error_code) {
+    let response = copying.source.call_any(&request, true).await.map_err(|error| to_message(&error))?;
+    let reported = response.results.into_iter().next().unwrap_or_default();
+    match ErrorCode::from_code(reported.error_code) {
         ErrorCode::None => {}
         code => return Err(format!("{code}: grant DESCRIBE_CONFIGS there")),
     }
     let value = |name: &str| {
-        let config = told.configs.iter().find(|config| *config.name == *name);
+        let config = reported.configs.iter().find(|config| *config.name == *name);
         config.and_then(|config| config.value.as_deref()).unwrap_or_default()
     };
     let number = |name| value(name).parse().unwrap_or(-1);
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_that_retention_would_have_kept_were_deleted_by_somebody() {
+    fn records_missing_within_the_retention_count_as_explicitly_deleted() {
         const DAY_MS: i64 = 86_400_000;
         let usual = SourceRetention { deletes: true, ms: 7 * DAY_MS, bytes: -1 };
         assert!(!usual.explains(DAY_MS, 1 << 40));

@@ -68,24 +68,24 @@ impl SourceProducer {
         let limit =
             Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)) + bounds::CLIENT_REQUEST_TIMEOUT;
         let session = leader.node.session().await.map_err(|_| NotForwarded)?;
-        let answer = session.begin(limit, &request).await.map_err(|_| NotForwarded)?;
+        let response = session.begin(limit, &request).await.map_err(|_| NotForwarded)?;
         let (partition, source) = (Arc::clone(partition), self.source.clone());
         Ok(Box::pin(async move {
-            let told = answer.await.ok().and_then(|answer| {
-                answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next()
+            let reported = response.await.ok().and_then(|response| {
+                response.responses.into_iter().flat_map(|topic| topic.partition_responses).next()
             });
-            let told = told.unwrap_or_else(|| PartitionProduceResponse {
+            let reported = reported.unwrap_or_else(|| PartitionProduceResponse {
                 index,
                 // The outcome is unknown, as after a broker failure.
                 error_code: ErrorCode::RequestTimedOut.code(),
                 base_offset: -1,
                 ..Default::default()
             });
-            if is_elsewhere(ErrorCode::from_code(told.error_code)) {
+            if is_elsewhere(ErrorCode::from_code(reported.error_code)) {
                 refresh(&source, &topic).await;
             }
-            let commit = committed(&partition, &forwarded, &told, last);
-            (without_leader(told), commit)
+            let commit = committed(&partition, &forwarded, &reported, last);
+            (without_leader(reported), commit)
         }))
     }
 }
@@ -108,16 +108,16 @@ async fn refresh(source: &Cluster, topic: &Str) {
 fn committed(
     partition: &Partition,
     forwarded: &ForwardedProduce,
-    told: &PartitionProduceResponse,
+    response: &PartitionProduceResponse,
     last: i64,
 ) -> CommitWait {
-    match told.error_code == ErrorCode::None.code() {
-        true => partition.committed(Offset(told.base_offset + last), forwarded.leader_epoch),
+    match response.error_code == ErrorCode::None.code() {
+        true => partition.committed(Offset(response.base_offset + last), forwarded.leader_epoch),
         false => CommitWait::Ready(Commit::Reached),
     }
 }
 
 /// Removes the leader hint, because it names a broker of the source cluster.
-fn without_leader(told: PartitionProduceResponse) -> PartitionProduceResponse {
-    PartitionProduceResponse { current_leader: Default::default(), ..told }
+fn without_leader(response: PartitionProduceResponse) -> PartitionProduceResponse {
+    PartitionProduceResponse { current_leader: Default::default(), ..response }
 }

@@ -84,7 +84,7 @@ impl CopyProgress {
 struct SourceCheck {
     at: Option<Instant>,
     failure: String,
-    is_keeper: bool,
+    is_owner: bool,
     refused: BTreeMap<Str, String>,
     /// Why ACLs or quotas are not copied.
     access_obstacle: String,
@@ -101,14 +101,14 @@ impl MirrorStatus {
         self.copies.lock().expect("no code that holds this lock panics")
     }
 
-    /// Records the result of querying the source. Only the keeper knows which topics are not copied.
-    pub(super) fn looked(&self, at: Instant, found: Result<Option<BTreeMap<Str, String>>, String>) {
+    /// Records the result of querying the source. Only the owner knows which topics are not copied.
+    pub(super) fn record_refresh(&self, at: Instant, found: Result<Option<BTreeMap<Str, String>>, String>) {
         let mut look = self.look.lock().expect("no code that holds this lock panics");
         look.at = Some(at);
         match found {
             Ok(refused) => {
                 look.failure.clear();
-                look.is_keeper = refused.is_some();
+                look.is_owner = refused.is_some();
                 look.refused = refused.unwrap_or_default();
             }
             Err(why) => look.failure = why,
@@ -129,7 +129,7 @@ impl MirrorStatus {
         MirrorLook {
             name: name.clone(),
             failure: Str::from(look.failure.as_str()),
-            is_keeper: look.is_keeper,
+            is_keeper: look.is_owner,
             looked_ms_ago: look.at.map_or(-1, |at| i64::try_from((now - at).as_millis()).unwrap_or(i64::MAX)),
             refused: look.refused.iter().map(refused).collect(),
             access_obstacle: Str::from(look.access_obstacle.as_str()),
@@ -156,9 +156,9 @@ impl MirrorStatus {
         };
         let mut copies = self.copies();
         let known = &mut copies.entry(id).or_insert(unknown).state;
-        let is_news = *known != state;
+        let has_changed = *known != state;
         *known = state;
-        is_news
+        has_changed
     }
 
     /// Records a fetch. The source ends at `source_end` and the copy at `end`. `came` counts the bytes and offsets
@@ -199,7 +199,7 @@ impl MirrorStatus {
     }
 
     /// Records that producers are no longer paused.
-    pub(super) fn go_on(&self, id: PartitionId) {
+    pub(super) fn resume(&self, id: PartitionId) {
         if let Some(progress) = self.copies().get_mut(&id)
             && matches!(progress.state, CopyState::Held | CopyState::Frozen)
         {

@@ -1,4 +1,4 @@
-//! A mirror's keeper: the one broker that creates the source's topics and synchronizes partition counts and configs.
+//! A mirror's owner: the one broker that creates the source's topics and synchronizes partition counts and configs.
 //!
 //! A copy is created with the mirror's name in its configuration, so no producer can write to it first. Deleting a
 //! topic at the source does not delete the copy.
@@ -21,7 +21,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, InternalTopic, Str, Uuid, bounds};
 
-use super::copying::{Copying, in_words};
+use super::copying::{Copying, to_message};
 use crate::cluster::auto_creation;
 
 /// `ConfigResource.Type` of a topic, and `ConfigSource` of a topic-level override.
@@ -47,7 +47,7 @@ type Refused = BTreeMap<Str, String>;
 
 /// Keeps the local topics in sync with the source's topics.
 #[derive(Default)]
-pub(super) struct TopicKeeper {
+pub(super) struct TopicSync {
     configs_compared: Option<Instant>,
 }
 
@@ -60,7 +60,7 @@ enum Counterpart<'a> {
     Clash(String),
 }
 
-impl TopicKeeper {
+impl TopicSync {
     /// Brings the local topics in line with the source's. Returns those that it cannot copy.
     pub(super) async fn keep(
         &mut self,
@@ -127,8 +127,8 @@ async fn create_offsets_topic(copying: &Copying, image: &Image, refused: &mut Re
     }
     let topics = vec![auto_creation::shape(&copying.context.config.server, &name)];
     for topic in request_topics(copying, topics).await?.topics {
-        let told = (topic.error_code, topic.error_message.as_ref());
-        note_refusal(refused, &topic.name, "cannot create __consumer_offsets", told);
+        let error = (topic.error_code, topic.error_message.as_ref());
+        note_refusal(refused, &topic.name, "cannot create __consumer_offsets", error);
     }
     Ok(())
 }
@@ -139,7 +139,7 @@ async fn request_topics(
 ) -> Result<CreateTopicsResponse, String> {
     let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
     let request = CreateTopicsRequest { topics, timeout_ms, ..Default::default() };
-    let code_of = |answer: &CreateTopicsResponse| answer.topics.first().map_or(0, |t| t.error_code);
+    let code_of = |response: &CreateTopicsResponse| response.topics.first().map_or(0, |t| t.error_code);
     copying.context.link.ask(&request, code_of).await.map_err(|error| error.to_string())
 }
 
@@ -175,10 +175,10 @@ async fn create(
         if topics.is_empty() {
             continue;
         }
-        let answer = request_topics(copying, topics).await?;
-        for topic in answer.topics {
-            let told = (topic.error_code, topic.error_message.as_ref());
-            note_refusal(refused, &topic.name, "cannot create the topic in this cluster", told);
+        let response = request_topics(copying, topics).await?;
+        for topic in response.topics {
+            let error = (topic.error_code, topic.error_message.as_ref());
+            note_refusal(refused, &topic.name, "cannot create the topic in this cluster", error);
         }
     }
     Ok(())
@@ -234,13 +234,13 @@ async fn extend(
     }
     let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
     let request = CreatePartitionsRequest { topics, timeout_ms, ..Default::default() };
-    let code_of = |answer: &protocol::messages::CreatePartitionsResponse| {
-        answer.results.first().map_or(0, |t| t.error_code)
+    let code_of = |response: &protocol::messages::CreatePartitionsResponse| {
+        response.results.first().map_or(0, |t| t.error_code)
     };
-    let answer = copying.context.link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
-    for topic in answer.results {
-        let told = (topic.error_code, topic.error_message.as_ref());
-        note_refusal(refused, &topic.name, "cannot add partitions in this cluster", told);
+    let response = copying.context.link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
+    for topic in response.results {
+        let error = (topic.error_code, topic.error_message.as_ref());
+        note_refusal(refused, &topic.name, "cannot add partitions in this cluster", error);
     }
     Ok(())
 }
@@ -272,8 +272,8 @@ async fn delete_former(
     tracing::info!(mirror = %copying.mirror.name, topics = topics.len(), "recreating copies of topics that were recreated at the mirror source");
     let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
     let request = DeleteTopicsRequest { topics, timeout_ms, ..Default::default() };
-    let code_of = |answer: &protocol::messages::DeleteTopicsResponse| {
-        answer.responses.first().map_or(0, |t| t.error_code)
+    let code_of = |response: &protocol::messages::DeleteTopicsResponse| {
+        response.responses.first().map_or(0, |t| t.error_code)
     };
     copying.context.link.ask(&request, code_of).await.map(drop).map_err(|error| error.to_string())
 }
@@ -292,9 +292,9 @@ async fn configs_at_source(
     };
     let request =
         DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..Default::default() };
-    let answer = copying.source.call_any(&request, true).await.map_err(|error| in_words(&error))?;
+    let response = copying.source.call_any(&request, true).await.map_err(|error| to_message(&error))?;
     let mut found = BTreeMap::new();
-    for topic in answer.results {
+    for topic in response.results {
         match ErrorCode::from_code(topic.error_code) {
             ErrorCode::None => {
                 let set = topic
@@ -349,13 +349,14 @@ async fn compare_configs(
             continue;
         }
         let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
-        let code_of = |answer: &protocol::messages::IncrementalAlterConfigsResponse| {
-            answer.responses.first().map_or(0, |resource| resource.error_code)
+        let code_of = |response: &protocol::messages::IncrementalAlterConfigsResponse| {
+            response.responses.first().map_or(0, |resource| resource.error_code)
         };
-        let answer = copying.context.link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
-        for resource in answer.responses {
-            let told = (resource.error_code, resource.error_message.as_ref());
-            note_refusal(refused, &resource.resource_name, "cannot copy the topic's configs", told);
+        let response =
+            copying.context.link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
+        for resource in response.responses {
+            let error = (resource.error_code, resource.error_message.as_ref());
+            note_refusal(refused, &resource.resource_name, "cannot copy the topic's configs", error);
         }
     }
     Ok(())

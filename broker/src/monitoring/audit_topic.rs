@@ -93,9 +93,10 @@ async fn create(context: &AuditContext<'_>, topic: &Str) -> Result<i32, String> 
     let shape = auto_creation::shape(&context.config.server, topic);
     let (count, timeout_ms) = (shape.num_partitions, bounds::FORWARD_TIMEOUT.as_millis() as i32);
     let request = CreateTopicsRequest { topics: vec![shape], timeout_ms, ..Default::default() };
-    let code_of = |answer: &CreateTopicsResponse| answer.topics.first().map_or(0, |topic| topic.error_code);
-    let answer = context.link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
-    match ErrorCode::from_code(code_of(&answer)) {
+    let code_of =
+        |response: &CreateTopicsResponse| response.topics.first().map_or(0, |topic| topic.error_code);
+    let response = context.link.ask(&request, code_of).await.map_err(|error| error.to_string())?;
+    match ErrorCode::from_code(code_of(&response)) {
         ErrorCode::None => Ok(count),
         // Another node created it first; it will appear in the metadata soon.
         code => Err(format!("cannot create the topic: {code}")),

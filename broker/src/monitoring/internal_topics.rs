@@ -13,15 +13,15 @@ use crate::settings::config::BrokerConfig;
 
 /// Warns once about each misconfigured internal topic that this broker leads. Runs until the broker stops.
 pub(crate) async fn watch(clock: &Clock, config: &BrokerConfig, metadata: &MetadataCache) {
-    let mut told = Vec::new();
+    let mut logged = Vec::new();
     loop {
         let again = clock.now() + bounds::CLIENT_WAIT_MAX;
         // Cancellation is safe: waiting consumes nothing.
-        if !metadata.wait_for(clock, again, |image| misshapen(config, image) != told).await {
+        if !metadata.wait_for(clock, again, |image| misshapen(config, image) != logged).await {
             continue;
         }
         let now = misshapen(config, &metadata.applied());
-        for (topic, policy) in now.iter().filter(|one| !told.contains(one)) {
+        for (topic, policy) in now.iter().filter(|one| !logged.contains(one)) {
             tracing::warn!(
                 "topic {} has cleanup.policy={policy} but needs {}; no records are deleted because of \
                  this; run `weir topic repair` to correct it",
@@ -29,7 +29,7 @@ pub(crate) async fn watch(clock: &Clock, config: &BrokerConfig, metadata: &Metad
                 topic.cleanup_policy()
             );
         }
-        told = now;
+        logged = now;
     }
 }
 

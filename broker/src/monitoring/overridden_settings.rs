@@ -49,7 +49,7 @@ impl Dynamic {
 
 /// Checks for overridden settings until shutdown.
 pub(crate) async fn run(clock: &Clock, config: &BrokerConfig, metadata: &MetadataCache, log_dirs: &LogDirs) {
-    let (mut known, mut told) = (None, Vec::new());
+    let (mut known, mut logged) = (None, Vec::new());
     loop {
         let image = metadata.applied();
         let dynamic = dynamic_settings(&image, config.node_id);
@@ -57,10 +57,10 @@ pub(crate) async fn run(clock: &Clock, config: &BrokerConfig, metadata: &Metadat
             let sentences = overridden(&config.server, &dynamic);
             sentences
                 .iter()
-                .filter(|sentence| !told.contains(*sentence))
+                .filter(|sentence| !logged.contains(*sentence))
                 .for_each(|sentence| tracing::warn!("{sentence}"));
             write(log_dirs, dynamic.iter().map(Dynamic::line).collect()).await;
-            (known, told) = (Some(dynamic), sentences);
+            (known, logged) = (Some(dynamic), sentences);
         }
         let again = clock.now() + bounds::CLIENT_WAIT_MAX;
         metadata.wait_for(clock, again, |other| !Arc::ptr_eq(&other.configs, &image.configs)).await;

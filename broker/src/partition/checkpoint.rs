@@ -54,7 +54,7 @@ impl Partition {
     }
 
     /// Whether the checkpoints of a log directory include this log.
-    pub fn is_told_of_in(&self, log_dir: &Path) -> bool {
+    pub fn is_checkpointed_in(&self, log_dir: &Path) -> bool {
         self.place().log_dir == log_dir || self.state().checkpoint.future_log_dir.as_deref() == Some(log_dir)
     }
 }

@@ -103,7 +103,7 @@ impl Partition {
     }
 
     /// Stores the leader's high watermark. Returns whether the response also changes the log.
-    fn is_news(&self, replicated: &Replicated) -> bool {
+    fn observe_response(&self, replicated: &Replicated) -> bool {
         let mut state = self.state();
         if state.check_follower(replicated.leader_epoch).is_ok() {
             // A follower that is caught up must not be throttled, even if it never receives records.
@@ -121,7 +121,7 @@ impl Partition {
     /// Cancellation is safe: the disk job runs completely or not at all, and records that are not durable yet are
     /// fetched again.
     pub async fn append_as_follower(self: &Arc<Self>, replicated: Replicated) -> Result<(), FollowError> {
-        if !self.is_news(&replicated) {
+        if !self.observe_response(&replicated) {
             return Ok(());
         }
         let (partition, settings) = (Arc::clone(self), Arc::clone(&replicated.settings));

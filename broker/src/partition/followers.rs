@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_in_the_isr_when_a_leader_begins_has_the_full_time() {
+    fn isr_members_get_the_full_lag_time_in_a_new_epoch() {
         let followers = followers(&[2]);
         let two = followers.get(2).unwrap();
         assert!(two.is_caught_up(Offset(50), at(130), LAG) && !two.is_caught_up(Offset(50), at(131), LAG));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_incarnation_and_a_stranger_do_not_count() {
+    fn fetches_of_former_incarnations_and_non_replicas_are_ignored() {
         let mut followers = followers(&[]);
         assert!(followers.fetched(&fetch(5), Offset(10), at(110)));
         assert!(!followers.fetched(&FollowerFetch { broker_epoch: 6, ..fetch(9) }, Offset(10), at(111)));
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_that_is_back_with_less_is_not_taken_for_caught_up() {
+    fn a_follower_that_restarts_with_a_shorter_log_is_not_caught_up() {
         let mut followers = followers(&[2]);
         assert!(followers.fetched(&fetch(10), Offset(10), at(110)));
         let restored = FollowerFetch { broker_epoch: 8, ..fetch(3) };
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_claims_more_than_there_is_is_spoken_of_once_until_it_tells_the_truth() {
+    fn an_invalid_fetch_is_reported_once_until_a_valid_one_follows() {
         let mut followers = followers(&[]);
         assert!(followers.note_invalid_fetch(2) && !followers.note_invalid_fetch(2));
         assert_eq!(followers.get(2).unwrap().log_end, None);

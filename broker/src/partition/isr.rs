@@ -67,9 +67,9 @@ impl Replication {
 impl State {
     /// Whether a replica is in the current or the requested ISR.
     pub(super) fn is_in_maximal_isr(&self, id: i32) -> bool {
-        let asked =
+        let requested =
             self.membership.pending.as_ref().is_some_and(|p| p.isr.iter().any(|(member, _)| *member == id));
-        asked || self.membership.isr.contains(&id)
+        requested || self.membership.isr.contains(&id)
     }
 
     /// Whether a replica is in the ISR or about to join it (Kafka's `shouldWaitForReplicaToJoinIsr`). If commits did
@@ -111,7 +111,7 @@ impl State {
         }
     }
 
-    fn ask(&mut self, isr: Vec<(i32, i64)>) -> IsrChange {
+    fn propose(&mut self, isr: Vec<(i32, i64)>) -> IsrChange {
         assert!(self.membership.pending.is_none(), "at most one ISR change is pending");
         let change = IsrChange {
             leader_epoch: self.membership.leader_epoch,
@@ -129,7 +129,7 @@ impl State {
         }
         let members = self.membership.isr.iter().copied().chain([id]);
         let isr = members.map(|id| self.member(id)).collect();
-        Some(self.ask(isr))
+        Some(self.propose(isr))
     }
 
     fn shrink(&mut self) -> Option<IsrChange> {
@@ -145,15 +145,19 @@ impl State {
         };
         let isr: Vec<(i32, i64)> =
             self.membership.isr.iter().copied().filter(stays).map(|id| self.member(id)).collect();
-        (isr.len() < self.membership.isr.len()).then(|| self.ask(isr))
+        (isr.len() < self.membership.isr.len()).then(|| self.propose(isr))
     }
 
     /// Applies the controller's response. The flag is true if commits may now wait for a different set of replicas.
-    fn settle(&mut self, asked: &IsrChange, answer: Result<&PartitionData, ErrorCode>) -> (IsrOutcome, bool) {
-        if self.membership.role != Role::Leader || self.membership.pending.as_ref() != Some(asked) {
+    fn settle(
+        &mut self,
+        requested: &IsrChange,
+        response: Result<&PartitionData, ErrorCode>,
+    ) -> (IsrOutcome, bool) {
+        if self.membership.role != Role::Leader || self.membership.pending.as_ref() != Some(requested) {
             return (IsrOutcome::Settled, false);
         }
-        match answer {
+        match response {
             // The change ended the leader epoch, for example by completing a reassignment. Commits wait for both ISRs
             // until the metadata brings the new one.
             Ok(data) if data.leader_epoch != self.membership.leader_epoch => (IsrOutcome::Settled, false),
@@ -254,15 +258,15 @@ impl Partition {
     }
 
     /// Applies the controller's response to an ISR change.
-    pub async fn isr_answered(
+    pub async fn apply_isr_response(
         self: &Arc<Self>,
-        asked: &IsrChange,
-        answer: Result<&PartitionData, ErrorCode>,
+        requested: &IsrChange,
+        response: Result<&PartitionData, ErrorCode>,
     ) -> Result<IsrOutcome, DiskGone> {
         let (outcome, changed) = {
             let mut state = self.state();
             let before = state.membership.isr.len();
-            let settled = state.settle(asked, answer);
+            let settled = state.settle(requested, response);
             self.metrics.isr_changed(before, state.membership.isr.len());
             settled
         };
@@ -356,22 +360,22 @@ mod tests {
 
     /// Adding the last new replica to the ISR can complete a reassignment, which ends the leader epoch.
     #[test]
-    fn commits_wait_for_both_isrs_until_the_metadata_tell_of_a_newer_leader_epoch() {
+    fn commits_wait_for_both_isrs_until_the_metadata_has_a_newer_leader_epoch() {
         let world = World::new(1);
         let host = world.node("a").host();
         let run = async move {
             let partition = leader(&host).await;
-            let asked = partition.state().ask(vec![(1, 1), (2, 2), (3, 3)]);
+            let requested = partition.state().propose(vec![(1, 1), (2, 2), (3, 3)]);
             let ended = |leader_epoch| PartitionData {
                 isr: vec![1, 3],
                 leader_epoch,
                 partition_epoch: 9,
                 ..Default::default()
             };
-            let outcome = partition.isr_answered(&asked, Ok(&ended(6))).await.expect("a disk");
+            let outcome = partition.apply_isr_response(&requested, Ok(&ended(6))).await.expect("a disk");
             assert_eq!(outcome, IsrOutcome::Settled, "it is not asked for again");
             assert!((1..4).all(|id| partition.is_commit_waiting_for(id)));
-            partition.isr_answered(&asked, Ok(&ended(5))).await.expect("a disk");
+            partition.apply_isr_response(&requested, Ok(&ended(5))).await.expect("a disk");
             assert!(!partition.is_commit_waiting_for(2));
         };
         world.block_on(Duration::from_secs(60), run).expect("it ends");

@@ -229,13 +229,13 @@ impl Partition {
     pub async fn common_end(
         self: &Arc<Self>,
         leader_epoch: i32,
-        told: (i32, Offset),
+        source_end: (i32, Offset),
     ) -> Result<Offset, MirrorError> {
         let (partition, disk) = (Arc::clone(self), self.disk());
         let found = disk.read(move |_| {
             let log = partition.log();
             partition.state().check_mirrored(leader_epoch)?;
-            Ok(common_end(&log, told))
+            Ok(common_end(&log, source_end))
         });
         found.await?
     }
@@ -452,7 +452,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logs_part_where_the_copy_has_an_epoch_that_the_source_lacks() {
+    fn logs_diverge_where_the_copy_has_an_epoch_that_the_source_lacks() {
         let world = World::new(1);
         let host = world.node("a").host();
         let run = async move {

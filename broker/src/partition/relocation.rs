@@ -237,19 +237,19 @@ impl Partition {
 
     /// Copies the rest and replaces the log with the copy. This blocks the queue of the log directory.
     ///
-    /// `told_start` is the log start offset in the checkpoint of the target directory.
+    /// `checkpointed_start` is the log start offset in the checkpoint of the target directory.
     pub async fn relocate(
         self: &Arc<Self>,
         copy: LogCopy,
         from: Arc<Dir>,
-        told_start: Offset,
+        checkpointed_start: Offset,
         unique: Uuid,
         now_ms: i64,
     ) -> Result<Relocated, RelocationError> {
         let partition = Arc::clone(self);
         let disk = self.disk();
-        let relocated =
-            disk.run_slow(move |fs| partition.replace_log(fs, copy, &from, told_start, unique, now_ms));
+        let relocated = disk
+            .run_slow(move |fs| partition.replace_log(fs, copy, &from, checkpointed_start, unique, now_ms));
         relocated.await?
     }
 
@@ -258,7 +258,7 @@ impl Partition {
         fs: &Fs,
         mut copy: LogCopy,
         from: &Dir,
-        told_start: Offset,
+        checkpointed_start: Offset,
         unique: Uuid,
         now_ms: i64,
     ) -> Result<Relocated, RelocationError> {
@@ -266,7 +266,7 @@ impl Partition {
         if self.is_retired() {
             return Err(RelocationError::Retired);
         }
-        if log.log_start_offset() != told_start {
+        if log.log_start_offset() != checkpointed_start {
             return Ok(Relocated::Behind(Box::new(copy)));
         }
         let mut copied = 0;

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_wakes_those_below_the_high_watermark_and_nobody_else() {
+    fn a_commit_wakes_only_waiters_below_the_high_watermark() {
         let mut waiters = Waiters::default();
         let mut at: Vec<_> = [9, 7, 12].into_iter().map(|o| waiters.wait_for_commit(Offset(o))).collect();
         advance(&mut waiters, 10, 10, 1);
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_is_told_which_of_its_partitions_have_moved() {
+    fn a_fetch_is_notified_of_its_changed_partitions() {
         let (mut one, mut two) = (Waiters::default(), Waiters::default());
         let parked = Parked::new(100);
         one.park((&parked, 7), Isolation::ReadUncommitted, Offset(5));

@@ -14,7 +14,7 @@ use metadata::{Image, Partition};
 
 use crate::replication::local_logs::LocalLogs;
 
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl LocalLogs {
     /// The metadata of the partitions that have a local replica on a healthy disk.
@@ -41,7 +41,7 @@ impl LocalLogs {
         let clock = self.host.clock();
         let wait_ms = self.config.server.long("weir.shutdown.wait.ms").unsigned_abs();
         let deadline = clock.now() + Duration::from_millis(wait_ms);
-        let mut is_told = false;
+        let mut is_logged = false;
         while clock.now() < deadline {
             let image = self.metadata.applied();
             let needs_this = |(partition, min_isr): &(&Partition, usize)| {
@@ -51,13 +51,13 @@ impl LocalLogs {
             if needed == 0 {
                 return;
             }
-            if !is_told {
+            if !is_logged {
                 tracing::info!(partitions = needed, "waiting for other replicas before this broker stops");
-                is_told = true;
+                is_logged = true;
             }
-            clock.sleep(LOOK_EVERY).await;
+            clock.sleep(CHECK_INTERVAL).await;
         }
-        if is_told {
+        if is_logged {
             tracing::warn!("timed out waiting for other replicas to catch up; stopping anyway");
         }
     }

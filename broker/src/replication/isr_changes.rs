@@ -59,10 +59,10 @@ impl IsrChanges {
                 if asked.is_empty() {
                     break;
                 }
-                let answer = link.alter_partition(&request(&link, &asked)).await;
-                let answer =
-                    answer.inspect_err(|error| tracing::debug!(%error, "no response to AlterPartition"));
-                if self.settle(asked, answer.ok()).await {
+                let response = link.alter_partition(&request(&link, &asked)).await;
+                let response =
+                    response.inspect_err(|error| tracing::debug!(%error, "no response to AlterPartition"));
+                if self.settle(asked, response.ok()).await {
                     host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
                 }
             }
@@ -70,17 +70,17 @@ impl IsrChanges {
     }
 
     /// Passes the results to the partitions. Returns true if some changes must be retried.
-    async fn settle(&self, asked: Queue, answer: Option<AlterPartitionResponse>) -> bool {
+    async fn settle(&self, asked: Queue, response: Option<AlterPartitionResponse>) -> bool {
         let whole =
-            answer.as_ref().map_or(ErrorCode::NetworkException, |a| ErrorCode::from_code(a.error_code));
-        let told: BTreeMap<(Uuid, i32), _> = answer
+            response.as_ref().map_or(ErrorCode::NetworkException, |a| ErrorCode::from_code(a.error_code));
+        let reported: BTreeMap<(Uuid, i32), _> = response
             .iter()
-            .flat_map(|answer| &answer.topics)
+            .flat_map(|response| &response.topics)
             .flat_map(|topic| topic.partitions.iter().map(|p| ((topic.topic_id, p.partition_index), p)))
             .collect();
         let mut again = false;
         for (id, (partition, change)) in asked {
-            let of_one = match (whole, told.get(&(id.topic_id, id.partition))) {
+            let of_one = match (whole, reported.get(&(id.topic_id, id.partition))) {
                 (ErrorCode::None, Some(data)) => match ErrorCode::from_code(data.error_code) {
                     ErrorCode::None => Ok(*data),
                     error => Err(error),
@@ -92,7 +92,7 @@ impl IsrChanges {
                 self.metrics.failed_isr_updates.inc();
                 tracing::info!(topic = %partition.topic, partition = id.partition, %error, "ISR change failed");
             }
-            if let Ok(IsrOutcome::Again) = partition.isr_answered(&change, of_one).await {
+            if let Ok(IsrOutcome::Again) = partition.apply_isr_response(&change, of_one).await {
                 again = true;
                 // If a newer change is already queued, it supersedes this one.
                 self.queue().entry(id).or_insert((partition, change));
@@ -149,6 +149,6 @@ pub(crate) async fn raise_leader_epoch(link: &ControllerLink, partition: &Partit
     let request =
         AlterPartitionRequest { broker_id, broker_epoch, topics: vec![topic], ..Default::default() };
     // The metadata shows the result. The caller retries if the epoch stays too low.
-    let answer = link.ask(&request, |answer| answer.error_code).await;
-    tracing::debug!(topic = %partition.topic, partition = partition.id.partition, epoch, ?answer, "raising the leader epoch");
+    let response = link.ask(&request, |response| response.error_code).await;
+    tracing::debug!(topic = %partition.topic, partition = partition.id.partition, epoch, answer = ?response, "raising the leader epoch");
 }

@@ -166,7 +166,7 @@ impl Replicas {
                 match self.find(id) {
                     Some(partition) => {
                         let place = partition.place();
-                        self.tell_directory(id, &registration, place.directory_id);
+                        self.report_directory(id, &registration, place.directory_id);
                         known.entry(place.log_dir.clone()).or_default().push((partition, registration));
                     }
                     None => {
@@ -201,7 +201,7 @@ impl Replicas {
     }
 
     /// Reports a replica's directory to the controller if it differs from the metadata.
-    fn tell_directory(&self, id: PartitionId, registration: &Registration, directory_id: Uuid) {
+    fn report_directory(&self, id: PartitionId, registration: &Registration, directory_id: Uuid) {
         if registration.registered.directory(self.node_id) != Some(directory_id) {
             self.directory_assignments.submit(id, directory_id);
         }
@@ -256,7 +256,7 @@ impl Replicas {
         let placed =
             self.log_dirs.place(&assigned.topic, assigned.id, wanted, |path| planned(path) + open(path));
         let Some(dir) = placed else { return };
-        self.tell_directory(assigned.id, &assigned.registration, dir.files.directory_id());
+        self.report_directory(assigned.id, &assigned.registration, dir.files.directory_id());
         let settings = CachedSettings::of(image, &self.server, self.node_id, &assigned.topic);
         let entry = new.entry(dir.files.path().to_owned()).or_insert_with(|| (dir, Vec::new()));
         entry.1.push(LogToOpen { assigned, settings });
@@ -428,7 +428,7 @@ impl Replicas {
 
     fn checkpoints(&self, log_dir: &Path) -> BTreeMap<(String, i32), LogCheckpoint> {
         let partitions = self.partitions.read().expect("no code that holds this lock panics");
-        let of_dir = partitions.values().filter(|partition| partition.is_told_of_in(log_dir));
+        let of_dir = partitions.values().filter(|partition| partition.is_checkpointed_in(log_dir));
         of_dir.map(|p| ((p.topic.to_string(), p.id.partition), p.checkpoint())).collect()
     }
 

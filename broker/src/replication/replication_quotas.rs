@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_layer_says_the_rate() {
+    fn the_most_specific_config_sets_the_rate() {
         let world = World::new(1);
         let server = Configs::parse(config::server(), [("node.id", "1")]).expect("valid");
         let quotas = ReplicationQuotas::new(world.node("a").host().clock(), &server);

@@ -209,19 +209,20 @@ fn listeners(server: &Configs) -> Result<Vec<Listener>, ConfigError> {
     if bound.is_empty() {
         return Err(ConfigError::NoListener);
     }
-    let is_told = |own: &Endpoint| advertised.iter().any(|known| known.name == own.name);
-    let some_are_told = bound.iter().any(is_told);
+    let is_advertised = |own: &Endpoint| advertised.iter().any(|known| known.name == own.name);
+    let some_are_advertised = bound.iter().any(is_advertised);
     let listener = |own: Endpoint| {
         let protocol = protocols.of(&own.name)?;
-        let told = advertised.iter().find(|known| known.name == own.name).unwrap_or(&own);
+        let advertised_endpoints = advertised.iter().find(|known| known.name == own.name).unwrap_or(&own);
         // As in Kafka, `advertised.listeners` may omit a listener.
-        let is_left_out = some_are_told && !is_told(&own);
-        if told.is_everywhere() && !is_left_out {
+        let is_left_out = some_are_advertised && !is_advertised(&own);
+        if advertised_endpoints.is_everywhere() && !is_left_out {
             return Err(ConfigError::NoHost(own.name));
         }
         Ok(Listener {
-            advertised_host: (!told.is_everywhere()).then(|| Str::from(told.host.as_str())),
-            advertised_port: told.port,
+            advertised_host: (!advertised_endpoints.is_everywhere())
+                .then(|| Str::from(advertised_endpoints.host.as_str())),
+            advertised_port: advertised_endpoints.port,
             address: own.bind_address(),
             name: Str::from(own.name),
             protocol,
@@ -287,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn listeners_are_told_apart_and_the_controllers_are_left_out() {
+    fn listeners_are_distinguished_and_controller_listeners_are_excluded() {
         let config = read(&[
             ("listeners", "INSIDE://:9092,OUTSIDE://10.0.0.1:9093,CONTROLLER://:9094"),
             ("advertised.listeners", "INSIDE://b1.local:9092,OUTSIDE://b1.example.org:19093"),
@@ -295,13 +296,13 @@ mod tests {
             ("inter.broker.listener.name", "INSIDE"),
         ]);
         let config = config.expect("valid");
-        let told: Vec<_> = config
+        let endpoint: Vec<_> = config
             .listeners
             .iter()
             .map(|l| (l.name.as_str(), l.address.as_str(), l.advertised_host.as_deref(), l.advertised_port))
             .collect();
         assert_eq!(
-            told,
+            endpoint,
             [
                 ("INSIDE", "0.0.0.0:9092", Some("b1.local"), 9092),
                 ("OUTSIDE", "10.0.0.1:9093", Some("b1.example.org"), 19093)
@@ -321,8 +322,9 @@ mod tests {
             ])
         };
         let config = own("PLAINTEXT://b1.local:9092", "PLAINTEXT").expect("as Kafka takes it");
-        let told: Vec<Option<&str>> = config.listeners.iter().map(|l| l.advertised_host.as_deref()).collect();
-        assert_eq!(told, [Some("b1.local"), None, Some("10.0.0.1")]);
+        let endpoint: Vec<Option<&str>> =
+            config.listeners.iter().map(|l| l.advertised_host.as_deref()).collect();
+        assert_eq!(endpoint, [Some("b1.local"), None, Some("10.0.0.1")]);
         for (advertised, inter_broker) in
             [("PLAINTEXT://b1.local:9092", "EXTRA"), ("PLAINTEXT://:9092", "PLAINTEXT")]
         {
@@ -335,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_in_one_sentence() {
+    fn an_error_is_reported_in_one_sentence() {
         let listeners = ("listeners", "PLAINTEXT://127.0.0.1:9092");
         let wrong = |pairs: &[(&str, &str)]| read(pairs).expect_err("refused").to_string();
         assert!(wrong(&[("listeners", "127.0.0.1:9092")]).contains("expected NAME://host:port"));

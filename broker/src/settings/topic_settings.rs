@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_layer_counts_and_a_change_acts() {
+    fn the_most_specific_config_applies_and_changes_take_effect() {
         let server = Configs::parse(config::server(), [("message.max.bytes", "5000")]).expect("valid");
         let image = Image::default();
         let of = |image: &Image| TopicSettings::of(image, &server, 1, "t");

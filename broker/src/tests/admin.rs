@@ -26,12 +26,12 @@ async fn delete(rig: &Rig, version: i16, topic: &str, partition: i32, offset: i6
     let topic =
         DeleteRecordsTopic { name: Str::from(topic), partitions: vec![partition], ..Default::default() };
     let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
-    let answer = rig.call(version, &request).await.topics.remove(0).partitions.remove(0);
-    (code(answer.error_code), answer.low_watermark)
+    let response = rig.call(version, &request).await.topics.remove(0).partitions.remove(0);
+    (code(response.error_code), response.low_watermark)
 }
 
 #[test]
-fn deleted_records_are_gone_and_what_cannot_be_deleted_gets_kafkas_code() {
+fn delete_records_removes_records_and_returns_kafkas_error_codes() {
     with_broker(&[], async |rig: Rig| {
         filled(&rig, &[]).await;
         rig.topic("compacted", &[1], &[("cleanup.policy", "compact")]).await;
@@ -62,14 +62,14 @@ fn records_are_deleted_for_a_client_without_a_time_out() {
                 ..Default::default()
             };
             let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 0, ..Default::default() };
-            let answer = rig.call(2, &request).await.topics.remove(0).partitions.remove(0);
-            assert_eq!((code(answer.error_code), answer.low_watermark), (ErrorCode::None, offset));
+            let response = rig.call(2, &request).await.topics.remove(0).partitions.remove(0);
+            assert_eq!((code(response.error_code), response.low_watermark), (ErrorCode::None, offset));
         }
     });
 }
 
 #[test]
-fn the_end_of_an_epoch_is_told() {
+fn the_end_of_an_epoch_is_returned() {
     with_broker(&[], async |rig: Rig| {
         filled(&rig, &[]).await;
         let ask = async |partition: i32, leader_epoch: i32, current_leader_epoch: i32| {
@@ -85,8 +85,8 @@ fn the_end_of_an_epoch_is_told() {
                 ..Default::default()
             };
             let request = OffsetForLeaderEpochRequest { topics: vec![topic], ..Default::default() };
-            let answer = rig.call(4, &request).await.topics.remove(0).partitions.remove(0);
-            (code(answer.error_code), answer.leader_epoch, answer.end_offset)
+            let response = rig.call(4, &request).await.topics.remove(0).partitions.remove(0);
+            (code(response.error_code), response.leader_epoch, response.end_offset)
         };
         assert_eq!(ask(0, 0, -1).await, (ErrorCode::None, 0, 3));
         assert_eq!(ask(0, 7, 0).await, (ErrorCode::None, -1, -1), "an epoch that is not there yet");
@@ -96,7 +96,7 @@ fn the_end_of_an_epoch_is_told() {
 }
 
 #[test]
-fn producers_are_told_with_their_last_sequence() {
+fn producers_are_described_with_their_last_sequence() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("t", &[1], &[]).await;
         let options = BatchOptions {
@@ -115,9 +115,9 @@ fn producers_are_told_with_their_last_sequence() {
             let request = DescribeProducersRequest { topics: vec![topic], ..Default::default() };
             rig.call(0, &request).await.topics.remove(0).partitions.remove(0)
         };
-        let told = ask("t", 0).await.active_producers.remove(0);
-        assert_eq!((told.producer_id, told.producer_epoch, told.last_sequence), (70, 3, 1));
-        assert_eq!((told.last_timestamp, told.current_txn_start_offset), (1_767_225_600_000, -1));
+        let response = ask("t", 0).await.active_producers.remove(0);
+        assert_eq!((response.producer_id, response.producer_epoch, response.last_sequence), (70, 3, 1));
+        assert_eq!((response.last_timestamp, response.current_txn_start_offset), (1_767_225_600_000, -1));
         assert_eq!(code(ask("t", 5).await.error_code), ErrorCode::UnknownTopicOrPartition);
         assert_eq!(code(ask("nope", 0).await.error_code), ErrorCode::UnknownTopicOrPartition);
         let invalid = ask("a b", 0).await;
@@ -127,7 +127,7 @@ fn producers_are_told_with_their_last_sequence() {
 }
 
 #[test]
-fn topics_are_told_a_page_at_a_time() {
+fn topics_are_described_a_page_at_a_time() {
     with_broker(&[("max.request.partition.size.limit", "3")], async |rig: Rig| {
         for name in ["a", "b", "c", "d"] {
             rig.topic(name, &[1], &[]).await;
@@ -145,21 +145,21 @@ fn topics_are_told_a_page_at_a_time() {
                 cursor,
                 ..Default::default()
             };
-            let answer = rig.call(0, &request).await;
-            let told =
-                answer.topics.iter().map(|t| (t.name.clone().unwrap().to_string(), code(t.error_code)));
-            let next = answer.next_cursor.map(|c| (c.topic_name.to_string(), c.partition_index));
-            (told.collect::<Vec<_>>(), next)
+            let response = rig.call(0, &request).await;
+            let reported =
+                response.topics.iter().map(|t| (t.name.clone().unwrap().to_string(), code(t.error_code)));
+            let next = response.next_cursor.map(|c| (c.topic_name.to_string(), c.partition_index));
+            (reported.collect::<Vec<_>>(), next)
         };
         let ok = |name: &str| (name.to_owned(), ErrorCode::None);
-        let (told, next) = ask(&[], 2, None).await;
-        assert_eq!((told, next), (vec![ok("a"), ok("b")], Some(("c".to_owned(), 0))));
-        let (told, next) = ask(&[], 2, Some(("c", 0))).await;
-        assert_eq!((told, next), (vec![ok("c"), ok("d")], None));
+        let (reported, next) = ask(&[], 2, None).await;
+        assert_eq!((reported, next), (vec![ok("a"), ok("b")], Some(("c".to_owned(), 0))));
+        let (reported, next) = ask(&[], 2, Some(("c", 0))).await;
+        assert_eq!((reported, next), (vec![ok("c"), ok("d")], None));
         assert_eq!(ask(&[], 1000, None).await.1, Some(("d".to_owned(), 0)), "the broker's bound is smaller");
-        let (told, next) = ask(&["nope", "b", "b"], 9, None).await;
+        let (reported, next) = ask(&["nope", "b", "b"], 9, None).await;
         let unknown = ("nope".to_owned(), ErrorCode::UnknownTopicOrPartition);
-        assert_eq!((told, next), (vec![ok("b"), unknown], None));
+        assert_eq!((reported, next), (vec![ok("b"), unknown], None));
         let refused = ("b".to_owned(), ErrorCode::InvalidRequest);
         assert_eq!(
             ask(&["b"], 9, Some(("c", 0))).await.0,
@@ -171,13 +171,13 @@ fn topics_are_told_a_page_at_a_time() {
 }
 
 #[test]
-fn log_dirs_are_told_with_their_logs() {
+fn log_dirs_are_described_with_their_logs() {
     with_broker(&[], async |rig: Rig| {
         filled(&rig, &[]).await;
         for version in 1..=5 {
-            let answer =
+            let response =
                 rig.call(version, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await;
-            let dir = &answer.results[0];
+            let dir = &response.results[0];
             assert_eq!((dir.error_code, dir.log_dir.as_str()), (0, "/data"));
             assert_eq!(dir.topics[0].name, *"t");
             assert!(dir.topics[0].partitions[0].partition_size > 100);
@@ -202,16 +202,16 @@ async fn describe(rig: &Rig, kind: i8, name: &str, keys: Option<Vec<Str>>) -> De
 }
 
 #[test]
-fn configs_are_told_with_their_sources() {
+fn configs_are_described_with_their_sources() {
     with_broker(&[("log.retention.hours", "5")], async |rig: Rig| {
         rig.topic("t", &[1], &[("max.message.bytes", "2000")]).await;
         let keys = Some(vec![Str::from("max.message.bytes"), Str::from("retention.ms"), Str::from("nope")]);
-        let told = describe(&rig, 2, "t", keys).await.configs;
-        let (size, time) = (&told[0], &told[1]);
+        let response = describe(&rig, 2, "t", keys).await.configs;
+        let (size, time) = (&response[0], &response[1]);
         assert_eq!((size.value.as_deref(), size.config_source, size.config_type), (Some("2000"), 1, 3));
         let layers: Vec<_> = size.synonyms.iter().map(|s| (s.name.as_str(), s.source)).collect();
         assert_eq!(layers, [("max.message.bytes", 1), ("message.max.bytes", 5)]);
-        assert_eq!((time.value.as_deref(), time.config_source, told.len()), (Some("18000000"), 5, 2));
+        assert_eq!((time.value.as_deref(), time.config_source, response.len()), (Some("18000000"), 5, 2));
         let broker = describe(&rig, 4, "1", Some(vec![Str::from("log.retention.hours")])).await;
         let hours = &broker.configs[0];
         assert_eq!((hours.value.as_deref(), hours.config_source, hours.read_only), (Some("5"), 4, true));
@@ -222,7 +222,7 @@ fn configs_are_told_with_their_sources() {
 }
 
 #[test]
-fn configs_of_what_is_not_there_get_kafkas_code() {
+fn configs_of_missing_resources_get_kafkas_code() {
     with_broker(&[], async |rig: Rig| {
         let cases = [
             (2, "nope", ErrorCode::UnknownTopicOrPartition, Some("")),
@@ -240,10 +240,10 @@ fn configs_of_what_is_not_there_get_kafkas_code() {
             (99, "x", ErrorCode::InvalidRequest, Some("Unexpected resource type UNKNOWN for resource x")),
         ];
         for (kind, name, error, message) in cases {
-            let told = describe(&rig, kind, name, None).await;
-            assert_eq!((code(told.error_code), told.configs.len()), (error, 0), "{kind} {name:?}");
-            assert_eq!((told.resource_type, told.resource_name.as_str()), (kind, name));
-            let said = told.error_message.as_deref();
+            let response = describe(&rig, kind, name, None).await;
+            assert_eq!((code(response.error_code), response.configs.len()), (error, 0), "{kind} {name:?}");
+            assert_eq!((response.resource_type, response.resource_name.as_str()), (kind, name));
+            let said = response.error_message.as_deref();
             assert!(said.is_some() == message.is_some(), "{kind} {name:?}: {said:?}");
             assert!(said.unwrap_or("").starts_with(message.unwrap_or("")), "{kind} {name:?}: {said:?}");
         }
@@ -251,15 +251,16 @@ fn configs_of_what_is_not_there_get_kafkas_code() {
 }
 
 #[test]
-fn what_has_configs_is_listed_by_type() {
+fn config_resources_are_listed_by_type() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("t", &[1], &[]).await;
         let ask = async |version: i16, resource_types: &[i8]| {
             let request =
                 ListConfigResourcesRequest { resource_types: resource_types.to_vec(), ..Default::default() };
-            let answer = rig.call(version, &request).await;
-            let told = answer.config_resources.iter().map(|r| (r.resource_type, r.resource_name.to_string()));
-            (code(answer.error_code), told.collect::<Vec<_>>())
+            let response = rig.call(version, &request).await;
+            let reported =
+                response.config_resources.iter().map(|r| (r.resource_type, r.resource_name.to_string()));
+            (code(response.error_code), reported.collect::<Vec<_>>())
         };
         assert_eq!(ask(1, &[2]).await, (ErrorCode::None, vec![(2, "t".to_owned())]));
         let all = vec![(8, "1".to_owned()), (4, "1".to_owned()), (2, "t".to_owned())];

@@ -17,7 +17,7 @@ pub(super) fn update() -> Bytes {
 }
 
 #[test]
-fn all_logs_that_are_due_are_cleaned_and_that_is_written_down() {
+fn all_due_logs_are_cleaned_and_checkpointed() {
     with_broker(&[("log.cleaner.threads", "2")], async |rig: Rig| {
         let topics = ["a", "b", "c"];
         for topic in topics {
@@ -33,14 +33,14 @@ fn all_logs_that_are_due_are_cleaned_and_that_is_written_down() {
         }
         let disk = rig.broker.host.disk(Path::new("/data"));
         let path = Path::new("/data/cleaner-offset-checkpoint");
-        let told = disk.run(move |fs| fs.read_to_end(path)).await.unwrap().expect("written");
-        let told = String::from_utf8(told).unwrap();
-        assert!(topics.iter().all(|topic| told.contains(&format!("{topic} 0 30"))), "{told}");
+        let response = disk.run(move |fs| fs.read_to_end(path)).await.unwrap().expect("written");
+        let response = String::from_utf8(response).unwrap();
+        assert!(topics.iter().all(|topic| response.contains(&format!("{topic} 0 30"))), "{response}");
     });
 }
 
 #[test]
-fn clients_are_told_how_much_of_a_compacted_log_is_dirty() {
+fn clients_see_how_much_of_a_compacted_log_is_dirty() {
     with_broker(&[], async |rig: Rig| {
         let never = ("min.cleanable.dirty.ratio", "1");
         rig.topic("compacted", &[1], &[SMALL_SEGMENTS[0], ("cleanup.policy", "compact"), never]).await;
@@ -48,9 +48,9 @@ fn clients_are_told_how_much_of_a_compacted_log_is_dirty() {
         for _ in 0..15 {
             assert_eq!(rig.produce("compacted", 1, update()).await.error_code, 0);
         }
-        let told = rig.call(4, &DescribeLogDirsRequest { topics: None }).await.results;
+        let response = rig.call(4, &DescribeLogDirsRequest { topics: None }).await.results;
         let dirty = |name: &str| {
-            let topic = told[0].topics.iter().find(|topic| topic.name == *name).expect("it is told of");
+            let topic = response[0].topics.iter().find(|topic| topic.name == *name).expect("it is told of");
             topic.partitions[0].dirty_bytes
         };
         assert_eq!(dirty("other"), -1);

@@ -237,8 +237,8 @@ impl TestController {
             return AssignReplicasToDirsResponse { error_code, ..Default::default() };
         }
         let image = self.image();
-        let told = request.directories.iter().flat_map(|d| d.topics.iter().map(|topic| (d.id, topic)));
-        let told = told.flat_map(|(id, topic)| topic.partitions.iter().map(move |p| (id, topic, p)));
+        let response = request.directories.iter().flat_map(|d| d.topics.iter().map(|topic| (d.id, topic)));
+        let response = response.flat_map(|(id, topic)| topic.partitions.iter().map(move |p| (id, topic, p)));
         let record = |(id, topic, partition): (Uuid, &assign_replicas_to_dirs_request::TopicData, &_)| {
             let partition: &assign_replicas_to_dirs_request::PartitionData = partition;
             // A topic may be gone by now.
@@ -252,7 +252,7 @@ impl TestController {
                 ..Default::default()
             }))
         };
-        let records: Vec<Record> = told.filter_map(record).collect();
+        let records: Vec<Record> = response.filter_map(record).collect();
         if !records.is_empty() {
             self.append(records);
         }

@@ -35,7 +35,7 @@ pub(super) fn open_transaction(rig: &Rig) -> Bytes {
 }
 
 #[test]
-fn records_of_a_kafka_before_0_11_are_refused_with_a_cure() {
+fn records_of_a_kafka_before_0_11_are_rejected_with_a_remedy() {
     with_broker(&[], async |rig: Rig| {
         let topic = rig.topic("t", &[1], &[("weir.mirror", "source")]).await;
         let mut old = batch(&["a"]).to_bytes().to_vec();

@@ -29,15 +29,15 @@ impl Rig {
             topics: partitions.iter().map(topic).collect(),
             ..Default::default()
         };
-        let answer = self.call(version, &request).await;
-        let told = |topic: &Uuid, name: &str| {
-            let mut topics = answer.topics.iter();
+        let response = self.call(version, &request).await;
+        let reported = |topic: &Uuid, name: &str| {
+            let mut topics = response.topics.iter();
             let is_asked = |t: &&protocol::messages::offset_commit_response::OffsetCommitResponseTopic| {
                 if version >= 10 { t.topic_id == *topic } else { t.name == *name }
             };
             topics.find(is_asked).expect("it is answered").partitions[0].error_code
         };
-        partitions.iter().map(|(name, id, _)| code(told(id, name))).collect()
+        partitions.iter().map(|(name, id, _)| code(reported(id, name))).collect()
     }
 }
 
@@ -51,8 +51,8 @@ fn offsets_of_a_deleted_topic_are_accepted_and_those_of_an_unknown_one_are_refus
         let (unknown, ok) = (Uuid(5), ErrorCode::None);
         let topics = [("gone", gone, 0), ("t", kept, 0), ("never", unknown, 0)];
         for version in [2, 9] {
-            let told = rig.commit(version, &topics).await;
-            assert_eq!(told, [ok, ok, ErrorCode::UnknownTopicOrPartition], "v{version}");
+            let reported = rig.commit(version, &topics).await;
+            assert_eq!(reported, [ok, ok, ErrorCode::UnknownTopicOrPartition], "v{version}");
         }
         assert_eq!(rig.commit(10, &topics).await, [ok, ok, ErrorCode::UnknownTopicId]);
         assert_eq!(rig.commit(9, &topics[..1]).await, [ok], "without another topic beside it");
@@ -73,16 +73,19 @@ fn offsets_of_a_deleted_topic_are_accepted_and_those_of_an_unknown_one_are_refus
             ..Default::default()
         };
         let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
-        let answer = rig.call(10, &request).await;
-        let told = answer.groups[0].topics.iter().map(|topic| {
+        let response = rig.call(10, &request).await;
+        let reported = response.groups[0].topics.iter().map(|topic| {
             let partition = &topic.partitions[0];
             (topic.topic_id, partition.committed_offset, code(partition.error_code))
         });
-        let told: Vec<_> = told.collect();
+        let reported: Vec<_> = reported.collect();
         let none_of = |id| (id, -1, ErrorCode::None);
         let expected =
             [none_of(gone), none_of(anew), (kept, 1, ok), (unknown, -1, ErrorCode::UnknownTopicId)];
-        assert_eq!(told, expected, "nothing was stored for a deleted topic, nor for a new one of its name");
+        assert_eq!(
+            reported, expected,
+            "nothing was stored for a deleted topic, nor for a new one of its name"
+        );
     });
 }
 
@@ -94,8 +97,8 @@ fn metadata_by_id_leaves_out_topics_that_do_not_exist() {
         rig.delete(gone).await;
         let topic = |topic_id| MetadataRequestTopic { topic_id, name: None, ..Default::default() };
         let topics = Some([kept, gone, Uuid(5)].map(topic).to_vec());
-        let answer = rig.call(13, &MetadataRequest { topics, ..Default::default() }).await;
-        let told: Vec<_> = answer.topics.iter().map(|t| (t.topic_id, t.name.as_deref())).collect();
-        assert_eq!(told, [(kept, Some("t"))]);
+        let response = rig.call(13, &MetadataRequest { topics, ..Default::default() }).await;
+        let reported: Vec<_> = response.topics.iter().map(|t| (t.topic_id, t.name.as_deref())).collect();
+        assert_eq!(reported, [(kept, Some("t"))]);
     });
 }

@@ -53,8 +53,8 @@ impl Rig {
         let topic =
             DeleteRecordsTopic { name: Str::from(topic), partitions: vec![partition], ..Default::default() };
         let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
-        let answer = self.call(2, &request).await;
-        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+        let response = self.call(2, &request).await;
+        assert_eq!(response.topics[0].partitions[0].error_code, 0);
     }
 }
 
@@ -64,16 +64,16 @@ pub(super) const SMALL_SEGMENTS: &[(&str, &str)] = &[("segment.bytes", "1048576"
 pub(super) async fn fill(rig: &Rig, topic: &str, batches: usize) -> ErrorCode {
     let value = "x".repeat(104_000);
     for _ in 0..batches {
-        let answer = rig.produce(topic, 1, batch(&[&value]).to_bytes()).await;
-        if answer.error_code != 0 {
-            return code(answer.error_code);
+        let response = rig.produce(topic, 1, batch(&[&value]).to_bytes()).await;
+        if response.error_code != 0 {
+            return code(response.error_code);
         }
     }
     ErrorCode::None
 }
 
 #[test]
-fn producers_wait_while_room_is_short_and_all_else_goes_on() {
+fn only_producers_wait_while_disk_space_is_low() {
     with_broker(&[("weir.log.dir.reserve.bytes", "1000")], async |rig: Rig| {
         rig.topic("t", &[1], SMALL_SEGMENTS).await;
         rig.topic("u", &[1], SMALL_SEGMENTS).await;
@@ -95,7 +95,7 @@ fn producers_wait_while_room_is_short_and_all_else_goes_on() {
 }
 
 #[test]
-fn retention_comes_at_once_when_room_becomes_short() {
+fn retention_runs_immediately_when_disk_space_becomes_low() {
     let never = [("log.retention.check.interval.ms", "3600000"), ("weir.log.dir.reserve.bytes", "1000")];
     with_broker(&never, async |rig: Rig| {
         rig.topic("t", &[1], &[SMALL_SEGMENTS[0], ("retention.bytes", "1")]).await;
@@ -110,26 +110,26 @@ fn retention_comes_at_once_when_room_becomes_short() {
 }
 
 #[test]
-fn the_controller_is_told_in_which_of_several_dirs_a_replica_is() {
+fn the_log_dir_of_a_replica_is_reported_to_the_controller() {
     with_broker(&[("log.dirs", "/data,/other")], async |rig: Rig| {
         let topic_id = rig.controller.create_topic("t", 4, &[1], &[]);
         rig.sleep(2).await;
         let image = rig.controller.image();
-        let told: Vec<_> = (0..4)
+        let response: Vec<_> = (0..4)
             .map(|index| {
                 image.topics.by_id(topic_id).unwrap().partition(index).unwrap().directory(1).unwrap()
             })
             .collect();
         let lies_in: Vec<_> =
             rig.broker.replicas.all().iter().map(|partition| partition.place().directory_id).collect();
-        assert_eq!(told, lies_in);
+        assert_eq!(response, lies_in);
         let dirs = rig.broker.link.directory_ids();
-        assert!(dirs.len() == 2 && dirs.iter().all(|dir| told.contains(dir)), "both are used");
+        assert!(dirs.len() == 2 && dirs.iter().all(|dir| response.contains(dir)), "both are used");
     });
 }
 
 #[test]
-fn a_replica_that_is_to_come_is_made_in_the_log_dir_that_was_asked_for() {
+fn a_future_replica_is_created_in_the_requested_log_dir() {
     with_broker(&[("log.dirs", "/data,/other")], async |rig: Rig| {
         assert_eq!(ask_for_dir(&rig, "/nowhere", 0).await, ErrorCode::LogDirNotFound);
         for index in 0..4 {
@@ -191,8 +191,8 @@ fn a_topic_that_is_deleted_while_it_is_flushed_does_not_take_the_log_dir_with_it
             }
             rig.delete(topic_id).await;
         };
-        let (answer, ()) = join(rig.produce("t", 1, batch(&["a"]).to_bytes()), delete_meanwhile).await;
-        assert_ne!(code(answer.error_code), ErrorCode::None, "it was not made durable");
+        let (response, ()) = join(rig.produce("t", 1, batch(&["a"]).to_bytes()), delete_meanwhile).await;
+        assert_ne!(code(response.error_code), ErrorCode::None, "it was not made durable");
         rig.node.set_disk_faults(DiskFaults::default());
         assert!(!rig.broker.log_dirs.all_offline());
         rig.topic("u", &[1], &[]).await;
@@ -206,8 +206,8 @@ fn topics_are_not_deleted_where_that_is_switched_off() {
         rig.topic("t", &[1], &[]).await;
         for (version, error) in [(1, ErrorCode::InvalidRequest), (3, ErrorCode::TopicDeletionDisabled)] {
             let request = DeleteTopicsRequest { topic_names: vec![Str::from("t")], ..Default::default() };
-            let answer = rig.call(version, &request).await;
-            assert_eq!(code(answer.responses[0].error_code), error, "v{version}");
+            let response = rig.call(version, &request).await;
+            assert_eq!(code(response.responses[0].error_code), error, "v{version}");
         }
         assert_eq!(fill(&rig, "t", 1).await, ErrorCode::None);
     });
@@ -251,7 +251,7 @@ fn records_are_flushed_in_time_when_nothing_follows_them() {
 }
 
 #[test]
-fn a_long_tail_is_flushed_and_the_next_start_told_of_it() {
+fn a_long_tail_is_flushed_and_checkpointed() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("long", &[1], &[]).await;
         rig.topic("short", &[1], &[]).await;
@@ -263,14 +263,14 @@ fn a_long_tail_is_flushed_and_the_next_start_told_of_it() {
         rig.sleep(12).await;
         let disk = rig.broker.host.disk(Path::new("/data"));
         let path = Path::new("/data/recovery-point-offset-checkpoint");
-        let told = disk.run(move |fs| fs.read_to_end(path)).await.unwrap().expect("written");
-        let told = String::from_utf8(told).unwrap();
-        assert!(told.contains("long 0 34") && told.contains("short 0 0"), "{told}");
+        let response = disk.run(move |fs| fs.read_to_end(path)).await.unwrap().expect("written");
+        let response = String::from_utf8(response).unwrap();
+        assert!(response.contains("long 0 34") && response.contains("short 0 0"), "{response}");
     });
 }
 
 #[test]
-fn many_who_flush_at_the_same_time_are_all_durable() {
+fn concurrent_flushes_are_all_durable() {
     with_broker(&[], async |rig: Rig| {
         let topics = ["a", "b", "c"];
         for topic in topics {
@@ -282,8 +282,8 @@ fn many_who_flush_at_the_same_time_are_all_durable() {
             let request = produce_request(topics[n % 3], -1, batch(&[&"x".repeat(950)]).to_bytes());
             pending.push(connection.submit(9, &request).await.unwrap());
         }
-        for answer in pending {
-            answer.await.expect("answered");
+        for response in pending {
+            response.await.expect("answered");
         }
         for partition in rig.broker.replicas.all() {
             let checkpoint = partition.checkpoint();
@@ -293,7 +293,7 @@ fn many_who_flush_at_the_same_time_are_all_durable() {
 }
 
 #[test]
-fn a_failed_flush_fails_what_waits_for_it_and_the_log_dir() {
+fn a_failed_flush_fails_its_requests_and_the_log_dir() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("t", &[1], &[("weir.flush.on.acknowledge", "true")]).await;
         assert_eq!(fill(&rig, "t", 1).await, ErrorCode::None);

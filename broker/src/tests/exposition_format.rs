@@ -62,12 +62,12 @@ fn sample(line: &str) -> (&str, Vec<(&str, &str)>, &str) {
 
 #[test]
 #[should_panic(expected = "a label stands once")]
-fn a_label_that_stands_twice_is_a_fault() {
+fn a_duplicate_label_is_an_error() {
     check("# HELP f x\n# TYPE f gauge\nf{a=\"1\\\"\",b=\"\"} 1\nf{a=\"1\",a=\"2\"} 1\n");
 }
 
 #[test]
 #[should_panic(expected = "a series stands once")]
-fn a_series_that_stands_twice_is_a_fault() {
+fn a_duplicate_series_is_an_error() {
     check("# HELP f x\n# TYPE f gauge\nf{a=\"1\",b=\"2\"} 1\nf{b=\"2\",a=\"1\"} +Inf\n");
 }

@@ -23,7 +23,7 @@ async fn time_of(rig: &Rig, request: &FetchRequest) -> Duration {
 const SHORT: Duration = Duration::from_millis(300);
 
 #[test]
-fn a_fetch_waits_beside_what_is_refused_but_not_beside_what_failed() {
+fn a_fetch_waits_despite_rejected_partitions_but_not_despite_failed_ones() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("w", &[1], &[]).await;
         let unknown = || vec![partitions("w", 0..2), partitions("nope", 0..1)];
@@ -54,7 +54,7 @@ fn no_fetch_waits_for_more_than_it_would_get() {
 }
 
 #[test]
-fn the_broker_bounds_what_one_fetch_answers() {
+fn the_broker_limits_the_size_of_a_fetch_response() {
     with_broker(&[("fetch.max.bytes", "1024")], async |rig: Rig| {
         rig.topic("w", &[1], &[]).await;
         for _ in 0..10 {
@@ -72,7 +72,7 @@ pub(super) fn reads(rig: &Rig, topic: Uuid) -> u64 {
 }
 
 #[test]
-fn a_produce_wakes_who_waits_for_its_partition_and_nobody_else() {
+fn a_produce_wakes_only_fetches_of_its_partition() {
     with_broker(&[], async |rig: Rig| {
         let idle = rig.controller.create_topic("idle", 40, &[1], &[]);
         let busy = rig.controller.create_topic("busy", 2, &[1], &[]);
@@ -109,7 +109,7 @@ fn a_produce_wakes_who_waits_for_its_partition_and_nobody_else() {
 }
 
 #[test]
-fn a_fetch_whose_time_is_up_tells_what_has_moved_meanwhile() {
+fn a_fetch_that_times_out_returns_the_changed_offsets() {
     with_broker(&[], async |rig: Rig| {
         let id = rig.topic("w", &[1], &[]).await;
         let mut request = waiting(2000, vec![partitions("w", 0..1)]);

@@ -24,17 +24,17 @@ fn records_are_read_in_every_version() {
         for version in 4..=18 {
             let mut request = fetch_request("f", 1);
             request.topics[0].topic_id = id;
-            let answer = rig.call(version, &request).await;
-            let data = &answer.responses[0].partitions[0];
+            let response = rig.call(version, &request).await;
+            let data = &response.responses[0].partitions[0];
             assert_eq!(records(data), [(1, "b".to_owned()), (2, "c".to_owned())], "v{version}");
             assert_eq!((data.high_watermark, data.last_stable_offset), (3, 3));
-            assert_eq!(answer.session_id, 0);
+            assert_eq!(response.session_id, 0);
         }
     });
 }
 
 #[test]
-fn what_cannot_be_read_gets_kafkas_code() {
+fn invalid_fetches_get_kafkas_code() {
     with_broker(&[], async |rig: Rig| {
         filled(&rig).await;
         let fetch = async |offset: i64, change: fn(&mut FetchRequest)| {
@@ -60,7 +60,7 @@ fn what_cannot_be_read_gets_kafkas_code() {
 }
 
 #[test]
-fn sizes_are_kept_but_a_reader_always_gets_on() {
+fn size_limits_apply_but_a_consumer_always_makes_progress() {
     with_broker(&[], async |rig: Rig| {
         filled(&rig).await;
         let one = batch(&["a"]).size_bytes() as u64;
@@ -141,7 +141,7 @@ fn offsets_are_found_by_name_and_by_time() {
 }
 
 #[test]
-fn a_fetch_under_a_registration_that_nobody_knows_does_not_shut_out_the_follower() {
+fn a_fetch_with_an_unknown_broker_epoch_does_not_fence_the_follower() {
     with_broker(&[], async |rig: Rig| {
         let broker_epoch = rig.controller.image().end_offset;
         let other = RegisterBrokerRecord { broker_id: 2, broker_epoch, fenced: false, ..Default::default() };
@@ -154,8 +154,8 @@ fn a_fetch_under_a_registration_that_nobody_knows_does_not_shut_out_the_follower
             let topic = FetchTopic { topic_id, partitions: vec![asked], ..Default::default() };
             let replica_state = ReplicaState { replica_id: 2, replica_epoch, ..Default::default() };
             let request = FetchRequest { topics: vec![topic], replica_state, ..Default::default() };
-            let answer = rig.call(17, &request).await;
-            assert_eq!(answer.responses[0].partitions[0].error_code, 0);
+            let response = rig.call(17, &request).await;
+            assert_eq!(response.responses[0].partitions[0].error_code, 0);
             assert_eq!(partition.offsets().high_watermark, Offset(committed), "as {replica_epoch}");
         }
     });

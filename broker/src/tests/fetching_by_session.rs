@@ -34,11 +34,11 @@ fn request(session_id: i32, session_epoch: i32, topics: Vec<FetchTopic>) -> Fetc
 }
 
 /// Partition, error, high watermark and number of records of each answer, topic by topic.
-pub(super) fn shown(answer: &FetchResponse) -> Vec<Vec<(i32, i16, i64, usize)>> {
+pub(super) fn shown(response: &FetchResponse) -> Vec<Vec<(i32, i16, i64, usize)>> {
     let partition = |data: &PartitionData| {
         (data.partition_index, data.error_code, data.high_watermark, records(data).len())
     };
-    answer.responses.iter().map(|topic| topic.partitions.iter().map(partition).collect()).collect()
+    response.responses.iter().map(|topic| topic.partitions.iter().map(partition).collect()).collect()
 }
 
 impl Rig {
@@ -80,13 +80,13 @@ impl Rig {
     pub(super) async fn put(&self, topic: &str, partition: i32) {
         let mut request = produce_request(topic, 1, batch(&["x"]).to_bytes());
         request.topic_data[0].partition_data[0].index = partition;
-        let answer = self.call(9, &request).await;
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        let response = self.call(9, &request).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     }
 }
 
 #[test]
-fn a_session_tells_what_is_new_and_nothing_else() {
+fn a_session_returns_only_changes() {
     with_broker(&[], async |rig: Rig| {
         rig.topic_of("a", 4).await;
         let all = vec![
@@ -94,15 +94,15 @@ fn a_session_tells_what_is_new_and_nothing_else() {
             topic("nope", Uuid::ZERO, &[(0, 0)]),
             topic("a", Uuid::ZERO, &[(2, 0)]),
         ];
-        let answer = rig.call(12, &request(0, 0, all)).await;
-        let id = answer.session_id;
+        let response = rig.call(12, &request(0, 0, all)).await;
+        let id = response.session_id;
         assert!(id > 0);
         let first = vec![vec![(0, 0, 0, 0), (1, 0, 0, 0), (2, 0, 0, 0)], vec![(0, 3, -1, 0)]];
-        assert_eq!(shown(&answer), first, "what is refused comes last");
+        assert_eq!(shown(&response), first, "what is refused comes last");
         let ask = async |epoch: i32, topics: Vec<FetchTopic>| {
-            let answer = rig.call(12, &request(id, epoch, topics)).await;
-            assert_eq!((answer.error_code, answer.session_id), (0, id));
-            shown(&answer)
+            let response = rig.call(12, &request(id, epoch, topics)).await;
+            assert_eq!((response.error_code, response.session_id), (0, id));
+            shown(&response)
         };
         assert_eq!(ask(1, vec![]).await, [[(0, 3, -1, 0)]], "an error is told each time");
         rig.put("a", 1).await;
@@ -125,8 +125,8 @@ fn a_session_tells_what_is_new_and_nothing_else() {
             "the error is over"
         );
         for (session, epoch, version, error) in [(id, 6, 12, 71), (id, 7, 13, 106), (id + 1, 7, 12, 70)] {
-            let answer = rig.call(version, &request(session, epoch, vec![])).await;
-            assert_eq!((answer.error_code, answer.session_id, answer.responses.len()), (error, 0, 0));
+            let response = rig.call(version, &request(session, epoch, vec![])).await;
+            assert_eq!((response.error_code, response.session_id, response.responses.len()), (error, 0, 0));
         }
         assert_eq!(ask(7, vec![]).await, Vec::<Vec<_>>::new());
     });
@@ -137,9 +137,9 @@ fn a_topic_id_means_the_topic_that_had_it() {
     with_broker(&[], async |rig: Rig| {
         let id = rig.topic_of("a", 1).await;
         let by_id = vec![topic("", id, &[(0, 0)]), topic("", Uuid(5), &[(0, 0)])];
-        let answer = rig.call(13, &request(0, 0, by_id)).await;
-        assert_eq!(shown(&answer), [[(0, 0, 0, 0)], [(0, 100, -1, 0)]]);
-        let session = answer.session_id;
+        let response = rig.call(13, &request(0, 0, by_id)).await;
+        assert_eq!(shown(&response), [[(0, 0, 0, 0)], [(0, 100, -1, 0)]]);
+        let session = response.session_id;
         let ask = async |epoch: i32| shown(&rig.call(13, &request(session, epoch, vec![])).await);
         rig.delete(id).await;
         assert_eq!(ask(1).await, [[(0, 100, -1, 0)], [(0, 3, -1, 0)]], "ids that nobody knows come first");
@@ -153,8 +153,8 @@ fn a_topic_id_means_the_topic_that_had_it() {
 fn a_topic_name_means_the_topic_that_has_it() {
     with_broker(&[], async |rig: Rig| {
         let id = rig.topic_of("a", 1).await;
-        let answer = rig.call(12, &request(0, 0, vec![topic("a", Uuid::ZERO, &[(0, 0)])])).await;
-        let session = answer.session_id;
+        let response = rig.call(12, &request(0, 0, vec![topic("a", Uuid::ZERO, &[(0, 0)])])).await;
+        let session = response.session_id;
         let ask = async |epoch: i32| shown(&rig.call(12, &request(session, epoch, vec![])).await);
         rig.delete(id).await;
         assert_eq!(ask(1).await, [[(0, 3, -1, 0)]]);
@@ -165,7 +165,7 @@ fn a_topic_name_means_the_topic_that_has_it() {
 }
 
 #[test]
-fn no_partition_starves_in_small_answers() {
+fn no_partition_starves_in_small_responses() {
     with_broker(&[], async |rig: Rig| {
         rig.topic_of("a", 3).await;
         for partition in 0..3 {
@@ -173,10 +173,10 @@ fn no_partition_starves_in_small_answers() {
         }
         let mut first = request(0, 0, vec![topic("a", Uuid::ZERO, &[(0, 0), (1, 0), (2, 0)])]);
         first.max_bytes = 1;
-        let answer = rig.call(12, &first).await;
-        assert_eq!(shown(&answer), [[(0, 0, 1, 1), (1, 0, 1, 0), (2, 0, 1, 0)]]);
+        let response = rig.call(12, &first).await;
+        assert_eq!(shown(&response), [[(0, 0, 1, 1), (1, 0, 1, 0), (2, 0, 1, 0)]]);
         for (epoch, partition) in [(1, 0), (2, 1), (3, 2), (4, 0)] {
-            let mut next = request(answer.session_id, epoch, vec![]);
+            let mut next = request(response.session_id, epoch, vec![]);
             next.max_bytes = 1;
             assert_eq!(shown(&rig.call(12, &next).await), [[(partition, 0, 1, 1)]], "epoch {epoch}");
         }
@@ -190,14 +190,14 @@ fn a_partition_that_is_named_twice_is_read_once() {
         rig.put("a", 0).await;
         let topics = vec![topic("a", Uuid::ZERO, &[(0, 7), (1, 0), (0, 0)])];
         for epoch in [-1, 0] {
-            let answer = rig.call(12, &request(0, epoch, topics.clone())).await;
-            assert_eq!(shown(&answer), [[(0, 0, 1, 1), (1, 0, 0, 0)]]);
+            let response = rig.call(12, &request(0, epoch, topics.clone())).await;
+            assert_eq!(shown(&response), [[(0, 0, 1, 1), (1, 0, 0, 0)]]);
         }
     });
 }
 
 #[test]
-fn there_are_as_many_sessions_as_the_config_says() {
+fn the_config_limits_the_number_of_sessions() {
     with_broker(&[("max.incremental.fetch.session.cache.slots", "2")], async |rig: Rig| {
         rig.topic_of("a", 1).await;
         let full = request(0, 0, vec![topic("a", Uuid::ZERO, &[(0, 0)])]);

@@ -12,7 +12,7 @@ use crate::{GrowthRequest, VolumeGrower};
 const SIZE_BYTES: u64 = 10_000_000;
 
 #[test]
-fn a_volume_grows_before_it_is_full_and_a_refusal_is_told_and_tried_again() {
+fn a_volume_grows_before_it_is_full_and_a_failure_is_reported_and_retried() {
     let world = World::new(1);
     let (controller, node, host) = (world.node("controller"), world.node("broker"), world.host());
     let sized = |capacity_bytes: u64| DiskFaults { capacity_bytes, ..DiskFaults::default() };
@@ -23,8 +23,8 @@ fn a_volume_grows_before_it_is_full_and_a_refusal_is_told_and_tried_again() {
         if !is_refused {
             disk.set_disk_faults(sized(request.to_bytes));
         }
-        let told = if is_refused { Err("the quota is used up".to_owned()) } else { Ok(()) };
-        Box::pin(std::future::ready(told)) as wire::BoxFuture<'static, Result<(), String>>
+        let response = if is_refused { Err("the quota is used up".to_owned()) } else { Ok(()) };
+        Box::pin(std::future::ready(response)) as wire::BoxFuture<'static, Result<(), String>>
     };
     let run = async move {
         let (controller, handle) = TestController::start(&controller.host()).await;

@@ -83,8 +83,8 @@ fn records_of_idle_partitions_end_the_wait_when_they_reach_min_bytes() {
                 rig.put("t", partition).await;
             }
         };
-        let (answers, ()) = tokio::join!(session.fetch(&[]), produce);
-        assert_eq!(answers, [(3, 0, 2, 2), (40, 0, 1, 1)]);
+        let (responses, ()) = tokio::join!(session.fetch(&[]), produce);
+        assert_eq!(responses, [(3, 0, 2, 2), (40, 0, 1, 1)]);
         assert!(clock.now() - began < Duration::from_millis(500));
     });
 }

@@ -67,7 +67,7 @@ fn give_identity_back(fs: &Fs, dir: &str) {
 }
 
 #[test]
-fn a_log_dir_that_cannot_be_opened_is_left_out_and_its_logs_are_not_made_anew_elsewhere() {
+fn a_log_dir_that_cannot_be_opened_is_offline_and_its_logs_are_not_recreated() {
     with_two_dirs(async |mut rig: Rig| {
         let [(here, _), (there, _)] = rig.topic_in_each().await;
         rig.live_again(|fs| hide_identity(fs, "/other")).await;
@@ -75,9 +75,9 @@ fn a_log_dir_that_cannot_be_opened_is_left_out_and_its_logs_are_not_made_anew_el
         assert_ne!(rig.produce(there, -1, batch(&["x"]).to_bytes()).await.error_code, 0);
         rig.topic("new", &[1], &[]).await;
         assert_eq!(rig.produce("new", -1, batch(&["x"]).to_bytes()).await.error_code, 0);
-        let told = rig.call(4, &DescribeLogDirsRequest::default()).await.results;
-        let told: Vec<_> = told.iter().map(|dir| (&*dir.log_dir, code(dir.error_code))).collect();
-        assert_eq!(told, [("/data", ErrorCode::None), ("/other", ErrorCode::KafkaStorageError)]);
+        let response = rig.call(4, &DescribeLogDirsRequest::default()).await.results;
+        let response: Vec<_> = response.iter().map(|dir| (&*dir.log_dir, code(dir.error_code))).collect();
+        assert_eq!(response, [("/data", ErrorCode::None), ("/other", ErrorCode::KafkaStorageError)]);
 
         rig.node.crash(CrashKind::Process);
         let again = rig.node.restart();
@@ -90,7 +90,7 @@ fn a_log_dir_that_cannot_be_opened_is_left_out_and_its_logs_are_not_made_anew_el
 
 /// The dir was there when the broker started, and failed with the first look at the log.
 #[test]
-fn a_log_that_cannot_be_opened_is_not_made_anew_elsewhere_when_its_metadata_change() {
+fn a_log_that_cannot_be_opened_is_not_recreated_when_its_metadata_changes() {
     with_two_dirs(async |mut rig: Rig| {
         let [_, (there, topic_id)] = rig.topic_in_each().await;
         let [file, hidden] = ["partition.metadata", "hidden"]
@@ -117,7 +117,7 @@ fn a_log_that_cannot_be_opened_is_not_made_anew_elsewhere_when_its_metadata_chan
 }
 
 #[test]
-fn of_a_log_that_stands_in_two_dirs_the_one_counts_that_the_metadata_knows_of() {
+fn the_metadata_decides_between_copies_of_a_log_in_two_dirs() {
     with_two_dirs(async |mut rig: Rig| {
         let [(topic, topic_id), _] = rig.topic_in_each().await;
         rig.live_again(|fs| hide_identity(fs, "/data")).await;

@@ -21,7 +21,7 @@ fn codes(response: &MetadataResponse) -> Vec<ErrorCode> {
 }
 
 #[test]
-fn what_is_advertised_is_what_is_served() {
+fn the_advertised_api_versions_are_served() {
     with_broker(&[], async |rig: Rig| {
         for version in 0..=5 {
             let (name, software) = (Str::from_static("test"), Str::from_static("1"));
@@ -30,10 +30,10 @@ fn what_is_advertised_is_what_is_served() {
                 client_software_version: software,
                 ..Default::default()
             };
-            let answer = rig.call(version, &request).await;
-            let told: Vec<_> =
-                answer.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
-            let served: Vec<_> = told
+            let response = rig.call(version, &request).await;
+            let reported: Vec<_> =
+                response.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
+            let served: Vec<_> = reported
                 .iter()
                 .map(|(code, ..)| {
                     let versions = ApiKey::from_code(*code).unwrap().advertised_versions();
@@ -41,14 +41,16 @@ fn what_is_advertised_is_what_is_served() {
                 })
                 .collect();
             assert!(
-                told.is_sorted() && told.iter().any(|(code, ..)| *code == ApiKey::DescribeConfigs.code())
+                reported.is_sorted()
+                    && reported.iter().any(|(code, ..)| *code == ApiKey::DescribeConfigs.code())
             );
-            assert_eq!(told, served);
-            assert_eq!(answer.api_keys[0].min_version, 0, "librdkafka turns compression off otherwise");
+            assert_eq!(reported, served);
+            assert_eq!(response.api_keys[0].min_version, 0, "librdkafka turns compression off otherwise");
             if version >= 3 {
-                let level = answer.finalized_features.iter().find(|f| f.name == *"metadata.version").unwrap();
+                let level =
+                    response.finalized_features.iter().find(|f| f.name == *"metadata.version").unwrap();
                 assert_eq!(level.max_version_level, 33);
-                assert!(answer.finalized_features_epoch > 0);
+                assert!(response.finalized_features_epoch > 0);
             }
         }
     });
@@ -115,18 +117,18 @@ fn topics_that_are_missing_are_created_if_that_is_allowed() {
 }
 
 #[test]
-fn topics_are_told_in_every_version_by_name_and_by_id() {
+fn topics_are_described_in_every_version_by_name_and_by_id() {
     with_broker(&[], async |rig: Rig| {
         let id = rig.topic("t", &[1], &[]).await;
         for version in 0..=13 {
-            let answer =
+            let response =
                 rig.call(version, &MetadataRequest { topics: named(&["t"]), ..Default::default() }).await;
-            assert_eq!(codes(&answer), [ErrorCode::None], "v{version}");
-            assert_eq!(answer.topics[0].partitions[0].leader_id, 1);
-            assert_eq!(answer.brokers[0].node_id, 1);
+            assert_eq!(codes(&response), [ErrorCode::None], "v{version}");
+            assert_eq!(response.topics[0].partitions[0].leader_id, 1);
+            assert_eq!(response.brokers[0].node_id, 1);
             let all = if version == 0 { Some(Vec::new()) } else { None };
-            let answer = rig.call(version, &MetadataRequest { topics: all, ..Default::default() }).await;
-            assert_eq!(answer.topics.len(), 1, "v{version}");
+            let response = rig.call(version, &MetadataRequest { topics: all, ..Default::default() }).await;
+            assert_eq!(response.topics.len(), 1, "v{version}");
             if version > 0 {
                 let none = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
                 assert_eq!(rig.call(version, &none).await.topics.len(), 0);
@@ -148,7 +150,7 @@ fn topics_are_told_in_every_version_by_name_and_by_id() {
 }
 
 #[test]
-fn a_topic_can_be_used_as_soon_as_its_creation_is_answered() {
+fn a_topic_can_be_used_as_soon_as_its_creation_returns() {
     with_broker(&[], async |rig: Rig| {
         for version in 2..=7 {
             let name = Str::from(format!("new{version}"));
@@ -159,8 +161,8 @@ fn a_topic_can_be_used_as_soon_as_its_creation_is_answered() {
                 ..Default::default()
             };
             let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
-            let answer = rig.call(version, &request).await;
-            assert_eq!(answer.topics[0].error_code, 0);
+            let response = rig.call(version, &request).await;
+            assert_eq!(response.topics[0].error_code, 0);
             assert_eq!(
                 rig.produce(&name, -1, batch(&["a"]).to_bytes()).await.error_code,
                 0,
@@ -173,7 +175,7 @@ fn a_topic_can_be_used_as_soon_as_its_creation_is_answered() {
 }
 
 #[test]
-fn a_topic_that_is_deleted_and_made_anew_is_another_one() {
+fn a_recreated_topic_is_a_different_topic() {
     with_broker(&[], async |rig: Rig| {
         let former = rig.topic("t", &[1], &[]).await;
         assert_eq!(rig.produce("t", 1, batch(&["old"]).to_bytes()).await.error_code, 0);
@@ -188,22 +190,25 @@ fn a_topic_that_is_deleted_and_made_anew_is_another_one() {
         assert_eq!(records(&rig.fetch(&fetch_request("t", 0)).await), [(0, "new".to_owned())]);
         let mut by_old_id = fetch_request("", 0);
         by_old_id.topics[0].topic_id = former;
-        let answer = rig.call(13, &by_old_id).await;
-        assert_eq!(code(answer.responses[0].partitions[0].error_code), ErrorCode::UnknownTopicId);
+        let response = rig.call(13, &by_old_id).await;
+        assert_eq!(code(response.responses[0].partitions[0].error_code), ErrorCode::UnknownTopicId);
     });
 }
 
 #[test]
 fn the_cluster_is_described() {
     with_broker(&[("advertised.listeners", "PLAINTEXT://elsewhere:1234")], async |rig: Rig| {
-        let answer = rig.call(2, &DescribeClusterRequest { endpoint_type: 1, ..Default::default() }).await;
-        assert_eq!((answer.brokers[0].host.as_str(), answer.brokers[0].port), ("elsewhere", 1234));
-        assert_eq!((answer.cluster_id.as_str(), answer.controller_id), (Uuid(77).to_string().as_str(), 1));
+        let response = rig.call(2, &DescribeClusterRequest { endpoint_type: 1, ..Default::default() }).await;
+        assert_eq!((response.brokers[0].host.as_str(), response.brokers[0].port), ("elsewhere", 1234));
+        assert_eq!(
+            (response.cluster_id.as_str(), response.controller_id),
+            (Uuid(77).to_string().as_str(), 1)
+        );
         for (endpoint_type, error) in
             [(2, ErrorCode::MismatchedEndpointType), (7, ErrorCode::UnsupportedEndpointType)]
         {
-            let answer = rig.call(1, &DescribeClusterRequest { endpoint_type, ..Default::default() }).await;
-            assert_eq!(code(answer.error_code), error);
+            let response = rig.call(1, &DescribeClusterRequest { endpoint_type, ..Default::default() }).await;
+            assert_eq!(code(response.error_code), error);
         }
         let request = DescribeClusterRequest {
             endpoint_type: 1,

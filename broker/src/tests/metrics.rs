@@ -39,7 +39,7 @@ pub(super) async fn value(broker: &Arc<Broker>, series: &str) -> Option<f64> {
 }
 
 #[test]
-fn series_of_a_topic_die_with_it_and_the_sums_over_all_topics_do_not() {
+fn deleting_a_topic_removes_its_series_and_keeps_the_totals() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("orders", &[1], &[]).await;
         rig.produce("orders", 1, batch(&["a", "b", "c"]).to_bytes()).await;
@@ -72,7 +72,7 @@ fn series_of_a_topic_die_with_it_and_the_sums_over_all_topics_do_not() {
 }
 
 #[test]
-fn requests_are_told_by_version_error_and_time() {
+fn requests_are_counted_by_version_error_and_time() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("t", &[1], &[]).await;
         rig.produce("t", 1, batch(&["a"]).to_bytes()).await;
@@ -80,28 +80,28 @@ fn requests_are_told_by_version_error_and_time() {
         // Nothing is there to read: it waits 300 ms for others.
         rig.fetch(&fetch_request("t", 1)).await;
         rig.call(12, &MetadataRequest::default()).await;
-        let told =
+        let response =
             async |series: &str| value(&rig.broker, &format!("kafka_network_requestmetrics_{series}")).await;
-        assert_eq!(told("requests_total{request=\"Produce\",version=\"9\"}").await, Some(2.0));
-        assert_eq!(told("errors_total{error=\"NONE\",request=\"Produce\"}").await, Some(1.0));
+        assert_eq!(response("requests_total{request=\"Produce\",version=\"9\"}").await, Some(2.0));
+        assert_eq!(response("errors_total{error=\"NONE\",request=\"Produce\"}").await, Some(1.0));
         assert_eq!(
-            told("errors_total{error=\"UNKNOWN_TOPIC_OR_PARTITION\",request=\"Produce\"}").await,
+            response("errors_total{error=\"UNKNOWN_TOPIC_OR_PARTITION\",request=\"Produce\"}").await,
             Some(1.0)
         );
         for request in ["Fetch", "FetchConsumer"] {
-            assert_eq!(told(&format!("totaltimems_count{{request=\"{request}\"}}")).await, Some(1.0));
-            let remote = told(&format!("remotetimems{{quantile=\"0.999\",request=\"{request}\"}}")).await;
+            assert_eq!(response(&format!("totaltimems_count{{request=\"{request}\"}}")).await, Some(1.0));
+            let remote = response(&format!("remotetimems{{quantile=\"0.999\",request=\"{request}\"}}")).await;
             assert!(remote.is_some_and(|ms| (260.0..350.0).contains(&ms)), "{remote:?}");
         }
-        assert_eq!(told("requests_total{request=\"FetchFollower\",version=\"12\"}").await, None);
+        assert_eq!(response("requests_total{request=\"FetchFollower\",version=\"12\"}").await, None);
         let follower = FetchRequest { replica_id: 2, ..fetch_request("t", 0) };
         rig.call(12, &follower).await;
-        assert_eq!(told("requests_total{request=\"FetchFollower\",version=\"12\"}").await, Some(1.0));
+        assert_eq!(response("requests_total{request=\"FetchFollower\",version=\"12\"}").await, Some(1.0));
     });
 }
 
 #[test]
-fn a_large_answer_comes_in_pages_of_bounded_size() {
+fn a_large_response_comes_in_pages_of_bounded_size() {
     with_broker(&[], async |rig: Rig| {
         rig.controller.create_topic("many", 1000, &[1], &[]);
         let clock = rig.broker.host.clock();
@@ -114,7 +114,7 @@ fn a_large_answer_comes_in_pages_of_bounded_size() {
 }
 
 #[test]
-fn what_is_parked_is_counted_while_it_waits() {
+fn parked_requests_are_counted_while_they_wait() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("t", &[1], &[]).await;
         let parked = "kafka_server_delayedoperationpurgatory_purgatorysize{delayedOperation=\"Fetch\"}";
@@ -164,8 +164,8 @@ pub(super) async fn commit(rig: &Rig, group: &str, offsets: &[i64]) {
         ..Default::default()
     };
     loop {
-        let answer = rig.call(8, &request).await;
-        match code(answer.topics[0].partitions[0].error_code) {
+        let response = rig.call(8, &request).await;
+        match code(response.topics[0].partitions[0].error_code) {
             ErrorCode::None => return,
             // The shard is being loaded.
             ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => {}
@@ -176,7 +176,7 @@ pub(super) async fn commit(rig: &Rig, group: &str, offsets: &[i64]) {
 }
 
 #[test]
-fn groups_are_told_with_their_lag_in_records_and_in_time_as_long_as_they_live() {
+fn groups_report_their_lag_in_records_and_in_time_while_they_exist() {
     let settings = [("offsets.topic.num.partitions", "3"), ("offsets.topic.replication.factor", "1")];
     with_broker(&settings, async |rig: Rig| {
         rig.topic("t", &[1], &[]).await;
@@ -258,7 +258,7 @@ fn transaction_markers_behind_the_committed_offset_are_no_lag() {
 }
 
 #[test]
-fn a_group_that_waits_for_an_open_transaction_is_told_so() {
+fn a_group_that_waits_for_an_open_transaction_is_reported() {
     let settings = [("offsets.topic.num.partitions", "3"), ("offsets.topic.replication.factor", "1")];
     with_broker(&settings, async |rig: Rig| {
         let topic = rig.topic("t", &[1], &[("weir.mirror", "source")]).await;
@@ -276,9 +276,9 @@ fn a_group_that_waits_for_an_open_transaction_is_told_so() {
                 topic_partitions: Some(Vec::new()),
                 ..Default::default()
             };
-            let answer = rig.call(0, &heartbeat).await;
-            assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-            member_epoch = answer.member_epoch;
+            let response = rig.call(0, &heartbeat).await;
+            assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+            member_epoch = response.member_epoch;
             scrape(&rig.broker).await;
             rig.sleep(10).await;
         }

@@ -15,8 +15,8 @@ use super::*;
 pub(super) async fn ask_for_dir(rig: &Rig, dir: &str, partition: i32) -> ErrorCode {
     let topic = AlterReplicaLogDirTopic { name: Str::from("t"), partitions: vec![partition] };
     let dir = AlterReplicaLogDir { path: Str::from(dir), topics: vec![topic] };
-    let answer = rig.call(2, &AlterReplicaLogDirsRequest { dirs: vec![dir] }).await;
-    let result = &answer.results[0];
+    let response = rig.call(2, &AlterReplicaLogDirsRequest { dirs: vec![dir] }).await;
+    let result = &response.results[0];
     assert_eq!((result.topic_name.as_str(), result.partitions[0].partition_index), ("t", partition));
     code(result.partitions[0].error_code)
 }
@@ -61,14 +61,14 @@ fn other(log_dir: &std::path::Path) -> &'static str {
 async fn write(rig: &Rig, written: &mut Vec<(i64, String)>, count: usize) {
     for _ in 0..count {
         let value = format!("{}{}", written.len(), "x".repeat(20_000));
-        let answer = rig.produce("t", -1, batch(&[&value]).to_bytes()).await;
-        assert_eq!(answer.error_code, 0);
-        written.push((answer.base_offset, value));
+        let response = rig.produce("t", -1, batch(&[&value]).to_bytes()).await;
+        assert_eq!(response.error_code, 0);
+        written.push((response.base_offset, value));
     }
 }
 
 #[test]
-fn a_replica_moves_while_it_is_written_and_the_controller_is_told() {
+fn a_replica_moves_during_writes_and_is_reported_to_the_controller() {
     with_broker(&[("log.dirs", "/data,/other")], async |rig: Rig| {
         let id = rig.topic("t", &[1], SMALL_SEGMENTS).await;
         let (from, mut written) = (rig.log_dir(id), Vec::new());
@@ -88,14 +88,14 @@ fn a_replica_moves_while_it_is_written_and_the_controller_is_told() {
         }
         assert!(left == written[60..], "the same records at the same offsets");
         assert_eq!(rig.places().await, [other(&from)], "nothing is left where it was");
-        let told = rig.controller.image().topics.by_id(id).unwrap().partition(0).unwrap().directory(1);
+        let response = rig.controller.image().topics.by_id(id).unwrap().partition(0).unwrap().directory(1);
         let place = rig.broker.replicas.all()[0].place();
-        assert_eq!(told, Some(place.directory_id));
+        assert_eq!(response, Some(place.directory_id));
     });
 }
 
 #[test]
-fn a_move_is_held_up_shown_and_taken_back() {
+fn a_move_is_delayed_described_and_cancelled() {
     with_broker(&[("log.dirs", "/data,/other")], async |rig: Rig| {
         let id = rig.topic("t", &[1], SMALL_SEGMENTS).await;
         assert_eq!(fill(&rig, "t", 90).await, ErrorCode::None);
@@ -105,8 +105,8 @@ fn a_move_is_held_up_shown_and_taken_back() {
         assert_eq!(ask_for_dir(&rig, other(&from), 0).await, ErrorCode::None);
         rig.sleep(5).await;
         assert_eq!(rig.log_dir(id), from, "it would take hours");
-        let told = rig.call(4, &DescribeLogDirsRequest { topics: None }).await.results;
-        let there = told.iter().find(|dir| dir.log_dir.as_str() == other(&from)).unwrap();
+        let response = rig.call(4, &DescribeLogDirsRequest { topics: None }).await.results;
+        let there = response.iter().find(|dir| dir.log_dir.as_str() == other(&from)).unwrap();
         let future = &there.topics[0].partitions[0];
         assert!(future.is_future_key && future.offset_lag > 0 && future.partition_size > 0, "{future:?}");
         assert_eq!(ask_for_dir(&rig, from.to_str().unwrap(), 0).await, ErrorCode::None);
@@ -129,9 +129,11 @@ fn a_cordoned_log_dir_takes_no_new_replicas_and_keeps_those_that_it_has() {
             assert_eq!(rig.log_dir(new), PathBuf::from(other(&from)));
         }
         assert_eq!((rig.log_dir(id), fill(&rig, "t", 1).await), (from.clone(), ErrorCode::None));
-        let told = rig.call(5, &DescribeLogDirsRequest { topics: None }).await.results;
-        let is_told = |dir: &str| told.iter().find(|told| told.log_dir.as_str() == dir).unwrap().is_cordoned;
-        assert_eq!((is_told(cordoned), is_told(other(&from))), (true, false));
+        let response = rig.call(5, &DescribeLogDirsRequest { topics: None }).await.results;
+        let described = |dir: &str| {
+            response.iter().find(|response| response.log_dir.as_str() == dir).unwrap().is_cordoned
+        };
+        assert_eq!((described(cordoned), described(other(&from))), (true, false));
     });
 }
 

@@ -16,8 +16,8 @@ fn offsets_are_given_in_every_version_and_by_id_from_13_on() {
             if version >= 13 {
                 request.topic_data[0].topic_id = id;
             }
-            let answer = rig.call(version, &request).await;
-            let partition = &answer.responses[0].partition_responses[0];
+            let response = rig.call(version, &request).await;
+            let partition = &response.responses[0].partition_responses[0];
             assert_eq!(
                 (partition.error_code, partition.base_offset),
                 (0, i64::from(version - 3) * 2),
@@ -39,16 +39,17 @@ fn of_a_partition_that_is_named_twice_the_last_batch_alone_is_written() {
         }
         let again = produce_request("t", 1, batch(&["d"]).to_bytes()).topic_data.remove(0);
         request.topic_data[2].partition_data.extend(again.partition_data);
-        let answer = rig.call(9, &request).await;
-        let told: Vec<_> = answer.responses.iter().map(|t| (&*t.name, t.partition_responses.len())).collect();
-        assert_eq!(told, [("t", 1), ("u", 1)]);
+        let response = rig.call(9, &request).await;
+        let reported: Vec<_> =
+            response.responses.iter().map(|t| (&*t.name, t.partition_responses.len())).collect();
+        assert_eq!(reported, [("t", 1), ("u", 1)]);
         assert_eq!(records(&rig.fetch(&fetch_request("t", 0)).await), [(0, "d".to_owned())]);
         assert_eq!(records(&rig.fetch(&fetch_request("u", 0)).await), [(0, "b".to_owned())]);
     });
 }
 
 #[test]
-fn what_is_refused_gets_kafkas_code_and_writes_nothing() {
+fn a_rejected_batch_gets_kafkas_code_and_is_not_written() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("t", &[1], &[]).await;
         rig.topic("compacted", &[1], &[("cleanup.policy", "compact")]).await;
@@ -68,14 +69,14 @@ fn what_is_refused_gets_kafkas_code_and_writes_nothing() {
             (batch(&["x".repeat(2 << 20).as_str()]).to_bytes(), ErrorCode::MessageTooLarge),
         ];
         for (at, (records, error)) in cases.into_iter().enumerate() {
-            let answer = rig.produce("t", 1, records).await;
-            assert_eq!(code(answer.error_code), error, "case {at}");
-            assert_eq!((answer.base_offset, answer.log_start_offset), (-1, -1), "case {at}");
+            let response = rig.produce("t", 1, records).await;
+            assert_eq!(code(response.error_code), error, "case {at}");
+            assert_eq!((response.base_offset, response.log_start_offset), (-1, -1), "case {at}");
         }
-        let answer = rig.produce("compacted", 1, good.clone()).await;
-        assert_eq!(code(answer.error_code), ErrorCode::InvalidRecord);
-        assert_eq!(answer.record_errors.len(), 1);
-        assert_eq!(answer.log_start_offset, 0, "it got as far as the log");
+        let response = rig.produce("compacted", 1, good.clone()).await;
+        assert_eq!(code(response.error_code), ErrorCode::InvalidRecord);
+        assert_eq!(response.record_errors.len(), 1);
+        assert_eq!(response.log_start_offset, 0, "it got as far as the log");
         let control = batch_of(&["a"], BatchOptions { control: true, ..Default::default() });
         assert_eq!(code(rig.produce("t", 1, control.to_bytes()).await.error_code), ErrorCode::InvalidRecord);
         assert_eq!(rig.produce("t", 1, good.clone()).await.base_offset, 0, "nothing was written before");
@@ -86,13 +87,13 @@ fn what_is_refused_gets_kafkas_code_and_writes_nothing() {
         assert_eq!(code(rig.produce("t", 2, good.clone()).await.error_code), ErrorCode::InvalidRequiredAcks);
         let mut unknown_id = produce_request("", 1, good);
         unknown_id.topic_data[0].topic_id = Uuid(5);
-        let answer = rig.call(13, &unknown_id).await;
-        assert_eq!(code(answer.responses[0].partition_responses[0].error_code), ErrorCode::UnknownTopicId);
+        let response = rig.call(13, &unknown_id).await;
+        assert_eq!(code(response.responses[0].partition_responses[0].error_code), ErrorCode::UnknownTopicId);
     });
 }
 
 #[test]
-fn acks_0_is_not_answered_and_its_errors_close_the_connection() {
+fn acks_0_gets_no_response_and_its_errors_close_the_connection() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("t", &[1], &[]).await;
         let connection = rig.connect().await;
@@ -148,7 +149,7 @@ fn an_idempotent_producer_writes_once() {
 }
 
 #[test]
-fn producer_ids_with_a_transaction_or_half_told_are_refused_as_kafka_does() {
+fn transactional_or_incomplete_producer_ids_are_rejected_as_in_kafka() {
     with_broker(&[], async |rig: Rig| {
         let ask =
             async |id: Option<&str>, producer_id: i64, producer_epoch: i16, transaction_timeout_ms: i32| {
@@ -175,12 +176,12 @@ fn producer_ids_with_a_transaction_or_half_told_are_refused_as_kafka_does() {
             ..Default::default()
         };
         let transactional = batch_of(&["a"], options).to_bytes();
-        let answer = rig.produce("t", 1, transactional.clone()).await;
-        assert_eq!(code(answer.error_code), ErrorCode::TransactionalIdAuthorizationFailed);
+        let response = rig.produce("t", 1, transactional.clone()).await;
+        assert_eq!(code(response.error_code), ErrorCode::TransactionalIdAuthorizationFailed);
         let mut request = produce_request("t", 1, transactional);
         request.transactional_id = Some(Str::from("tx"));
-        let answer = rig.call(9, &request).await;
-        let error = code(answer.responses[0].partition_responses[0].error_code);
+        let response = rig.call(9, &request).await;
+        let error = code(response.responses[0].partition_responses[0].error_code);
         assert_eq!(error, ErrorCode::NotEnoughReplicas, "its coordinator cannot be asked");
     });
 }
@@ -189,8 +190,8 @@ fn producer_ids_with_a_transaction_or_half_told_are_refused_as_kafka_does() {
 fn acks_all_waits_for_the_isr_and_no_longer_than_asked() {
     with_broker(&[], async |rig: Rig| {
         let id = rig.topic("two", &[1, 2], &[]).await;
-        let answer = rig.produce("two", -1, batch(&["a"]).to_bytes()).await;
-        assert_eq!(code(answer.error_code), ErrorCode::RequestTimedOut, "broker 2 does not fetch");
+        let response = rig.produce("two", -1, batch(&["a"]).to_bytes()).await;
+        assert_eq!(code(response.error_code), ErrorCode::RequestTimedOut, "broker 2 does not fetch");
         assert_eq!(rig.produce("two", 1, batch(&["b"]).to_bytes()).await.error_code, 0);
         assert_eq!(records(&rig.fetch(&fetch_request("two", 0)).await), [], "nothing is committed");
         // The follower's fetch offset advances the high watermark.
@@ -212,8 +213,8 @@ fn min_insync_replicas_holds_for_acks_all_only() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("three", &[1, 2, 3], &[("min.insync.replicas", "2")]).await;
         rig.topic("one", &[1], &[("min.insync.replicas", "2")]).await;
-        let answer = rig.produce("one", -1, batch(&["a"]).to_bytes()).await;
-        assert_eq!(answer.error_code, 0, "never more than there are replicas");
+        let response = rig.produce("one", -1, batch(&["a"]).to_bytes()).await;
+        assert_eq!(response.error_code, 0, "never more than there are replicas");
         let image = rig.controller.image();
         let topic = image.topics.by_name("three").unwrap();
         rig.controller.append(vec![::metadata::Record::from(protocol::messages::PartitionChangeRecord {
@@ -238,8 +239,8 @@ fn min_insync_replicas_holds_for_acks_all_only() {
 fn log_append_time_is_the_leaders() {
     with_broker(&[], async |rig: Rig| {
         rig.topic("t", &[1], &[("message.timestamp.type", "LogAppendTime")]).await;
-        let answer = rig.produce("t", 1, batch(&["a"]).to_bytes()).await;
-        assert!(answer.log_append_time_ms > 1_767_225_600_000, "{}", answer.log_append_time_ms);
+        let response = rig.produce("t", 1, batch(&["a"]).to_bytes()).await;
+        assert!(response.log_append_time_ms > 1_767_225_600_000, "{}", response.log_append_time_ms);
         rig.topic("durable", &[1], &[("weir.flush.on.acknowledge", "true")]).await;
         assert_eq!(rig.produce("durable", -1, batch(&["a"]).to_bytes()).await.error_code, 0);
     });

@@ -65,7 +65,7 @@ fn lives_again(is_clean: bool) {
 }
 
 #[test]
-fn acknowledged_records_survive_a_stop_in_order() {
+fn acknowledged_records_survive_a_clean_shutdown() {
     lives_again(true);
 }
 
@@ -94,7 +94,7 @@ fn deleted_records_stay_deleted_after_a_crash() {
 /// registered the first attempt. The broker must reuse that incarnation id, or the controller would assume that it has
 /// lost records.
 #[test]
-fn a_start_that_no_controller_answers_leaves_clean_logs_clean() {
+fn a_start_without_a_controller_leaves_clean_logs_clean() {
     let world = World::new(7);
     let (controller_node, node, driver) = (world.node("controller"), world.node("broker"), world.host());
     let (first, again, third) = (node.clone(), node.clone(), node.clone());
@@ -121,11 +121,11 @@ fn a_start_that_no_controller_answers_leaves_clean_logs_clean() {
         .unwrap();
     node.crash(CrashKind::Process);
     node.restart();
-    let told = async move {
+    let response = async move {
         let broker = Broker::start(&third.host(), config(&[]), controllers).await.unwrap();
         (broker.link.identity.previous_broker_epoch, broker.link.identity.incarnation_id)
     };
-    let (previous_epoch, incarnation) = world.block_on(LIMIT, told).unwrap();
+    let (previous_epoch, incarnation) = world.block_on(LIMIT, response).unwrap();
     assert!(previous_epoch >= 0 && incarnation == unanswered, "{previous_epoch} {incarnation}");
 }
 
@@ -201,7 +201,7 @@ fn unflushed_records_without_a_topic_id_are_set_aside_after_a_crash() {
 
 /// Checkpoints identify logs by name and are written periodically.
 #[test]
-fn a_topic_made_anew_does_not_begin_where_the_former_one_of_its_name_did() {
+fn a_recreated_topic_does_not_inherit_the_log_start() {
     let first = async |rig: Rig| {
         let id = rig.topic("t", &[1], &[]).await;
         for value in ["a", "b", "c"] {
@@ -220,7 +220,7 @@ fn a_topic_made_anew_does_not_begin_where_the_former_one_of_its_name_did() {
 }
 
 #[test]
-fn a_broker_says_why_it_ends_when_the_controllers_have_lost_metadata_that_it_has() {
+fn a_broker_stops_with_a_reason_when_the_controllers_have_lost_metadata() {
     with_broker(&[], async move |rig: Rig| {
         rig.controller.lose_records();
         let why = rig.broker.failed().await;

@@ -53,11 +53,11 @@ impl Client<'_> {
 
     async fn get(&mut self) -> GetTelemetrySubscriptionsResponse {
         let request = GetTelemetrySubscriptionsRequest { client_instance_id: self.id, ..Default::default() };
-        let answer = self.connection.call(0, &request).await.unwrap();
-        if answer.error_code == 0 {
-            (self.id, self.subscription_id) = (answer.client_instance_id, answer.subscription_id);
+        let response = self.connection.call(0, &request).await.unwrap();
+        if response.error_code == 0 {
+            (self.id, self.subscription_id) = (response.client_instance_id, response.subscription_id);
         }
-        answer
+        response
     }
 
     fn request(&self, metrics: &[Vec<u8>], compression: Compression) -> PushTelemetryRequest {
@@ -87,7 +87,7 @@ impl Client<'_> {
 }
 
 #[test]
-fn a_client_is_told_what_all_its_subscriptions_together_want() {
+fn a_client_gets_the_union_of_its_subscriptions() {
     with_broker(&[], async |rig: Rig| {
         rig.subscribe("one", "metrics", Some("a.,b.")).await;
         rig.subscribe("one", "interval.ms", Some("2000")).await;
@@ -95,27 +95,30 @@ fn a_client_is_told_what_all_its_subscriptions_together_want() {
         rig.subscribe("two", "match", Some("client_software_name=mine,client_id=we.*")).await;
         rig.subscribe("other", "match", Some("client_software_version=2.*")).await;
         rig.subscribe("other", "interval.ms", Some("100")).await;
-        let answer = Client::new(&rig, "mine").await.get().await;
-        let wanted: Vec<&str> = answer.requested_metrics.iter().map(Str::as_str).collect();
-        assert_eq!((answer.error_code, wanted), (0, vec!["a.", "b.", "c."]));
-        assert_eq!((answer.push_interval_ms, answer.telemetry_max_bytes), (2000, 1 << 20));
-        assert_eq!((answer.accepted_compression_types, answer.delta_temporality), (vec![4, 3, 1, 2], true));
-        assert!(!answer.client_instance_id.is_zero());
-        let answer = Client::new(&rig, "theirs").await.get().await;
-        assert_eq!(answer.requested_metrics.len(), 2);
+        let response = Client::new(&rig, "mine").await.get().await;
+        let wanted: Vec<&str> = response.requested_metrics.iter().map(Str::as_str).collect();
+        assert_eq!((response.error_code, wanted), (0, vec!["a.", "b.", "c."]));
+        assert_eq!((response.push_interval_ms, response.telemetry_max_bytes), (2000, 1 << 20));
+        assert_eq!(
+            (response.accepted_compression_types, response.delta_temporality),
+            (vec![4, 3, 1, 2], true)
+        );
+        assert!(!response.client_instance_id.is_zero());
+        let response = Client::new(&rig, "theirs").await.get().await;
+        assert_eq!(response.requested_metrics.len(), 2);
         // A star is everything.
         rig.subscribe("two", "metrics", Some("c.,*")).await;
-        let answer = Client::new(&rig, "mine").await.get().await;
-        assert_eq!(answer.requested_metrics, ["*"]);
+        let response = Client::new(&rig, "mine").await.get().await;
+        assert_eq!(response.requested_metrics, ["*"]);
     });
 }
 
 #[test]
-fn without_subscriptions_a_client_is_told_to_ask_again_in_five_minutes() {
+fn without_subscriptions_the_push_interval_is_five_minutes() {
     with_broker(&[], async |rig: Rig| {
-        let answer = Client::new(&rig, "mine").await.get().await;
-        assert_eq!((answer.error_code, answer.push_interval_ms), (0, 300_000));
-        assert!(answer.requested_metrics.is_empty());
+        let response = Client::new(&rig, "mine").await.get().await;
+        assert_eq!((response.error_code, response.push_interval_ms), (0, 300_000));
+        assert!(response.requested_metrics.is_empty());
     });
 }
 
@@ -144,7 +147,7 @@ fn pushed_metrics_appear_with_every_compression() {
 }
 
 #[test]
-fn who_asks_or_pushes_too_often_is_throttled() {
+fn a_client_that_polls_or_pushes_too_often_is_throttled() {
     with_broker(&[], async |rig: Rig| {
         rig.subscribe("all", "interval.ms", Some("1000")).await;
         let mut client = Client::new(&rig, "mine").await;
@@ -166,7 +169,7 @@ fn who_asks_or_pushes_too_often_is_throttled() {
 }
 
 #[test]
-fn what_cannot_be_taken_gets_kafkas_code() {
+fn an_invalid_push_gets_kafkas_code() {
     with_broker(&[("telemetry.max.bytes", "2000")], async |rig: Rig| {
         rig.subscribe("all", "interval.ms", Some("100")).await;
         let mut client = Client::new(&rig, "mine").await;

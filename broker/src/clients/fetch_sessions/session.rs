@@ -240,27 +240,27 @@ impl Session {
     }
 
     /// Records what a full response reported for a partition that `update` added.
-    pub(super) fn told(&mut self, asked: &PartitionRequest, answer: &PartitionData) {
+    pub(super) fn record_sent(&mut self, asked: &PartitionRequest, response: &PartitionData) {
         let place = self.places.get(&Key::new(&asked.topic, asked.partition));
         if let Some(cached) = place.and_then(|place| self.order.get_mut(place)) {
-            cached.high_watermark = known_high_watermark(answer);
-            cached.log_start_offset = answer.log_start_offset;
+            cached.high_watermark = known_high_watermark(response);
+            cached.log_start_offset = response.log_start_offset;
         }
     }
 
     /// Whether an incremental response must include this partition. Records the values sent, and moves the partition to
     /// the end if it returns records.
-    pub(super) fn tell(&mut self, asked: &PartitionRequest, answer: &PartitionData) -> bool {
+    pub(super) fn record_if_changed(&mut self, asked: &PartitionRequest, response: &PartitionData) -> bool {
         let key = Key::new(&asked.topic, asked.partition);
         let Some(place) = self.places.get_mut(&key) else { return false };
         let cached = self.order.get_mut(place).expect("every place is in the order");
-        let is_error = answer.error_code != ErrorCode::None.code();
-        let diverges = answer.diverging_epoch.end_offset >= 0;
-        let has_records = answer.records.as_ref().is_some_and(|records| !records.is_empty());
-        let is_news = cached.high_watermark != answer.high_watermark
-            || cached.log_start_offset != answer.log_start_offset;
-        cached.high_watermark = known_high_watermark(answer);
-        cached.log_start_offset = answer.log_start_offset;
+        let is_error = response.error_code != ErrorCode::None.code();
+        let diverges = response.diverging_epoch.end_offset >= 0;
+        let has_records = response.records.as_ref().is_some_and(|records| !records.is_empty());
+        let has_changed = cached.high_watermark != response.high_watermark
+            || cached.log_start_offset != response.log_start_offset;
+        cached.high_watermark = known_high_watermark(response);
+        cached.log_start_offset = response.log_start_offset;
         if has_records {
             let cached = self.order.remove(place).expect("it was there");
             self.active.remove(place);
@@ -269,13 +269,13 @@ impl Session {
             self.order.insert(self.next_place, cached);
             self.next_place += 1;
         }
-        has_records || is_news || is_error || diverges || answer.preferred_read_replica >= 0
+        has_records || has_changed || is_error || diverges || response.preferred_read_replica >= 0
     }
 }
 
 /// The high watermark that the client knows after a response. A diverging follower only truncates and ignores the rest,
 /// so it needs the value again even if it has not changed.
-fn known_high_watermark(answer: &PartitionData) -> i64 {
-    let is_taken = answer.error_code == ErrorCode::None.code() && answer.diverging_epoch.end_offset < 0;
-    if is_taken { answer.high_watermark } else { -1 }
+fn known_high_watermark(response: &PartitionData) -> i64 {
+    let is_taken = response.error_code == ErrorCode::None.code() && response.diverging_epoch.end_offset < 0;
+    if is_taken { response.high_watermark } else { -1 }
 }

@@ -44,7 +44,7 @@ fn many(partitions: std::ops::Range<i32>) -> Vec<PartitionRequest> {
 }
 
 /// An answer with a high watermark, and records if it has some.
-fn told(high_watermark: i64, records: &'static [u8]) -> PartitionData {
+fn partition_data(high_watermark: i64, records: &'static [u8]) -> PartitionData {
     PartitionData {
         high_watermark,
         log_start_offset: 0,
@@ -66,23 +66,23 @@ impl FetchSessions {
     fn fetch(
         &self,
         request: SessionRequest,
-        answer: impl Fn(i32) -> PartitionData,
+        response: impl Fn(i32) -> PartitionData,
     ) -> (ErrorCode, i32, Vec<i32>) {
         let (context, asked) = match self.begin(request, no_names) {
             Ok(begun) => begun,
             Err(error) => return (error, 0, Vec::new()),
         };
-        let answers =
-            asked.into_iter().map(|asked| PartitionResponse { data: answer(asked.partition), asked });
-        let answer = self.finish(&context, answers.collect());
-        let partitions = answer.answers.iter().map(|a| a.asked.partition).collect();
-        (answer.error, answer.session_id, partitions)
+        let responses =
+            asked.into_iter().map(|asked| PartitionResponse { data: response(asked.partition), asked });
+        let response = self.finish(&context, responses.collect());
+        let partitions = response.answers.iter().map(|a| a.asked.partition).collect();
+        (response.error, response.session_id, partitions)
     }
 
     fn create_of(&self, partitions: i32, is_follower: bool) -> i32 {
         let mut request = request(0, 0, many(0..partitions));
         request.terms.follower = is_follower.then_some((1, 1));
-        self.fetch(request, |_| told(0, b"")).1
+        self.fetch(request, |_| partition_data(0, b"")).1
     }
 
     fn has(&self, id: i32) -> bool {
@@ -119,18 +119,18 @@ fn with<F: Future<Output = ()> + Send + 'static>(
 fn only_a_full_fetch_of_epoch_0_gets_a_session() {
     with(9, async |sessions: FetchSessions, _| {
         assert_eq!(
-            sessions.fetch(request(0, -1, many(0..2)), |_| told(0, b"")),
+            sessions.fetch(request(0, -1, many(0..2)), |_| partition_data(0, b"")),
             (ErrorCode::None, 0, vec![0, 1])
         );
-        let (error, id, partitions) = sessions.fetch(request(0, 0, many(0..2)), |_| told(0, b""));
+        let (error, id, partitions) = sessions.fetch(request(0, 0, many(0..2)), |_| partition_data(0, b""));
         assert_eq!((error, partitions), (ErrorCode::None, vec![0, 1]));
         assert!(id > 0);
         assert_eq!((sessions.len(), sessions.partitions()), (1, 2));
         // An empty one is a session too, and its first incremental fetch without news ends it.
-        let (_, empty, _) = sessions.fetch(request(0, 0, Vec::new()), |_| told(0, b""));
+        let (_, empty, _) = sessions.fetch(request(0, 0, Vec::new()), |_| partition_data(0, b""));
         assert!(empty > 0 && empty != id);
         assert_eq!(
-            sessions.fetch(request(empty, 1, Vec::new()), |_| told(0, b"")),
+            sessions.fetch(request(empty, 1, Vec::new()), |_| partition_data(0, b"")),
             (ErrorCode::None, 0, vec![])
         );
         assert!(!sessions.has(empty));
@@ -138,10 +138,10 @@ fn only_a_full_fetch_of_epoch_0_gets_a_session() {
 }
 
 #[test]
-fn a_session_takes_its_next_epoch_alone() {
+fn a_session_accepts_only_its_next_epoch() {
     with(9, async |sessions: FetchSessions, _| {
         let id = sessions.create_of(2, false);
-        let ask = |id, epoch| sessions.fetch(request(id, epoch, Vec::new()), |_| told(0, b""));
+        let ask = |id, epoch| sessions.fetch(request(id, epoch, Vec::new()), |_| partition_data(0, b""));
         assert_eq!(ask(id, 1), (ErrorCode::None, id, vec![]));
         for (id, epoch, error) in [
             (id, 1, ErrorCode::InvalidFetchSessionEpoch),
@@ -154,52 +154,52 @@ fn a_session_takes_its_next_epoch_alone() {
             assert_eq!(ask(id, epoch), (error, 0, vec![]), "{id} {epoch}");
         }
         let by_id = SessionRequest { uses_topic_ids: true, ..request(id, 2, Vec::new()) };
-        assert_eq!(sessions.fetch(by_id, |_| told(0, b"")).0, ErrorCode::FetchSessionTopicIdError);
+        assert_eq!(sessions.fetch(by_id, |_| partition_data(0, b"")).0, ErrorCode::FetchSessionTopicIdError);
         assert_eq!(ask(id, 2), (ErrorCode::None, id, vec![]), "errors change nothing");
         assert_eq!((next_epoch(1), next_epoch(i32::MAX)), (2, 1));
     });
 }
 
 #[test]
-fn an_incremental_answer_names_what_has_changed() {
+fn an_incremental_response_lists_only_changed_partitions() {
     with(9, async |sessions: FetchSessions, _| {
         let id = sessions.create_of(6, false);
         let mut epoch = 0;
-        let mut ask = |answer: &dyn Fn(i32) -> PartitionData| {
+        let mut ask = |response: &dyn Fn(i32) -> PartitionData| {
             epoch += 1;
-            let (error, of, partitions) = sessions.fetch(request(id, epoch, Vec::new()), answer);
+            let (error, of, partitions) = sessions.fetch(request(id, epoch, Vec::new()), response);
             assert_eq!((error, of), (ErrorCode::None, id));
             partitions
         };
         let news = |partition: i32| match partition {
-            1 => PartitionData { log_start_offset: 1, ..told(1, b"") },
-            2 => told(1, b""),
-            3 => PartitionData { preferred_read_replica: 4, ..told(0, b"") },
+            1 => PartitionData { log_start_offset: 1, ..partition_data(1, b"") },
+            2 => partition_data(1, b""),
+            3 => PartitionData { preferred_read_replica: 4, ..partition_data(0, b"") },
             4 => {
-                let mut diverging = told(0, b"");
+                let mut diverging = partition_data(0, b"");
                 (diverging.diverging_epoch.epoch, diverging.diverging_epoch.end_offset) = (0, 0);
                 diverging
             }
             5 => failed(ErrorCode::OffsetOutOfRange),
-            _ => told(0, b""),
+            _ => partition_data(0, b""),
         };
         assert_eq!(ask(&news), [1, 2, 3, 4, 5]);
         assert_eq!(ask(&news), [3, 4, 5], "offsets are told once, the rest until it ends");
-        let back = |partition: i32| if partition == 5 { told(0, b"") } else { news(partition) };
+        let back = |partition: i32| if partition == 5 { partition_data(0, b"") } else { news(partition) };
         assert_eq!(ask(&back), [3, 4, 5], "the end of an error is told");
         assert_eq!(ask(&back), [3, 4]);
-        let cut = |partition: i32| if partition >= 4 { told(0, b"") } else { news(partition) };
+        let cut = |partition: i32| if partition >= 4 { partition_data(0, b"") } else { news(partition) };
         assert_eq!(ask(&cut), [3, 4], "who had to cut its log took nothing else of the answer");
         assert_eq!(ask(&cut), [3]);
     });
 }
 
 #[test]
-fn who_got_records_goes_to_the_end() {
+fn partitions_that_returned_records_move_to_the_end() {
     with(9, async |sessions: FetchSessions, _| {
         let id = sessions.create_of(4, false);
         let records_of = |lucky: &'static [i32]| {
-            move |partition| told(0, if lucky.contains(&partition) { b"records" } else { b"" })
+            move |partition| partition_data(0, if lucky.contains(&partition) { b"records" } else { b"" })
         };
         let order = |epoch| {
             let (context, asked) = sessions.begin(request(id, epoch, Vec::new()), no_names).expect("begun");
@@ -218,7 +218,7 @@ fn who_got_records_goes_to_the_end() {
 }
 
 #[test]
-fn partitions_come_and_go() {
+fn partitions_are_added_and_removed() {
     with(9, async |sessions: FetchSessions, _| {
         let id = sessions.create_of(2, false);
         let forget = |epoch, asked, partitions: &[i32]| {
@@ -226,9 +226,9 @@ fn partitions_come_and_go() {
             let forgotten = partitions.iter().map(|partition| (topic(), *partition)).collect();
             SessionRequest { forgotten, ..request(id, epoch, asked) }
         };
-        assert_eq!(sessions.fetch(forget(1, many(2..4), &[0]), |_| told(5, b"")).2, [1, 2, 3]);
+        assert_eq!(sessions.fetch(forget(1, many(2..4), &[0]), |_| partition_data(5, b"")).2, [1, 2, 3]);
         assert_eq!(sessions.partitions(), 3);
-        let passing = sessions.fetch(forget(2, many(7..8), &[7, 9]), |_| told(5, b"")).2;
+        let passing = sessions.fetch(forget(2, many(7..8), &[7, 9]), |_| partition_data(5, b"")).2;
         assert!(passing.is_empty(), "added and forgotten");
         // Named twice: the last one counts, where the first one stood.
         let mut again = named("t", 8);
@@ -238,7 +238,7 @@ fn partitions_come_and_go() {
         assert_eq!(all[3], again);
         assert_eq!(last_of_each(vec![named("t", 8), named("t", 1), again.clone()]), [again, named("t", 1)]);
         assert_eq!(
-            sessions.fetch(forget(4, Vec::new(), &[1, 2, 3, 8]), |_| told(5, b"")),
+            sessions.fetch(forget(4, Vec::new(), &[1, 2, 3, 8]), |_| partition_data(5, b"")),
             (ErrorCode::None, 0, vec![])
         );
         assert!(!sessions.has(id), "nothing is left of it");
@@ -251,7 +251,7 @@ fn a_full_fetch_ends_the_session_that_it_names() {
     with(9, async |sessions: FetchSessions, _| {
         for epoch in [0, -1] {
             let id = sessions.create_of(2, false);
-            let (_, next, _) = sessions.fetch(request(id, epoch, many(0..1)), |_| told(0, b""));
+            let (_, next, _) = sessions.fetch(request(id, epoch, many(0..1)), |_| partition_data(0, b""));
             assert!(!sessions.has(id) && next != id);
             assert_eq!(next == 0, epoch == -1);
         }
@@ -259,17 +259,17 @@ fn a_full_fetch_ends_the_session_that_it_names() {
 }
 
 #[test]
-fn of_two_fetches_at_the_same_time_the_newer_one_is_answered() {
+fn the_newer_of_two_concurrent_fetches_succeeds() {
     with(9, async |sessions: FetchSessions, _| {
         let id = sessions.create_of(2, false);
         let (older, _) = sessions.begin(request(id, 1, Vec::new()), no_names).expect("begun");
         let (newer, _) = sessions.begin(request(id, 2, Vec::new()), no_names).expect("begun");
-        let answers = || vec![PartitionResponse { asked: named("t", 0), data: told(9, b"x") }];
-        let answer = sessions.finish(&older, answers());
-        assert_eq!((answer.error, answer.session_id), (ErrorCode::InvalidFetchSessionEpoch, id));
-        assert!(answer.answers.is_empty());
-        let answer = sessions.finish(&newer, answers());
-        assert_eq!((answer.error, answer.answers.len()), (ErrorCode::None, 1));
+        let responses = || vec![PartitionResponse { asked: named("t", 0), data: partition_data(9, b"x") }];
+        let response = sessions.finish(&older, responses());
+        assert_eq!((response.error, response.session_id), (ErrorCode::InvalidFetchSessionEpoch, id));
+        assert!(response.answers.is_empty());
+        let response = sessions.finish(&newer, responses());
+        assert_eq!((response.error, response.answers.len()), (ErrorCode::None, 1));
     });
 }
 
@@ -291,7 +291,7 @@ fn a_topic_id_that_is_not_known_yet_gets_its_name_later_and_keeps_it() {
         let update = vec![asked(topic, 0)];
         let (_, all) = sessions.begin(ask(id, 4, update), no_names).expect("begun");
         assert_eq!((all.len(), all[0].topic.name()), (1, Some(&Str::from("t"))));
-        assert_eq!(sessions.fetch(ask(id, 5, Vec::new()), |_| told(0, b"")).0, ErrorCode::None);
+        assert_eq!(sessions.fetch(ask(id, 5, Vec::new()), |_| partition_data(0, b"")).0, ErrorCode::None);
         sessions.check();
     });
 }
@@ -317,7 +317,7 @@ fn an_old_session_yields_to_one_that_is_worth_more() {
         let ids = [sessions.create_of(2, false), sessions.create_of(4, false), sessions.create_of(3, true)];
         let use_all = |epoch| {
             for id in ids {
-                sessions.fetch(request(id, epoch, Vec::new()), |_| told(0, b""));
+                sessions.fetch(request(id, epoch, Vec::new()), |_| partition_data(0, b""));
             }
         };
         host.clock().sleep(OLD / 2).await;
@@ -338,11 +338,11 @@ fn an_old_session_yields_to_one_that_is_worth_more() {
 }
 
 #[test]
-fn who_is_not_used_for_two_minutes_yields_to_anyone() {
+fn a_session_unused_for_two_minutes_can_always_be_evicted() {
     with(2, async |sessions: FetchSessions, host| {
         let (idle, busy) = (sessions.create_of(9, true), sessions.create_of(9, false));
         host.clock().sleep(OLD / 2).await;
-        sessions.fetch(request(busy, 1, Vec::new()), |_| told(0, b""));
+        sessions.fetch(request(busy, 1, Vec::new()), |_| partition_data(0, b""));
         host.clock().sleep(OLD / 2).await;
         let new = sessions.create_of(1, false);
         assert!(new > 0 && !sessions.has(idle) && sessions.has(busy));
@@ -360,7 +360,7 @@ fn sessions_are_bounded_in_bytes_and_none_are_kept_without_slots() {
         assert_eq!(sessions.create_of(3, false), 0);
         sessions.check();
         // One that grows beyond the bound is given up; its reader begins again, and gets none.
-        let (error, ..) = sessions.fetch(request(id, 1, many(8..11)), |_| told(0, b""));
+        let (error, ..) = sessions.fetch(request(id, 1, many(8..11)), |_| partition_data(0, b""));
         assert_eq!((error, sessions.len()), (ErrorCode::FetchSessionIdNotFound, 0));
         assert_eq!(sessions.create_of(11, false), 0);
         assert!(sessions.create_of(10, false) > 0);
@@ -387,7 +387,7 @@ fn many_threads_leave_the_cache_in_order() {
             let mut request = request(id, epoch, many(first..first + roll(5) as i32));
             request.terms.follower = (roll(2) == 0).then_some((1, 1));
             request.forgotten = many(0..roll(4) as i32).into_iter().map(|a| (a.topic, a.partition)).collect();
-            let (error, id, _) = sessions.fetch(request, |_| told(first.into(), b"x"));
+            let (error, id, _) = sessions.fetch(request, |_| partition_data(first.into(), b"x"));
             if error == ErrorCode::None && id != 0 {
                 shared.lock().expect("unpoisoned").push((id, next_epoch(epoch)));
             } else {

@@ -27,7 +27,7 @@ use super::ControllerLink;
 use crate::cluster::metadata_cache::MetadataCache;
 
 /// An isolated former leader also has a shorter log, until it detects that it was replaced.
-const LOSS_PATIENCE: Duration = Duration::from_secs(10);
+const LOSS_CONFIRMATION_WAIT: Duration = Duration::from_secs(10);
 const LOST_METADATA: &str = "the controllers have lost metadata that this broker has applied; check whether they were restored \
      from an older copy. After a restart, this broker reloads the metadata and keeps logs of unknown \
      topics as `-stray` directories";
@@ -50,10 +50,10 @@ struct Loss(Option<(Instant, Instant)>);
 impl Loss {
     /// Records another occurrence. Returns true if the condition has lasted too long to be temporary.
     fn is_lasting(&mut self, now: Instant) -> bool {
-        let recent = self.0.filter(|(_, last)| now - *last < LOSS_PATIENCE);
+        let recent = self.0.filter(|(_, last)| now - *last < LOSS_CONFIRMATION_WAIT);
         let since = recent.map_or(now, |(since, _)| since);
         self.0 = Some((since, now));
-        now - since > LOSS_PATIENCE
+        now - since > LOSS_CONFIRMATION_WAIT
     }
 }
 
@@ -83,7 +83,7 @@ pub async fn follow<F: Future<Output = ()>>(
     postponed: impl Fn() -> Vec<PartitionId>,
 ) {
     let mut position = Position { image: Image::default(), epoch: -1, changes: Changes::default() };
-    let (mut told, mut loss) = (String::new(), Loss::default());
+    let (mut last_error, mut loss) = (String::new(), Loss::default());
     loop {
         let (id, sent_ms) = (link.active(), link.host.clock().wall_ms());
         match step(&link, id, &mut position).await {
@@ -113,9 +113,9 @@ pub async fn follow<F: Future<Output = ()>>(
                     }
                     Error::Log(MetadataLogError::Call(_)) => link.is_not_active(id, None),
                     // Log once, because this is retried many times a second.
-                    other if other.to_string() != told => {
+                    other if other.to_string() != last_error => {
                         tracing::error!(error = %other, "cannot apply the metadata log");
-                        told = other.to_string();
+                        last_error = other.to_string();
                     }
                     _ => {}
                 }
@@ -141,7 +141,7 @@ async fn publish<F: Future<Output = ()>>(
     if !link.knows_registration(position.image.end_offset) {
         // Until then, the image describes the previous incarnation. Applying it would make this broker lead partitions
         // that have new leaders, and treat uncommitted records as committed.
-        link.look_for_twin(&position.image);
+        link.detect_duplicate_log_dir(&position.image);
         return;
     }
     let changes = std::mem::take(&mut position.changes);

@@ -36,7 +36,7 @@ pub async fn beat(
     interval: Duration,
     registration_timeout: Duration,
 ) {
-    let patience = (interval / 2).clamp(bounds::HEARTBEAT_PATIENCE_MIN, bounds::HEARTBEAT_PATIENCE_MAX);
+    let wait_limit = (interval / 2).clamp(bounds::HEARTBEAT_PATIENCE_MIN, bounds::HEARTBEAT_PATIENCE_MAX);
     let mut pause_log = PauseLog::default();
     loop {
         register(&link, registration_timeout).await;
@@ -44,11 +44,11 @@ pub async fn beat(
         loop {
             let wants_fence = !link.caught_up.load(Ordering::SeqCst);
             let uses = quotas.shares.wanted(link.host.clock().now());
-            match send(&link, &metadata, &log_dirs, uses, patience, (wants_fence, false)).await {
-                Ok(answer) => {
+            match send(&link, &metadata, &log_dirs, uses, wait_limit, (wants_fence, false)).await {
+                Ok(response) => {
                     let brokers = metadata.applied().cluster.brokers().filter(|b| b.is_active()).count();
-                    quotas.shares.set(&answer.quota_shares, brokers);
-                    hear_time(link.host.clock(), answer.time_ms);
+                    quotas.shares.set(&response.quota_shares, brokers);
+                    apply_controller_time(link.host.clock(), response.time_ms);
                     pause_log.update(link.host.clock(), &metadata.applied());
                     let woken = link.beat_now.notified();
                     // The next heartbeat is due after either a wake-up or the time-out.
@@ -64,7 +64,7 @@ pub async fn beat(
 }
 
 /// Applies the time that the controller reports.
-fn hear_time(clock: &Clock, time_ms: i64) {
+fn apply_controller_time(clock: &Clock, time_ms: i64) {
     match time_ms {
         // A controller of an earlier release does not compare clocks.
         -1 => clock.believe(),
@@ -78,28 +78,28 @@ fn hear_time(clock: &Clock, time_ms: i64) {
 async fn register(link: &ControllerLink, timeout: Duration) {
     let request = link.identity.request();
     let deadline = link.host.clock().now() + timeout;
-    let (mut told, mut said, mut has_answer) = (None, String::new(), false);
+    let (mut rejection, mut last_reason, mut has_response) = (None, String::new(), false);
     loop {
         let id = link.active();
         match link.lines(id).heartbeat.call(&request).await {
-            Ok(answer) => match ErrorCode::from_code(answer.error_code) {
+            Ok(response) => match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => {
-                    link.broker_epoch.store(answer.broker_epoch, Ordering::SeqCst);
+                    link.broker_epoch.store(response.broker_epoch, Ordering::SeqCst);
                     link.is_proven(id);
-                    tracing::info!(epoch = answer.broker_epoch, "registered");
+                    tracing::info!(epoch = response.broker_epoch, "registered");
                     return;
                 }
                 ErrorCode::NotController => {
-                    has_answer = true;
+                    has_response = true;
                     link.is_not_active(id, None);
                 }
                 error => {
-                    told = Some(error);
+                    rejection = Some(error);
                     // Log once: the rejection may last until the previous incarnation's session expires.
                     let why = reason(link, error);
-                    if why != said {
+                    if why != last_reason {
                         tracing::warn!(%why, "the controller rejected the broker registration; retrying");
-                        said = why;
+                        last_reason = why;
                     }
                 }
             },
@@ -109,8 +109,13 @@ async fn register(link: &ControllerLink, timeout: Duration) {
             }
         }
         if link.broker_epoch() < 0
-            && let Some(why) =
-                refusal(link, told, said.clone(), has_answer, link.host.clock().now() >= deadline)
+            && let Some(why) = refusal(
+                link,
+                rejection,
+                last_reason.clone(),
+                has_response,
+                link.host.clock().now() >= deadline,
+            )
         {
             link.refused.send_replace(Some(why));
         }
@@ -142,22 +147,22 @@ fn reason(link: &ControllerLink, error: ErrorCode) -> String {
 /// The reason to stop retrying: the cluster id is wrong, or the registration timed out.
 fn refusal(
     link: &ControllerLink,
-    told: Option<ErrorCode>,
-    said: String,
-    has_answer: bool,
+    rejection: Option<ErrorCode>,
+    last_reason: String,
+    has_response: bool,
     is_late: bool,
 ) -> Option<String> {
-    match told {
-        Some(ErrorCode::InconsistentClusterId) => Some(said),
-        Some(_) if is_late => Some(said),
-        None if is_late => Some(unreachable(link, has_answer)),
+    match rejection {
+        Some(ErrorCode::InconsistentClusterId) => Some(last_reason),
+        Some(_) if is_late => Some(last_reason),
+        None if is_late => Some(unreachable(link, has_response)),
         _ => None,
     }
 }
 
 /// The error for a registration time-out, with the controllers tried and the remedy.
-fn unreachable(link: &ControllerLink, has_answer: bool) -> String {
-    let why = match has_answer {
+fn unreachable(link: &ControllerLink, has_response: bool) -> String {
+    let why = match has_response {
         true => {
             "the reachable controllers have not elected a leader; a majority must be running and able \
              to reach each other"
@@ -178,7 +183,7 @@ async fn send(
     metadata: &MetadataCache,
     log_dirs: &LogDirs,
     quota_uses: Vec<QuotaUse>,
-    patience: Duration,
+    wait_limit: Duration,
     (want_fence, want_shut_down): (bool, bool),
 ) -> Result<BrokerHeartbeatResponse, ErrorCode> {
     let (broker_id, broker_epoch) = link.registration();
@@ -197,16 +202,16 @@ async fn send(
         is_time_known: time.is_known,
         ..Default::default()
     };
-    let (id, answered) = ask(link, &request, patience).await;
+    let (id, answered) = ask(link, &request, wait_limit).await;
     match answered {
-        Ok(answer) => match ErrorCode::from_code(answer.error_code) {
+        Ok(response) => match ErrorCode::from_code(response.error_code) {
             ErrorCode::NotController => {
                 link.is_not_active(id, None);
                 Err(ErrorCode::NotController)
             }
             error => {
                 link.is_proven(id);
-                if error == ErrorCode::None { Ok(answer) } else { Err(error) }
+                if error == ErrorCode::None { Ok(response) } else { Err(error) }
             }
         },
         Err(error) => {
@@ -222,20 +227,20 @@ async fn send(
 async fn ask(
     link: &ControllerLink,
     request: &BrokerHeartbeatRequest,
-    patience: Duration,
+    wait_limit: Duration,
 ) -> (i32, Result<BrokerHeartbeatResponse, CallError>) {
     let id = link.active();
     let lines = link.lines(id);
     // Boxed, like the calls below, to keep the callers' futures small.
     let mut call = Box::pin(lines.heartbeat.call(request));
     // Cancellation is safe: a missed heartbeat is harmless.
-    if let Ok(answered) = link.host.clock().timeout(patience, &mut call).await {
+    if let Ok(answered) = link.host.clock().timeout(wait_limit, &mut call).await {
         return (id, answered);
     }
     tokio::select! {
         biased;
         answered = call => (id, answered),
-        (other, answer) = Box::pin(ask_others(link, id, request, patience)) => (other, Ok(answer)),
+        (other, response) = Box::pin(ask_others(link, id, request, wait_limit)) => (other, Ok(response)),
     }
 }
 
@@ -244,17 +249,17 @@ async fn ask_others(
     link: &ControllerLink,
     id: i32,
     request: &BrokerHeartbeatRequest,
-    patience: Duration,
+    wait_limit: Duration,
 ) -> (i32, BrokerHeartbeatResponse) {
     loop {
         for other in link.others(id) {
             let lines = link.lines(other);
             // A second hung controller must not block the search.
-            let asked = link.host.clock().timeout(patience, lines.heartbeat.call(request)).await;
-            if let Ok(Ok(answer)) = asked
-                && answer.error_code != ErrorCode::NotController.code()
+            let asked = link.host.clock().timeout(wait_limit, lines.heartbeat.call(request)).await;
+            if let Ok(Ok(response)) = asked
+                && response.error_code != ErrorCode::NotController.code()
             {
-                return (other, answer);
+                return (other, response);
             }
         }
         link.host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
@@ -266,14 +271,14 @@ async fn ask_others(
 pub async fn leave(link: &ControllerLink, metadata: &MetadataCache, log_dirs: &LogDirs) -> bool {
     let clock = link.host.clock();
     let deadline = clock.now() + bounds::CONTROLLED_SHUTDOWN_WAIT_MAX;
-    let mut heard = clock.now();
+    let mut last_response = clock.now();
     while link.broker_epoch() >= 0 {
-        let limit = deadline.min(heard + bounds::CONTROLLED_SHUTDOWN_SILENCE_MAX);
+        let limit = deadline.min(last_response + bounds::CONTROLLED_SHUTDOWN_SILENCE_MAX);
         let asked = send(link, metadata, log_dirs, Vec::new(), bounds::HEARTBEAT_PATIENCE_MAX, (false, true));
         // Cancellation is safe: a missed heartbeat is harmless.
         match clock.timeout_at(limit, asked).await {
-            Ok(Ok(answer)) if answer.should_shut_down => return true,
-            Ok(Ok(_)) => heard = clock.now(),
+            Ok(Ok(response)) if response.should_shut_down => return true,
+            Ok(Ok(_)) => last_response = clock.now(),
             Ok(Err(_)) if clock.now() < limit => {}
             Ok(Err(_)) | Err(_) => return false,
         }

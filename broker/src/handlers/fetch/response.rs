@@ -32,16 +32,16 @@ impl Fetch {
         self.session.set_idle(set.isolation(), set.without_records().filter(is_idle));
         let Fetch { broker, cx, image, session, refused, .. } = self;
         let read = set.into_responses();
-        let mut answers = Vec::with_capacity(read.len() + refused.len());
-        answers.extend(read.map(|(asked, data)| PartitionResponse { asked, data }));
-        answers.extend(refused);
-        let answer = broker.fetch_sessions.finish(&session, answers);
-        let mut response = FetchResponse { session_id: answer.session_id, ..Default::default() };
-        response.error_code = answer.error.code();
+        let mut responses = Vec::with_capacity(read.len() + refused.len());
+        responses.extend(read.map(|(asked, data)| PartitionResponse { asked, data }));
+        responses.extend(refused);
+        let reply = broker.fetch_sessions.finish(&session, responses);
+        let mut response = FetchResponse { session_id: reply.session_id, ..Default::default() };
+        response.error_code = reply.error.code();
         response.throttle_time_ms = wait.as_millis() as i32;
         let mut leaders = std::collections::BTreeMap::new();
         let mut last: Option<TopicRef> = None;
-        for PartitionResponse { asked, data } in answer.answers {
+        for PartitionResponse { asked, data } in reply.answers {
             let leader = data.current_leader.leader_id;
             if cx.version >= CURRENT_LEADER_FROM
                 && let Some((endpoint, rack)) = broker.endpoint(&image, leader, &cx.listener().name)
@@ -93,7 +93,7 @@ impl Fetch {
     }
 
     fn refused(&self, asked: &PartitionRequest, error: ErrorCode) -> PartitionData {
-        let mut answer = PartitionData {
+        let mut response = PartitionData {
             partition_index: asked.partition,
             error_code: error.code(),
             high_watermark: -1,
@@ -105,13 +105,13 @@ impl Fetch {
         let name = asked.topic.name().filter(|_| reports_leader && self.cx.version >= CURRENT_LEADER_FROM);
         let topic = name.and_then(|name| self.image.topics.by_name(name));
         if let Some(partition) = topic.and_then(|topic| topic.partition(asked.partition)) {
-            answer.current_leader = LeaderIdAndEpoch {
+            response.current_leader = LeaderIdAndEpoch {
                 leader_id: partition.leader,
                 leader_epoch: partition.leader_epoch,
                 ..Default::default()
             };
         }
-        answer
+        response
     }
 }
 

@@ -168,13 +168,13 @@ fn size_bytes(name: &str, labels: &Labels) -> usize {
 
 /// Labels of all series of a client.
 pub(super) fn labels(id: Uuid, attributes: &Attributes) -> Vec<(String, String)> {
-    let told = [
+    let identity = [
         ("client_id", Attribute::ClientId),
         ("client_software_name", Attribute::SoftwareName),
         ("client_software_version", Attribute::SoftwareVersion),
     ];
     let mut labels = vec![("client_instance_id".to_owned(), id.to_string())];
-    labels.extend(told.iter().filter_map(|(name, attribute)| {
+    labels.extend(identity.iter().filter_map(|(name, attribute)| {
         let value = attributes[*attribute as usize].as_ref()?;
         Some(((*name).to_owned(), shortened(value)))
     }));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_that_a_client_tells_of_itself_later_stands_once() {
+    fn a_label_that_a_client_also_sends_appears_once() {
         let sent = |rack: &str| otlp::Point {
             name: "sent",
             suffix: "",
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_has_room_for_so_many_series_and_all_together_for_so_many() {
+    fn series_are_limited_per_client_and_in_total() {
         let mut series = Series::default();
         let metrics: Vec<Vec<u8>> =
             (0..bounds::TELEMETRY_CLIENT_SERIES_MAX + 5).map(|n| delta(&format!("m{n}"), 1.0)).collect();

@@ -40,7 +40,7 @@ pub(super) async fn store(context: &MirrorContext, group: &Str, offsets: &Offset
     match response_of(pending).await {
         Ok(Ok(codes)) if codes.iter().all(|code| *code == ErrorCode::None) => Ok(true),
         Ok(Err(ErrorCode::UnknownMemberId)) => Ok(false),
-        Ok(answer) => Err(format!("the local coordinator rejected the commit: {answer:?}")),
+        Ok(response) => Err(format!("the local coordinator rejected the commit: {response:?}")),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -28,13 +28,13 @@ fn write_topic(group: &GroupLags, partitions: &[PartitionLag], pages: &mut Pages
     let drain = drain_seconds(partitions);
     let peaks = partitions.iter().map(|lag| lag.progress.drain_peak());
     let peak = peaks.chain(drain).reduce(f64::max);
-    let told = [
+    let samples = [
         ("EstimatedMaxTimeLag", drain),
         ("MaxOffsetLag", partitions.iter().filter_map(PartitionLag::lag).max().map(|lag| lag as f64)),
         ("RollingEstimatedTimeLagMax", peak),
         ("SumOffsetLag", Some(total as f64)),
     ];
-    for (name, value) in told {
+    for (name, value) in samples {
         let Some(value) = value else { continue };
         pages.sample(&[("groupId", &group.id), ("name", name), ("topic", &partitions[0].partition.0)], value);
     }
@@ -45,12 +45,12 @@ fn write_partition(group: &GroupLags, lag: &PartitionLag, pages: &mut Pages) {
     let partition = lag.partition.1.to_string();
     let drain = lag.progress.drain(records).map(|drain| drain.seconds());
     let peak = lag.progress.drain_peak().max(drain.unwrap_or_default());
-    let told = [
+    let samples = [
         ("EstimatedTimeLag", drain),
         ("OffsetLag", Some(records as f64)),
         ("RollingEstimatedTimeLag", Some(peak)),
     ];
-    for (name, value) in told {
+    for (name, value) in samples {
         let Some(value) = value else { continue };
         let labels = [
             ("groupId", group.id.as_str()),

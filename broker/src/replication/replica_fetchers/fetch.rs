@@ -47,7 +47,7 @@ impl FetchItem {
 
 /// Why a fetch returned no usable response.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NoAnswer {
+pub(super) enum NoResponse {
     #[error(transparent)]
     Call(#[from] CallError),
     #[error("the leader returned {0}")]
@@ -96,43 +96,43 @@ pub(super) async fn fetch(
     session: &mut FetchSession,
     due: &DueList,
     limits: FetchLimits,
-) -> Result<Vec<(usize, PartitionData)>, NoAnswer> {
+) -> Result<Vec<(usize, PartitionData)>, NoResponse> {
     let asked = &due.items;
-    let saying = match &due.changed {
+    let update = match &due.changed {
         Some(changed) if session.is_open() => {
             session.next_changed(changed.iter().map(|index| (*index, asked[*index].wanted())))
         }
         _ => session.next(&asked.iter().map(FetchItem::wanted).collect::<Vec<_>>()),
     };
-    let epoch = saying.session_epoch;
-    let request = request(context, asked, saying, limits);
+    let epoch = update.session_epoch;
+    let request = request(context, asked, update, limits);
     let line = node.session().await?;
-    let answer = line.call_within(limits.wait + limits.call_timeout, &request).await?;
-    let all = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let response = line.call_within(limits.wait + limits.call_timeout, &request).await?;
+    let all = response.responses.iter().flat_map(|topic| &topic.partitions);
     let bytes: u64 = all.filter_map(|data| data.records.as_ref()).map(|records| records.len()).sum();
-    session.answered(epoch, &answer, bytes >= u64::from(request.max_bytes.unsigned_abs()) / 2);
-    match ErrorCode::from_code(answer.error_code) {
-        ErrorCode::None => Ok(answers(asked, answer)),
+    session.answered(epoch, &response, bytes >= u64::from(request.max_bytes.unsigned_abs()) / 2);
+    match ErrorCode::from_code(response.error_code) {
+        ErrorCode::None => Ok(answers(asked, response)),
         error @ (ErrorCode::FetchSessionIdNotFound
         | ErrorCode::InvalidFetchSessionEpoch
         | ErrorCode::FetchSessionTopicIdError)
             if epoch != INITIAL_EPOCH =>
         {
-            Err(NoAnswer::SessionLost(error))
+            Err(NoResponse::SessionLost(error))
         }
-        error => Err(NoAnswer::Refused(error)),
+        error => Err(NoResponse::Refused(error)),
     }
 }
 
 fn request(
     context: &FetcherContext,
     asked: &[FetchItem],
-    saying: SessionUpdate,
+    update: SessionUpdate,
     limits: FetchLimits,
 ) -> FetchRequest {
     let FetchLimits { wait, min_bytes, max_bytes, partition_max_bytes, .. } = limits;
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for place in saying.named {
+    for place in update.named {
         let (id, wanted) = asked[place].wanted();
         let partition = FetchPartition {
             partition: id.partition,
@@ -152,7 +152,7 @@ fn request(
             }),
         }
     }
-    let forgotten = saying.forgotten.into_iter().map(|(topic_id, partitions)| ForgottenTopic {
+    let forgotten = update.forgotten.into_iter().map(|(topic_id, partitions)| ForgottenTopic {
         topic_id,
         partitions,
         ..Default::default()
@@ -162,8 +162,8 @@ fn request(
         max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes,
         max_bytes,
-        session_id: saying.session_id,
-        session_epoch: saying.session_epoch,
+        session_id: update.session_id,
+        session_epoch: update.session_epoch,
         topics,
         forgotten_topics_data: forgotten.collect(),
         replica_state: ReplicaState { replica_id, replica_epoch, ..Default::default() },
@@ -171,9 +171,9 @@ fn request(
     }
 }
 
-fn answers(asked: &[FetchItem], answer: FetchResponse) -> Vec<(usize, PartitionData)> {
+fn answers(asked: &[FetchItem], response: FetchResponse) -> Vec<(usize, PartitionData)> {
     let mut found = Vec::new();
-    for topic in answer.responses {
+    for topic in response.responses {
         for data in topic.partitions {
             let id = PartitionId { topic_id: topic.topic_id, partition: data.partition_index };
             // Ignore partitions that were not requested.
@@ -191,7 +191,7 @@ pub(super) async fn offset(
     node: &Node,
     followed: &FollowedPartition,
     timestamp: i64,
-) -> Result<Offset, NoAnswer> {
+) -> Result<Offset, NoResponse> {
     let partition = ListOffsetsPartition {
         partition_index: followed.partition.id.partition,
         current_leader_epoch: followed.leader_epoch,
@@ -205,11 +205,12 @@ pub(super) async fn offset(
     };
     let request =
         ListOffsetsRequest { replica_id: context.node_id, topics: vec![topic], ..Default::default() };
-    let answer = node.call(&request).await?;
-    let told = answer.topics.first().and_then(|topic| topic.partitions.first()).ok_or(NoAnswer::Malformed)?;
-    match ErrorCode::from_code(told.error_code) {
-        ErrorCode::None if told.offset >= 0 => Ok(Offset(told.offset)),
-        ErrorCode::None => Err(NoAnswer::Malformed),
-        error => Err(NoAnswer::Refused(error)),
+    let response = node.call(&request).await?;
+    let reported =
+        response.topics.first().and_then(|topic| topic.partitions.first()).ok_or(NoResponse::Malformed)?;
+    match ErrorCode::from_code(reported.error_code) {
+        ErrorCode::None if reported.offset >= 0 => Ok(Offset(reported.offset)),
+        ErrorCode::None => Err(NoResponse::Malformed),
+        error => Err(NoResponse::Refused(error)),
     }
 }

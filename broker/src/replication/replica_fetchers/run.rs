@@ -16,7 +16,7 @@ use protocol::{ErrorCode, Str, bounds};
 use wire::client::{Node, NodeOptions, Target};
 
 use super::due::DueList;
-use super::fetch::{self, FetchItem, FetchLimits, NoAnswer};
+use super::fetch::{self, FetchItem, FetchLimits, NoResponse};
 use super::session::FetchSession;
 use super::{Fetcher, FetcherContext, FollowedPartition};
 use crate::partition::{FollowError, Replicated};
@@ -54,22 +54,22 @@ pub(super) async fn run(context: Arc<FetcherContext>, fetcher: Arc<Fetcher>, lea
         };
         let limit = next.map_or(Duration::MAX, |next| next - clock.now());
         // Cancellation is safe: the next fetch starts from the same offset.
-        let answer = tokio::select! {
+        let response = tokio::select! {
             biased;
-            answer = fetch::fetch(&context, node, session, &due, limits.waiting_at_most(limit)) => Some(answer),
+            response = fetch::fetch(&context, node, session, &due, limits.waiting_at_most(limit)) => Some(response),
             () = fetcher.changed.notified() => None,
         };
-        due.requested(answer.iter().flatten().flatten().map(|(index, _)| *index));
-        match answer {
-            Some(Ok(answers)) => {
-                let work = answers.into_iter();
+        due.requested(response.iter().flatten().flatten().map(|(index, _)| *index));
+        match response {
+            Some(Ok(responses)) => {
+                let work = responses.into_iter();
                 let work =
                     work.map(|(index, data)| take_over(&context, &fetcher, node, &due.items[index], data));
                 if join_all(work).await.contains(&false) {
                     session.restart();
                 }
             }
-            Some(Err(NoAnswer::SessionLost(_))) => {}
+            Some(Err(NoResponse::SessionLost(_))) => {}
             Some(Err(error)) => {
                 tracing::debug!(%error, leader, "replica fetch failed");
                 // The leader omits unchanged partitions, so these would stay marked as failing.
@@ -152,7 +152,7 @@ enum NotFollowed {
     #[error("the leader returned {0}")]
     Refused(ErrorCode),
     #[error(transparent)]
-    NoAnswer(#[from] NoAnswer),
+    NoResponse(#[from] NoResponse),
     #[error(transparent)]
     Local(#[from] FollowError),
 }

@@ -6,7 +6,7 @@
 //!   no response:        session 7, epoch 0 with all partitions; the leader closes the old session
 //! ```
 //!
-//! **Invariant:** either `told` matches the leader's session, or the next request is a full fetch. This also holds when
+//! **Invariant:** either `sent` matches the leader's session, or the next request is a full fetch. This also holds when
 //! a request is cancelled, because only a response sets the next epoch.
 
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub(crate) struct FetchSession {
     /// 0 if there is no session.
     id: i32,
     epoch: i32,
-    told: BTreeMap<PartitionId, FetchState>,
+    sent: BTreeMap<PartitionId, FetchState>,
     /// The first partition of a full request. Earlier partitions take priority when the response is full.
     first: usize,
 }
@@ -51,14 +51,14 @@ impl FetchSession {
     /// Computes the update that makes the leader's session match `wanted`, which is sorted by id.
     pub(crate) fn next(&mut self, wanted: &[(PartitionId, FetchState)]) -> SessionUpdate {
         if !self.is_open() {
-            self.told = wanted.iter().copied().collect();
+            self.sent = wanted.iter().copied().collect();
             let first = self.first % wanted.len().max(1);
             let (named, forgotten) = ((first..wanted.len()).chain(0..first).collect(), BTreeMap::new());
             return SessionUpdate { session_id: self.id, session_epoch: INITIAL_EPOCH, named, forgotten };
         }
         let mut update = self.next_changed(wanted.iter().copied().enumerate());
-        if self.told.len() > wanted.len() {
-            self.told.retain(|id, _| {
+        if self.sent.len() > wanted.len() {
+            self.sent.retain(|id, _| {
                 let stays = wanted.binary_search_by_key(id, |(id, _)| *id).is_ok();
                 if !stays {
                     update.forgotten.entry(id.topic_id).or_default().push(id.partition);
@@ -82,7 +82,7 @@ impl FetchSession {
     ) -> SessionUpdate {
         assert!(self.is_open(), "a full fetch follows a request without a response");
         let session_epoch = std::mem::replace(&mut self.epoch, INITIAL_EPOCH);
-        let named = changed.filter(|(_, (id, one))| self.told.insert(*id, *one) != Some(*one));
+        let named = changed.filter(|(_, (id, one))| self.sent.insert(*id, *one) != Some(*one));
         let named = named.map(|(place, _)| place).collect();
         SessionUpdate { session_id: self.id, session_epoch, named, forgotten: BTreeMap::new() }
     }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_new_moved_or_left_is_said_again() {
+    fn only_added_changed_and_removed_partitions_are_sent() {
         let mut session = FetchSession::default();
         let all = session.next(&[(id(0), at(5)), (id(1), at(5)), (id(2), at(5))]);
         assert_eq!((all.session_id, all.session_epoch, all.named), (0, 0, vec![0, 1, 2]));
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_session_what_stands_first_rotates_while_answers_are_full() {
+    fn without_a_session_the_first_partition_rotates_while_responses_are_full() {
         let (mut session, wanted) =
             (FetchSession::default(), [(id(0), at(5)), (id(1), at(5)), (id(2), at(5))]);
         for first in [0, 1, 2, 0] {
@@ -160,7 +160,7 @@ mod tests {
 
     /// A leader's sessions and a follower's, with answers that are lost, sessions that are, and answers not taken over.
     #[test]
-    fn the_leader_reads_exactly_what_is_wanted_whatever_is_lost() {
+    fn the_leader_reads_exactly_the_wanted_partitions_despite_lost_messages() {
         let world = World::new(1);
         let host = world.node("leader").host();
         let mut leader = FetchSessions::new(&host, 2, Duration::MAX);
@@ -175,7 +175,7 @@ mod tests {
             if wanted.is_empty() {
                 continue;
             }
-            let saying = session.next(&wanted);
+            let update = session.next(&wanted);
             if dice(10) == 0 {
                 continue; // The request is lost.
             }
@@ -191,46 +191,46 @@ mod tests {
                     partition_bytes_max: 1,
                 }
             };
-            let forgotten = saying.forgotten.iter().flat_map(|(topic, partitions)| {
+            let forgotten = update.forgotten.iter().flat_map(|(topic, partitions)| {
                 partitions.iter().map(|partition| (TopicRef::Id(*topic, None), *partition))
             });
             let begun = leader.begin(
                 SessionRequest {
-                    session_id: saying.session_id,
-                    epoch: saying.session_epoch,
+                    session_id: update.session_id,
+                    epoch: update.session_epoch,
                     uses_topic_ids: true,
                     terms: ReadTerms { follower: Some((2, 1)), ..Default::default() },
-                    asked: saying.named.iter().map(asked).collect(),
+                    asked: update.named.iter().map(asked).collect(),
                     forgotten: forgotten.collect(),
                 },
                 |_| None,
             );
-            let told = match begun {
+            let response = match begun {
                 Ok((context, all)) => {
                     let mut read: Vec<_> = all.iter().map(|a| (a.partition, a.fetch_offset)).collect();
                     read.sort_unstable();
                     let expected: Vec<_> = wanted.iter().map(|(id, w)| (id.partition, w.offset)).collect();
                     assert_eq!(read, expected, "what the leader reads");
-                    incremental += u32::from(saying.session_epoch != INITIAL_EPOCH);
+                    incremental += u32::from(update.session_epoch != INITIAL_EPOCH);
                     let data = |asked: PartitionRequest| {
                         let data = PartitionData { partition_index: asked.partition, ..Default::default() };
                         PartitionResponse { asked, data }
                     };
-                    let told = leader.finish(&context, all.into_iter().map(data).collect());
-                    answer(told.session_id, told.error)
+                    let response = leader.finish(&context, all.into_iter().map(data).collect());
+                    answer(response.session_id, response.error)
                 }
                 Err(error) => {
                     assert_ne!(
-                        saying.session_epoch, INITIAL_EPOCH,
+                        update.session_epoch, INITIAL_EPOCH,
                         "a full request is always answered: {error}"
                     );
-                    answer(saying.session_id, error)
+                    answer(update.session_id, error)
                 }
             };
             match dice(10) {
                 0 => continue, // The answer is lost.
                 1 => session.restart(),
-                _ => session.answered(saying.session_epoch, &told, false),
+                _ => session.answered(update.session_epoch, &response, false),
             }
             if dice(50) == 0 {
                 leader = FetchSessions::new(&host, 2, Duration::MAX); // It lives again, and has lost all sessions.

@@ -126,7 +126,7 @@ fn where_a_disk_changes_once_in_six_hours_the_volume_is_full_for_less_time() {
 }
 
 #[test]
-fn a_volume_that_is_large_enough_stays_and_one_at_its_maximum_says_so() {
+fn a_large_enough_volume_stays_and_one_at_its_maximum_is_reported() {
     let rate = FillRate::default();
     let volume = |total: u64, free: u64| Volume { total_bytes: total * GIB, free_bytes: free * GIB };
     assert_eq!(decide(&POLICY, &volume(100, 41), &rate, None), GrowthDecision::Stay);

@@ -62,9 +62,9 @@ fn gauges_sums_and_histograms_become_points() {
     ]);
     let pushed = decode(&payload, 100).expect("it is whole");
     assert_eq!(pushed.resource, [("client_rack", "r1".to_owned())]);
-    let told: Vec<_> = pushed.points.iter().map(|p| (p.name, p.suffix, p.value)).collect();
+    let values: Vec<_> = pushed.points.iter().map(|p| (p.name, p.suffix, p.value)).collect();
     assert_eq!(
-        told,
+        values,
         [
             ("g.a", "", Value::Gauge(2.5)),
             ("d", "", Value::Delta(4.0)),
