@@ -2,6 +2,7 @@
 //!
 //! Both build on `wire::client::Cluster`, which has the connections and the metadata, and run on any `Host`.
 
+pub mod consumer;
 mod error;
 pub mod producer;
 

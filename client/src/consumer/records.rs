@@ -1,0 +1,247 @@
+//! Decodes the records of a fetch response as a consumer sees them.
+
+use protocol::batch::{Batch, BatchError, BatchHeader, Record, RecordIter, batches};
+use protocol::bounds::DECOMPRESSED_BATCH_BYTES_MAX;
+use wire::client::{Fetched, NamedPartition};
+
+use super::epochs::Epochs;
+use crate::{ClientError, ErrorKind};
+
+/// The aborted transactions of a fetch response, as producer id and first offset.
+#[derive(Clone, Debug, Default)]
+pub struct Aborted(pub Vec<(i64, i64)>);
+
+impl Aborted {
+    /// Whether a batch is a marker or belongs to an aborted transaction. Batches must be passed in order.
+    pub fn hides(&mut self, header: &BatchHeader) -> bool {
+        let first = header.base_offset.0;
+        let index = self.0.iter().position(|(id, from)| *id == header.producer_id.0 && *from <= first);
+        if header.is_control() {
+            // A marker ends the transaction that began before it.
+            if let Some(index) = index {
+                self.0.remove(index);
+            }
+            return true;
+        }
+        header.is_transactional() && index.is_some()
+    }
+}
+
+/// The batches without markers and aborted transactions, and the offset after the last whole batch. The caller must
+/// check the CRCs of the batches that it uses.
+pub fn data_batches(
+    fetched: &Fetched,
+    read_committed: bool,
+) -> Result<(Vec<Batch>, Option<i64>), BatchError> {
+    let mut end = None;
+    let found = filter(fetched, read_committed, |header| end = end.max(Some(header.next_offset().0)))?;
+    Ok((found, end))
+}
+
+/// `inspect` also gets the headers of the hidden batches.
+fn filter(
+    fetched: &Fetched,
+    read_committed: bool,
+    mut inspect: impl FnMut(&BatchHeader),
+) -> Result<Vec<Batch>, BatchError> {
+    let mut aborted = Aborted(if read_committed { fetched.aborted.clone() } else { Vec::new() });
+    let mut found = Vec::new();
+    for batch in batches(fetched.records.to_bytes().unwrap_or_default()) {
+        let batch = batch?;
+        inspect(&batch.header);
+        if batch.header.is_control() {
+            batch.check_crc()?;
+        }
+        if !aborted.hides(&batch.header) {
+            found.push(batch);
+        }
+    }
+    Ok(found)
+}
+
+/// The records of one partition from one fetch. The iterator decompresses one batch at a time, and ends after an error.
+/// To read the remaining records again, seek to `next_offset`.
+#[derive(Debug)]
+pub struct PartitionRecords {
+    pub partition: NamedPartition,
+    batches: std::vec::IntoIter<Batch>,
+    current: Option<RecordIter>,
+    fetch_offset: i64,
+    next_offset: i64,
+    /// The item that `next_offset` has read ahead.
+    peeked: Option<Result<Record, ClientError>>,
+    has_failed: bool,
+    /// The offset after the last batch, including hidden ones.
+    pub(super) end_offset: i64,
+    /// The leader epoch of that batch.
+    pub(super) end_epoch: i32,
+    pub(super) size_bytes: usize,
+}
+
+impl PartitionRecords {
+    /// Checks the CRCs, and adds the leader epochs to `epochs`. Returns None if no whole batch reaches `fetch_offset`.
+    pub(super) fn new(
+        partition: &NamedPartition,
+        fetch_offset: i64,
+        fetched: &Fetched,
+        read_committed: bool,
+        epochs: &mut Epochs,
+    ) -> Result<Option<PartitionRecords>, ClientError> {
+        let mut end_offset = fetch_offset;
+        let mut end_epoch = -1;
+        let found = filter(fetched, read_committed, |header| {
+            if header.next_offset().0 > end_offset {
+                end_offset = header.next_offset().0;
+                end_epoch = header.leader_epoch.0;
+                epochs.note(end_epoch, end_offset);
+            }
+        });
+        let corrupt = |error| corrupt(partition, fetch_offset, &error);
+        let found = found.map_err(corrupt)?;
+        found.iter().try_for_each(Batch::check_crc).map_err(corrupt)?;
+        if end_offset == fetch_offset {
+            return Ok(None);
+        }
+        Ok(Some(PartitionRecords {
+            partition: partition.clone(),
+            batches: found.into_iter(),
+            current: None,
+            fetch_offset,
+            next_offset: fetch_offset,
+            peeked: None,
+            has_failed: false,
+            end_offset,
+            end_epoch,
+            size_bytes: fetched.records.len() as usize,
+        }))
+    }
+
+    /// The offset to commit after the records returned so far. It also passes the hidden batches that follow them.
+    pub fn next_offset(&mut self) -> i64 {
+        self.peeked = self.next();
+        match &self.peeked {
+            Some(Ok(record)) => record.offset.0,
+            _ => self.next_offset,
+        }
+    }
+
+    fn next_record(&mut self) -> Result<Option<Record>, BatchError> {
+        loop {
+            while let Some(record) = self.current.as_mut().and_then(Iterator::next) {
+                let record = record?;
+                // The first batch may start before the requested offset.
+                if record.offset.0 >= self.fetch_offset {
+                    self.next_offset = record.offset.0.saturating_add(1);
+                    return Ok(Some(record));
+                }
+            }
+            let Some(batch) = self.batches.next() else {
+                self.next_offset = self.end_offset;
+                return Ok(None);
+            };
+            self.current = Some(batch.records(DECOMPRESSED_BATCH_BYTES_MAX)?);
+        }
+    }
+}
+
+impl Iterator for PartitionRecords {
+    type Item = Result<Record, ClientError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.peeked.is_some() || self.has_failed {
+            return self.peeked.take();
+        }
+        match self.next_record() {
+            Ok(record) => record.map(Ok),
+            Err(error) => {
+                self.has_failed = true;
+                Some(Err(corrupt(&self.partition, self.fetch_offset, &error)))
+            }
+        }
+    }
+}
+
+fn corrupt((topic, index): &NamedPartition, offset: i64, error: &BatchError) -> ClientError {
+    ClientError::local(
+        ErrorKind::Corrupt,
+        format!("{topic}-{index}"),
+        format!("{topic}-{index} at {offset}: {error}"),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use protocol::Str;
+    use protocol::batch::{BatchBuilder, BatchOptions};
+    use protocol::ids::{LeaderEpoch, Offset, ProducerId};
+
+    use super::*;
+
+    /// Producer 7 aborts offsets 0 and 1, commits 3 and 4, and aborts 6. Offsets 2, 5 and 7 are its markers.
+    fn log() -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for (offset, count, control) in
+            [(0, 2, false), (2, 1, true), (3, 2, false), (5, 1, true), (6, 1, false), (7, 1, true)]
+        {
+            let mut batch = BatchBuilder::new(BatchOptions {
+                base_offset: Offset(offset),
+                leader_epoch: LeaderEpoch(4),
+                transactional: true,
+                control,
+                producer_id: ProducerId(7),
+                ..BatchOptions::default()
+            });
+            for _ in 0..count {
+                batch.append(0, None, Some(b"x"), &[]);
+            }
+            bytes.extend(batch.finish().to_bytes());
+        }
+        bytes
+    }
+
+    fn read(
+        bytes: Vec<u8>,
+        from: i64,
+        read_committed: bool,
+    ) -> Result<Option<PartitionRecords>, ClientError> {
+        let fetched = Fetched {
+            records: Bytes::from(bytes).into(),
+            aborted: vec![(7, 0), (7, 6)],
+            ..Fetched::default()
+        };
+        PartitionRecords::new(&(Str::from("t"), 0), from, &fetched, read_committed, &mut Epochs::default())
+    }
+
+    #[test]
+    fn markers_aborted_records_and_records_before_the_position_are_hidden() {
+        for (from, read_committed, expected) in
+            [(0, true, &[3, 4][..]), (4, true, &[4]), (1, false, &[1, 3, 4, 6])]
+        {
+            let mut records = read(log(), from, read_committed).unwrap().unwrap();
+            let offsets: Vec<i64> = records.by_ref().map(|record| record.unwrap().offset.0).collect();
+            assert_eq!(offsets, expected);
+            assert_eq!((records.next_offset(), records.end_epoch), (8, 4));
+        }
+    }
+
+    #[test]
+    fn the_offset_to_commit_passes_hidden_batches_but_no_record() {
+        let mut records = read(log(), 0, true).unwrap().unwrap();
+        for expected in [3, 4] {
+            assert_eq!([records.next_offset(), records.next_offset()], [expected; 2]);
+            assert_eq!(records.next().unwrap().unwrap().offset.0, expected);
+        }
+        assert_eq!(records.next_offset(), 8);
+    }
+
+    #[test]
+    fn a_partial_batch_is_ignored_and_a_damaged_one_is_an_error() {
+        assert!(read(log()[..30].to_vec(), 0, false).unwrap().is_none());
+        let mut damaged = log();
+        damaged[65] ^= 1;
+        let error = read(damaged, 0, false).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Corrupt);
+        assert!(error.to_string().starts_with("t-0 at 0: "), "{error}");
+    }
+}
