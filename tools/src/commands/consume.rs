@@ -3,75 +3,173 @@
 //! Records are ordered within a partition, but not across partitions. A share group does not order them at all.
 
 mod group;
-mod member;
 mod printer;
-mod reader;
 mod share;
-mod share_session;
 
-use admin::client::Client;
-use admin::offsets::LATEST;
-use tokio::sync::mpsc;
+use std::sync::Arc;
 
-use self::member::{Member, Protocol};
+use ::client::ClientError;
+use ::client::consumer::{Connections, Consumer, ConsumerOptions, Event, OffsetReset, offset_for};
+use admin::client::{Client, to_message};
+use admin::offsets::{LATEST, Offsets};
+use futures_util::future::join_all;
+use protocol::{ErrorCode, Str};
+use wire::client::NamedPartition;
+
 use self::printer::Printer;
-use self::reader::{BATCHES_AHEAD, Reader};
 use crate::cli::ConsumeArgs;
+use crate::commands::topic;
 
 /// Consumes until interrupted, or until `--max` or `--exit-at-end` applies.
 pub async fn run(client: Client, args: ConsumeArgs) -> Result<(), String> {
     let topic = client.topic(&args.topic).await?;
-    let mut partitions: Vec<i32> = topic.partitions.iter().map(|p| p.partition_index).collect();
+    let name = Str::from(args.topic.as_str());
+    let mut partitions: Vec<_> = topic.partitions.iter().map(|p| (name.clone(), p.partition_index)).collect();
     partitions.sort_unstable();
-    let (name, protocol) = match (&args.group, &args.share) {
-        (Some(name), _) => (name, Protocol::Consumer),
-        (_, Some(name)) => (name, Protocol::Share),
-        _ => return without_group(&client, &args, partitions).await,
-    };
-    // The member has its own connections, so that heartbeats do not wait behind fetches.
-    let mut member = Member::new(client.reconnecting(), protocol, name, &topic);
-    let client = client.reconnecting();
-    let consumed = match protocol {
-        Protocol::Consumer => group::run(&client, &args, &partitions, &mut member).await,
-        Protocol::Share => share::run(&client, &args, &partitions, &mut member).await,
-    };
-    member.leave().await;
-    consumed
+    match (&args.group, &args.share) {
+        (Some(group), _) => {
+            group::run(&client.reconnecting(), &args, group, topic.topic_id, &partitions).await
+        }
+        (_, Some(group)) => {
+            share::run(&client.reconnecting(), &args, group, topic.topic_id, &partitions).await
+        }
+        _ => without_group(&client, &args, partitions).await,
+    }
 }
 
-async fn without_group(client: &Client, args: &ConsumeArgs, mut partitions: Vec<i32>) -> Result<(), String> {
+async fn without_group(
+    client: &Client,
+    args: &ConsumeArgs,
+    mut partitions: Vec<NamedPartition>,
+) -> Result<(), String> {
     if let Some(one) = args.partition {
-        if !partitions.contains(&one) {
+        partitions.retain(|(_, index)| *index == one);
+        if partitions.is_empty() {
             return Err(format!(
                 "topic {0} has no partition {one}; see `weir topic describe {0}`",
                 args.topic
             ));
         }
-        partitions = vec![one];
     }
-    let (sender, mut batches) = mpsc::channel(BATCHES_AHEAD);
-    let mut expected = args.exit_at_end.then_some(0);
-    for partition in partitions {
-        let reader = Reader::new(client, args, partition);
-        let from = reader.start(&args.from).await?;
-        let until = if args.exit_at_end { Some(reader.offset_at(LATEST).await?) } else { None };
-        expected = expected.zip(until).map(|(sum, until)| sum + until.saturating_sub(from).max(0) as u64);
-        reader.spawn(from, until, sender.clone());
+    let mut consumer = Consumer::new(connections(client, args), options(args));
+    let starts = offsets_at(client, args, &partitions, &args.from).await?;
+    let mut ends = None;
+    let mut expected = None;
+    if args.exit_at_end {
+        let found = admin::offsets::at(client, &partitions, LATEST).await?;
+        let counts = found.iter().map(|(partition, end)| end.saturating_sub(starts[partition]).max(0) as u64);
+        expected = Some(counts.fold(0, u64::saturating_add));
+        ends = Some(found);
     }
-    drop(sender);
+    for (partition, start) in starts {
+        consumer.assign(partition.clone(), Some(start));
+        pause_at_end(&mut consumer, ends.as_ref(), &partition);
+    }
     let mut printer = Printer::new(&client.host, args, expected);
     let mut result = Ok(());
-    while printer.left() > 0 {
-        match batches.recv().await {
-            Some(Ok(batch)) => {
-                for record in batch.records {
-                    printer.print(batch.partition, &record);
+    while printer.left() > 0 && !consumer.is_all_paused() {
+        // After an error, the other partitions are still printed.
+        match consumer.poll().await.map_err(to_message)? {
+            Event::Records(mut records) => {
+                if let Err(error) = printer.print_all(&mut records) {
+                    consumer.pause(&records.partition);
+                    result = result.and(Err(to_message(error)));
                 }
+                pause_at_end(&mut consumer, ends.as_ref(), &records.partition);
             }
-            // The other partitions are still printed.
-            Some(Err(why)) => result = result.and(Err(why)),
-            None => return result,
+            Event::Failed { partition, error } => {
+                result = result.and(Err(explain(&consumer, &partition, error)))
+            }
+            event => follow_end(&mut consumer, args, ends.as_mut(), &event),
         }
     }
-    Ok(())
+    if printer.left() == 0 { Ok(()) } else { result }
+}
+
+/// A member of a group must survive a broker restart. Otherwise the user gets connection errors immediately.
+fn connections(client: &Client, args: &ConsumeArgs) -> Connections {
+    let for_fetches = client.clone();
+    Connections {
+        host: client.host.clone(),
+        cluster: client.cluster.clone(),
+        fetch_node: Arc::new(move |address| for_fetches.node(address)),
+        request_timeout: client.timeout,
+        retry_max: client.timeout,
+        retry_unconnected: args.group.is_some() || args.share.is_some(),
+    }
+}
+
+fn options(args: &ConsumeArgs) -> ConsumerOptions {
+    ConsumerOptions {
+        read_committed: args.read_committed,
+        offset_reset: OffsetReset::Fail,
+        ..ConsumerOptions::default()
+    }
+}
+
+/// The offsets that a value of `--from` selects.
+async fn offsets_at(
+    client: &Client,
+    args: &ConsumeArgs,
+    partitions: &[NamedPartition],
+    from: &str,
+) -> Result<Offsets, String> {
+    if partitions.is_empty() {
+        return Ok(Offsets::new());
+    }
+    if let Ok(offset) = from.parse() {
+        return Ok(partitions.iter().map(|partition| (partition.clone(), offset)).collect());
+    }
+    let timestamp = topic::timestamp(from)
+        .map_err(|why| format!("--from must be earliest, latest, an offset or a time: {why}"))?;
+    let mut lookups = Vec::new();
+    for partition in partitions {
+        lookups.push(offset_for(&client.cluster, partition, timestamp, args.read_committed));
+    }
+    let mut offsets = Offsets::new();
+    for (partition, offset) in partitions.iter().zip(join_all(lookups).await) {
+        offsets.insert(partition.clone(), offset.map_err(to_message)?);
+    }
+    Ok(offsets)
+}
+
+/// With `--exit-at-end`, stops reading a partition that has reached its end or has none.
+fn pause_at_end(consumer: &mut Consumer, ends: Option<&Offsets>, partition: &NamedPartition) {
+    if ends
+        .is_some_and(|ends| consumer.position(partition) >= Some(ends.get(partition).copied().unwrap_or(0)))
+    {
+        consumer.pause(partition);
+    }
+}
+
+/// With `--exit-at-end`, handles the events which show that a partition will not reach its end.
+fn follow_end(consumer: &mut Consumer, args: &ConsumeArgs, ends: Option<&mut Offsets>, event: &Event) {
+    let Some(ends) = ends else { return };
+    match event {
+        // The remaining records are not committed.
+        Event::Idle { partition, high_watermark }
+            if args.read_committed && ends.get(partition).is_none_or(|end| high_watermark >= end) =>
+        {
+            consumer.pause(partition);
+        }
+        Event::Truncated { partition, offset } => {
+            ends.entry(partition.clone()).and_modify(|end| *end = (*end).min(*offset));
+            pause_at_end(consumer, Some(ends), partition);
+        }
+        _ => {}
+    }
+}
+
+fn explain(consumer: &Consumer, partition: &NamedPartition, error: ClientError) -> String {
+    match (error.code(), consumer.position(partition)) {
+        (Some(ErrorCode::OffsetOutOfRange), Some(offset)) => format!(
+            "{}-{} has no offset {offset}; use `--from earliest` to start at the first record",
+            partition.0, partition.1
+        ),
+        _ => to_message(error),
+    }
+}
+
+fn recreated(args: &ConsumeArgs) -> String {
+    format!("topic {} was deleted and created again", args.topic)
 }

@@ -1,143 +1,185 @@
 //! `weir consume --group`: reads the partitions that a consumer group assigns, and commits the printed records.
 //!
-//! **Invariant:** a commit precedes each heartbeat, and no record is printed between the two. A partition that the
-//! heartbeat revokes therefore moves to its next owner without duplicates.
+//! **Invariant:** the command commits only records that it has written, and commits them before it releases their
+//! partition. A partition therefore moves to its next owner without duplicates.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::client::{Client, check_code};
+use ::client::ErrorKind;
+use ::client::consumer::{Consumer, Event, PartitionRecords};
+use admin::client::{Client, to_message};
 use admin::groups::offsets;
-use admin::offsets::{EARLIEST, LATEST, Offsets};
-use protocol::messages::OffsetCommitRequest;
-use tokio::sync::mpsc;
+use admin::offsets::{EARLIEST, LATEST, Offsets, at};
+use host::Instant;
+use protocol::{Str, Uuid};
+use wire::client::NamedPartition;
 
-use super::member::{Member, is_fenced};
 use super::printer::Printer;
-use super::reader::{BATCHES_AHEAD, Decoded, Reader};
+use super::{connections, explain, follow_end, offsets_at, options, pause_at_end, recreated};
 use crate::cli::ConsumeArgs;
 
 /// How long the command waits for records before it checks for a signal or the end.
 const IDLE_WAIT: Duration = Duration::from_millis(100);
+/// How long a new member waits for partitions before `--exit-at-end` applies, so that it can commit their starts.
+const ASSIGNMENT_WAIT: Duration = Duration::from_millis(500);
 
-struct Consumer<'a> {
+struct GroupPrinter<'a> {
     client: &'a Client,
     args: &'a ConsumeArgs,
-    member: &'a mut Member,
+    group: &'a str,
+    topic_id: Uuid,
+    consumer: Consumer,
     printer: Printer<'a>,
     /// With `--exit-at-end`, the end offsets of the partitions that have records.
     ends: Option<Offsets>,
     uncommitted: Offsets,
-    batches: mpsc::Receiver<Result<Decoded, String>>,
-    /// The batch that is being printed.
-    batch: Option<Decoded>,
+    committed_at: Instant,
+    joined_at: Option<Instant>,
 }
 
 pub(super) async fn run(
     client: &Client,
     args: &ConsumeArgs,
-    partitions: &[i32],
-    member: &mut Member,
+    group: &str,
+    topic_id: Uuid,
+    partitions: &[NamedPartition],
 ) -> Result<(), String> {
-    let mut ends = args.exit_at_end.then(Offsets::new);
-    if let Some(ends) = &mut ends {
-        for index in partitions {
-            let reader = Reader::new(client, args, *index);
-            let end = reader.start("latest").await?;
-            if end > reader.offset_at(EARLIEST).await? {
-                ends.insert(member.partition(*index), end);
-            }
-        }
+    let mut ends = None;
+    if args.exit_at_end {
+        let mut found = offsets_at(client, args, partitions, "latest").await?;
+        let starts = at(client, partitions, EARLIEST).await?;
+        found.retain(|partition, end| *end > starts[partition]);
+        ends = Some(found);
     }
-    let (printer, (_, batches)) = (Printer::until_signal(&client.host, args), mpsc::channel(1));
-    let mut consumer =
-        Consumer { client, args, member, printer, ends, uncommitted: Offsets::new(), batches, batch: None };
-    let consumed = consumer.consume().await;
-    consumed.and(consumer.commit().await)
+    let topics = [Str::from(args.topic.as_str())];
+    let mut command = GroupPrinter {
+        client,
+        args,
+        group,
+        topic_id,
+        printer: Printer::until_signal(&client.host, args),
+        consumer: Consumer::subscribe(connections(client, args), options(args), group, &topics),
+        ends,
+        uncommitted: Offsets::new(),
+        committed_at: client.host.clock().now(),
+        joined_at: None,
+    };
+    let consumed = command.consume().await;
+    let committed = command.commit().await;
+    command.consumer.close().await;
+    consumed.and(committed)
 }
 
-impl Consumer<'_> {
+impl GroupPrinter<'_> {
     async fn consume(&mut self) -> Result<(), String> {
         let clock = self.client.host.clock();
         while self.printer.left() > 0 {
-            if self.member.is_heartbeat_due() {
-                self.commit().await?;
-                if self.member.heartbeat().await? {
-                    self.restart_readers().await?;
-                }
-            } else if let Some(batch) = self.batch.take() {
-                self.batch = self.print_next(batch);
-            } else {
-                // Cancellation is safe: a batch that arrives later stays in the channel.
-                match clock.timeout(IDLE_WAIT, self.batches.recv()).await {
-                    Ok(Some(batch)) => self.batch = Some(batch?),
-                    Ok(None) if self.is_at_end().await? => break,
-                    Ok(None) => clock.sleep(IDLE_WAIT).await,
-                    Err(_) => {}
-                }
+            self.commit_if_due().await?;
+            if let Ok(event) = clock.timeout(IDLE_WAIT, self.consumer.poll()).await {
+                self.handle(event.map_err(to_message)?).await?;
+            }
+            if self.is_at_end().await? {
+                break;
             }
         }
         Ok(())
     }
 
-    /// Prints only one record, so that a slow pipe does not delay heartbeats. Returns the rest of the batch.
-    fn print_next(&mut self, mut batch: Decoded) -> Option<Decoded> {
-        if batch.records.next().is_some_and(|record| !self.printer.print(batch.partition, &record)) {
-            return None;
+    async fn handle(&mut self, event: Event) -> Result<(), String> {
+        match event {
+            Event::Records(records) => self.print(records).await,
+            Event::Assigned(partitions) => self.start(&partitions).await,
+            Event::Revoked(_) | Event::Lost(_) => self.commit().await,
+            Event::Failed { partition, error } => Err(explain(&self.consumer, &partition, error)),
+            event => {
+                follow_end(&mut self.consumer, self.args, self.ends.as_mut(), &event);
+                Ok(())
+            }
         }
-        let following = batch.records.as_slice().first().map(|record| record.offset.0);
-        self.uncommitted.insert(self.member.partition(batch.partition), following.unwrap_or(batch.next));
-        following.map(|_| batch)
     }
 
-    /// Discards the records that are not printed yet, and reads the assigned partitions from their committed offsets.
-    async fn restart_readers(&mut self) -> Result<(), String> {
-        let (sender, batches) = mpsc::channel(BATCHES_AHEAD);
-        (self.batches, self.batch) = (batches, None);
-        let committed = offsets::committed(&self.member.client, &self.member.group).await?;
-        for index in &self.member.assigned {
-            let partition = self.member.partition(*index);
-            // Lookups on the readers' connections would wait behind their fetches.
-            let lookup = Reader::new(&self.member.client, self.args, *index);
-            let wanted = match committed.get(&partition) {
-                Some(offset) => *offset,
-                None => lookup.start(&self.args.from).await?,
-            };
-            let from = wanted.max(lookup.offset_at(EARLIEST).await?).min(lookup.offset_at(LATEST).await?);
-            let until = self.ends.as_ref().map(|ends| ends.get(&partition).copied().unwrap_or(0));
-            Reader::new(self.client, self.args, *index).spawn(from, until, sender.clone());
-            // Without this commit, the next owner would apply `--from` again and could skip records.
-            self.uncommitted.insert(partition, from);
+    /// Prints in small chunks, so that a slow pipe does not delay heartbeats, commits and rebalances.
+    async fn print(&mut self, mut records: PartitionRecords) -> Result<(), String> {
+        loop {
+            let has_more = self.printer.print_chunk(&mut records);
+            if self.printer.is_closed() {
+                return Ok(());
+            }
+            let next = records.next_offset();
+            self.uncommitted.insert(records.partition.clone(), next);
+            if !has_more.map_err(to_message)? {
+                pause_at_end(&mut self.consumer, self.ends.as_ref(), &records.partition);
+                return Ok(());
+            }
+            self.printer.let_tasks_run().await;
+            self.commit_if_due().await?;
+            if self.consumer.is_rebalancing() {
+                self.consumer.seek(&records.partition, next);
+                return Ok(());
+            }
         }
-        Ok(())
+    }
+
+    /// Starts added partitions at their committed offsets or at `--from`, within the bounds of their logs.
+    async fn start(&mut self, partitions: &[NamedPartition]) -> Result<(), String> {
+        if partitions
+            .iter()
+            .any(|partition| self.consumer.assigned_topic_id(partition) != Some(self.topic_id))
+        {
+            return Err(recreated(self.args));
+        }
+        let mut new = partitions.to_vec();
+        new.retain(|partition| self.consumer.position(partition).is_none());
+        let defaults = offsets_at(self.client, self.args, &new, &self.args.from).await?;
+        let earliest = at(self.client, partitions, EARLIEST).await?;
+        let latest = at(self.client, partitions, LATEST).await?;
+        for partition in partitions {
+            let wanted = self.consumer.position(partition).unwrap_or_else(|| defaults[partition]);
+            let from = wanted.max(earliest[partition]).min(latest[partition]);
+            self.consumer.seek(partition, from);
+            pause_at_end(&mut self.consumer, self.ends.as_ref(), partition);
+            // Without this commit, the next owner would apply `--from` again and could skip records.
+            self.uncommitted.insert(partition.clone(), from);
+        }
+        self.commit().await
+    }
+
+    async fn commit_if_due(&mut self) -> Result<(), String> {
+        let interval = self.consumer.heartbeat_interval().unwrap_or_default();
+        if self.client.host.clock().now() - self.committed_at < interval {
+            return Ok(());
+        }
+        self.commit().await
     }
 
     async fn commit(&mut self) -> Result<(), String> {
-        if self.uncommitted.is_empty() {
-            return Ok(());
-        }
-        let Member { client, group, id, epoch, topic, topic_id, .. } = &*self.member;
+        self.committed_at = self.client.host.clock().now();
         let printed = offsets::plain(std::mem::take(&mut self.uncommitted));
-        let request = OffsetCommitRequest {
-            member_id: id.clone(),
-            generation_id_or_member_epoch: *epoch,
-            ..offsets::request(group, &printed, &BTreeMap::from([(*topic_id, topic.clone())]))
-        };
-        let code = offsets::send(client, &request).await?;
-        if is_fenced(code) {
-            self.printer.progress.say(&format!(
-                "the session in group {group} has expired; records since the last commit will be read again"
-            ));
-            return Ok(());
+        match self.consumer.commit(&printed).await {
+            Err(error) if error.kind() == ErrorKind::Fenced => {
+                self.printer.progress.say(&format!(
+                    "the session in group {} has expired; records since the last commit will be read again",
+                    self.group
+                ));
+                Ok(())
+            }
+            result => result.map_err(to_message),
         }
-        check_code(&format!("cannot commit the offsets of group {group}"), code.code(), None)
     }
 
     /// Considers the whole group, because the partitions of other members may still move to this one.
     async fn is_at_end(&mut self) -> Result<bool, String> {
+        if self.ends.is_none() || !self.consumer.is_all_paused() || self.consumer.group_metadata().is_none() {
+            return Ok(false);
+        }
+        let now = self.client.host.clock().now();
+        let is_new = now - *self.joined_at.get_or_insert(now) < ASSIGNMENT_WAIT;
+        if is_new && self.consumer.assignment().next().is_none() {
+            return Ok(false);
+        }
         self.commit().await?;
-        let Some(ends) = &self.ends else { return Ok(false) };
-        let committed = offsets::committed(&self.member.client, &self.member.group).await?;
-        Ok(ends.iter().all(|(partition, end)| committed.get(partition).is_some_and(|offset| offset >= end)))
+        let committed = offsets::committed(self.client, self.group).await?;
+        let mut ends = self.ends.iter().flatten();
+        Ok(ends.all(|(partition, end)| committed.get(partition).is_some_and(|offset| offset >= end)))
     }
 }

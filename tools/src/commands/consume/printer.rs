@@ -1,35 +1,61 @@
-//! Writes records to standard output, and decides when the command has printed enough.
+//! Writes records to standard output in chunks, and decides when the command has printed enough.
 
+use std::borrow::Borrow;
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use host::Host;
+use ::client::ClientError;
+use ::client::consumer::PartitionRecords;
+use host::{Clock, Host, Instant};
 use protocol::batch::Record;
-use serde_json::{Value, json};
 
 use crate::cli::ConsumeArgs;
 use crate::output::Format;
 use crate::progress::Progress;
 
+/// The capacity of a pipe.
+const CHUNK_BYTES: usize = 64 << 10;
+/// A write blocks the thread, and with it the heartbeats of a member. A full pipe accepts one page at a time.
+const MEMBER_CHUNK_BYTES: usize = 4 << 10;
+/// After this time of printing, the other tasks get a hundredth of it.
+const BUSY_MAX: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
 pub(super) struct Printer<'a> {
     args: &'a ConsumeArgs,
+    clock: Clock,
+    chunk: Vec<u8>,
+    chunk_bytes: usize,
     left: u64,
+    is_closed: bool,
     is_interrupted: Arc<AtomicBool>,
+    paused_at: Instant,
     pub(super) progress: Progress,
 }
 
 impl<'a> Printer<'a> {
     /// `expected` is the number of records up to the end offsets, if the command stops there.
     pub(super) fn new(host: &Host, args: &'a ConsumeArgs, expected: Option<u64>) -> Printer<'a> {
-        let progress =
-            Progress::beside_stdout(host.clock(), "records", args.max.into_iter().chain(expected).min());
-        Printer { args, left: args.max.unwrap_or(u64::MAX), is_interrupted: Arc::default(), progress }
+        let clock = host.clock();
+        Printer {
+            args,
+            clock: clock.clone(),
+            chunk: Vec::new(),
+            chunk_bytes: CHUNK_BYTES,
+            left: args.max.unwrap_or(u64::MAX),
+            is_closed: false,
+            is_interrupted: Arc::default(),
+            paused_at: clock.now(),
+            progress: Progress::beside_stdout(clock, "records", args.max.into_iter().chain(expected).min()),
+        }
     }
 
     /// A printer that stops at SIGINT or SIGTERM, so that the command can store its progress and leave its group.
     pub(super) fn until_signal(host: &Host, args: &'a ConsumeArgs) -> Printer<'a> {
-        let printer = Printer::new(host, args, None);
+        let mut printer = Printer::new(host, args, None);
+        printer.chunk_bytes = MEMBER_CHUNK_BYTES;
         let is_interrupted = Arc::clone(&printer.is_interrupted);
         drop(host.spawn("signal", async move {
             is_interrupted.store(host::real::until_stopped().await.is_ok(), Ordering::Relaxed);
@@ -39,46 +65,129 @@ impl<'a> Printer<'a> {
 
     /// How many more records may be printed. It is 0 after `--max` records, a signal or a closed pipe.
     pub(super) fn left(&self) -> u64 {
-        if self.is_interrupted.load(Ordering::Relaxed) { 0 } else { self.left }
+        if self.is_closed || self.is_interrupted.load(Ordering::Relaxed) { 0 } else { self.left }
     }
 
-    /// Returns whether the record was written.
-    pub(super) fn print(&mut self, partition: i32, record: &Record) -> bool {
+    /// Whether a write has failed. The records of its chunk count as not printed.
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    /// Writes one chunk, and returns the number of its records. Takes no record that it does not try to write.
+    pub(super) fn print_some(
+        &mut self,
+        partition: i32,
+        records: impl Iterator<Item = impl Borrow<Record>>,
+    ) -> usize {
+        self.chunk.clear();
+        let mut count = 0;
+        for record in records.take(usize::try_from(self.left()).unwrap_or(usize::MAX)) {
+            let record: &Record = record.borrow();
+            if self.args.target.format == Format::Table {
+                self.chunk.extend_from_slice(record.value.as_deref().unwrap_or_default());
+            } else {
+                write_json(&mut self.chunk, &self.args.topic, partition, record)
+                    .expect("a Vec accepts all bytes");
+            }
+            self.chunk.push(b'\n');
+            count += 1;
+            if self.chunk.len() >= self.chunk_bytes {
+                break;
+            }
+        }
         let mut out = std::io::stdout().lock();
-        let is_written = self.left() > 0
-            && write(&mut out, self.args, partition, record).and_then(|()| out.flush()).is_ok();
-        self.left = if is_written { self.left - 1 } else { 0 };
-        self.progress.add(u64::from(is_written));
-        is_written
+        if out.write_all(&self.chunk).and_then(|()| out.flush()).is_err() {
+            self.is_closed = true;
+            return 0;
+        }
+        self.left -= count as u64;
+        self.progress.add(count as u64);
+        count
+    }
+
+    /// Returns whether another chunk may follow. The records before a damaged one are printed.
+    pub(super) fn print_chunk(&mut self, records: &mut PartitionRecords) -> Result<bool, ClientError> {
+        let mut failure = None;
+        let partition = records.partition.1;
+        let count =
+            self.print_some(partition, records.map_while(|next| next.map_err(|e| failure = Some(e)).ok()));
+        failure.map_or(Ok(count > 0), Err)
+    }
+
+    pub(super) fn print_all(&mut self, records: &mut PartitionRecords) -> Result<(), ClientError> {
+        while self.print_chunk(records)? {}
+        Ok(())
+    }
+
+    /// The command has one thread. Heartbeats and signals are handled only while it pauses.
+    pub(super) async fn let_tasks_run(&mut self) {
+        let busy = self.clock.now() - self.paused_at;
+        if busy >= BUSY_MAX {
+            // A heartbeat needs two round trips, and a slow pipe may block the next write for seconds again.
+            self.clock.sleep((busy / 100).min(PAUSE_MAX)).await;
+            self.paused_at = self.clock.now();
+        }
     }
 }
 
-fn write(out: &mut impl Write, args: &ConsumeArgs, partition: i32, record: &Record) -> std::io::Result<()> {
-    if args.target.format == Format::Table {
-        out.write_all(record.value.as_deref().unwrap_or_default())?;
-        return out.write_all(b"\n");
+/// Writes the fields in alphabetical order.
+fn write_json(out: &mut Vec<u8>, topic: &str, partition: i32, record: &Record) -> std::io::Result<()> {
+    out.extend_from_slice(b"{\"headers\":[");
+    for (index, header) in record.headers.iter().enumerate() {
+        out.extend_from_slice(if index == 0 { b"[" } else { b",[" });
+        write_text(out, Some(&header.key))?;
+        out.push(b',');
+        write_text(out, header.value.as_deref())?;
+        out.push(b']');
     }
-    let headers: Vec<Value> =
-        record.headers.iter().map(|h| json!([text(Some(&h.key)), text(h.value.as_ref())])).collect();
-    let line = json!({
-        "topic": args.topic,
-        "partition": partition,
-        "offset": record.offset.0,
-        "timestamp": record.timestamp,
-        "key": text(record.key.as_ref()),
-        "value": text(record.value.as_ref()),
-        "headers": headers,
-    });
-    writeln!(out, "{line}")
+    out.extend_from_slice(b"],\"key\":");
+    write_text(out, record.key.as_deref())?;
+    let Record { offset, timestamp, .. } = record;
+    write!(out, ",\"offset\":{},\"partition\":{partition},\"timestamp\":{timestamp},\"topic\":", offset.0)?;
+    serde_json::to_writer(&mut *out, topic)?;
+    out.extend_from_slice(b",\"value\":");
+    write_text(out, record.value.as_deref())?;
+    out.push(b'}');
+    Ok(())
 }
 
 /// Valid UTF-8 becomes a string. Other bytes become an object with base64, so that the two cannot be confused.
-fn text(bytes: Option<&bytes::Bytes>) -> Value {
-    match bytes {
-        None => Value::Null,
-        Some(bytes) => match std::str::from_utf8(bytes) {
-            Ok(text) => text.into(),
-            Err(_) => json!({ "base64": protocol::value::base64(bytes) }),
-        },
+fn write_text(out: &mut Vec<u8>, bytes: Option<&[u8]>) -> std::io::Result<()> {
+    let Some(bytes) = bytes else { return out.write_all(b"null") };
+    match std::str::from_utf8(bytes) {
+        Ok(text) => Ok(serde_json::to_writer(out, text)?),
+        Err(_) => write!(out, "{{\"base64\":\"{}\"}}", protocol::value::base64(bytes)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use protocol::batch::RecordHeader;
+    use protocol::ids::Offset;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_json_line_equals_that_of_serde_json() {
+        let record = Record {
+            offset: Offset(5),
+            timestamp: -1,
+            sequence: -1,
+            key: None,
+            value: Some(Bytes::from("a \"ü\"\n")),
+            headers: vec![
+                RecordHeader { key: Bytes::from("h"), value: None },
+                RecordHeader { key: Bytes::from_static(&[0xff]), value: Some(Bytes::new()) },
+            ],
+        };
+        let mut line = Vec::new();
+        write_json(&mut line, "t", 2, &record).unwrap();
+        let expected = json!({
+            "topic": "t", "partition": 2, "offset": 5, "timestamp": -1, "key": null, "value": "a \"ü\"\n",
+            "headers": [["h", null], [{"base64": "/w=="}, ""]],
+        });
+        assert_eq!(String::from_utf8(line).unwrap(), expected.to_string());
     }
 }
