@@ -9,7 +9,6 @@ pub mod client;
 pub mod cluster_state;
 pub mod configs;
 pub mod elections;
-pub mod fetched;
 pub mod groups;
 pub mod log_dirs;
 pub mod mirrors;

@@ -13,7 +13,7 @@ use host::{Host, Instant};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{Cluster, ClusterError, FetchOptions, Fetched, NamedPartition};
 
-use super::epochs::{Epochs, Parted};
+use super::epochs::{Divergence, Epochs};
 use super::fetched::{Aborted, Piece, pieces};
 use super::internal::{self, KeyValue};
 use super::metrics::FlowMetrics;
@@ -194,16 +194,16 @@ impl CopiedPartition {
         if epoch == self.compared_in {
             return Ok(next);
         }
-        let parted = self.epochs.check(source, &self.key, next).await.map_err(to_message)?;
+        let divergence = self.epochs.check(source, &self.key, next).await.map_err(to_message)?;
         self.compared_in = epoch;
         let (topic, partition) = &self.key;
-        let on = match parted {
-            Parted::Nowhere => return Ok(next),
-            Parted::At(on) => {
+        let on = match divergence {
+            Divergence::Nowhere => return Ok(next),
+            Divergence::At(on) => {
                 tracing::warn!(%topic, partition, from = on, to = next - 1, "the source lost copied records in an unclean leader election; copying the records that replaced them");
                 on
             }
-            Parted::Unknown => {
+            Divergence::Unknown => {
                 tracing::warn!(%topic, partition, next, "the source lost an unknown range of copied records; applying auto.offset.reset");
                 return self.begin_anew(source).await;
             }

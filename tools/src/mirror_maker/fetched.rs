@@ -1,7 +1,8 @@
-//! Splits a fetch response into batches and legacy messages, and filters out markers and aborted transactions.
+//! Splits a fetch response into batches and legacy messages.
 
+pub(crate) use ::client::consumer::Aborted;
 use bytes::Bytes;
-use protocol::batch::{Batch, BatchError, BatchHeader};
+use protocol::batch::{Batch, BatchError};
 
 use super::old_records::OldMessage;
 
@@ -40,24 +41,6 @@ pub(super) fn pieces(bytes: Bytes) -> impl Iterator<Item = Result<Piece, BatchEr
             }
         }
     })
-}
-
-/// The aborted transactions of a fetch response, as producer id and first offset.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Aborted(pub(crate) Vec<(i64, i64)>);
-
-impl Aborted {
-    /// Whether a batch is a marker or belongs to an aborted transaction. Batches must be passed in order.
-    pub(crate) fn hides(&mut self, header: &BatchHeader) -> bool {
-        let first = header.base_offset.0;
-        let at = self.0.iter().position(|(id, from)| *id == header.producer_id.0 && *from <= first);
-        if header.is_control() {
-            // A marker ends the transaction that began before it.
-            at.map(|at| self.0.remove(at));
-            return true;
-        }
-        header.is_transactional() && at.is_some()
-    }
 }
 
 #[cfg(test)]

@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ::client::consumer::{data_batches, fetch_request, to_fetched};
 use admin::client::check_code;
-use admin::fetched::data_batches;
 use admin::offsets::EARLIEST_LOCAL;
 use futures_util::future::join_all;
 use protocol::batch::{Batch, BatchError, Record};
-use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_request::FetchPartition;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{FetchRequest, ListOffsetsRequest};
-use wire::client::Fetched;
+use wire::client::FetchOptions;
 
 use crate::prelude::*;
 use crate::topic::Topic;
@@ -221,23 +221,23 @@ impl<'a> Source<'a> {
         partitions: Vec<i32>,
         windows: &BTreeMap<i32, Window>,
     ) -> Result<ByPartition<Chunk>, String> {
-        let partition = |partition| {
+        let options = FetchOptions {
+            max_wait: Duration::ZERO,
+            min_bytes: 0,
+            max_bytes: partitions.iter().map(|partition| windows[partition].bytes_max).sum(),
+            read_committed: self.read_committed,
+        };
+        let wanted = |partition| {
             let Window { offset, bytes_max } = windows[&partition];
-            FetchPartition {
+            let partition = FetchPartition {
                 partition,
                 fetch_offset: offset,
                 partition_max_bytes: bytes_max,
                 ..Default::default()
-            }
+            };
+            (&self.topic.name, self.topic.id, partition)
         };
-        let partitions: Vec<FetchPartition> = partitions.into_iter().map(partition).collect();
-        let mut request = FetchRequest {
-            max_bytes: partitions.iter().map(|partition| partition.partition_max_bytes).sum(),
-            isolation_level: self.read_committed.into(),
-            session_epoch: -1,
-            topics: vec![FetchTopic { topic: self.topic.name.clone(), topic_id: self.topic.id, partitions }],
-            ..Default::default()
-        };
+        let mut request = fetch_request(partitions.into_iter().map(wanted), options);
         let clock = self.visit.host().clock();
         let deadline = clock.now() + DOWNLOAD_WAIT_MAX;
         loop {
@@ -306,11 +306,8 @@ impl<'a> Source<'a> {
             // The size limits did not apply, so the rest of the log has no batches.
             return Ok(Chunk { end: Some(self.readable_end(&data)), ..Chunk::default() });
         }
-        let aborted =
-            data.aborted_transactions.iter().flatten().map(|a| (a.producer_id, a.first_offset)).collect();
-        let fetched = Fetched { records: data.records.unwrap_or_default(), aborted, ..Fetched::default() };
         let (batches, end) =
-            data_batches(&fetched, self.read_committed).map_err(|error| error.to_string())?;
+            data_batches(&to_fetched(data), self.read_committed).map_err(|error| error.to_string())?;
         Ok(Chunk { batches, end, ..Chunk::default() })
     }
 }

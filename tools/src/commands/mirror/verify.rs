@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
+use ::client::consumer::Aborted;
 use admin::client::{Client, to_message};
 use admin::configs::{self, EntityKind};
 use admin::mirrors::source::NotCopied;
@@ -26,7 +27,6 @@ use super::connect_source;
 use super::keys::Keys;
 use super::progress_file::{ProgressFile, Verified};
 use crate::cli::MirrorVerifyArgs;
-use crate::mirror_maker::fetched::Aborted;
 use crate::output::Output;
 use crate::progress::Progress;
 
