@@ -10,7 +10,9 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Str};
 
-use crate::client::{Client, check_code};
+use crate::client::Client;
+use crate::error::{check, check_resource};
+use crate::{AdminError, ErrorKind};
 
 /// Kafka's `ConfigResource.Type` of a broker.
 const BROKER: i8 = 4;
@@ -34,48 +36,58 @@ impl AclNames {
     }
 }
 
-pub fn principal_of(text: &str) -> Result<Principal, String> {
-    Principal::parse(text).ok_or_else(|| format!("invalid principal {text:?}; did you mean User:{text}?"))
+pub fn principal_of(text: &str) -> Result<Principal, AdminError> {
+    Principal::parse(text).ok_or_else(|| {
+        AdminError::new(ErrorKind::Invalid, format!("invalid principal {text:?}; did you mean User:{text}?"))
+    })
 }
 
-pub fn operation_of(text: &str) -> Result<Operation, String> {
+pub fn operation_of(text: &str) -> Result<Operation, AdminError> {
     let all = Operation::ALL_OF_THEM.map(Operation::name).join(", ");
-    Operation::from_name(text).ok_or_else(|| format!("unknown operation {text:?}; expected one of {all}"))
+    Operation::from_name(text).ok_or_else(|| {
+        AdminError::new(ErrorKind::Invalid, format!("unknown operation {text:?}; expected one of {all}"))
+    })
 }
 
 /// Fails if the operation has no meaning for this type of resource.
-pub fn check_operation(kind: ResourceType, operation: Operation) -> Result<(), String> {
+pub fn check_operation(kind: ResourceType, operation: Operation) -> Result<(), AdminError> {
     if operation == Operation::All || kind.operations().contains(&operation) {
         return Ok(());
     }
     let possible: Vec<&str> = kind.operations().iter().map(|operation| operation.name()).collect();
     let (kind, operation, possible) = (kind.name(), operation.name(), possible.join(", "));
-    Err(format!("operation {operation} does not apply to a {kind}; expected one of ALL, {possible}"))
+    Err(AdminError::new(
+        ErrorKind::Invalid,
+        format!("operation {operation} does not apply to a {kind}; expected one of ALL, {possible}"),
+    ))
 }
 
 /// Fails if no address can match the host of an ACL.
-pub fn check_host(host: &str) -> Result<(), String> {
+pub fn check_host(host: &str) -> Result<(), AdminError> {
     if acls::HostPattern::parse(host) == acls::HostPattern::Nowhere {
-        return Err(format!("invalid host {host:?}; expected an address such as 10.0.0.1, 10.0.0.0/8 or *"));
+        return Err(AdminError::new(
+            ErrorKind::Invalid,
+            format!("invalid host {host:?}; expected an address such as 10.0.0.1, 10.0.0.0/8 or *"),
+        ));
     }
     Ok(())
 }
 
-pub async fn describe(client: &Client, filter: DescribeAclsRequest) -> Result<Vec<Acl>, String> {
+pub async fn describe(client: &Client, filter: DescribeAclsRequest) -> Result<Vec<Acl>, AdminError> {
     read(client.call(&filter).await?)
 }
 
-fn read(answer: DescribeAclsResponse) -> Result<Vec<Acl>, String> {
-    check_code("cannot list ACLs", answer.error_code, answer.error_message.as_ref())?;
+fn read(answer: DescribeAclsResponse) -> Result<Vec<Acl>, AdminError> {
+    check("cannot list ACLs", answer.error_code, answer.error_message.as_ref())?;
     Ok(acls::described_entries(answer).collect())
 }
 
-pub async fn all(client: &Client) -> Result<Vec<Acl>, String> {
+pub async fn all(client: &Client) -> Result<Vec<Acl>, AdminError> {
     describe(client, acls::all_entries()).await
 }
 
 /// All ACLs of a cluster, or `None` if it has no authorizer.
-pub async fn all_if_any(client: &Client) -> Result<Option<BTreeSet<Acl>>, String> {
+pub async fn all_if_any(client: &Client) -> Result<Option<BTreeSet<Acl>>, AdminError> {
     let answer = client.call(&acls::all_entries()).await?;
     match ErrorCode::from_code(answer.error_code) {
         ErrorCode::SecurityDisabled => Ok(None),
@@ -94,34 +106,34 @@ pub fn in_short(acl: &Acl) -> String {
 }
 
 /// Creates ACLs. Existing ones are unchanged.
-pub async fn create(client: &Client, entries: &[Acl]) -> Result<(), String> {
+pub async fn create(client: &Client, entries: &[Acl]) -> Result<(), AdminError> {
     if entries.is_empty() {
         return Ok(());
     }
     let creations = entries.iter().map(Acl::creation).collect();
     let answer = client.ask_controller(&CreateAclsRequest { creations, ..Default::default() }).await?;
     for result in &answer.results {
-        check_code("cannot create an ACL", result.error_code, result.error_message.as_ref())?;
+        check("cannot create an ACL", result.error_code, result.error_message.as_ref())?;
     }
     Ok(())
 }
 
 /// Deletes exactly these ACLs.
-pub async fn delete(client: &Client, entries: &[Acl]) -> Result<(), String> {
+pub async fn delete(client: &Client, entries: &[Acl]) -> Result<(), AdminError> {
     if entries.is_empty() {
         return Ok(());
     }
     let filters = entries.iter().map(Acl::exact_filter).collect();
     let answer = client.ask_controller(&DeleteAclsRequest { filters, ..Default::default() }).await?;
     for result in &answer.filter_results {
-        check_code("cannot delete an ACL", result.error_code, result.error_message.as_ref())?;
+        check("cannot delete an ACL", result.error_code, result.error_message.as_ref())?;
     }
     Ok(())
 }
 
 /// Reads the authorizer settings from the first broker that answers.
-pub async fn rules(client: &Client) -> Result<Authorizer, String> {
-    let mut found = Err("no broker is alive".to_owned());
+pub async fn rules(client: &Client) -> Result<Authorizer, AdminError> {
+    let mut found = Err(AdminError::new(ErrorKind::Unavailable, "no broker is alive"));
     for broker in client.metadata(Some(&[])).await?.brokers {
         found = rules_of_broker(client, broker.node_id).await;
         if found.is_ok() {
@@ -131,7 +143,7 @@ pub async fn rules(client: &Client) -> Result<Authorizer, String> {
     found
 }
 
-async fn rules_of_broker(client: &Client, broker: i32) -> Result<Authorizer, String> {
+async fn rules_of_broker(client: &Client, broker: i32) -> Result<Authorizer, AdminError> {
     let names = ["authorizer.class.name", "super.users", "allow.everyone.if.no.acl.found"];
     let resource = DescribeConfigsResource {
         resource_type: BROKER,
@@ -142,14 +154,16 @@ async fn rules_of_broker(client: &Client, broker: i32) -> Result<Authorizer, Str
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     let mut settings = BTreeMap::new();
     for result in client.call_broker(broker, &request).await?.results {
-        check_code(&format!("broker {broker}"), result.error_code, result.error_message.as_ref())?;
+        check_resource(&format!("broker {broker}"), result.error_code, result.error_message.as_ref())?;
         let values = result
             .configs
             .into_iter()
             .filter_map(|config| Some((config.name.to_string(), config.value?.to_string())));
         settings.extend(values);
     }
+    // The broker has an authorizer or super users that Weir cannot evaluate.
     security::rules(&settings)
+        .map_err(|why| AdminError::new(ErrorKind::Unsupported, why).about(format!("broker {broker}")))
 }
 
 /// Everything from which the authorizer decides.
@@ -159,7 +173,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    pub async fn read(client: &Client) -> Result<Policy, String> {
+    pub async fn read(client: &Client) -> Result<Policy, AdminError> {
         let rules = rules(client).await?;
         let acls = match rules {
             Authorizer::None => Acls::default(),

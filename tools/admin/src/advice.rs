@@ -59,12 +59,24 @@ pub fn next_step(code: ErrorCode) -> Option<&'static str> {
 
 /// Joins `what`, the error code, the broker's message and the advice.
 pub fn sentence(what: &str, code: ErrorCode, message: Option<&str>) -> String {
-    let mut text = format!("{what}: {code}");
-    for part in [message.filter(|m| !m.is_empty()), next_step(code)].into_iter().flatten() {
-        text.push_str(if text.ends_with(['.', ':']) { " " } else { ": " });
-        text.push_str(part.trim_end_matches('.'));
+    let mut text = sentence_without_advice(what, code, message);
+    if let Some(advice) = next_step(code) {
+        append(&mut text, advice);
     }
     text
+}
+
+pub(crate) fn sentence_without_advice(what: &str, code: ErrorCode, message: Option<&str>) -> String {
+    let mut text = format!("{what}: {code}");
+    if let Some(message) = message.filter(|message| !message.is_empty()) {
+        append(&mut text, message);
+    }
+    text
+}
+
+fn append(text: &mut String, part: &str) {
+    text.push_str(if text.ends_with(['.', ':']) { " " } else { ": " });
+    text.push_str(part.trim_end_matches('.'));
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use wire::client::NamedPartition;
 
 use self::loads::Loads;
 use self::plan::{Measure, Obstacle, Part};
-use crate::Remarks;
 use crate::client::Client;
 use crate::cluster_state::ClusterState;
 use crate::configs::{self, EntityKind};
@@ -19,6 +18,7 @@ use crate::elections::{Election, ask_for_leaders};
 use crate::reassignments::Assignment;
 use crate::replica_sizes::MoveCost;
 use crate::words::bytes_in_words;
+use crate::{AdminError, ErrorKind, Remarks};
 
 /// The default for the allowed deviation of a broker from its share.
 pub const TOLERANCE_PERCENT: u8 = 10;
@@ -40,24 +40,24 @@ pub struct Proposal {
 
 impl Balance {
     /// `leaving` lists the brokers to drain.
-    pub async fn read(client: &Client, leaving: &[i32]) -> Result<Balance, String> {
+    pub async fn read(client: &Client, leaving: &[i32]) -> Result<Balance, AdminError> {
         let mut state = ClusterState::read(client, None, None).await?;
         state.add_reassignments(client).await?;
         let loads = loads::read(client, &state, leaving).await?;
         Ok(Balance { state, loads })
     }
 
-    pub fn rebalance(&self, tolerance_percent: u8) -> Result<Proposal, String> {
+    pub fn rebalance(&self, tolerance_percent: u8) -> Result<Proposal, AdminError> {
         let tolerance = f64::from(tolerance_percent) / 100.0;
         self.propose(plan::plan(&self.loads.brokers, &self.loads.partitions, tolerance))
     }
 
     /// Moves only the replicas of the leaving brokers.
-    pub fn drain(&self) -> Result<Proposal, String> {
+    pub fn drain(&self) -> Result<Proposal, AdminError> {
         self.propose(plan::drain(&self.loads.brokers, &self.loads.partitions))
     }
 
-    fn propose(&self, planned: Result<Vec<Vec<i32>>, Obstacle>) -> Result<Proposal, String> {
+    fn propose(&self, planned: Result<Vec<Vec<i32>>, Obstacle>) -> Result<Proposal, AdminError> {
         let after = planned.map_err(|obstacle| self.explain(&obstacle))?;
         let (mut changed, mut cost) = (Assignment::new(), MoveCost::default());
         for (at, (load, new)) in self.loads.partitions.iter().zip(&after).enumerate() {
@@ -95,7 +95,7 @@ impl Balance {
         proposal.changed.iter().cloned().chain(running.map(|p| (p.key(), p.target_replicas()))).collect()
     }
 
-    fn explain(&self, obstacle: &Obstacle) -> String {
+    fn explain(&self, obstacle: &Obstacle) -> AdminError {
         match obstacle {
             Obstacle::TooFewBrokers { partition } => {
                 let (topic, index) = self.state.partitions[*partition].key();
@@ -112,13 +112,20 @@ impl Balance {
                     1 => "only one other broker can take one".to_owned(),
                     _ => format!("only {takers} other brokers can take one"),
                 };
-                format!("{topic}-{index} has {replicas} replica(s), and {left}: add a broker{fewer}")
+                let message = format!("{topic}-{index} has {replicas} replica(s), and {left}: add a broker");
+                AdminError::new(ErrorKind::Conflict, message)
+                    .about(format!("{topic}-{index}"))
+                    .with_advice(&fewer)
             }
-            Obstacle::NoRoom { broker, bytes } => format!(
-                "broker {broker} has no disk space for the {} that it would receive: add a broker or \
-                 larger disks; `weir cluster log-dirs` shows the free space",
-                bytes_in_words(*bytes)
-            ),
+            Obstacle::NoRoom { broker, bytes } => {
+                let message = format!(
+                    "broker {broker} has no disk space for the {} that it would receive: add a broker or larger disks",
+                    bytes_in_words(*bytes)
+                );
+                AdminError::new(ErrorKind::Conflict, message)
+                    .about(format!("broker {broker}"))
+                    .with_advice("; `weir cluster log-dirs` shows the free space")
+            }
         }
     }
 }
@@ -127,28 +134,31 @@ impl Balance {
 pub async fn elect_leaders(client: &Client, moves: &Assignment, remarks: &mut Remarks) {
     let partitions: Vec<NamedPartition> = moves.iter().map(|(key, _)| key.clone()).collect();
     if !partitions.is_empty()
-        && let Err(why) = ask_for_leaders(client, Election::Preferred, Some(&partitions)).await
+        && let Err(error) = ask_for_leaders(client, Election::Preferred, Some(&partitions)).await
     {
+        let why = error.full_message();
         remarks.note(format!("{why}; run `weir partition elect preferred --all` to balance leaders"));
     }
 }
 
 /// Keeps new replicas away from a broker. The error is only a warning, because a broker that is down can be drained.
-pub async fn cordon(client: &Client, id: i32) -> Result<(), String> {
+pub async fn cordon(client: &Client, id: i32) -> Result<(), AdminError> {
     let cordoned = set_cordoned_dirs(client, id, Some("*")).await;
-    cordoned.map_err(|why| format!("new topics may still get replicas on broker {id}: {why}"))
+    cordoned.map_err(|error| {
+        error.context(|why| format!("new topics may still get replicas on broker {id}: {why}"))
+    })
 }
 
-pub async fn uncordon(client: &Client, id: i32) -> Result<(), String> {
+pub async fn uncordon(client: &Client, id: i32) -> Result<(), AdminError> {
     set_cordoned_dirs(client, id, None).await
 }
 
-async fn set_cordoned_dirs(client: &Client, id: i32, dirs: Option<&str>) -> Result<(), String> {
+async fn set_cordoned_dirs(client: &Client, id: i32, dirs: Option<&str>) -> Result<(), AdminError> {
     configs::change(client, EntityKind::Broker, &id.to_string(), &[("cordoned.log.dirs", dirs)]).await
 }
 
 /// Reports for each drained broker whether it is empty.
-pub async fn check_drained(client: &Client, ids: &[i32], remarks: &mut Remarks) -> Result<(), String> {
+pub async fn check_drained(client: &Client, ids: &[i32], remarks: &mut Remarks) -> Result<(), AdminError> {
     let state = ClusterState::read(client, None, None).await?;
     for id in ids {
         let mut left = state.replicas_of(*id);

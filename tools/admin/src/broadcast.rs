@@ -3,23 +3,30 @@
 use futures_util::future::join_all;
 use protocol::Request;
 
+use crate::AdminError;
 use crate::client::Client;
 
 pub struct Responses<T> {
     /// With the id of the broker.
     pub received: Vec<(i32, T)>,
-    /// A message for each broker that did not respond.
-    pub silent: Vec<String>,
+    /// An error for each broker that did not respond.
+    pub silent: Vec<AdminError>,
 }
 
-pub async fn each_broker<R: Request>(client: &Client, request: &R) -> Result<Responses<R::Response>, String> {
+pub async fn each_broker<R: Request>(
+    client: &Client,
+    request: &R,
+) -> Result<Responses<R::Response>, AdminError> {
     let ids: Vec<i32> = client.metadata(Some(&[])).await?.brokers.iter().map(|b| b.node_id).collect();
     let results = join_all(ids.iter().map(|id| client.call_broker(*id, request))).await;
     let mut responses = Responses { received: Vec::new(), silent: Vec::new() };
     for (id, result) in ids.into_iter().zip(results) {
         match result {
             Ok(response) => responses.received.push((id, response)),
-            Err(why) => responses.silent.push(format!("broker {id}: {why}")),
+            Err(error) => {
+                let broker = format!("broker {id}");
+                responses.silent.push(error.context(|why| format!("{broker}: {why}")).about(broker));
+            }
         }
     }
     Ok(responses)

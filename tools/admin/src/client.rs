@@ -1,4 +1,4 @@
-//! The cluster client. It wraps the client of `wire` and turns its errors into messages for the user.
+//! The cluster client. It wraps the client of `wire` and fails fast.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,18 +8,13 @@ use host::Host;
 use protocol::messages::MetadataResponse;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::{ApiKey, ErrorCode, Request, Str, Uuid};
-use wire::client::{
-    CallError, ClientSecurity, Cluster, ClusterError, ClusterOptions, ConnectionOptions, HUNG, Node,
-    NodeOptions,
-};
+use wire::client::{ClientSecurity, Cluster, ClusterOptions, ConnectionOptions, Node, NodeOptions};
 
-use crate::advice;
+use crate::error::{check, check_resource};
+use crate::{AdminError, ErrorKind};
 
 /// The time-out of requests for optional information.
 const ASIDE_MAX: Duration = Duration::from_secs(3);
-
-const NO_CONTROLLER: &str = "no active controller answered in time: a majority of the controllers must be up; their logs show which \
- are unreachable";
 
 /// The connection settings of a client.
 #[derive(Clone, Debug)]
@@ -84,13 +79,13 @@ impl Client {
     }
 
     /// Sends a request to any broker. If the response is lost, it repeats a read. A change may still have taken effect.
-    pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, String> {
-        self.cluster.call_any(request, is_local_read(R::KEY)).await.map_err(to_message)
+    pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, AdminError> {
+        self.cluster.call_any(request, is_local_read(R::KEY)).await.map_err(AdminError::from)
     }
 
     /// Sends an idempotent request that brokers forward to the active controller. One time-out covers all attempts,
     /// because without an active controller each broker would wait in turn.
-    pub async fn ask_controller<R: Request>(&self, request: &R) -> Result<R::Response, String> {
+    pub async fn ask_controller<R: Request>(&self, request: &R) -> Result<R::Response, AdminError> {
         // Use separate connections: responses are ordered, so an abandoned request would block the next one.
         let brokers = self.cluster.view().brokers.values().cloned().collect::<Vec<_>>();
         let mut all = [brokers, self.bootstrap.clone()].concat();
@@ -100,25 +95,27 @@ impl Client {
         let apart = Cluster::new(&self.host, all, self.options.clone());
         // Cancellation is safe: it closes the connections.
         let asked = self.host.clock().timeout(self.timeout, Box::pin(apart.call_any(request, true))).await;
-        asked.map_or_else(|_| Err(NO_CONTROLLER.to_owned()), |answer| answer.map_err(to_message))
+        Ok(asked.map_err(|_| AdminError::no_controller())??)
     }
 
     /// Fetches optional information, usually from the controllers, with a short time-out.
-    pub async fn aside<T>(&self, look: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    pub async fn aside<T>(&self, look: impl Future<Output = Result<T, AdminError>>) -> Result<T, AdminError> {
         // Cancellation is safe: `ask_controller` keeps no state, and the other requests are read-only.
         let looked = self.host.clock().timeout(self.timeout.min(ASIDE_MAX), look).await;
-        looked.unwrap_or_else(|_| Err(NO_CONTROLLER.to_owned()))
+        looked.unwrap_or_else(|_| Err(AdminError::no_controller()))
     }
 
     /// Sends a request to a broker that is known from earlier metadata.
-    pub async fn call_broker<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, String> {
-        self.broker(id)?.call(request).await.map_err(|error| to_message(error))
+    pub async fn call_broker<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, AdminError> {
+        self.broker(id)?.call(request).await.map_err(AdminError::from)
     }
 
-    pub fn broker(&self, id: i32) -> Result<Node, String> {
+    pub fn broker(&self, id: i32) -> Result<Node, AdminError> {
         let node = self.cluster.broker(id);
         node.ok_or_else(|| {
-            format!("broker {id} is not alive; `weir cluster describe` shows the live brokers")
+            AdminError::new(ErrorKind::Unavailable, format!("broker {id} is not alive"))
+                .about(format!("broker {id}"))
+                .with_advice("; `weir cluster describe` shows the live brokers")
         })
     }
 
@@ -128,31 +125,31 @@ impl Client {
     }
 
     /// The metadata of some topics, or of all.
-    pub async fn metadata(&self, names: Option<&[String]>) -> Result<MetadataResponse, String> {
+    pub async fn metadata(&self, names: Option<&[String]>) -> Result<MetadataResponse, AdminError> {
         let names: Option<Vec<Str>> = names.map(|all| all.iter().map(|n| Str::from(n.as_str())).collect());
-        self.cluster.refresh(names.as_deref()).await.map_err(to_message)
+        self.cluster.refresh(names.as_deref()).await.map_err(AdminError::from)
     }
 
     /// Fetches fresh metadata for the topics. Fails at the first topic that does not exist.
-    pub async fn topics(&self, names: &[String]) -> Result<Vec<MetadataResponseTopic>, String> {
+    pub async fn topics(&self, names: &[String]) -> Result<Vec<MetadataResponseTopic>, AdminError> {
         let mut topics = self.metadata(Some(names)).await?.topics;
         topics.sort_by_key(|t| t.name.clone());
         for topic in &mut topics {
             let name = topic.name.as_deref().unwrap_or_default();
-            check_code(&format!("topic {name}"), topic.error_code, None)?;
+            check_resource(&format!("topic {name}"), topic.error_code, None)?;
             topic.partitions.sort_by_key(|p| p.partition_index);
         }
         Ok(topics)
     }
 
     /// The names of all topics by their ids.
-    pub async fn topic_names(&self) -> Result<BTreeMap<Uuid, Str>, String> {
+    pub async fn topic_names(&self) -> Result<BTreeMap<Uuid, Str>, AdminError> {
         let topics = self.metadata(None).await?.topics;
         Ok(topics.into_iter().filter_map(|t| Some((t.topic_id, t.name?.detached()))).collect())
     }
 
     /// The metadata of one topic. Waits for leader elections in progress.
-    pub async fn topic(&self, name: &str) -> Result<MetadataResponseTopic, String> {
+    pub async fn topic(&self, name: &str) -> Result<MetadataResponseTopic, AdminError> {
         let deadline = self.host.clock().now() + self.timeout;
         loop {
             let metadata = self.metadata(Some(&[name.to_owned()])).await?;
@@ -173,46 +170,9 @@ impl Client {
     }
 }
 
-/// Turns an error into a message with advice.
+/// Turns an error into a message with advice, for commands that send their own requests.
 pub fn to_message(error: impl Into<ClientError>) -> String {
-    let error = match error.into() {
-        ClientError::Cluster(error) => error,
-        local => return local.to_string(),
-    };
-    match error {
-        ClusterError::Call(CallError::Connect { peer, reason } | CallError::Closed { peer, reason })
-            if *reason == *HUNG =>
-        {
-            format!("the broker at {peer} does not respond")
-        }
-        ClusterError::Call(CallError::Connect { peer, reason }) => {
-            format!(
-                "cannot connect to {peer} ({reason}); check that the broker is running and that -b is correct"
-            )
-        }
-        ClusterError::Call(CallError::Closed { peer, reason }) if reason.contains("CertificateRequired") => {
-            format!("{peer} requires a client certificate; set ssl.keystore.location")
-        }
-        ClusterError::Call(CallError::Closed { peer, reason }) => {
-            format!(
-                "the connection to {peer} was closed ({reason}); check that security.protocol matches the listener"
-            )
-        }
-        ClusterError::Call(CallError::NoVersion { peer, key }) => {
-            format!(
-                "broker {peer} does not support {key}: it is too old or does not implement this request yet"
-            )
-        }
-        ClusterError::Call(CallError::TimedOut { key, .. }) if is_for_controller(key) => {
-            NO_CONTROLLER.to_owned()
-        }
-        ClusterError::Call(CallError::TimedOut { peer, key }) => {
-            format!("{peer} did not answer {key} in time; increase --timeout to wait longer")
-        }
-        ClusterError::NoBootstrap => "no bootstrap broker given; use -b host:port".to_owned(),
-        ClusterError::Refused { what, code, message } => advice::sentence(&what, code, Some(&message)),
-        error => error.to_string(),
-    }
+    AdminError::from(error.into()).into()
 }
 
 /// Whether a request changes nothing, and the broker answers it itself.
@@ -221,7 +181,7 @@ fn is_local_read(key: ApiKey) -> bool {
 }
 
 /// Whether brokers forward this request to the active controller, and wait if there is none.
-fn is_for_controller(key: ApiKey) -> bool {
+pub(crate) fn is_for_controller(key: ApiKey) -> bool {
     matches!(
         key,
         ApiKey::CreateTopics
@@ -241,35 +201,50 @@ fn is_for_controller(key: ApiKey) -> bool {
     )
 }
 
-fn explain_topic(name: &str, error: ErrorCode) -> String {
-    match error {
-        ErrorCode::None => format!("topic {name} has partitions without a leader"),
-        ErrorCode::UnknownTopicOrPartition => {
-            format!("topic {name} does not exist; create it with `weir topic create {name}`")
+fn explain_topic(name: &str, code: ErrorCode) -> AdminError {
+    let topic = format!("topic {name}");
+    let error = match code {
+        ErrorCode::None => {
+            AdminError::new(ErrorKind::Unavailable, format!("{topic} has partitions without a leader"))
         }
-        error => advice::sentence(&format!("topic {name}"), error, None),
-    }
+        ErrorCode::UnknownTopicOrPartition => {
+            AdminError::new(ErrorKind::NotFound, format!("{topic} does not exist"))
+                .with_code(code)
+                .with_advice(&format!("; create it with `weir topic create {name}`"))
+        }
+        code => AdminError::refused(&topic, code, None),
+    };
+    error.about(topic)
 }
 
-/// Turns an error code into a message with the broker's text and advice.
+pub(crate) fn no_such_partition(topic: &str, index: i32) -> AdminError {
+    AdminError::new(ErrorKind::NotFound, format!("topic {topic} has no partition {index}"))
+        .about(format!("{topic}-{index}"))
+        .with_advice(&format!("; see `weir topic describe {topic}`"))
+}
+
+/// Turns an error code into a message with the broker's text and advice, for commands that send their own requests.
 pub fn check_code(what: &str, code: i16, message: Option<&Str>) -> Result<(), String> {
-    match ErrorCode::from_code(code) {
-        ErrorCode::None => Ok(()),
-        error => Err(advice::sentence(what, error, message.map(Str::as_str))),
-    }
+    check(what, code, message).map_err(String::from)
 }
 
 /// Parses `orders:0,2`, or `orders`, for which None means all partitions.
-pub fn topic_and_partitions(text: &str) -> Result<(String, Option<Vec<i32>>), String> {
+pub fn topic_and_partitions(text: &str) -> Result<(String, Option<Vec<i32>>), AdminError> {
     let Some((topic, list)) = text.rsplit_once(':') else { return Ok((text.to_owned(), None)) };
     let partitions: Result<Vec<i32>, _> = list.split(',').map(|p| p.trim().parse::<i32>()).collect();
-    let partitions =
-        partitions.map_err(|_| format!("invalid partition list in {text:?}; expected topic or topic:0,2"))?;
+    let partitions = partitions.map_err(|_| {
+        AdminError::new(
+            ErrorKind::Invalid,
+            format!("invalid partition list in {text:?}; expected topic or topic:0,2"),
+        )
+    })?;
     Ok((topic.to_owned(), Some(partitions)))
 }
 
 #[cfg(test)]
 mod tests {
+    use wire::client::{CallError, ClusterError};
+
     use super::*;
 
     #[test]

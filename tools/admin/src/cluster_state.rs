@@ -15,7 +15,9 @@ use protocol::messages::{
 use protocol::{ErrorCode, Str};
 use wire::client::NamedPartition;
 
-use crate::client::{Client, check_code, to_message};
+use crate::client::Client;
+use crate::error::{check, check_about, check_resource};
+use crate::{AdminError, ErrorKind};
 
 /// Kafka's `ConfigResource.Type.TOPIC`.
 const TOPIC: i8 = 2;
@@ -125,7 +127,7 @@ impl ClusterState {
         client: &Client,
         names: Option<&[String]>,
         of: Option<i32>,
-    ) -> Result<ClusterState, String> {
+    ) -> Result<ClusterState, AdminError> {
         let brokers = brokers(client).await?;
         let topics = match of {
             None => client.metadata(names).await?.topics,
@@ -146,7 +148,7 @@ impl ClusterState {
     }
 
     /// Reads the named topics, skipping those that no longer exist.
-    pub async fn read_existing(client: &Client, names: &[String]) -> Result<ClusterState, String> {
+    pub async fn read_existing(client: &Client, names: &[String]) -> Result<ClusterState, AdminError> {
         let brokers = brokers(client).await?;
         let mut topics = client.metadata(Some(names)).await?.topics;
         topics.retain(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code());
@@ -154,13 +156,16 @@ impl ClusterState {
     }
 
     /// Reads all topics without `min.insync.replicas`. That is faster, and needs no permission to describe configs.
-    pub async fn without_configs(client: &Client) -> Result<ClusterState, String> {
+    pub async fn without_configs(client: &Client) -> Result<ClusterState, AdminError> {
         let brokers = brokers(client).await?;
         Ok(ClusterState::new(brokers, &client.metadata(None).await?.topics, &BTreeMap::new()))
     }
 
     /// Like `without_configs`, for the given topics, which must exist.
-    pub async fn named_without_configs(client: &Client, names: &[String]) -> Result<ClusterState, String> {
+    pub async fn named_without_configs(
+        client: &Client,
+        names: &[String],
+    ) -> Result<ClusterState, AdminError> {
         let (brokers, topics) = (brokers(client).await?, client.metadata(Some(names)).await?.topics);
         check_topics(&topics)?;
         Ok(ClusterState::new(brokers, &topics, &BTreeMap::new()))
@@ -170,7 +175,7 @@ impl ClusterState {
         client: &Client,
         brokers: BTreeMap<i32, BrokerState>,
         topics: Vec<MetadataResponseTopic>,
-    ) -> Result<ClusterState, String> {
+    ) -> Result<ClusterState, AdminError> {
         let min_isrs = min_isrs(client, topics.iter().filter_map(|t| t.name.clone()).collect()).await?;
         Ok(ClusterState::new(brokers, &topics, &min_isrs))
     }
@@ -187,7 +192,7 @@ impl ClusterState {
     }
 
     /// Adds the running reassignments, as reported by the controller.
-    pub async fn add_reassignments(&mut self, client: &Client) -> Result<(), String> {
+    pub async fn add_reassignments(&mut self, client: &Client) -> Result<(), AdminError> {
         let mut ongoing = reassignments(client).await?;
         for p in &mut self.partitions {
             if let Some(moving) = ongoing.remove(&p.key()) {
@@ -231,14 +236,22 @@ pub fn share(state: &ClusterState, broker: i32) -> Share {
     share
 }
 
-pub fn registered(state: &ClusterState, id: i32) -> Result<&BrokerState, String> {
-    let unknown = || format!("broker {id} is not registered; see `weir broker list`");
+pub fn registered(state: &ClusterState, id: i32) -> Result<&BrokerState, AdminError> {
+    let unknown = || {
+        AdminError::new(ErrorKind::NotFound, format!("broker {id} is not registered"))
+            .about(format!("broker {id}"))
+            .with_advice("; see `weir broker list`")
+    };
     state.brokers.get(&id).ok_or_else(unknown)
 }
 
-fn check_topics(topics: &[MetadataResponseTopic]) -> Result<(), String> {
+fn check_topics(topics: &[MetadataResponseTopic]) -> Result<(), AdminError> {
     topics.iter().try_for_each(|topic| {
-        check_code(&format!("topic {}", topic.name.as_deref().unwrap_or_default()), topic.error_code, None)
+        check_resource(
+            &format!("topic {}", topic.name.as_deref().unwrap_or_default()),
+            topic.error_code,
+            None,
+        )
     })
 }
 
@@ -259,10 +272,10 @@ fn partitions_of(topic: &MetadataResponseTopic, min_isrs: &BTreeMap<Str, usize>)
 }
 
 /// Every broker that is registered.
-pub async fn brokers(client: &Client) -> Result<BTreeMap<i32, BrokerState>, String> {
+pub async fn brokers(client: &Client) -> Result<BTreeMap<i32, BrokerState>, AdminError> {
     let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
-    let answer = client.cluster.call_any(&request, true).await.map_err(to_message)?;
-    check_code("cannot describe the cluster", answer.error_code, answer.error_message.as_ref())?;
+    let answer = client.cluster.call_any(&request, true).await?;
+    check("cannot describe the cluster", answer.error_code, answer.error_message.as_ref())?;
     let state = |b: &protocol::messages::describe_cluster_response::DescribeClusterBroker| BrokerState {
         host: b.host.to_string(),
         port: b.port,
@@ -273,21 +286,21 @@ pub async fn brokers(client: &Client) -> Result<BTreeMap<i32, BrokerState>, Stri
 }
 
 /// The registered brokers that are down or still starting. Metadata responses omit them.
-pub async fn fenced_brokers(client: &Client) -> Result<Vec<i32>, String> {
+pub async fn fenced_brokers(client: &Client) -> Result<Vec<i32>, AdminError> {
     Ok(brokers(client).await?.into_iter().filter(|(_, broker)| broker.is_fenced).map(|(id, _)| id).collect())
 }
 
 /// All running reassignments in the cluster.
 pub async fn reassignments(
     client: &Client,
-) -> Result<BTreeMap<NamedPartition, OngoingPartitionReassignment>, String> {
+) -> Result<BTreeMap<NamedPartition, OngoingPartitionReassignment>, AdminError> {
     let request = ListPartitionReassignmentsRequest {
         timeout_ms: client.timeout_ms(),
         topics: None,
         ..Default::default()
     };
     let answer = client.ask_controller(&request).await?;
-    check_code("cannot list reassignments", answer.error_code, answer.error_message.as_ref())?;
+    check("cannot list reassignments", answer.error_code, answer.error_message.as_ref())?;
     let named =
         |topic: protocol::messages::list_partition_reassignments_response::OngoingTopicReassignment| {
             let name = topic.name;
@@ -297,7 +310,7 @@ pub async fn reassignments(
 }
 
 /// `min.insync.replicas` by topic. Omits topics that were deleted meanwhile.
-async fn min_isrs(client: &Client, topics: Vec<Str>) -> Result<BTreeMap<Str, usize>, String> {
+async fn min_isrs(client: &Client, topics: Vec<Str>) -> Result<BTreeMap<Str, usize>, AdminError> {
     if topics.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -311,15 +324,16 @@ async fn min_isrs(client: &Client, topics: Vec<Str>) -> Result<BTreeMap<Str, usi
         resources: topics.into_iter().map(resource).collect(),
         ..Default::default()
     };
-    let answer = client.cluster.call_any(&request, true).await.map_err(to_message)?;
+    let answer = client.cluster.call_any(&request, true).await?;
     let mut found = BTreeMap::new();
     for result in answer.results {
         let value = result.configs.first().and_then(|c| c.value.as_ref()?.parse::<usize>().ok());
         if let Some(value) = value {
             found.insert(result.resource_name, value);
         } else if ErrorCode::from_code(result.error_code) != ErrorCode::UnknownTopicOrPartition {
-            let what = format!("min.insync.replicas of topic {}", result.resource_name);
-            check_code(&what, result.error_code, result.error_message.as_ref())?;
+            let topic = format!("topic {}", result.resource_name);
+            let what = format!("min.insync.replicas of {topic}");
+            check_about(&topic, &what, result.error_code, result.error_message.as_ref())?;
         }
     }
     Ok(found)
@@ -330,7 +344,7 @@ pub async fn log_dirs_with(
     client: &Client,
     broker: i32,
     keys: impl IntoIterator<Item = &NamedPartition>,
-) -> Result<DescribeLogDirsResponse, String> {
+) -> Result<DescribeLogDirsResponse, AdminError> {
     let mut topics: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
     for (topic, index) in keys {
         topics.entry(topic.clone()).or_default().push(*index);

@@ -12,7 +12,9 @@ use protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
 
-use crate::client::{Client, check_code};
+use crate::client::Client;
+use crate::error::{check, check_about, check_resource};
+use crate::{AdminError, ErrorKind};
 
 /// Kafka's `AlterConfigOp.OpType`.
 pub const SET: i8 = 0;
@@ -65,15 +67,13 @@ impl Entity {
     }
 
     /// The broker to query, or None for any. Only a broker itself can report its static configuration.
-    fn broker(&self) -> Result<Option<i32>, String> {
+    fn broker(&self) -> Result<Option<i32>, AdminError> {
         if self.kind != EntityKind::Broker || self.is_all_brokers() {
             return Ok(None);
         }
         let id = self.name.parse().map_err(|_| {
-            format!(
-                "invalid broker id {:?}; use an id from `weir cluster describe`, or `default` for all brokers",
-                self.name
-            )
+            AdminError::new(ErrorKind::Invalid, format!("invalid broker id {:?}", self.name))
+                .with_advice("; use an id from `weir cluster describe`, or `default` for all brokers")
         });
         id.map(Some)
     }
@@ -110,7 +110,7 @@ pub async fn ask(
     client: &Client,
     entity: &Entity,
     keys: Option<Vec<Str>>,
-) -> Result<Vec<DescribeConfigsResult>, String> {
+) -> Result<Vec<DescribeConfigsResult>, AdminError> {
     let resource = DescribeConfigsResource {
         resource_type: entity.resource_type(),
         resource_name: entity.resource_name(),
@@ -132,12 +132,12 @@ pub async fn own(
     kind: EntityKind,
     name: &str,
     configs: &[&'static str],
-) -> Result<Vec<Str>, String> {
+) -> Result<Vec<Str>, AdminError> {
     let entity = Entity { kind, name: name.to_owned() };
     let keys = configs.iter().map(|name| Str::from_static(name)).collect();
     let mut found = Vec::new();
     for result in ask(client, &entity, Some(keys)).await? {
-        check_code(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
+        check_resource(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
         let is_own = |c: &DescribeConfigsResourceResult| OWN_SOURCES.contains(&c.config_source);
         found.extend(result.configs.into_iter().filter(is_own).map(|c| c.name));
     }
@@ -149,11 +149,11 @@ pub async fn set_values(
     client: &Client,
     kind: EntityKind,
     name: &str,
-) -> Result<BTreeMap<String, Option<String>>, String> {
+) -> Result<BTreeMap<String, Option<String>>, AdminError> {
     let entity = Entity { kind, name: name.to_owned() };
     let mut found = BTreeMap::new();
     for result in ask(client, &entity, None).await? {
-        check_code(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
+        check_resource(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
         let own = result.configs.into_iter().filter(|c| OWN_SOURCES.contains(&c.config_source));
         found.extend(own.map(|c| (c.name.to_string(), c.value.map(|value| value.to_string()))));
     }
@@ -161,7 +161,7 @@ pub async fn set_values(
 }
 
 /// The names of all entities of a kind that exists only as configs.
-pub async fn names(client: &Client, kind: EntityKind) -> Result<Vec<String>, String> {
+pub async fn names(client: &Client, kind: EntityKind) -> Result<Vec<String>, AdminError> {
     let all = every_entity(client, kind, Vec::new()).await?;
     Ok(all.into_iter().map(|entity| entity.name).collect())
 }
@@ -172,7 +172,7 @@ pub async fn change(
     kind: EntityKind,
     name: &str,
     changes: &[(&str, Option<&str>)],
-) -> Result<(), String> {
+) -> Result<(), AdminError> {
     let entity = Entity { kind, name: name.to_owned() };
     let operation = |value: &Option<&str>| if value.is_some() { SET } else { DELETE };
     let configs = changes.iter().map(|(name, value)| alterable(name, operation(value), *value)).collect();
@@ -183,7 +183,7 @@ pub async fn every_entity(
     client: &Client,
     kind: EntityKind,
     mut brokers: Vec<String>,
-) -> Result<Vec<Entity>, String> {
+) -> Result<Vec<Entity>, AdminError> {
     let names: BTreeSet<String> = match kind {
         EntityKind::Topic => {
             let topics = client.metadata(None).await?.topics;
@@ -197,7 +197,7 @@ pub async fn every_entity(
             let request =
                 ListConfigResourcesRequest { resource_types: vec![type_of(kind)], ..Default::default() };
             let answer = client.call(&request).await?;
-            check_code("cannot list config resources", answer.error_code, None)?;
+            check("cannot list config resources", answer.error_code, None)?;
             answer.config_resources.iter().map(|r| r.resource_name.to_string()).collect()
         }
     };
@@ -234,7 +234,7 @@ pub async fn send(
     entity: &Entity,
     configs: Vec<AlterableConfig>,
     dry_run: bool,
-) -> Result<(), String> {
+) -> Result<(), AdminError> {
     let resource = AlterConfigsResource {
         resource_type: entity.resource_type(),
         resource_name: entity.resource_name(),
@@ -255,7 +255,7 @@ pub async fn send(
     };
     for result in &answer.responses {
         let what = format!("{entity} was not changed");
-        check_code(&what, result.error_code, result.error_message.as_ref())?;
+        check_about(&entity.to_string(), &what, result.error_code, result.error_message.as_ref())?;
     }
     Ok(())
 }

@@ -7,7 +7,9 @@ use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use wire::client::NamedPartition;
 
-use crate::client::{Client, check_code};
+use crate::AdminError;
+use crate::client::Client;
+use crate::error::check;
 
 /// Kafka's `ElectionType`.
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +23,7 @@ pub async fn ask_for_leaders(
     client: &Client,
     election: Election,
     wanted: Option<&[NamedPartition]>,
-) -> Result<ElectLeadersResponse, String> {
+) -> Result<ElectLeadersResponse, AdminError> {
     let request = ElectLeadersRequest {
         election_type: election as i8,
         topic_partitions: wanted.map(by_topic),
@@ -30,7 +32,7 @@ pub async fn ask_for_leaders(
     };
     // The request is idempotent, so it can be retried.
     let answer = client.ask_controller(&request).await?;
-    check_code("no leader was elected", answer.error_code, None)?;
+    check("no leader was elected", answer.error_code, None)?;
     Ok(answer)
 }
 

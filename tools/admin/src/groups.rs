@@ -17,8 +17,9 @@ use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest};
 use wire::client::{CommittedOffset, NamedPartition};
 
-use crate::client::{Client, check_code, to_message};
-use crate::each_broker;
+use crate::client::Client;
+use crate::error::check_about;
+use crate::{AdminError, ErrorKind, each_broker};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupType {
@@ -69,12 +70,14 @@ impl Listed {
     pub async fn positions(
         &self,
         cluster: &Client,
-    ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, String> {
+    ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, AdminError> {
         match self.is_share() {
             true => share_offsets::read(cluster, &self.name).await.map(offsets::plain),
-            false => {
-                cluster.cluster.committed_offsets(&Str::from(self.name.as_str())).await.map_err(to_message)
-            }
+            false => cluster
+                .cluster
+                .committed_offsets(&Str::from(self.name.as_str()))
+                .await
+                .map_err(AdminError::from),
         }
     }
 
@@ -94,17 +97,22 @@ impl Listed {
 pub struct Listing {
     /// Sorted by name, each with the id of its coordinator.
     pub groups: Vec<(i32, ListedGroup)>,
-    /// A message for each broker whose groups are missing.
-    pub missing: Vec<String>,
+    /// An error for each broker whose groups are missing.
+    pub missing: Vec<AdminError>,
 }
 
 impl Listing {
-    pub async fn read(client: &Client, request: &ListGroupsRequest) -> Result<Listing, String> {
+    pub async fn read(client: &Client, request: &ListGroupsRequest) -> Result<Listing, AdminError> {
         let responses = each_broker(client, request).await?;
         let mut listing = Listing { groups: Vec::new(), missing: responses.silent };
         for (id, response) in responses.received {
-            let listed =
-                check_code(&format!("cannot list the groups of broker {id}"), response.error_code, None);
+            let broker = format!("broker {id}");
+            let listed = check_about(
+                &broker,
+                &format!("cannot list the groups of {broker}"),
+                response.error_code,
+                None,
+            );
             listing.missing.extend(listed.err());
             listing.groups.extend(response.groups.into_iter().map(|group| (id, group)));
         }
@@ -113,7 +121,7 @@ impl Listing {
     }
 
     /// Fails if any groups are missing.
-    pub fn complete(self) -> Result<Vec<(i32, ListedGroup)>, String> {
+    pub fn complete(self) -> Result<Vec<(i32, ListedGroup)>, AdminError> {
         self.missing.into_iter().next().map_or(Ok(self.groups), Err)
     }
 }
@@ -134,7 +142,7 @@ pub async fn offline_coordinators(client: &Client) -> Option<String> {
 }
 
 /// The groups of every broker, by name.
-pub async fn listed(client: &Client, types: &[String], states: &[String]) -> Result<Vec<Listed>, String> {
+pub async fn listed(client: &Client, types: &[String], states: &[String]) -> Result<Vec<Listed>, AdminError> {
     let texts = |all: &[String]| all.iter().map(|t| Str::from(t.as_str())).collect();
     let request =
         ListGroupsRequest { types_filter: texts(types), states_filter: texts(states), ..Default::default() };
@@ -150,14 +158,17 @@ pub async fn listed(client: &Client, types: &[String], states: &[String]) -> Res
 }
 
 /// Deletes a group without members, including its offsets.
-pub async fn delete(client: &Client, name: &str) -> Result<(), String> {
+pub async fn delete(client: &Client, name: &str) -> Result<(), AdminError> {
     let group = Str::from(name);
     let request = DeleteGroupsRequest { groups_names: vec![group.clone()], ..Default::default() };
     let code_of = |response: &DeleteGroupsResponse| response.results.first().map_or(0, |r| r.error_code);
-    let response = client.cluster.call_coordinator(&group, &request, code_of).await.map_err(to_message)?;
-    check_code(&format!("group {name} was not deleted"), code_of(&response), None)
+    let response = client.cluster.call_coordinator(&group, &request, code_of).await?;
+    let resource = format!("group {name}");
+    check_about(&resource, &format!("{resource} was not deleted"), code_of(&response), None)
 }
 
-pub fn not_found(name: &str) -> String {
-    format!("group {name} does not exist; see `weir group list`")
+pub fn not_found(name: &str) -> AdminError {
+    AdminError::new(ErrorKind::NotFound, format!("group {name} does not exist"))
+        .about(format!("group {name}"))
+        .with_advice("; see `weir group list`")
 }

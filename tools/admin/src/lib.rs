@@ -1,5 +1,5 @@
 //! Reads the state of a cluster and plans changes to it, through the Kafka protocol. The `weir` command and the web
-//! console share this crate. It prints nothing, and its errors are messages for the user.
+//! console share this crate. It prints nothing.
 
 pub mod acls;
 pub mod advice;
@@ -9,6 +9,7 @@ pub mod client;
 pub mod cluster_state;
 pub mod configs;
 pub mod elections;
+mod error;
 pub mod groups;
 pub mod log_dirs;
 pub mod mirrors;
@@ -26,6 +27,8 @@ pub mod transactions;
 pub mod users;
 pub mod words;
 
+pub use ::client::ErrorKind;
 pub use broadcast::{Responses, each_broker};
 pub use client::Client;
+pub use error::AdminError;
 pub use remarks::Remarks;

@@ -3,13 +3,20 @@
 use protocol::messages::DescribeLogDirsRequest;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-use crate::client::{Client, check_code};
+use crate::AdminError;
+use crate::client::Client;
+use crate::error::check_about;
 
-pub async fn log_dirs_of(client: &Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>, String> {
+pub async fn log_dirs_of(client: &Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>, AdminError> {
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
     let answer = client.call_broker(broker, &request).await?;
-    check_code(&format!("cannot describe the log directories of broker {broker}"), answer.error_code, None)?;
+    check_response(broker, answer.error_code)?;
     Ok(answer.results)
+}
+
+pub(crate) fn check_response(broker_id: i32, code: i16) -> Result<(), AdminError> {
+    let broker = format!("broker {broker_id}");
+    check_about(&broker, &format!("cannot describe the log directories of {broker}"), code, None)
 }
 
 /// The state of a log dir. `released` means that its disk can be removed.

@@ -18,11 +18,12 @@ use protocol::messages::{
 use protocol::{ErrorCode, Str, config};
 use wire::client::NamedPartition;
 
-use crate::client::{Client, check_code, to_message};
+use crate::client::Client;
 use crate::configs::{self, DELETE, EntityKind, SET};
-use crate::each_broker;
+use crate::error::check_resource;
 use crate::offsets::{self, LATEST};
 use crate::patience::{Deadline, retried};
+use crate::{AdminError, ErrorKind, each_broker, log_dirs};
 
 /// A mirrored partition, as reported by its leader.
 pub struct Copied {
@@ -63,7 +64,7 @@ pub struct Known {
     /// The brokers' reports by mirror name.
     pub looks: BTreeMap<Str, Vec<MirrorLook>>,
     /// Errors of live brokers that did not respond. The partitions that they lead are missing from `copies`.
-    pub silent: Vec<String>,
+    pub silent: Vec<AdminError>,
     /// The topics with a partition that has no leader. Such partitions are missing from `copies` too.
     pub leaderless: BTreeSet<Str>,
 }
@@ -115,30 +116,41 @@ impl Known {
     }
 
     /// The mirrored partitions, limited to `topics` if any are given.
-    pub fn partitions(&self, mirror: &str, topics: &[String]) -> Result<Vec<NamedPartition>, String> {
+    pub fn partitions(&self, mirror: &str, topics: &[String]) -> Result<Vec<NamedPartition>, AdminError> {
         let is_asked = |topic: &Str| topics.is_empty() || topics.iter().any(|asked| **asked == **topic);
         let asked =
             self.copies.iter().filter(|((topic, _), copy)| *copy.mirror == *mirror && is_asked(topic));
         let (found, returned): (Vec<_>, Vec<_>) = asked.partition(|(_, copy)| *copy.state != *"returned");
         if let Some(((topic, _), _)) = returned.first().filter(|_| !topics.is_empty() || found.is_empty()) {
-            return Err(format!(
-                "topic {topic} was rolled back: delete it in this cluster to mirror it again"
-            ));
+            return Err(AdminError::new(
+                ErrorKind::Conflict,
+                format!("topic {topic} was rolled back: delete it in this cluster to mirror it again"),
+            )
+            .about(format!("topic {topic}")));
         }
         let found: Vec<NamedPartition> = found.into_iter().map(|(key, _)| key.clone()).collect();
         let lacking = topics.iter().find(|topic| !found.iter().any(|(name, _)| **name == ***topic));
         match lacking {
-            Some(topic) => Err(format!("mirror {mirror} has no copy of topic {topic}")),
-            None if found.is_empty() => Err(format!(
-                "mirror {mirror} has no mirrored topics: none was created yet, or all were cut over; see `weir mirror list`"
-            )),
+            Some(topic) => Err(AdminError::new(
+                ErrorKind::NotFound,
+                format!("mirror {mirror} has no copy of topic {topic}"),
+            )
+            .about(format!("topic {topic}"))),
+            None if found.is_empty() => {
+                let message = format!(
+                    "mirror {mirror} has no mirrored topics: none was created yet, or all were cut over"
+                );
+                Err(AdminError::new(ErrorKind::Conflict, message)
+                    .about(format!("mirror {mirror}"))
+                    .with_advice("; see `weir mirror list`"))
+            }
             None => Ok(found),
         }
     }
 }
 
 /// Like `known`, but retries until every live broker has responded.
-pub async fn all_known(client: &Client, deadline: &Deadline) -> Result<Known, String> {
+pub async fn all_known(client: &Client, deadline: &Deadline) -> Result<Known, AdminError> {
     let clock = client.host.clock();
     loop {
         let begun = clock.now();
@@ -150,7 +162,7 @@ pub async fn all_known(client: &Client, deadline: &Deadline) -> Result<Known, St
     }
 }
 
-pub async fn known(client: &Client) -> Result<Known, String> {
+pub async fn known(client: &Client) -> Result<Known, AdminError> {
     // This also loads the leaders, for the offset requests that usually follow.
     let topics = client.metadata(None).await?.topics.into_iter();
     let offline =
@@ -160,11 +172,7 @@ pub async fn known(client: &Client) -> Result<Known, String> {
         each_broker(client, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await?;
     let mut known = Known { silent: responses.silent, leaderless, ..Known::default() };
     for (leader, answer) in responses.received {
-        check_code(
-            &format!("cannot describe the log directories of broker {leader}"),
-            answer.error_code,
-            None,
-        )?;
+        log_dirs::check_response(leader, answer.error_code)?;
         for look in answer.mirrors {
             known.looks.entry(look.name.detached()).or_default().push(look);
         }
@@ -186,15 +194,20 @@ pub async fn known(client: &Client) -> Result<Known, String> {
 }
 
 /// The configs set for a mirror. Secrets are None.
-pub async fn settings_of(client: &Client, name: &str) -> Result<BTreeMap<String, Option<String>>, String> {
+pub async fn settings_of(
+    client: &Client,
+    name: &str,
+) -> Result<BTreeMap<String, Option<String>>, AdminError> {
     let set = configs::set_values(client, EntityKind::Mirror, name).await?;
     if set.is_empty() {
-        return Err(format!("there is no mirror {name}; see `weir mirror list`"));
+        return Err(AdminError::new(ErrorKind::NotFound, format!("there is no mirror {name}"))
+            .about(format!("mirror {name}"))
+            .with_advice("; see `weir mirror list`"));
     }
     Ok(set)
 }
 
-pub async fn set_paused(client: &Client, name: &str, is_paused: bool) -> Result<(), String> {
+pub async fn set_paused(client: &Client, name: &str, is_paused: bool) -> Result<(), AdminError> {
     settings_of(client, name).await?;
     let value = if is_paused { "true" } else { "false" };
     configs::change(client, EntityKind::Mirror, name, &[("paused", Some(value))]).await
@@ -215,18 +228,20 @@ pub async fn ends(client: &Client, known: &Known, name: &str) -> BTreeMap<NamedP
     ends.into_iter().filter_map(|(key, end)| Some((key, end.ok()?))).collect()
 }
 
-pub async fn offsets(client: &Client, partitions: &[NamedPartition]) -> Result<Ends, String> {
+pub async fn offsets(client: &Client, partitions: &[NamedPartition]) -> Result<Ends, AdminError> {
     offsets::at(client, partitions, LATEST).await
 }
 
 /// The mirror, without its secrets.
-pub async fn mirror(client: &Client, name: &str) -> Result<Mirror, String> {
+pub async fn mirror(client: &Client, name: &str) -> Result<Mirror, AdminError> {
     let settings = settings_of(client, name).await?;
     let told =
         settings.iter().filter_map(|(name, value)| Some((Str::from(name.as_str()), value.as_deref()?)));
     let values = told.filter(|(name, _)| config::mirror().get(name).is_some());
     let values = values.map(|(name, value)| (name, Str::from(value))).collect();
-    Mirror::parse(name, &values).map_err(|error| error.to_string())
+    Mirror::parse(name, &values).map_err(|error| {
+        AdminError::new(ErrorKind::Invalid, error.to_string()).about(format!("mirror {name}"))
+    })
 }
 
 /// Changes configs of all topics in one step.
@@ -234,17 +249,16 @@ pub async fn set_topics(
     client: &Client,
     topics: &BTreeSet<Str>,
     configs: &[(&'static str, Option<&str>)],
-) -> Result<(), String> {
+) -> Result<(), AdminError> {
     let request = topic_changes(topics, configs);
     // The request is idempotent. A broker reports a time-out if the controller fails before it responds.
     let is_lost = |answer: &IncrementalAlterConfigsResponse| {
         answer.responses.iter().any(|topic| topic.error_code == ErrorCode::RequestTimedOut.code())
     };
     let call = || client.cluster.call_any(&request, true);
-    let answer =
-        retried(client, call, |answer| answer.as_ref().is_ok_and(is_lost)).await.map_err(to_message)?;
+    let answer = retried(client, call, |answer| answer.as_ref().is_ok_and(is_lost)).await?;
     answer.responses.iter().try_for_each(|answer| {
-        check_code(
+        check_resource(
             &format!("topic {}", answer.resource_name),
             answer.error_code,
             answer.error_message.as_ref(),

@@ -7,14 +7,19 @@ use std::str::FromStr;
 
 use time::{Date, Month, Time};
 
+use crate::{AdminError, ErrorKind};
+
 const MS_PER_DAY: i64 = 86_400_000;
 
 /// Parses a time into milliseconds since the Unix epoch.
-pub fn time_ms(text: &str) -> Result<i64, String> {
+pub fn time_ms(text: &str) -> Result<i64, AdminError> {
     let wrong = || {
-        format!(
-            "{text:?} is not a valid time; examples: 2026-11-24T10:00:00Z, 2026-11-24T10:00:00.500+01:00, \
+        AdminError::new(
+            ErrorKind::Invalid,
+            format!(
+                "{text:?} is not a valid time; examples: 2026-11-24T10:00:00Z, 2026-11-24T10:00:00.500+01:00, \
              @1795514400000 (ms)"
+            ),
         )
     };
     if let Some(ms) = text.strip_prefix('@') {
@@ -67,8 +72,13 @@ fn numbers<T: FromStr>(text: &str, separator: char) -> Option<[T; 3]> {
 }
 
 /// Parses a duration into milliseconds.
-pub fn duration_ms(text: &str) -> Result<i64, String> {
-    let wrong = || format!("{text:?} is not a valid duration; examples: P7D, PT1H30M, 90m");
+pub fn duration_ms(text: &str) -> Result<i64, AdminError> {
+    let wrong = || {
+        AdminError::new(
+            ErrorKind::Invalid,
+            format!("{text:?} is not a valid duration; examples: P7D, PT1H30M, 90m"),
+        )
+    };
     let upper = text.to_ascii_uppercase();
     let (negative, rest) = match upper.strip_prefix('-') {
         Some(rest) => (true, rest),

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use wire::client::NamedPartition;
 
-use crate::client::{Client, to_message};
+use crate::AdminError;
+use crate::client::Client;
 
 /// Selects the log start offset.
 pub const EARLIEST: i64 = -2;
@@ -18,7 +19,11 @@ pub const LATEST_TIERED: i64 = -5;
 pub type Offsets = BTreeMap<NamedPartition, i64>;
 
 /// The first offsets at or after a time, or -1 where all records are older. Fails if any partition fails.
-pub async fn at(client: &Client, partitions: &[NamedPartition], timestamp: i64) -> Result<Offsets, String> {
+pub async fn at(
+    client: &Client,
+    partitions: &[NamedPartition],
+    timestamp: i64,
+) -> Result<Offsets, AdminError> {
     let found = client.cluster.offsets_for(partitions.to_vec(), timestamp).await;
-    found.into_iter().map(|(key, offset)| Ok((key, offset.map_err(to_message)?))).collect()
+    found.into_iter().map(|(key, offset)| Ok((key, offset?))).collect()
 }

@@ -5,7 +5,9 @@ use protocol::ids::METADATA_TOPIC;
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_response};
 
-use crate::client::{Client, check_code};
+use crate::client::Client;
+use crate::error::check;
+use crate::{AdminError, ErrorKind};
 
 pub fn request() -> DescribeQuorumRequest {
     let partition = PartitionData { partition_index: 0, ..Default::default() };
@@ -20,16 +22,17 @@ pub fn request() -> DescribeQuorumRequest {
 /// The state of the metadata log, or the error in the response.
 pub fn metadata_log(
     response: &DescribeQuorumResponse,
-) -> Result<&describe_quorum_response::PartitionData, String> {
-    check_code("cannot describe the quorum", response.error_code, response.error_message.as_ref())?;
+) -> Result<&describe_quorum_response::PartitionData, AdminError> {
+    check("cannot describe the quorum", response.error_code, response.error_message.as_ref())?;
     let log = response.topics.first().and_then(|t| t.partitions.first());
-    let log = log.ok_or("the DescribeQuorum response is empty")?;
-    check_code("cannot describe the quorum", log.error_code, log.error_message.as_ref())?;
+    let log =
+        log.ok_or_else(|| AdminError::new(ErrorKind::Corrupt, "the DescribeQuorum response is empty"))?;
+    check("cannot describe the quorum", log.error_code, log.error_message.as_ref())?;
     Ok(log)
 }
 
 /// Sends DescribeQuorum to the active controller.
-pub async fn ask_quorum(client: &Client) -> Result<DescribeQuorumResponse, String> {
+pub async fn ask_quorum(client: &Client) -> Result<DescribeQuorumResponse, AdminError> {
     let response = client.ask_controller(&request()).await?;
     metadata_log(&response)?;
     Ok(response)

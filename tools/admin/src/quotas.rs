@@ -5,11 +5,18 @@ use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpD
 use protocol::messages::describe_client_quotas_response::EntryData as DescribedQuotas;
 use protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
-use crate::client::{Client, check_code};
+use crate::client::Client;
+use crate::error::check;
+use crate::{AdminError, ErrorKind};
 
 /// Parses `name=value`.
-pub fn parse_change(text: &str) -> Result<OpData, String> {
-    let wrong = || format!("invalid quota {text:?}; expected e.g. producer_byte_rate=1000000");
+pub fn parse_change(text: &str) -> Result<OpData, AdminError> {
+    let wrong = || {
+        AdminError::new(
+            ErrorKind::Invalid,
+            format!("invalid quota {text:?}; expected e.g. producer_byte_rate=1000000"),
+        )
+    };
     let (key, value) = text.split_once('=').ok_or_else(wrong)?;
     let value = value.trim().parse::<f64>().ok().filter(|value| value.is_finite() && *value >= 0.0);
     Ok(OpData { key: Str::from(key.trim()), value: value.ok_or_else(wrong)?, ..Default::default() })
@@ -20,20 +27,20 @@ pub fn removal(name: &str) -> OpData {
     OpData { key: Str::from(name), remove: true, ..Default::default() }
 }
 
-pub async fn alter(client: &Client, entity: Vec<EntityData>, ops: Vec<OpData>) -> Result<(), String> {
+pub async fn alter(client: &Client, entity: Vec<EntityData>, ops: Vec<OpData>) -> Result<(), AdminError> {
     let entry = EntryData { entity, ops, ..Default::default() };
     let request =
         AlterClientQuotasRequest { entries: vec![entry], validate_only: false, ..Default::default() };
     let answer = client.ask_controller(&request).await?;
     for entry in &answer.entries {
-        check_code("cannot change quotas", entry.error_code, entry.error_message.as_ref())?;
+        check("cannot change quotas", entry.error_code, entry.error_message.as_ref())?;
     }
     Ok(())
 }
 
-pub async fn describe(client: &Client) -> Result<Vec<DescribedQuotas>, String> {
+pub async fn describe(client: &Client) -> Result<Vec<DescribedQuotas>, AdminError> {
     let answer = client.call(&DescribeClientQuotasRequest::default()).await?;
-    check_code("cannot list quotas", answer.error_code, answer.error_message.as_ref())?;
+    check("cannot list quotas", answer.error_code, answer.error_message.as_ref())?;
     Ok(answer.entries.unwrap_or_default())
 }
 

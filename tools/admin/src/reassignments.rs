@@ -10,9 +10,11 @@ use protocol::messages::alter_partition_reassignments_request::{ReassignablePart
 use protocol::{ErrorCode, Str};
 use wire::client::NamedPartition;
 
-use crate::client::{Client, check_code, to_message};
+use crate::client::Client;
 use crate::cluster_state::ClusterState;
+use crate::error::{check, check_about};
 use crate::patience::Patience;
+use crate::{AdminError, ErrorKind};
 
 /// The longest expected delay of a broker's metadata behind the controller.
 const SEEN_WITHIN: Duration = Duration::from_secs(2);
@@ -22,31 +24,37 @@ pub type Assignment = Vec<(NamedPartition, Vec<i32>)>;
 
 /// Rejects new replicas on a broker that is down, because the move would block until it returns. The broker may keep
 /// its existing replicas.
-pub fn refuse_down(state: &ClusterState, plan: &Assignment) -> Result<(), String> {
+pub fn refuse_down(state: &ClusterState, plan: &Assignment) -> Result<(), AdminError> {
     for ((topic, index), replicas) in plan {
         let present = state.partition(topic, *index);
         let has = |id: &i32| present.is_some_and(|p| p.replicas.contains(id) && !p.adding.contains(id));
         let is_down = |id: &i32| state.brokers.get(id).is_none_or(|broker| broker.is_fenced);
         if let Some(id) = replicas.iter().find(|id| is_down(id) && !has(id)) {
-            return Err(format!(
-                "broker {id} is down and cannot take a replica of {topic}-{index}; `weir broker list` shows the live brokers"
-            ));
+            return Err(AdminError::new(
+                ErrorKind::Unavailable,
+                format!("broker {id} is down and cannot take a replica of {topic}-{index}"),
+            )
+            .about(format!("broker {id}"))
+            .with_advice("; `weir broker list` shows the live brokers"));
         }
     }
     Ok(())
 }
 
-/// Starts moves. Returns an error message for each rejected partition.
-pub async fn start(client: &Client, moves: &Assignment) -> Result<BTreeMap<NamedPartition, String>, String> {
+/// Starts moves. Returns an error for each rejected partition.
+pub async fn start(
+    client: &Client,
+    moves: &Assignment,
+) -> Result<BTreeMap<NamedPartition, AdminError>, AdminError> {
     let targets: Vec<_> = moves.iter().map(|(key, new)| (key.clone(), Some(new.clone()))).collect();
     alter(client, &targets).await
 }
 
-/// Sets target replicas; `None` cancels a move. Returns an error message for each rejected partition.
+/// Sets target replicas; `None` cancels a move. Returns an error for each rejected partition.
 pub async fn alter(
     client: &Client,
     targets: &[(NamedPartition, Option<Vec<i32>>)],
-) -> Result<BTreeMap<NamedPartition, String>, String> {
+) -> Result<BTreeMap<NamedPartition, AdminError>, AdminError> {
     if targets.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -65,15 +73,18 @@ pub async fn alter(
         topics: topics.into_iter().map(topic).collect(),
         ..Default::default()
     };
-    let answer = client.cluster.call_any(&request, false).await.map_err(to_message)?;
-    check_code("nothing was reassigned", answer.error_code, answer.error_message.as_ref())?;
+    let answer = client.cluster.call_any(&request, false).await?;
+    check("nothing was reassigned", answer.error_code, answer.error_message.as_ref())?;
     let mut refused = BTreeMap::new();
     for topic in answer.responses {
         for p in topic.partitions {
             // The move completed before it could be cancelled.
             let is_over = ErrorCode::from_code(p.error_code) == ErrorCode::NoReassignmentInProgress;
-            let what = format!("partition {}-{}", topic.name, p.partition_index);
-            if let (false, Err(why)) = (is_over, check_code(&what, p.error_code, p.error_message.as_ref())) {
+            let partition = format!("{}-{}", topic.name, p.partition_index);
+            let what = format!("partition {partition}");
+            if !is_over
+                && let Err(why) = check_about(&partition, &what, p.error_code, p.error_message.as_ref())
+            {
                 refused.insert((topic.name.clone(), p.partition_index), why);
             }
         }
@@ -82,7 +93,7 @@ pub async fn alter(
 }
 
 /// The state of the topics that have a partition in `targets`.
-pub async fn read_topics(client: &Client, targets: &Assignment) -> Result<ClusterState, String> {
+pub async fn read_topics(client: &Client, targets: &Assignment) -> Result<ClusterState, AdminError> {
     let names: BTreeSet<String> = targets.iter().map(|(key, _)| key.0.to_string()).collect();
     ClusterState::read_existing(client, &names.into_iter().collect::<Vec<_>>()).await
 }
@@ -92,7 +103,7 @@ pub async fn seen(
     client: &Client,
     targets: &Assignment,
     still: &BTreeSet<NamedPartition>,
-) -> Result<ClusterState, String> {
+) -> Result<ClusterState, AdminError> {
     let clock = client.host.clock();
     let deadline = Patience { asked: Some(SEEN_WITHIN) }.deadline(clock.now());
     loop {
@@ -131,7 +142,10 @@ mod tests {
         for (index, replicas) in [(1, [2, 3]), (0, [1, 9])] {
             let refused =
                 refuse_down(&state, &plan(index, &replicas)).expect_err("it cannot be copied there");
-            assert!(refused.contains(&format!("broker {} is down", replicas[1])), "{refused}");
+            assert!(
+                refused.full_message().contains(&format!("broker {} is down", replicas[1])),
+                "{refused:?}"
+            );
         }
     }
 }

@@ -7,7 +7,9 @@ use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 
-use crate::client::{Client, check_code};
+use crate::client::Client;
+use crate::error::check_about;
+use crate::{AdminError, ErrorKind};
 
 /// Creates a topic. For `partitions` and `replicas`, -1 selects the cluster's default.
 pub async fn create(
@@ -16,7 +18,7 @@ pub async fn create(
     partitions: i32,
     replicas: i16,
     configs: &[(&str, &str)],
-) -> Result<CreatableTopicResult, String> {
+) -> Result<CreatableTopicResult, AdminError> {
     create_or_validate(client, name, (partitions, replicas), configs, false).await
 }
 
@@ -27,7 +29,7 @@ pub async fn create_or_validate(
     (partitions, replicas): (i32, i16),
     configs: &[(&str, &str)],
     validate_only: bool,
-) -> Result<CreatableTopicResult, String> {
+) -> Result<CreatableTopicResult, AdminError> {
     let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
         name: Str::from(name.trim()),
         value: Some(Str::from(value.trim())),
@@ -47,13 +49,23 @@ pub async fn create_or_validate(
         ..Default::default()
     };
     let response = client.call(&request).await?;
-    let created = response.topics.into_iter().next().ok_or("the response does not contain the topic")?;
-    check_code(&format!("topic {name} was not created"), created.error_code, created.error_message.as_ref())?;
+    let topic = format!("topic {name}");
+    let Some(created) = response.topics.into_iter().next() else {
+        return Err(
+            AdminError::new(ErrorKind::Corrupt, "the response does not contain the topic").about(topic)
+        );
+    };
+    check_about(
+        &topic,
+        &format!("{topic} was not created"),
+        created.error_code,
+        created.error_message.as_ref(),
+    )?;
     Ok(created)
 }
 
 /// Adds partitions until the topic has `partitions` of them.
-pub async fn grow(client: &Client, name: &str, partitions: i32) -> Result<(), String> {
+pub async fn grow(client: &Client, name: &str, partitions: i32) -> Result<(), AdminError> {
     let topic = CreatePartitionsTopic { name: Str::from(name), count: partitions, ..Default::default() };
     let request = CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic { assignments: None, ..topic }],
@@ -61,12 +73,19 @@ pub async fn grow(client: &Client, name: &str, partitions: i32) -> Result<(), St
         ..Default::default()
     };
     let response = client.call(&request).await?;
-    let what = format!("topic {name} was not altered");
-    response.results.iter().try_for_each(|t| check_code(&what, t.error_code, t.error_message.as_ref()))
+    let topic = format!("topic {name}");
+    let what = format!("{topic} was not altered");
+    response
+        .results
+        .iter()
+        .try_for_each(|t| check_about(&topic, &what, t.error_code, t.error_message.as_ref()))
 }
 
 /// Deletes topics and returns the result for each.
-pub async fn delete(client: &Client, names: &[String]) -> Result<Vec<(Str, Result<(), String>)>, String> {
+pub async fn delete(
+    client: &Client,
+    names: &[String],
+) -> Result<Vec<(Str, Result<(), AdminError>)>, AdminError> {
     let state =
         |name: &String| DeleteTopicState { name: Some(Str::from(name.as_str())), ..Default::default() };
     let request = DeleteTopicsRequest {
@@ -78,8 +97,9 @@ pub async fn delete(client: &Client, names: &[String]) -> Result<Vec<(Str, Resul
     let response = client.call(&request).await?;
     let results = response.responses.into_iter().map(|t| {
         let name = t.name.unwrap_or_default();
+        let topic = format!("topic {name}");
         let result =
-            check_code(&format!("topic {name} was not deleted"), t.error_code, t.error_message.as_ref());
+            check_about(&topic, &format!("{topic} was not deleted"), t.error_code, t.error_message.as_ref());
         (name, result)
     });
     Ok(results.collect())

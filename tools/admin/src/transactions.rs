@@ -7,14 +7,16 @@ pub mod open;
 use protocol::messages::InitProducerIdRequest;
 use protocol::messages::describe_transactions_response::TransactionState;
 
-use crate::client::{Client, check_code, to_message};
+use crate::AdminError;
+use crate::client::Client;
+use crate::error::check_about;
 
 pub const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 pub const IDLE_STATES: [&str; 3] = ["Empty", "CompleteCommit", "CompleteAbort"];
 
 /// Takes over the id as a new producer would. The coordinator grants that after the open transaction has ended.
 /// Returns the state before.
-pub async fn fence(client: &Client, id: &str) -> Result<TransactionState, String> {
+pub async fn fence(client: &Client, id: &str) -> Result<TransactionState, AdminError> {
     // InitProducerId would create an id that does not exist.
     let (_, before) = coordinators::describe(client, id).await?;
     let request = InitProducerIdRequest {
@@ -25,8 +27,9 @@ pub async fn fence(client: &Client, id: &str) -> Result<TransactionState, String
     };
     let call =
         client.cluster.call_transaction_coordinator(&before.transactional_id, &request, |r| r.error_code);
-    let (_, response) = call.await.map_err(to_message)?;
-    check_code(&format!("cannot fence transactional id {id:?}"), response.error_code, None)?;
+    let (_, response) = call.await?;
+    let resource = format!("transactional id {id:?}");
+    check_about(&resource, &format!("cannot fence {resource}"), response.error_code, None)?;
     Ok(before)
 }
 

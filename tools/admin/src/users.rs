@@ -12,16 +12,18 @@ use protocol::scram::ScramMechanism;
 use protocol::{ErrorCode, Str};
 use wire::{new_salt, salted_password};
 
-use crate::client::{Client, check_code};
+use crate::client::Client;
+use crate::error::{check, check_resource};
 use crate::pasted;
+use crate::{AdminError, ErrorKind};
 
 pub const DEFAULT_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("it is not 0");
 /// The length of a generated password.
 const PASSWORD_CHARS: usize = 24;
 
-pub async fn list(client: &Client) -> Result<Vec<User>, String> {
+pub async fn list(client: &Client) -> Result<Vec<User>, AdminError> {
     let answer = client.call(&DescribeUserScramCredentialsRequest { users: None }).await?;
-    check_code("cannot list users", answer.error_code, answer.error_message.as_ref())?;
+    check("cannot list users", answer.error_code, answer.error_message.as_ref())?;
     Ok(answer.results.into_iter().filter(|user| user.error_code == ErrorCode::None.code()).collect())
 }
 
@@ -48,7 +50,7 @@ pub fn credentials(
 }
 
 /// Creates a user or replaces its credentials.
-pub async fn set(client: &Client, credentials: Vec<ScramCredentialUpsertion>) -> Result<(), String> {
+pub async fn set(client: &Client, credentials: Vec<ScramCredentialUpsertion>) -> Result<(), AdminError> {
     // Kafka accepts only one mechanism per user in a request.
     for credential in credentials {
         let name = credential.name.clone();
@@ -59,11 +61,15 @@ pub async fn set(client: &Client, credentials: Vec<ScramCredentialUpsertion>) ->
 }
 
 /// Deletes all credentials of a user. Returns the name, which is trimmed unless it exists as given.
-pub async fn delete<'a>(client: &Client, name: &'a str) -> Result<&'a str, String> {
+pub async fn delete<'a>(client: &Client, name: &'a str) -> Result<&'a str, AdminError> {
     let users = list(client).await?;
     let name = pasted::existing(name, |name| users.iter().any(|user| user.user == *name));
     let found = users.into_iter().find(|user| user.user == *name);
-    let found = found.ok_or_else(|| format!("there is no user {name}; see `weir user list`"))?;
+    let found = found.ok_or_else(|| {
+        AdminError::new(ErrorKind::NotFound, format!("there is no user {name}"))
+            .about(format!("user {name}"))
+            .with_advice("; see `weir user list`")
+    })?;
     for info in found.credential_infos {
         let deletion = ScramCredentialDeletion {
             name: Str::from(name),
@@ -76,13 +82,17 @@ pub async fn delete<'a>(client: &Client, name: &'a str) -> Result<&'a str, Strin
     Ok(name)
 }
 
-async fn alter(client: &Client, name: &str, request: AlterUserScramCredentialsRequest) -> Result<(), String> {
+async fn alter(
+    client: &Client,
+    name: &str,
+    request: AlterUserScramCredentialsRequest,
+) -> Result<(), AdminError> {
     let answer = client.ask_controller(&request).await?;
     let what = format!("user {name}");
     answer
         .results
         .iter()
-        .try_for_each(|result| check_code(&what, result.error_code, result.error_message.as_ref()))
+        .try_for_each(|result| check_resource(&what, result.error_code, result.error_message.as_ref()))
 }
 
 pub fn generate_password(host: &Host) -> String {

@@ -64,16 +64,15 @@ impl History {
         let mut history = match all {
             Ok(all) => History {
                 by_broker: all.received.into_iter().collect(),
-                missing: all.silent,
+                missing: all.silent.into_iter().map(String::from).collect(),
                 absent: Vec::new(),
             },
-            Err(why) => return History { missing: vec![why], ..History::default() },
+            Err(why) => return History { missing: vec![why.into()], ..History::default() },
         };
         // Other brokers take over the partitions and groups of a broker that is down, but not its past.
         let shows_past = request.series_queries.iter().any(|query| query.name.is_some())
             && history.by_broker.values().any(|response| !response.series.is_empty());
-        for (id, broker) in
-            registered.inspect_err(|why| history.missing.push(why.clone())).unwrap_or_default()
+        for (id, broker) in registered.inspect_err(|why| history.missing.push(why.into())).unwrap_or_default()
         {
             if !history.has_broker(id) {
                 history.absent.push(id);

@@ -40,7 +40,7 @@ impl Problem {
     }
 }
 
-/// The errors of `admin` are sentences that contain the name of Kafka's error code. It selects only the status.
+/// A message may contain the name of Kafka's error code. It selects only the status.
 impl From<String> for Problem {
     fn from(text: String) -> Problem {
         let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
@@ -53,6 +53,12 @@ impl From<String> for Problem {
         } else {
             Problem::invalid(text)
         }
+    }
+}
+
+impl From<admin::AdminError> for Problem {
+    fn from(error: admin::AdminError) -> Problem {
+        String::from(error).into()
     }
 }
 

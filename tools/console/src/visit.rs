@@ -160,10 +160,10 @@ impl Visit {
     }
 
     /// Reads something that the page can do without. If that fails or takes too long, the page says so.
-    pub(crate) fn part<T>(
+    pub(crate) fn part<T, E: Into<String>>(
         &self,
         what: &str,
-        read: impl Future<Output = Result<T, String>>,
+        read: impl Future<Output = Result<T, E>>,
     ) -> impl Future<Output = Option<T>> {
         let read = Box::pin(read);
         async move {
@@ -171,14 +171,18 @@ impl Visit {
             let limit = self.time_left().max(self.request().console.config.wait / 10);
             // Cancellation is safe: parts only read.
             let result = self.host().clock().timeout(limit, read).await;
-            let result = result.unwrap_or_else(|_| Err("no response in time".to_owned()));
-            result.inspect_err(|why| self.missing(what, why)).ok()
+            match result {
+                Ok(Ok(found)) => return Some(found),
+                Ok(Err(why)) => self.missing(what, why),
+                Err(_) => self.missing(what, "no response in time"),
+            }
+            None
         }
     }
 
     /// Adds a note about missing information to the page.
-    pub(crate) fn missing(&self, what: &str, why: impl Display) {
-        let note = (what.to_owned(), why.to_string());
+    pub(crate) fn missing(&self, what: &str, why: impl Into<String>) {
+        let note = (what.to_owned(), why.into());
         let mut missing = self.0.missing.lock().expect("no code that holds this lock panics");
         if !missing.contains(&note) {
             missing.push(note);

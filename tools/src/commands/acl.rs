@@ -108,8 +108,7 @@ fn shown(entries: impl IntoIterator<Item = Acl>) -> Output {
 /// The requested operations for each resource.
 fn rights(args: &AclChangeArgs) -> Result<BTreeMap<(ResourceType, String), BTreeSet<Operation>>, String> {
     use Operation::{Create, Describe, IdempotentWrite, Read, Write};
-    let asked =
-        args.operations.iter().map(|text| operation_of(text)).collect::<Result<BTreeSet<_>, String>>()?;
+    let asked = args.operations.iter().map(|text| operation_of(text)).collect::<Result<BTreeSet<_>, _>>()?;
     let mut rights: BTreeMap<(ResourceType, String), BTreeSet<Operation>> = BTreeMap::new();
     let is_role = args.producer || args.consumer;
     for (kind, name) in named(&args.resources) {

@@ -85,7 +85,7 @@ async fn describe(client: &Client) -> Result<Output, String> {
     rows.into_iter().for_each(|row| output.row(row));
     unreached.into_iter().for_each(|why| output.failure(why));
     if let Err(why) = active {
-        output.note(format!("the active controller is not known: {why}"));
+        output.note(format!("the active controller is not known: {}", why.full_message()));
     }
     repair::advise(client, &mut output).await;
     Ok(output)
@@ -98,7 +98,7 @@ pub(super) fn newest_version(versions: &ApiVersionsResponse) -> Value {
 }
 
 pub(super) async fn versions_of(client: &Client, broker: i32) -> Result<ApiVersionsResponse, String> {
-    let session = client.broker(broker)?.session().await.map_err(|e| to_message(e))?;
+    let session = client.broker(broker)?.session().await.map_err(to_message)?;
     Ok(session.api_versions().clone())
 }
 

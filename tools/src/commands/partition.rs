@@ -95,7 +95,7 @@ async fn list(client: &Client, args: &PartitionListArgs) -> Result<Output, Strin
             known(&p.removing).into(),
         ]);
     }
-    if let Err(why) = reassignments {
+    if let Err(why) = reassignments.map_err(String::from) {
         output.note(format!("cannot determine which partitions are being reassigned: {why}"));
     }
     Ok(output)

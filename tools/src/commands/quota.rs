@@ -17,7 +17,7 @@ pub async fn run(client: Client, command: QuotaCommand) -> Result<Output, String
     match command {
         QuotaCommand::List => {}
         QuotaCommand::Set { entity, quotas } => {
-            let ops = quotas.iter().map(|text| parse_change(text)).collect::<Result<_, String>>()?;
+            let ops = quotas.iter().map(|text| parse_change(text)).collect::<Result<_, _>>()?;
             alter(&client, parts(&entity, |_, name| pasted::name(name))?, ops).await?;
         }
         QuotaCommand::Delete { entity, quotas } => {

@@ -56,7 +56,7 @@ async fn list(client: &Client, args: TransactionListArgs) -> Result<Output, Stri
     }
     // The note is optional, because the user may lack the permission to describe the transaction log.
     if coordinators::leaders(client).await.is_ok_and(|all| all.iter().any(|leader| leader.broker_id < 0)) {
-        output.note(format!("the list may be incomplete: {}", coordinators::OFFLINE));
+        output.note(format!("the list may be incomplete: {}", coordinators::offline().full_message()));
     }
     Ok(output)
 }

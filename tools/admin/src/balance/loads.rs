@@ -8,6 +8,7 @@ use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::client::{ClusterError, NamedPartition};
 
 use super::plan::{Broker, Part, Partition};
+use crate::AdminError;
 use crate::client::Client;
 use crate::cluster_state::ClusterState;
 use crate::log_dirs::log_dirs_of;
@@ -29,7 +30,11 @@ pub struct Loads {
     pub unmeasured: usize,
 }
 
-pub(super) async fn read(client: &Client, state: &ClusterState, leaving: &[i32]) -> Result<Loads, String> {
+pub(super) async fn read(
+    client: &Client,
+    state: &ClusterState,
+    leaving: &[i32],
+) -> Result<Loads, AdminError> {
     let mut sizes: BTreeMap<NamedPartition, u64> = BTreeMap::new();
     let mut tiered: BTreeMap<NamedPartition, ReplicaSize> = BTreeMap::new();
     let mut brokers = Vec::new();

@@ -12,8 +12,10 @@ use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use protocol::{ErrorCode, Str};
 
 use super::{APPEND, DELETE, DYNAMIC_TOPIC_CONFIG, Entity, EntityKind, SUBTRACT, ask, send};
-use crate::client::{Client, check_code};
+use crate::client::Client;
+use crate::error::check_about;
 use crate::words::{bytes_in_words, time_in_words};
+use crate::{AdminError, ErrorKind};
 use estimates::in_time;
 
 const POLICY: &str = "cleanup.policy";
@@ -98,7 +100,9 @@ pub async fn of_change(client: &Client, entity: &Entity, changes: &[AlterableCon
     match in_time(client, rules(client, entity, changes)).await {
         Ok(Some((before, after))) => of_topic(client, &entity.name, &before, &after).await,
         Ok(None) => Vec::new(),
-        Err(why) => vec![format!("may delete records; the effect of this change is unknown: {why}")],
+        Err(why) => {
+            vec![format!("may delete records; the effect of this change is unknown: {}", why.full_message())]
+        }
     }
 }
 
@@ -107,13 +111,18 @@ async fn rules(
     client: &Client,
     entity: &Entity,
     changes: &[AlterableConfig],
-) -> Result<Option<(Rules, Rules)>, String> {
+) -> Result<Option<(Rules, Rules)>, AdminError> {
     let keys = Some(OF_TOPICS.map(Str::from_static).to_vec());
     let present = ask(client, entity, keys).await?.pop().unwrap_or_default();
     if present.error_code == ErrorCode::UnknownTopicOrPartition.code() {
         return Ok(None);
     }
-    check_code("cannot read the settings", present.error_code, present.error_message.as_ref())?;
+    check_about(
+        &entity.to_string(),
+        "cannot read the settings",
+        present.error_code,
+        present.error_message.as_ref(),
+    )?;
     let values = |changes: &[AlterableConfig]| {
         let value = |config: &DescribeConfigsResourceResult| {
             let name = *OF_TOPICS.iter().find(|name| config.name == ***name)?;
@@ -125,8 +134,11 @@ async fn rules(
         return Ok(Some(both));
     }
     match send(client, entity, changes.to_vec(), true).await {
-        Err(why) if why.contains("INVALID_CONFIG") => Ok(None),
-        _ => Err("the broker does not report the value that will apply".to_owned()),
+        Err(why) if why.code() == Some(ErrorCode::InvalidConfig) => Ok(None),
+        _ => Err(AdminError::new(
+            ErrorKind::Unsupported,
+            "the broker does not report the value that will apply",
+        )),
     }
 }
 

@@ -15,7 +15,8 @@ use wire::client::{CallError, ClusterError};
 
 use super::topology::Topology;
 use super::{GroupType, not_found};
-use crate::client::{Client, to_message};
+use crate::AdminError;
+use crate::client::Client;
 
 /// A group as its coordinator describes it.
 #[derive(Default)]
@@ -67,10 +68,10 @@ impl Member {
 }
 
 /// Returns None if the group does not exist.
-pub async fn describe(client: &Client, name: &str) -> Result<Option<Described>, String> {
+pub async fn describe(client: &Client, name: &str) -> Result<Option<Described>, AdminError> {
     let group = Str::from(name);
-    let (coordinator, _) = client.cluster.coordinator(&group).await.map_err(to_message)?;
-    let Some(mut found) = of_any_type(client, &group).await.map_err(to_message)? else { return Ok(None) };
+    let (coordinator, _) = client.cluster.coordinator(&group).await?;
+    let Some(mut found) = of_any_type(client, &group).await? else { return Ok(None) };
     found.members.sort_by(|a, b| a.id.cmp(&b.id));
     if found.kind == GroupType::Streams {
         remove_absent_partitions(client, &mut found.members).await?;
@@ -79,7 +80,7 @@ pub async fn describe(client: &Client, name: &str) -> Result<Option<Described>, 
 }
 
 /// Like `describe`, but fails if the group does not exist.
-pub async fn existing(client: &Client, name: &str) -> Result<Described, String> {
+pub async fn existing(client: &Client, name: &str) -> Result<Described, AdminError> {
     describe(client, name).await?.ok_or_else(|| not_found(name))
 }
 
@@ -264,7 +265,7 @@ fn streams_member(member: &streams::Member, inputs: &BTreeMap<&Str, &[Str]>) -> 
 }
 
 /// A subtopology has as many tasks as its largest input has partitions, so some tasks do not read the smaller inputs.
-async fn remove_absent_partitions(client: &Client, members: &mut [Member]) -> Result<(), String> {
+async fn remove_absent_partitions(client: &Client, members: &mut [Member]) -> Result<(), AdminError> {
     let topics: BTreeSet<String> =
         members.iter().flat_map(|m| m.assigned.keys()).map(Str::to_string).collect();
     client.metadata(Some(&Vec::from_iter(topics))).await?;

@@ -6,7 +6,9 @@ use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
 
 use super::describe::Described;
 use super::not_found;
-use crate::client::{Client, check_code};
+use crate::AdminError;
+use crate::client::Client;
+use crate::error::check_about;
 use crate::words::time_in_words;
 
 /// The verdict of a group without a problem.
@@ -21,11 +23,12 @@ pub fn request(names: &[String]) -> ListGroupsRequest {
 }
 
 /// Asks only the coordinator of the group.
-pub async fn of_group(client: &Client, group: &Described) -> Result<ListedGroup, String> {
+pub async fn of_group(client: &Client, group: &Described) -> Result<ListedGroup, AdminError> {
     client.metadata(Some(&[])).await?; // Loads the coordinator's address.
     let mut response =
         client.call_broker(group.coordinator, &request(std::slice::from_ref(&group.name))).await?;
-    check_code(&format!("cannot read the lag of group {}", group.name), response.error_code, None)?;
+    let resource = format!("group {}", group.name);
+    check_about(&resource, &format!("cannot read the lag of {resource}"), response.error_code, None)?;
     response.groups.retain(|listed| listed.group_id.as_str() == group.name);
     response.groups.pop().ok_or_else(|| not_found(&group.name))
 }

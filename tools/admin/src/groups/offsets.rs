@@ -7,12 +7,14 @@ use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
 
-use crate::client::{Client, check_code, to_message};
+use crate::AdminError;
+use crate::client::Client;
+use crate::error::check_about;
 use crate::offsets::Offsets;
 
 /// Every offset that a group has committed.
-pub async fn committed(client: &Client, name: &str) -> Result<Offsets, String> {
-    let found = client.cluster.committed_offsets(&Str::from(name)).await.map_err(to_message)?;
+pub async fn committed(client: &Client, name: &str) -> Result<Offsets, AdminError> {
+    let found = client.cluster.committed_offsets(&Str::from(name)).await?;
     Ok(found.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect())
 }
 
@@ -22,9 +24,10 @@ pub async fn commit(
     name: &str,
     offsets: &BTreeMap<NamedPartition, CommittedOffset>,
     topic_names: &BTreeMap<Uuid, Str>,
-) -> Result<(), String> {
+) -> Result<(), AdminError> {
     let code = send(client, &request(name, offsets, topic_names)).await?;
-    check_code(&format!("cannot commit all offsets of group {name}"), code.code(), None)
+    let group = format!("group {name}");
+    check_about(&group, &format!("cannot commit all offsets of {group}"), code.code(), None)
 }
 
 /// Offsets without leader epochs and metadata.
@@ -65,12 +68,11 @@ pub fn request(
 }
 
 /// Returns the first error of any partition.
-pub async fn send(client: &Client, request: &OffsetCommitRequest) -> Result<ErrorCode, String> {
+pub async fn send(client: &Client, request: &OffsetCommitRequest) -> Result<ErrorCode, AdminError> {
     let code_of = |answer: &OffsetCommitResponse| {
         let codes = answer.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
         codes.into_iter().find(|code| *code != ErrorCode::None.code()).unwrap_or_default()
     };
-    let answer =
-        client.cluster.call_coordinator(&request.group_id, request, code_of).await.map_err(to_message)?;
+    let answer = client.cluster.call_coordinator(&request.group_id, request, code_of).await?;
     Ok(ErrorCode::from_code(code_of(&answer)))
 }

@@ -8,9 +8,9 @@ use wire::client::NamedPartition;
 
 use super::describe::{Described, Member};
 use super::{GroupType, offsets, share_offsets};
-use crate::Remarks;
 use crate::client::{Client, to_message};
 use crate::offsets::{EARLIEST, LATEST};
+use crate::{AdminError, Remarks};
 
 #[derive(Default)]
 pub struct Position<'a> {
@@ -29,14 +29,28 @@ pub async fn read<'a>(
     client: &Client,
     group: &'a Described,
     remarks: &mut Remarks,
-) -> Result<Positions<'a>, String> {
+) -> Result<Positions<'a>, AdminError> {
+    let mut failures = Vec::new();
+    let positions = read_with_failures(client, group, &mut failures).await?;
+    for error in failures {
+        remarks.failure(error);
+    }
+    Ok(positions)
+}
+
+/// Like `read`. Adds an error to `failures` for each partition whose offset cannot be read.
+pub(super) async fn read_with_failures<'a>(
+    client: &Client,
+    group: &'a Described,
+    failures: &mut Vec<AdminError>,
+) -> Result<Positions<'a>, AdminError> {
     let mut positions = Positions::new();
     if group.kind == GroupType::Share {
         for (partition, offset) in share_offsets::read_each(client, &group.name).await? {
             let position = positions.entry(partition).or_default();
             match offset {
                 Ok(offset) => (position.current, position.lag) = (offset.start, offset.lag),
-                Err(why) => remarks.failure(why),
+                Err(error) => failures.push(error),
             }
         }
     } else {

@@ -10,9 +10,10 @@ use wire::client::NamedPartition;
 use super::describe::Described;
 use super::positions::{self, Positions};
 use super::{GroupType, offsets, share_offsets};
-use crate::Remarks;
-use crate::client::{Client, topic_and_partitions};
+
+use crate::client::{Client, no_such_partition, topic_and_partitions};
 use crate::offsets::{EARLIEST, LATEST, Offsets, at};
+use crate::{AdminError, ErrorKind};
 
 /// The target of a reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +57,7 @@ pub async fn plan(
     group: &Described,
     topics: &[String],
     place: Place,
-) -> Result<Moves, String> {
+) -> Result<Moves, AdminError> {
     Ok(plan_with_omitted(client, group, topics, place).await?.0)
 }
 
@@ -66,12 +67,12 @@ pub async fn plan_with_omitted(
     group: &Described,
     topics: &[String],
     place: Place,
-) -> Result<(Moves, BTreeSet<Str>), String> {
+) -> Result<(Moves, BTreeSet<Str>), AdminError> {
     refuse_members(group)?;
-    let mut remarks = Remarks::default();
-    let positions = positions::read(client, group, &mut remarks).await?;
-    if let Some(why) = remarks.failures.pop() {
-        return Err(why);
+    let mut failures = Vec::new();
+    let positions = positions::read_with_failures(client, group, &mut failures).await?;
+    if let Some(error) = failures.pop() {
+        return Err(error);
     }
     let (omitted, wanted): (Vec<NamedPartition>, Vec<NamedPartition>) = if topics.is_empty() {
         positions.keys().cloned().partition(|(topic, _)| is_repartition_topic(group, topic))
@@ -98,7 +99,7 @@ fn is_repartition_topic(group: &Described, topic: &Str) -> bool {
     group.kind != GroupType::Share && (is_of_join || ENDINGS.iter().any(|ending| rest.ends_with(ending)))
 }
 
-pub async fn apply(client: &Client, group: &Described, new: Offsets) -> Result<(), String> {
+pub async fn apply(client: &Client, group: &Described, new: Offsets) -> Result<(), AdminError> {
     refuse_members(group)?;
     if new.is_empty() {
         return Ok(());
@@ -113,18 +114,20 @@ pub async fn apply(client: &Client, group: &Described, new: Offsets) -> Result<(
     offsets::commit(client, &group.name, &offsets::plain(new), &topic_names).await
 }
 
-fn refuse_members(group: &Described) -> Result<(), String> {
+fn refuse_members(group: &Described) -> Result<(), AdminError> {
     if !group.members.is_empty() {
         let (name, members, state) = (&group.name, group.members.len(), &group.state);
-        return Err(format!(
-            "cannot reset the offsets of group {name} while it has members ({members}, state {state}): stop them \
-             first; `weir group describe {name} --members` shows them"
-        ));
+        let message = format!(
+            "cannot reset the offsets of group {name} while it has members ({members}, state {state}): stop them first"
+        );
+        return Err(AdminError::new(ErrorKind::Conflict, message)
+            .about(format!("group {name}"))
+            .with_advice(&format!("; `weir group describe {name} --members` shows them")));
     }
     Ok(())
 }
 
-async fn partitions(client: &Client, topics: &[String]) -> Result<Vec<NamedPartition>, String> {
+async fn partitions(client: &Client, topics: &[String]) -> Result<Vec<NamedPartition>, AdminError> {
     let mut wanted = BTreeSet::new();
     for text in topics {
         let (topic, partitions) = topic_and_partitions(text)?;
@@ -132,9 +135,7 @@ async fn partitions(client: &Client, topics: &[String]) -> Result<Vec<NamedParti
         let there: BTreeSet<i32> = there.iter().map(|p| p.partition_index).collect();
         let partitions = partitions.unwrap_or_else(|| there.iter().copied().collect());
         if let Some(absent) = partitions.iter().find(|p| !there.contains(p)) {
-            return Err(format!(
-                "topic {topic} has no partition {absent}; see `weir topic describe {topic}`"
-            ));
+            return Err(no_such_partition(&topic, *absent));
         }
         wanted.extend(partitions.into_iter().map(|p| (Str::from(topic.as_str()), p)));
     }
@@ -146,7 +147,7 @@ async fn moves(
     place: Place,
     wanted: &[NamedPartition],
     positions: &Positions<'_>,
-) -> Result<Moves, String> {
+) -> Result<Moves, AdminError> {
     let begins = at(client, wanted, EARLIEST).await?;
     let ends = at(client, wanted, LATEST).await?;
     let by_time = match place {
@@ -162,17 +163,19 @@ async fn moves(
             Place::Latest => end,
             Place::Current => current.unwrap_or(end),
             Place::Offset(offset) => offset,
-            Place::Shift(count) => {
-                let none =
-                    || format!("{}-{} has no committed offset to shift; --to-offset sets one", key.0, key.1);
-                current.ok_or_else(none)?.saturating_add(count)
-            }
+            Place::Shift(count) => current.ok_or_else(|| nothing_to_shift(key))?.saturating_add(count),
             // All records are older than the requested time.
             Place::Time(_) => by_time.get(key).copied().filter(|offset| *offset >= 0).unwrap_or(end),
         };
         moved.insert(key.clone(), Move { current, new: new.clamp(begin, end.max(begin)), begin, end });
     }
     Ok(moved)
+}
+
+fn nothing_to_shift((topic, index): &NamedPartition) -> AdminError {
+    AdminError::new(ErrorKind::Conflict, format!("{topic}-{index} has no committed offset to shift"))
+        .about(format!("{topic}-{index}"))
+        .with_advice("; --to-offset sets one")
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub async fn missing_here(client: &Client, source: &Client, groups: &[Listed]) -
     let request = DescribeConfigsRequest { resources, ..Default::default() };
     let there = match source.call(&request).await {
         Ok(response) => response.results,
-        Err(why) => return vec![unreadable("groups", &why)],
+        Err(why) => return vec![unreadable("groups", why.full_message())],
     };
     let here = client.call(&request).await.map(|response| response.results).unwrap_or_default();
     let here: BTreeMap<&Str, _> = here.iter().map(|result| (&result.resource_name, result)).collect();

@@ -14,7 +14,9 @@ use protocol::messages::{
 };
 use wire::client::NamedPartition;
 
-use crate::client::{Client, check_code, to_message};
+use crate::AdminError;
+use crate::client::Client;
+use crate::error::{check_about, check_resource};
 use crate::offsets::Offsets;
 
 /// The position of a share group in a partition.
@@ -39,20 +41,21 @@ pub(super) fn describe_request(name: &str) -> DescribeShareGroupOffsetsRequest {
 pub async fn read_each(
     client: &Client,
     name: &str,
-) -> Result<BTreeMap<NamedPartition, Result<ShareOffset, String>>, String> {
+) -> Result<BTreeMap<NamedPartition, Result<ShareOffset, AdminError>>, AdminError> {
     let (group, request) = (Str::from(name), describe_request(name));
     let code_of = |r: &DescribeShareGroupOffsetsResponse| r.groups.first().map_or(0, |g| g.error_code);
-    let mut response =
-        client.cluster.call_coordinator(&group, &request, code_of).await.map_err(to_message)?;
+    let mut response = client.cluster.call_coordinator(&group, &request, code_of).await?;
     let described = response.groups.pop().unwrap_or_default();
-    check_code(&format!("group {name}"), described.error_code, described.error_message.as_ref())?;
+    check_resource(&format!("group {name}"), described.error_code, described.error_message.as_ref())?;
     let known = |number: i64| (number >= 0).then_some(number);
     let mut found = BTreeMap::new();
     for topic in described.topics {
         for p in topic.partitions {
-            let what = format!("the start offset of {}-{}", topic.topic_name, p.partition_index);
+            let partition = format!("{}-{}", topic.topic_name, p.partition_index);
+            let what = format!("the start offset of {partition}");
             let offset = ShareOffset { start: known(p.start_offset), lag: known(p.lag) };
-            let offset = check_code(&what, p.error_code, p.error_message.as_ref()).map(|()| offset);
+            let offset =
+                check_about(&partition, &what, p.error_code, p.error_message.as_ref()).map(|()| offset);
             found.insert((topic.topic_name.clone(), p.partition_index), offset);
         }
     }
@@ -60,7 +63,7 @@ pub async fn read_each(
 }
 
 /// The start offsets that are stored. Fails if any partition fails.
-pub async fn read(client: &Client, name: &str) -> Result<Offsets, String> {
+pub async fn read(client: &Client, name: &str) -> Result<Offsets, AdminError> {
     let mut starts = Offsets::new();
     for (partition, offset) in read_each(client, name).await? {
         starts.extend(offset?.start.map(|start| (partition, start)));
@@ -69,7 +72,7 @@ pub async fn read(client: &Client, name: &str) -> Result<Offsets, String> {
 }
 
 /// Sets start offsets and discards the state of all later records. Creates the group if it does not exist.
-pub async fn alter(client: &Client, name: &str, starts: &Offsets) -> Result<(), String> {
+pub async fn alter(client: &Client, name: &str, starts: &Offsets) -> Result<(), AdminError> {
     let mut topics: BTreeMap<Str, Vec<_>> = BTreeMap::new();
     for ((topic, index), start) in starts {
         topics.entry(topic.clone()).or_default().push(AlterShareGroupOffsetsRequestPartition {
@@ -89,14 +92,15 @@ pub async fn alter(client: &Client, name: &str, starts: &Offsets) -> Result<(), 
         ..Default::default()
     };
     let call = client.cluster.call_coordinator(&request.group_id, &request, |r| r.error_code);
-    let response = call.await.map_err(to_message)?;
-    let what = format!("cannot set all start offsets of group {name}");
-    check_code(&what, response.error_code, response.error_message.as_ref())?;
+    let response = call.await?;
+    let group = format!("group {name}");
+    let what = format!("cannot set all start offsets of {group}");
+    check_about(&group, &what, response.error_code, response.error_message.as_ref())?;
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-    partitions.try_for_each(|p| check_code(&what, p.error_code, p.error_message.as_ref()))
+    partitions.try_for_each(|p| check_about(&group, &what, p.error_code, p.error_message.as_ref()))
 }
 
-pub async fn delete(client: &Client, name: &str, topic: &str) -> Result<(), String> {
+pub async fn delete(client: &Client, name: &str, topic: &str) -> Result<(), AdminError> {
     let request = DeleteShareGroupOffsetsRequest {
         group_id: Str::from(name),
         topics: vec![DeleteShareGroupOffsetsRequestTopic {
@@ -106,8 +110,12 @@ pub async fn delete(client: &Client, name: &str, topic: &str) -> Result<(), Stri
         ..Default::default()
     };
     let call = client.cluster.call_coordinator(&request.group_id, &request, |r| r.error_code);
-    let response = call.await.map_err(to_message)?;
-    check_code(&format!("group {name}"), response.error_code, response.error_message.as_ref())?;
-    let what = format!("cannot delete the offsets of topic {topic}");
-    response.responses.iter().try_for_each(|t| check_code(&what, t.error_code, t.error_message.as_ref()))
+    let response = call.await?;
+    check_resource(&format!("group {name}"), response.error_code, response.error_message.as_ref())?;
+    let resource = format!("topic {topic}");
+    let what = format!("cannot delete the offsets of {resource}");
+    response
+        .responses
+        .iter()
+        .try_for_each(|t| check_about(&resource, &what, t.error_code, t.error_message.as_ref()))
 }

@@ -10,7 +10,9 @@ use protocol::messages::streams_group_describe_response::{
 };
 use protocol::{ErrorCode, Str};
 
-use crate::client::{Client, check_code};
+use crate::AdminError;
+use crate::client::Client;
+use crate::error::check_resource;
 
 /// The note for a topology without `has_processors`.
 pub const ONLY_TOPICS: &str = "processors and output topics are not shown, because no member has described them; \
@@ -94,7 +96,7 @@ impl Topology {
 impl Topology {
     /// Why a group in the state `NotReady` has no tasks. The coordinator tells only the members, so this compares the
     /// topology with the topics.
-    pub async fn obstacle(&self, client: &Client) -> Result<String, String> {
+    pub async fn obstacle(&self, client: &Client) -> Result<String, AdminError> {
         let names =
             self.subtopologies.iter().flat_map(|part| part.input_topics.iter().chain(&part.changelog_topics));
         let names: BTreeSet<String> = names.map(Str::to_string).collect();
@@ -102,7 +104,7 @@ impl Topology {
         for topic in client.metadata(Some(&Vec::from_iter(names))).await?.topics {
             if topic.error_code != ErrorCode::UnknownTopicOrPartition.code() {
                 let name = topic.name.unwrap_or_default();
-                check_code(&format!("topic {name}"), topic.error_code, None)?;
+                check_resource(&format!("topic {name}"), topic.error_code, None)?;
                 counts.insert(name, topic.partitions.len());
             }
         }

@@ -28,9 +28,10 @@ use super::transactions::{self, Producers};
 use super::{
     Ends, all_known, fence, known, lost_markers, mirror, offsets, set_topics, source, topic_changes,
 };
-use crate::client::{Client, to_message};
+use crate::client::Client;
 use crate::configs::{self, EntityKind};
 use crate::patience::{Deadline, Patience};
+use crate::{AdminError, ErrorKind};
 
 /// Limits how long producers are blocked while brokers apply the change.
 const HELD_WITHIN: Duration = Duration::from_secs(30);
@@ -76,7 +77,7 @@ struct Cutover<'a> {
     notes: Vec<String>,
 }
 
-pub async fn run(client: &Client, patience: Patience, options: Options) -> Result<Outcome, String> {
+pub async fn run(client: &Client, patience: Patience, options: Options) -> Result<Outcome, AdminError> {
     // A wrong address fails here. Afterwards, the cut-over waits for brokers that restart.
     client.metadata(Some(&[])).await?;
     let client = &client.reconnecting();
@@ -86,18 +87,20 @@ pub async fn run(client: &Client, patience: Patience, options: Options) -> Resul
     let checked = if cutover.is_decided().await? { Ok(clock.now()) } else { cutover.stop_copying().await };
     let begun = match checked {
         Ok(begun) => begun,
-        Err(why) => {
-            let undone = cutover.undo().await.map_or_else(
-                |undo| format!("; run the command again, because the cleanup failed: {undo}"),
-                |()| String::new(),
-            );
-            return Err(format!("nothing was cut over, and mirroring continues: {why}{undone}"));
+        Err(error) => {
+            let error = error.context(|why| format!("nothing was cut over, and mirroring continues: {why}"));
+            return Err(match cutover.undo().await {
+                Ok(()) => error,
+                Err(undo) => {
+                    error.followed_by("; run the command again, because the cleanup failed: ", &undo)
+                }
+            });
         }
     };
-    let unfinished = |why| {
+    let unfinished = |why: &str| {
         format!("the cut-over is not finished, and mirroring has stopped; run the command again: {why}")
     };
-    let ends = cutover.end_transactions().await.map_err(unfinished)?;
+    let ends = cutover.end_transactions().await.map_err(|error| error.context(unfinished))?;
     set_topics(client, &cutover.topics, &[(TOPIC_MIRROR, None), (TOPIC_END, None)]).await?;
     let waited_ms = u64::try_from((clock.now() - begun).as_millis()).unwrap_or(u64::MAX);
     cutover
@@ -112,7 +115,7 @@ impl<'a> Cutover<'a> {
         client: &'a Client,
         options: &'a Options,
         deadline: Deadline,
-    ) -> Result<Cutover<'a>, String> {
+    ) -> Result<Cutover<'a>, AdminError> {
         let (mut source, mut notes) = (None, Vec::new());
         let known = match &options.source {
             None => all_known(client, &deadline).await?,
@@ -124,10 +127,12 @@ impl<'a> Cutover<'a> {
                 if let (Some(why), Ok(_)) =
                     (not_copied.missing.first(), known.partitions(&options.name, &options.topics))
                 {
-                    return Err(format!(
-                        "nothing was cut over: {why}. See `weir mirror describe {}` for the cause, or use --topic to cut over individual topics",
-                        options.name
-                    ));
+                    let name = &options.name;
+                    let advice = format!(
+                        ". See `weir mirror describe {name}` for the cause, or use --topic to cut over individual topics"
+                    );
+                    let error = AdminError::new(ErrorKind::Conflict, format!("nothing was cut over: {why}"));
+                    return Err(error.about(format!("mirror {name}")).with_advice(&advice));
                 }
                 notes = not_copied.clashes;
                 source = Some((cluster.clone(), mirror));
@@ -140,7 +145,7 @@ impl<'a> Cutover<'a> {
     }
 
     /// Whether an earlier run has passed all checks and failed afterwards.
-    async fn is_decided(&self) -> Result<bool, String> {
+    async fn is_decided(&self) -> Result<bool, AdminError> {
         for topic in &self.topics {
             let set = configs::set_values(self.client, EntityKind::Topic, topic).await?;
             if set.get(TOPIC_END).and_then(Option::as_deref) != Some("now") {
@@ -151,7 +156,7 @@ impl<'a> Cutover<'a> {
     }
 
     /// Performs the steps that can be undone. Returns the time from which local producers are blocked.
-    async fn stop_copying(&mut self) -> Result<Instant, String> {
+    async fn stop_copying(&mut self) -> Result<Instant, AdminError> {
         let can_freeze = self.can_freeze().await?;
         let begun = self.prepare().await?;
         match (can_freeze, self.source.is_some()) {
@@ -170,24 +175,24 @@ impl<'a> Cutover<'a> {
 
     /// Releases without transactions cannot freeze a copy. Their brokers abort its open transactions immediately, and
     /// their controllers reject the setting.
-    async fn can_freeze(&self) -> Result<bool, String> {
+    async fn can_freeze(&self) -> Result<bool, AdminError> {
         if !transactions::supports(self.client, ApiKey::EndTxn).await? {
             return Ok(false);
         }
         let mut request = topic_changes(&self.topics, &[(TOPIC_END, Some("freezing"))]);
         request.validate_only = true;
-        let response = self.client.cluster.call_any(&request, true).await.map_err(to_message)?;
+        let response = self.client.cluster.call_any(&request, true).await?;
         Ok(response.responses.iter().all(|topic| topic.error_code != ErrorCode::InvalidConfig.code()))
     }
 
-    async fn set_end(&self, end: &str, state: &str) -> Result<(), String> {
+    async fn set_end(&self, end: &str, state: &str) -> Result<(), AdminError> {
         set_topics(self.client, &self.topics, &[(TOPIC_END, Some(end))]).await?;
         reached(self.client, &self.partitions, state, &self.deadline).await
     }
 
     /// Waits until the mirror has caught up, and fences the source. Returns the time from which local producers are
     /// blocked.
-    async fn prepare(&mut self) -> Result<Instant, String> {
+    async fn prepare(&mut self) -> Result<Instant, AdminError> {
         let clock = self.client.host.clock();
         let Some((source, mirror)) = &self.source else { return Ok(clock.now()) };
         let usual = if self.options.deny_writes { STILL_FENCED_SECONDS } else { STILL_SECONDS };
@@ -240,7 +245,7 @@ impl<'a> Cutover<'a> {
         source: &Client,
         is_fenced: bool,
         notes: &mut Vec<String>,
-    ) -> Result<Option<Producers>, String> {
+    ) -> Result<Option<Producers>, AdminError> {
         let mut settled = Producers::default();
         for round in 0..SETTLE_ROUNDS_MAX {
             let Some(producers) = Producers::read(self.client, &self.partitions).await? else {
@@ -260,7 +265,7 @@ impl<'a> Cutover<'a> {
     }
 
     /// Checks that the frozen copies match the copied group offsets, and that their open transactions may be aborted.
-    async fn check_transactions(&mut self) -> Result<(), String> {
+    async fn check_transactions(&mut self) -> Result<(), AdminError> {
         let before =
             std::mem::replace(&mut self.producers, Producers::read(self.client, &self.partitions).await?);
         let Some(producers) = &self.producers else {
@@ -271,7 +276,7 @@ impl<'a> Cutover<'a> {
         };
         let Some(((source, _), before)) = self.source.as_ref().zip(before) else { return Ok(()) };
         if let Some(why) = in_words_of_writers(&producers.written_since(&before)) {
-            return Err(why);
+            return Err(AdminError::new(ErrorKind::Conflict, why));
         }
         let names = producers.check_undecided(source).await?;
         if !names.is_empty() {
@@ -284,7 +289,7 @@ impl<'a> Cutover<'a> {
     }
 
     /// Ends the open transactions, which cannot be undone. Returns the end offsets.
-    async fn end_transactions(&mut self) -> Result<Ends, String> {
+    async fn end_transactions(&mut self) -> Result<Ends, AdminError> {
         if let (None, Some(producers)) = (&self.source, &self.producers) {
             let ends = offsets(self.client, &self.partitions).await?;
             self.notes.extend(lost_markers::complete(self.client, producers, &ends).await?);
@@ -296,11 +301,11 @@ impl<'a> Cutover<'a> {
     }
 
     /// Checks for records or partitions that were added at the source at the last moment.
-    async fn check_complete(&self) -> Result<(), String> {
+    async fn check_complete(&self) -> Result<(), AdminError> {
         let Some((source, mirror)) = &self.source else { return Ok(()) };
         let ends = offsets(self.client, &self.partitions).await?;
         if let Some(why) = left_behind(&ends, &offsets(source, &self.partitions).await?) {
-            return Err(why);
+            return Err(AdminError::new(ErrorKind::Conflict, why));
         }
         let there = source.metadata(None).await?.topics;
         let count = |topic: &Str| self.partitions.iter().filter(|(of, _)| of == topic).count();
@@ -311,14 +316,18 @@ impl<'a> Cutover<'a> {
         match there.iter().find(is_larger) {
             Some(topic) => {
                 let name = topic.name.as_deref().unwrap_or_default();
-                Err(format!("partitions were added to topic {name} at the source: run the command again"))
+                Err(AdminError::new(
+                    ErrorKind::Conflict,
+                    format!("partitions were added to topic {name} at the source: run the command again"),
+                )
+                .about(format!("topic {name}")))
             }
             None => Ok(()),
         }
     }
 
     /// Removes the fence first, because forwarding of produce requests to the source resumes afterwards.
-    async fn undo(&self) -> Result<(), String> {
+    async fn undo(&self) -> Result<(), AdminError> {
         if let (true, Some((source, _))) = (self.options.deny_writes, &self.source) {
             fence::take_away(source, &self.topics).await?;
             // Wait for the ACL change to reach all source brokers.
@@ -357,7 +366,7 @@ async fn still(
     partitions: &[NamedPartition],
     still: Duration,
     deadline: &Deadline,
-) -> Result<Ends, String> {
+) -> Result<Ends, AdminError> {
     let clock = source.host.clock();
     let mut before = offsets(source, partitions).await?;
     loop {
@@ -366,13 +375,13 @@ async fn still(
         let Some(why) = moved(&before, &now) else { return Ok(now) };
         before = now;
         if !deadline.pause(clock, Duration::ZERO).await {
-            return Err(why);
+            return Err(AdminError::new(ErrorKind::Conflict, why));
         }
     }
 }
 
 /// Waits until the mirrored partitions have reached `ends`.
-async fn copied(client: &Client, ends: &Ends, deadline: &Deadline) -> Result<(), String> {
+async fn copied(client: &Client, ends: &Ends, deadline: &Deadline) -> Result<(), AdminError> {
     let partitions: Vec<NamedPartition> = ends.keys().cloned().collect();
     let clock = client.host.clock();
     loop {
@@ -381,9 +390,10 @@ async fn copied(client: &Client, ends: &Ends, deadline: &Deadline) -> Result<(),
         let behind = ends.iter().find(|(key, end)| own.get(*key).is_none_or(|own| own < *end));
         let Some(((topic, partition), end)) = behind else { return Ok(()) };
         if !deadline.pause(clock, clock.now() - begun).await {
-            return Err(format!(
-                "{topic}-{partition} is not copied up to offset {end} yet; see `weir mirror describe` for the cause"
-            ));
+            let message = format!("{topic}-{partition} is not copied up to offset {end} yet");
+            return Err(AdminError::new(ErrorKind::TimedOut, message)
+                .about(format!("{topic}-{partition}"))
+                .with_advice("; see `weir mirror describe` for the cause"));
         }
     }
 }
@@ -394,7 +404,7 @@ async fn reached(
     partitions: &[NamedPartition],
     state: &str,
     deadline: &Deadline,
-) -> Result<(), String> {
+) -> Result<(), AdminError> {
     let clock = client.host.clock();
     loop {
         let begun = clock.now();
@@ -409,7 +419,9 @@ async fn reached(
             } else {
                 obstacle
             };
-            return Err(format!("timed out waiting for mirroring of {}-{} to stop: {why}", open.0, open.1));
+            let partition = format!("{}-{}", open.0, open.1);
+            let message = format!("timed out waiting for mirroring of {partition} to stop: {why}");
+            return Err(AdminError::new(ErrorKind::TimedOut, message).about(partition));
         }
     }
 }

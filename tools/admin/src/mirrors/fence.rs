@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use metadata::Acl;
 use metadata::acls::{ANY, AclFilter, MATCH, WILDCARD};
-use protocol::Str;
 use protocol::access::{Operation, PatternType, Permission, ResourceType};
+use protocol::{ErrorCode, Str};
 
 use crate::client::Client;
+use crate::{AdminError, ErrorKind};
 
 fn entry(topic: &Str) -> Acl {
     Acl {
@@ -43,24 +44,31 @@ fn allows(acl: &Acl, topic: &str) -> bool {
     concerns.matches(acl)
 }
 
-pub async fn put_up(source: &Client, topics: &BTreeSet<Str>) -> Result<(), String> {
+pub async fn put_up(source: &Client, topics: &BTreeSet<Str>) -> Result<(), AdminError> {
     let Some(all) = crate::acls::all_if_any(source).await? else {
-        return Err("cannot deny writes, because the source has no authorizer: stop its producers and omit --deny-writes"
-            .to_owned());
+        let message = "cannot deny writes, because the source has no authorizer";
+        return Err(AdminError::new(ErrorKind::Unsupported, message)
+            .with_code(ErrorCode::SecurityDisabled)
+            .with_advice(": stop its producers and omit --deny-writes"));
     };
     let is_open = |topic: &&Str| !all.iter().any(|acl| allows(acl, topic));
     if let Some(topic) = topics.iter().find(is_open) {
-        return Err(format!(
+        let message = format!(
             "no ACL at the source allows access to topic {topic}, so an ACL that denies writes would also \
-             block reads. Add one at the source first, e.g. `weir acl add --allow-principal 'User:*' \
-             --operation all --topic {topic}`, or omit --deny-writes"
-        ));
+             block reads. Add one at the source first"
+        );
+        let advice = format!(
+            ", e.g. `weir acl add --allow-principal 'User:*' --operation all --topic {topic}`, or omit --deny-writes"
+        );
+        return Err(AdminError::new(ErrorKind::Conflict, message)
+            .about(format!("topic {topic}"))
+            .with_advice(&advice));
     }
     crate::acls::create(source, &topics.iter().map(entry).collect::<Vec<_>>()).await
 }
 
 /// Removes the fences and returns the topics that had one.
-pub async fn take_away(source: &Client, topics: &BTreeSet<Str>) -> Result<BTreeSet<Str>, String> {
+pub async fn take_away(source: &Client, topics: &BTreeSet<Str>) -> Result<BTreeSet<Str>, AdminError> {
     // A user who cannot list ACLs has not created a fence. Another user's fence causes an error on the first write.
     let Ok(Some(all)) = crate::acls::all_if_any(source).await else { return Ok(BTreeSet::new()) };
     let fenced: BTreeSet<Str> = topics.iter().filter(|topic| all.contains(&entry(topic))).cloned().collect();

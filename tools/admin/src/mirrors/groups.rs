@@ -7,9 +7,10 @@ use metadata::Mirror;
 use protocol::Str;
 use wire::client::{CommittedOffset, NamedPartition};
 
-use crate::client::{Client, to_message};
+use crate::client::Client;
 use crate::groups::{self, Listed};
 use crate::patience::{Patience, retried};
+use crate::{AdminError, ErrorKind};
 
 /// Group offsets are copied every few seconds, so a longer wait does not help.
 const GROUPS_WITHIN: Duration = Duration::from_secs(30);
@@ -23,7 +24,7 @@ pub(super) async fn await_copied(
     source: &Client,
     mirror: &Mirror,
     topics: &BTreeSet<Str>,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, AdminError> {
     let here = all_groups(client).await?;
     let mut groups = all_groups(source).await?;
     groups.retain(|group| group.has_positions() && mirror.has_group(&group.name));
@@ -39,9 +40,7 @@ pub(super) async fn await_copied(
         loop {
             let begun = clock.now();
             let mut there = match listed.is_share() {
-                true => {
-                    groups::offsets::plain(source.cluster.share_starts(&group).await.map_err(to_message)?)
-                }
+                true => groups::offsets::plain(source.cluster.share_starts(&group).await?),
                 false => listed.positions(source).await?,
             };
             there.retain(|(topic, _), _| topics.contains(topic));
@@ -67,11 +66,11 @@ pub(super) async fn await_copied(
 }
 
 /// Waits while a broker does not respond or a coordinator is loading.
-async fn all_groups(client: &Client) -> Result<Vec<Listed>, String> {
+async fn all_groups(client: &Client) -> Result<Vec<Listed>, AdminError> {
     retried(client, || groups::listed(client, &[], &[]), Result::is_err).await
 }
 
-async fn has_had_members(client: &Client, group: &Listed) -> Result<bool, String> {
+async fn has_had_members(client: &Client, group: &Listed) -> Result<bool, AdminError> {
     if !group.is_share() {
         // Only members set a protocol.
         return Ok(!group.protocol().is_empty());
@@ -116,14 +115,16 @@ impl GroupDifference {
         })
     }
 
-    fn obstacle(&self, group: &Str) -> String {
+    fn obstacle(&self, group: &Str) -> AdminError {
         let ((topic, partition), there, here) = (&self.partition, self.there, self.here);
         let here = if here < 0 { "none".to_owned() } else { here.to_string() };
-        format!(
+        let message = format!(
             "group {group} has committed offset {there} of {topic}-{partition} at the source, but the copy \
-             has {here}: check the broker logs of this cluster, or use --without-groups to cut over without \
-             waiting for groups"
-        )
+             has {here}: check the broker logs of this cluster"
+        );
+        AdminError::new(ErrorKind::TimedOut, message)
+            .about(format!("group {group}"))
+            .with_advice(", or use --without-groups to cut over without waiting for groups")
     }
 }
 
@@ -148,6 +149,6 @@ mod tests {
             behind.note(&Str::from("g")).is_some_and(|note| note.contains("continues at offset 2 of t-1"))
         );
         let lacking = found(&[(0, 5)], &[]).expect("they differ");
-        assert!(lacking.obstacle(&Str::from("g")).contains("the copy has none"));
+        assert!(lacking.obstacle(&Str::from("g")).full_message().contains("the copy has none"));
     }
 }

@@ -19,7 +19,8 @@ use wire::client::{FetchOptions, NamedPartition};
 
 use super::Ends;
 use super::transactions::{Producers, some_of};
-use crate::client::{Client, to_message};
+use crate::AdminError;
+use crate::client::Client;
 use crate::offsets::EARLIEST;
 use crate::transactions::open::write_marker;
 
@@ -32,7 +33,11 @@ const FIRST_OFFSETS: i64 = 1_000;
 type Transaction = (i64, i32);
 
 /// Commits the open transactions that another partition proves to be committed. Returns notes for the user.
-pub async fn complete(client: &Client, producers: &Producers, ends: &Ends) -> Result<Vec<String>, String> {
+pub async fn complete(
+    client: &Client,
+    producers: &Producers,
+    ends: &Ends,
+) -> Result<Vec<String>, AdminError> {
     let mut outcomes = BTreeMap::new();
     // Cancellation is safe: the outcomes that were found so far are correct.
     let searched =
@@ -73,7 +78,7 @@ async fn search(
     producers: &Producers,
     ends: &Ends,
     outcomes: &mut BTreeMap<Transaction, bool>,
-) -> Result<(), String> {
+) -> Result<(), AdminError> {
     let open: BTreeSet<Transaction> =
         producers.open().map(|(_, state)| (state.producer_id, state.producer_epoch)).collect();
     let mut remaining: BTreeMap<&NamedPartition, BTreeSet<Transaction>> = BTreeMap::new();
@@ -88,8 +93,7 @@ async fn search(
         for (partition, mut wanted) in std::mem::take(&mut remaining) {
             wanted.retain(|transaction| !outcomes.contains_key(transaction));
             let Some(end) = ends.get(partition).filter(|_| !wanted.is_empty()) else { continue };
-            let start =
-                client.cluster.offset_for(&partition.0, partition.1, EARLIEST).await.map_err(to_message)?;
+            let start = client.cluster.offset_for(&partition.0, partition.1, EARLIEST).await?;
             let from = start.max(end - offsets);
             let mut scan = Scan::default();
             read(client, partition, from..*end, |batch| scan.visit(batch, &wanted)).await?;
@@ -110,14 +114,10 @@ async fn read(
     (topic, index): &NamedPartition,
     mut offsets: Range<i64>,
     mut visit: impl FnMut(&Batch),
-) -> Result<(), String> {
+) -> Result<(), AdminError> {
     while !offsets.is_empty() {
         let from = offsets.start;
-        let fetched = client
-            .cluster
-            .fetch_existing(topic, *index, from, FetchOptions::default())
-            .await
-            .map_err(to_message)?;
+        let fetched = client.cluster.fetch_existing(topic, *index, from, FetchOptions::default()).await?;
         for batch in batches(fetched.records.to_bytes().unwrap_or_default()).map_while(Result::ok) {
             offsets.start = batch.header.next_offset().0;
             visit(&batch);

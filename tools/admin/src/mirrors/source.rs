@@ -12,6 +12,7 @@ use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::{ErrorCode, Str};
 
 use super::{Known, all_known};
+use crate::AdminError;
 use crate::client::Client;
 use crate::configs::{self, EntityKind};
 use crate::patience::{Deadline, Patience};
@@ -85,7 +86,7 @@ pub async fn compare(
     mirror: &Mirror,
     asked: &[String],
     deadline: &Deadline,
-) -> Result<(Known, NotCopied), String> {
+) -> Result<(Known, NotCopied), AdminError> {
     let clock = client.host.clock();
     let added = Patience { asked: Some(ADDED_WITHIN) }.deadline(clock.now());
     loop {
@@ -105,7 +106,7 @@ async fn not_copied(
     mirror: &Mirror,
     asked: &[String],
     known: &Known,
-) -> Result<NotCopied, String> {
+) -> Result<NotCopied, AdminError> {
     let mut copied: BTreeMap<&Str, usize> = BTreeMap::new();
     for ((topic, _), _) in known.copies.iter().filter(|(_, copy)| copy.mirror == mirror.name) {
         *copied.entry(topic).or_default() += 1;
@@ -136,7 +137,7 @@ async fn not_copied(
     Ok(found)
 }
 
-async fn counterpart(client: &Client, topic: &Str) -> Result<Counterpart, String> {
+async fn counterpart(client: &Client, topic: &Str) -> Result<Counterpart, AdminError> {
     let set = configs::set_values(client, EntityKind::Topic, topic).await?;
     let has = |name: &str| set.get(name).is_some_and(|value| value.as_ref().is_some_and(|v| !v.is_empty()));
     Ok(match (has(TOPIC_MIRROR), has(TOPIC_SOURCE_ID)) {
@@ -146,7 +147,7 @@ async fn counterpart(client: &Client, topic: &Str) -> Result<Counterpart, String
     })
 }
 
-pub async fn was_cut_over(client: &Client, topic: &Str) -> Result<bool, String> {
+pub async fn was_cut_over(client: &Client, topic: &Str) -> Result<bool, AdminError> {
     Ok(counterpart(client, topic).await? == Counterpart::CutOver)
 }
 

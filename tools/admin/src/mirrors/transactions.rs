@@ -12,9 +12,10 @@ use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ListTran
 use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::{ClusterError, NamedPartition};
 
-use crate::client::{Client, to_message};
+use crate::client::Client;
 use crate::patience::Deadline;
 use crate::transactions::{coordinators, open};
+use crate::{AdminError, ErrorKind};
 
 /// Lower than `transaction.max.timeout.ms` of almost every cluster.
 const TRANSACTION_TIMEOUT_MS: i32 = 30_000;
@@ -26,13 +27,16 @@ pub struct Producers(pub BTreeMap<(i64, NamedPartition), ProducerState>);
 
 impl Producers {
     /// Returns None if the user may not read the topics.
-    pub async fn read(client: &Client, partitions: &[NamedPartition]) -> Result<Option<Producers>, String> {
+    pub async fn read(
+        client: &Client,
+        partitions: &[NamedPartition],
+    ) -> Result<Option<Producers>, AdminError> {
         let (found, mut errors) = open::producers(client, partitions).await;
         let by_id = found.into_iter().map(|(partition, state)| ((state.producer_id, partition), state));
         match errors.pop() {
             None => Ok(Some(Producers(by_id.collect()))),
             Some(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(None),
-            Some(error) => Err(to_message(error)),
+            Some(error) => Err(error),
         }
     }
 
@@ -53,7 +57,7 @@ impl Producers {
     }
 
     /// Aborts the open transactions through their coordinators, which fences the producers. Returns notes for the user.
-    pub async fn abort_open(&self, cluster: &Client) -> Result<Vec<String>, String> {
+    pub async fn abort_open(&self, cluster: &Client) -> Result<Vec<String>, AdminError> {
         let (mut aborted, mut denied) = (Vec::new(), Vec::new());
         for listed in list(cluster, &self.open_ids()).await? {
             if listed.transaction_state == *"Ongoing" {
@@ -62,7 +66,7 @@ impl Producers {
                     Err(error) if error.code() == Some(ErrorCode::TransactionalIdAuthorizationFailed) => {
                         denied.push(listed.transactional_id);
                     }
-                    Err(error) => return Err(to_message(error)),
+                    Err(error) => return Err(error.into()),
                 }
             }
         }
@@ -75,7 +79,7 @@ impl Producers {
     }
 
     /// Waits until the transactions that are ending now have all their markers, including those of group offsets.
-    pub async fn await_markers(&self, cluster: &Client, deadline: &Deadline) -> Result<(), String> {
+    pub async fn await_markers(&self, cluster: &Client, deadline: &Deadline) -> Result<(), AdminError> {
         let mut ids = self.0.keys().map(|(id, _)| *id).collect();
         loop {
             let mut ending = list(cluster, &ids).await?;
@@ -89,7 +93,7 @@ impl Producers {
     }
 
     /// Fails if the source may have committed an open transaction. Otherwise returns a name for each of them.
-    pub async fn check_undecided(&self, source: &Client) -> Result<Vec<String>, String> {
+    pub async fn check_undecided(&self, source: &Client) -> Result<Vec<String>, AdminError> {
         let mut unknown = self.open_ids();
         let listed = list(source, &unknown).await?;
         if let Some(ending) = listed.iter().find(|listed| is_ending(listed)) {
@@ -103,11 +107,9 @@ impl Producers {
             && let Ok(leaders) = coordinators::leaders(source).await
             && leaders.iter().any(|leader| leader.broker_id < 0)
         {
-            return Err(
-                "transactions are open, and a partition of __transaction_state has no leader at the source: \
-                        start its broker"
-                    .to_owned(),
-            );
+            let message = "transactions are open, and a partition of __transaction_state has no leader at the source: \
+                           start its broker";
+            return Err(AdminError::new(ErrorKind::Unavailable, message).about("topic __transaction_state"));
         }
         if !unknown.is_empty() && supports(source, ApiKey::ListTransactions).await? {
             check_unowned(source, &unknown).await?;
@@ -121,35 +123,39 @@ impl Producers {
 
 /// Fails unless the source has no transactional id for these producers. ListTransactions also omits the ids that the
 /// user may not describe.
-async fn check_unowned(source: &Client, producer_ids: &BTreeSet<i64>) -> Result<(), String> {
-    let owners = coordinators::of_producers(source, producer_ids.clone()).await.map_err(|why| {
+async fn check_unowned(source: &Client, producer_ids: &BTreeSet<i64>) -> Result<(), AdminError> {
+    let unchecked = |why: &str| {
         format!(
             "cannot check whether the source has committed the open transactions of producers {} ({why}): wait until \
              they have ended, or check that the user of the source has the DESCRIBE permission on all transactional \
              ids and on topic __transaction_state",
             some_of(producer_ids)
         )
-    })?;
-    match owners.is_empty() {
-        true => Ok(()),
-        false => Err("a transaction coordinator of the source has moved: run the command again".to_owned()),
+    };
+    let owners = coordinators::of_producers(source, producer_ids.clone()).await;
+    if !owners.map_err(|error| error.context(unchecked))?.is_empty() {
+        let message = "a transaction coordinator of the source has moved: run the command again";
+        return Err(AdminError::new(ErrorKind::Unavailable, message));
     }
+    Ok(())
 }
 
 fn is_ending(listed: &TransactionState) -> bool {
     listed.transaction_state.starts_with("Prepare")
 }
 
-fn unfinished(listed: &TransactionState) -> String {
-    format!(
+fn unfinished(listed: &TransactionState) -> AdminError {
+    let message = format!(
         "the transaction of {} is in state {} and does not have all its markers yet: check that its partitions are \
          online, and run the command again",
         listed.transactional_id, listed.transaction_state
-    )
+    );
+    AdminError::new(ErrorKind::TimedOut, message)
+        .about(format!("transactional id {}", listed.transactional_id))
 }
 
 /// The transactional ids of these producers that the user may describe. Empty for a cluster before Kafka 3.0.
-async fn list(cluster: &Client, producer_ids: &BTreeSet<i64>) -> Result<Vec<TransactionState>, String> {
+async fn list(cluster: &Client, producer_ids: &BTreeSet<i64>) -> Result<Vec<TransactionState>, AdminError> {
     let mut listed = Vec::new();
     if producer_ids.is_empty() || !supports(cluster, ApiKey::ListTransactions).await? {
         return Ok(listed);
@@ -163,7 +169,7 @@ async fn list(cluster: &Client, producer_ids: &BTreeSet<i64>) -> Result<Vec<Tran
 }
 
 /// Whether all reachable brokers serve a request.
-pub async fn supports(cluster: &Client, key: ApiKey) -> Result<bool, String> {
+pub async fn supports(cluster: &Client, key: ApiKey) -> Result<bool, AdminError> {
     for broker in cluster.metadata(Some(&[])).await?.brokers {
         if cluster.broker(broker.node_id)?.session().await.is_ok_and(|session| session.version(key).is_err())
         {

@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::Str;
 
 use super::Assignment;
-use crate::Remarks;
 use crate::client::Client;
 use crate::cluster_state::{self, ClusterState};
 use crate::configs::{self, EntityKind};
+use crate::{AdminError, Remarks};
 
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
@@ -78,7 +78,7 @@ impl Throttle {
         client: &Client,
         state: &ClusterState,
         bytes_per_second: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), AdminError> {
         for (topic, moves) in &self.0 {
             let (sources, destinations) = (listed(&moves.sources), listed(&moves.destinations));
             let changes =
@@ -122,7 +122,7 @@ pub async fn clear_if_done<'a>(
     match cluster_state::reassignments(client).await {
         Ok(ongoing) if !ongoing.is_empty() => return false,
         Ok(_) => clear(client, topics, remarks).await,
-        Err(why) => remarks.failure(format!("the throttles were not cleared: {why}")),
+        Err(why) => remarks.failure(format!("the throttles were not cleared: {}", why.full_message())),
     }
     true
 }
@@ -131,7 +131,9 @@ pub async fn clear_if_done<'a>(
 pub async fn clear<'a>(client: &Client, topics: impl Iterator<Item = &'a Str>, remarks: &mut Remarks) {
     let brokers = match cluster_state::brokers(client).await {
         Ok(brokers) => brokers,
-        Err(why) => return remarks.failure(format!("the throttles were not cleared: {why}")),
+        Err(why) => {
+            return remarks.failure(format!("the throttles were not cleared: {}", why.full_message()));
+        }
     };
     let (up, down): (Vec<i32>, Vec<i32>) = brokers.keys().copied().partition(|id| !brokers[id].is_fenced);
     let of_topics = topics.map(|topic| (EntityKind::Topic, topic.to_string()));
@@ -145,7 +147,8 @@ pub async fn clear<'a>(client: &Client, topics: impl Iterator<Item = &'a Str>, r
         match clear_one(client, kind, &name, configs).await {
             Ok(true) => cleared.push(format!("{word} {name}")),
             Ok(false) => {}
-            Err(why) => remarks.failure(format!("the throttle of {word} {name} was not cleared: {why}")),
+            Err(why) => remarks
+                .failure(format!("the throttle of {word} {name} was not cleared: {}", why.full_message())),
         }
     }
     if !cleared.is_empty() {
@@ -164,7 +167,7 @@ async fn clear_one(
     kind: EntityKind,
     name: &str,
     configs: &[&'static str],
-) -> Result<bool, String> {
+) -> Result<bool, AdminError> {
     let own = configs::own(client, kind, name, configs).await?;
     let changes: Vec<(&str, Option<&str>)> = own.iter().map(|name| (name.as_str(), None)).collect();
     if !changes.is_empty() {

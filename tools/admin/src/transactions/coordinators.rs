@@ -13,12 +13,17 @@ use protocol::messages::{
 use protocol::{ErrorCode, InternalTopic, Str};
 
 use super::OPEN_STATES;
-use crate::client::{Client, check_code, to_message};
-use crate::each_broker;
+use crate::client::Client;
+use crate::error::{check_about, check_resource};
 use crate::patience::retried;
+use crate::{AdminError, ErrorKind, each_broker};
 
-pub const OFFLINE: &str = "a partition of __transaction_state has no leader; \
-    `weir topic describe __transaction_state --unavailable` shows it";
+/// The error for a coordinator that is offline.
+pub fn offline() -> AdminError {
+    AdminError::new(ErrorKind::Unavailable, "a partition of __transaction_state has no leader")
+        .about("topic __transaction_state")
+        .with_advice("; `weir topic describe __transaction_state --unavailable` shows it")
+}
 
 /// The leader of a partition of `__transaction_state`.
 #[derive(PartialEq, Eq)]
@@ -29,12 +34,15 @@ pub struct Leader {
 }
 
 /// The leaders in partition order. Empty if the cluster has never had a transactional producer.
-pub async fn leaders(client: &Client) -> Result<Vec<Leader>, String> {
+pub async fn leaders(client: &Client) -> Result<Vec<Leader>, AdminError> {
     let name = InternalTopic::TransactionState.name();
     let topics = client.metadata(Some(&[name.to_owned()])).await?.topics;
-    let mut topic = topics.into_iter().next().ok_or_else(|| format!("the broker did not describe {name}"))?;
+    let mut topic = topics.into_iter().next().ok_or_else(|| {
+        AdminError::new(ErrorKind::Corrupt, format!("the broker did not describe {name}"))
+            .about(format!("topic {name}"))
+    })?;
     if topic.error_code != ErrorCode::UnknownTopicOrPartition.code() {
-        check_code(&format!("topic {name}"), topic.error_code, None)?;
+        check_resource(&format!("topic {name}"), topic.error_code, None)?;
     }
     topic.partitions.sort_by_key(|p| p.partition_index);
     Ok(topic.partitions.iter().map(|p| Leader { broker_id: p.leader_id, epoch: p.leader_epoch }).collect())
@@ -45,15 +53,16 @@ pub async fn list(
     client: &Client,
     broker_id: i32,
     request: &ListTransactionsRequest,
-) -> Result<Vec<Listed>, String> {
+) -> Result<Vec<Listed>, AdminError> {
     let call = || client.call_broker(broker_id, request);
     let response = retried(client, call, |r| r.as_ref().is_ok_and(|r| is_retriable(r.error_code))).await?;
     check_list(broker_id, response.error_code)?;
     Ok(response.transaction_states)
 }
 
-fn check_list(broker_id: i32, code: i16) -> Result<(), String> {
-    check_code(&format!("cannot list the transactions of broker {broker_id}"), code, None)
+fn check_list(broker_id: i32, code: i16) -> Result<(), AdminError> {
+    let broker = format!("broker {broker_id}");
+    check_about(&broker, &format!("cannot list the transactions of {broker}"), code, None)
 }
 
 fn is_retriable(code: i16) -> bool {
@@ -61,23 +70,27 @@ fn is_retriable(code: i16) -> bool {
 }
 
 /// The coordinator's broker id and the state of an id that must exist.
-pub async fn describe(client: &Client, id: &str) -> Result<(i32, TransactionState), String> {
+pub async fn describe(client: &Client, id: &str) -> Result<(i32, TransactionState), AdminError> {
     if id.is_empty() {
-        return Err("the transactional id is empty".to_owned());
+        return Err(AdminError::new(ErrorKind::Invalid, "the transactional id is empty"));
     }
     let (key, what) = (Str::from(id), format!("transactional id {id:?}"));
     let request = DescribeTransactionsRequest { transactional_ids: vec![key.clone()], ..Default::default() };
     let code_of = |r: &DescribeTransactionsResponse| r.transaction_states.first().map_or(0, |s| s.error_code);
     let call = client.cluster.call_transaction_coordinator(&key, &request, code_of);
-    let (broker_id, mut response) = call.await.map_err(to_message)?;
-    let state =
-        response.transaction_states.pop().ok_or_else(|| format!("the broker did not describe {what}"))?;
-    check_code(&what, state.error_code, None)?;
+    let (broker_id, mut response) = call.await?;
+    let state = response.transaction_states.pop().ok_or_else(|| {
+        AdminError::new(ErrorKind::Corrupt, format!("the broker did not describe {what}")).about(&what)
+    })?;
+    check_resource(&what, state.error_code, None)?;
     Ok((broker_id, state))
 }
 
-/// The open transactions, oldest first. Adds a message to `failures` for each broker whose transactions are missing.
-pub async fn open(client: &Client, failures: &mut Vec<String>) -> Result<Vec<TransactionState>, String> {
+/// The open transactions, oldest first. Adds an error to `failures` for each broker whose transactions are missing.
+pub async fn open(
+    client: &Client,
+    failures: &mut Vec<AdminError>,
+) -> Result<Vec<TransactionState>, AdminError> {
     let request = ListTransactionsRequest {
         state_filters: OPEN_STATES.map(Str::from_static).to_vec(),
         ..Default::default()
@@ -102,10 +115,10 @@ pub async fn open(client: &Client, failures: &mut Vec<String>) -> Result<Vec<Tra
 pub async fn of_producers(
     client: &Client,
     producer_ids: BTreeSet<i64>,
-) -> Result<BTreeMap<i64, TransactionState>, String> {
+) -> Result<BTreeMap<i64, TransactionState>, AdminError> {
     let before = leaders(client).await?;
     if before.iter().any(|leader| leader.broker_id < 0) {
-        return Err(OFFLINE.to_owned());
+        return Err(offline());
     }
     let request = ListTransactionsRequest {
         producer_id_filters: producer_ids.into_iter().collect(),
@@ -121,7 +134,10 @@ pub async fn of_producers(
         found.extend(states.into_iter().map(|state| (state.producer_id, state)));
     }
     if leaders(client).await? != before {
-        return Err("a transaction coordinator has moved; try again".to_owned());
+        return Err(AdminError::new(
+            ErrorKind::Unavailable,
+            "a transaction coordinator has moved; try again",
+        ));
     }
     Ok(found)
 }
@@ -131,15 +147,20 @@ async fn describe_at(
     client: &Client,
     broker_id: i32,
     ids: Vec<Str>,
-) -> Result<Vec<TransactionState>, String> {
+) -> Result<Vec<TransactionState>, AdminError> {
     let request = DescribeTransactionsRequest { transactional_ids: ids, ..Default::default() };
     let call = || client.call_broker(broker_id, &request);
     let response = retried(client, call, |r| r.as_ref().is_ok_and(|r| is_retriable(first_error(r)))).await?;
     let code = first_error(&response);
     if code == ErrorCode::TransactionalIdAuthorizationFailed.code() {
-        return Err("this requires the Describe permission on all transactional ids".to_owned());
+        return Err(AdminError::new(
+            ErrorKind::Forbidden,
+            "this requires the Describe permission on all transactional ids",
+        )
+        .with_code(ErrorCode::TransactionalIdAuthorizationFailed));
     }
-    check_code(&format!("the coordinator on broker {broker_id}"), code, None)?;
+    let broker = format!("broker {broker_id}");
+    check_about(&broker, &format!("the coordinator on {broker}"), code, None)?;
     Ok(response.transaction_states.into_iter().filter(|state| state.error_code == 0).collect())
 }
 

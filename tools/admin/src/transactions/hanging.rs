@@ -18,8 +18,10 @@ use wire::client::NamedPartition;
 
 use super::coordinators;
 use super::open::{self, OpenTransactions};
-use crate::client::{Client, check_code, to_message, topic_and_partitions};
+use crate::client::{Client, no_such_partition, topic_and_partitions};
 use crate::configs::{EntityKind, type_of};
+use crate::error::check_about;
+use crate::{AdminError, ErrorKind};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Status {
@@ -53,14 +55,14 @@ pub struct Finding {
 pub async fn find(
     client: &Client,
     topics: &[String],
-    failures: &mut Vec<String>,
-) -> Result<Vec<Finding>, String> {
+    failures: &mut Vec<AdminError>,
+) -> Result<Vec<Finding>, AdminError> {
     let open = open::read(client, selected(client, topics).await?, failures).await;
     examine(client, open, failures).await
 }
 
 /// The partitions of the topics. Without topics, all partitions including those of internal topics.
-async fn selected(client: &Client, topics: &[String]) -> Result<Vec<NamedPartition>, String> {
+async fn selected(client: &Client, topics: &[String]) -> Result<Vec<NamedPartition>, AdminError> {
     let mut partitions = BTreeSet::new();
     if topics.is_empty() {
         for topic in client.metadata(None).await?.topics {
@@ -80,11 +82,11 @@ async fn existing(
     client: &Client,
     name: &str,
     indexes: Option<Vec<i32>>,
-) -> Result<Vec<NamedPartition>, String> {
+) -> Result<Vec<NamedPartition>, AdminError> {
     let topics = client.topics(&[name.to_owned()]).await?;
     let all: Vec<i32> = topics.iter().flat_map(|t| &t.partitions).map(|p| p.partition_index).collect();
     if let Some(index) = indexes.iter().flatten().find(|index| !all.contains(index)) {
-        return Err(format!("topic {name} has no partition {index}; see `weir topic describe {name}`"));
+        return Err(no_such_partition(name, *index));
     }
     Ok(indexes.unwrap_or(all).into_iter().map(|index| (Str::from(name), index)).collect())
 }
@@ -93,12 +95,14 @@ async fn existing(
 async fn examine(
     client: &Client,
     open: OpenTransactions,
-    failures: &mut Vec<String>,
-) -> Result<Vec<Finding>, String> {
+    failures: &mut Vec<AdminError>,
+) -> Result<Vec<Finding>, AdminError> {
     if open.is_empty() {
         return Ok(Vec::new());
     }
-    let undecided = |why| format!("cannot determine whether a transaction is hanging: {why}");
+    let undecided = |error: AdminError| {
+        error.context(|why| format!("cannot determine whether a transaction is hanging: {why}"))
+    };
     let partitions: BTreeSet<_> = open.keys().map(|(partition, _)| partition.clone()).collect();
     let producer_ids = open.values().map(|producer| producer.producer_id).collect();
     let states = coordinators::of_producers(client, producer_ids).await.map_err(undecided)?;
@@ -123,7 +127,7 @@ async fn examine(
 }
 
 /// Those of the topics that a mirror writes.
-async fn copies(client: &Client, topics: BTreeSet<Str>) -> Result<BTreeSet<Str>, String> {
+async fn copies(client: &Client, topics: BTreeSet<Str>) -> Result<BTreeSet<Str>, AdminError> {
     let resource = |resource_name| DescribeConfigsResource {
         resource_type: type_of(EntityKind::Topic),
         resource_name,
@@ -135,8 +139,9 @@ async fn copies(client: &Client, topics: BTreeSet<Str>) -> Result<BTreeSet<Str>,
         ..Default::default()
     };
     let mut copies = BTreeSet::new();
-    for result in client.cluster.call_any(&request, true).await.map_err(to_message)?.results {
-        check_code(&format!("the configs of topic {}", result.resource_name), result.error_code, None)?;
+    for result in client.cluster.call_any(&request, true).await?.results {
+        let topic = format!("topic {}", result.resource_name);
+        check_about(&topic, &format!("the configs of {topic}"), result.error_code, None)?;
         let mirror = result.configs.iter().find(|config| config.name == *TOPIC_MIRROR);
         if mirror.and_then(|config| config.value.as_deref()).is_some_and(|name| !name.is_empty()) {
             copies.insert(result.resource_name);
@@ -150,43 +155,48 @@ pub async fn abort(
     client: &Client,
     (topic, index): NamedPartition,
     start_offset: i64,
-) -> Result<i64, String> {
+) -> Result<i64, AdminError> {
     let mut failures = Vec::new();
     let mut open =
         open::read(client, existing(client, &topic, Some(vec![index])).await?, &mut failures).await;
     open.retain(|(_, start), _| *start == start_offset);
     let Some(finding) = examine(client, open, &mut failures).await?.pop() else {
         return Err(failures.pop().unwrap_or_else(|| {
-            format!(
-                "no open transaction starts at offset {start_offset} of {topic}-{index}; \
-                 `weir transaction find-hanging --all` shows the open transactions"
-            )
+            let message = format!("no open transaction starts at offset {start_offset} of {topic}-{index}");
+            AdminError::new(ErrorKind::NotFound, message)
+                .about(format!("{topic}-{index}"))
+                .with_advice("; `weir transaction find-hanging --all` shows the open transactions")
         }));
     };
-    if let Some(why) = objection(&finding) {
-        return Err(format!("the transaction was not aborted: {why}"));
+    if let Some(error) = objection(&finding) {
+        let error = error.context(|why| format!("the transaction was not aborted: {why}"));
+        return Err(error.about(format!("{topic}-{index}")));
     }
     open::write_marker(client, &finding.partition, &finding.producer, false).await?;
     Ok(finding.producer.producer_id)
 }
 
 /// The reason why a marker could abort one part of a transaction that commits elsewhere.
-fn objection(finding: &Finding) -> Option<String> {
+fn objection(finding: &Finding) -> Option<AdminError> {
     match (finding.status, &finding.owner) {
         (Status::Mirrored, _) => {
-            Some("a mirror writes this topic; end the transaction in the source cluster".to_owned())
+            let message = "a mirror writes this topic; end the transaction in the source cluster";
+            Some(AdminError::new(ErrorKind::Conflict, message))
         }
-        (Status::Active, Some((id, _))) => Some(format!(
-            "it is not hanging, because the coordinator of transactional id {:?} will end it; \
-             `weir transaction abort ID` aborts it in all of its partitions",
-            id.as_str()
-        )),
+        (Status::Active, Some((id, _))) => {
+            let id = id.as_str();
+            let message =
+                format!("it is not hanging, because the coordinator of transactional id {id:?} will end it");
+            let advice = "; `weir transaction abort ID` aborts it in all of its partitions";
+            Some(AdminError::new(ErrorKind::Conflict, message).with_advice(advice))
+        }
         // After a write with a newer epoch, the leader rejects the marker. With the same epoch it cannot.
-        (_, Some((id, epoch))) if i32::from(*epoch) <= finding.producer.producer_epoch => Some(format!(
-            "the producer of transactional id {:?} can still add records to it; restart that producer or fence it \
-             with `weir transaction abort ID`, then repeat this command",
-            id.as_str()
-        )),
+        (_, Some((id, epoch))) if i32::from(*epoch) <= finding.producer.producer_epoch => {
+            let id = id.as_str();
+            let message = format!("the producer of transactional id {id:?} can still add records to it");
+            let advice = "; restart that producer or fence it with `weir transaction abort ID`, then repeat this command";
+            Some(AdminError::new(ErrorKind::Conflict, message).with_advice(advice))
+        }
         _ => None,
     }
 }

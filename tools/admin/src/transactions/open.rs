@@ -10,8 +10,10 @@ use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableT
 use protocol::messages::{DescribeProducersRequest, WriteTxnMarkersRequest};
 use wire::client::{ClusterError, NamedPartition, Node};
 
-use crate::client::{Client, check_code, to_message};
+use crate::client::Client;
+use crate::error::check_about;
 use crate::patience::retried;
+use crate::{AdminError, ErrorKind};
 
 const PARTITIONS_PER_REQUEST: usize = 500;
 
@@ -23,10 +25,10 @@ type Responses = BTreeMap<NamedPartition, Result<Vec<ProducerState>, ClusterErro
 pub async fn read(
     client: &Client,
     partitions: Vec<NamedPartition>,
-    failures: &mut Vec<String>,
+    failures: &mut Vec<AdminError>,
 ) -> OpenTransactions {
     let (all, errors) = producers(client, &partitions).await;
-    failures.extend(errors.into_iter().map(to_message));
+    failures.extend(errors);
     let open = all.into_iter().filter(|(_, producer)| producer.current_txn_start_offset >= 0);
     open.map(|(partition, producer)| ((partition, producer.current_txn_start_offset), producer)).collect()
 }
@@ -36,14 +38,16 @@ pub async fn read(
 pub async fn producers(
     client: &Client,
     partitions: &[NamedPartition],
-) -> (Vec<(NamedPartition, ProducerState)>, Vec<ClusterError>) {
+) -> (Vec<(NamedPartition, ProducerState)>, Vec<AdminError>) {
     let is_transient =
         |all: &Responses| all.values().any(|r| r.as_ref().is_err_and(ClusterError::is_retriable));
     let (mut found, mut errors) = (Vec::new(), Vec::new());
     for (partition, response) in retried(client, || ask_leaders(client, partitions), is_transient).await {
         match response {
             Ok(producers) => found.extend(producers.into_iter().map(|p| (partition.clone(), p))),
-            Err(error) => errors.push(error),
+            Err(error) => {
+                errors.push(AdminError::from(error).about(format!("{}-{}", partition.0, partition.1)))
+            }
         }
     }
     (found, errors)
@@ -92,7 +96,7 @@ pub async fn write_marker(
     (topic, index): &NamedPartition,
     producer: &ProducerState,
     is_commit: bool,
-) -> Result<(), String> {
+) -> Result<(), AdminError> {
     let marker = WritableTxnMarker {
         producer_id: producer.producer_id,
         producer_epoch: producer.producer_epoch as i16,
@@ -107,9 +111,15 @@ pub async fn write_marker(
         ..Default::default()
     };
     let request = WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() };
-    let leader = client.cluster.leader(topic, *index, false).await.map_err(to_message)?;
+    let leader = client.cluster.leader(topic, *index, false).await?;
     let response = client.call_broker(leader.broker_id, &request).await?;
     let result = response.markers.iter().flat_map(|m| &m.topics).flat_map(|t| &t.partitions).next();
-    let what = format!("cannot write the transaction marker to {topic}-{index}");
-    check_code(&what, result.ok_or_else(|| format!("{what}: the response is empty"))?.error_code, None)
+    let partition = format!("{topic}-{index}");
+    let what = format!("cannot write the transaction marker to {partition}");
+    let Some(result) = result else {
+        return Err(
+            AdminError::new(ErrorKind::Corrupt, format!("{what}: the response is empty")).about(partition)
+        );
+    };
+    check_about(&partition, &what, result.error_code, None)
 }

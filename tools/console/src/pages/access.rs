@@ -39,7 +39,7 @@ fn tabbed_page(visit: &Visit) -> Page<'_> {
 }
 
 /// Keeps the tabs, because each needs another permission.
-fn failed_page(visit: &Visit, why: String) -> Outcome {
+fn failed_page(visit: &Visit, why: impl Into<Problem>) -> Outcome {
     tabbed_page(visit).problem(Some(why.into())).body(Markup::default())
 }
 

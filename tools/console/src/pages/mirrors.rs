@@ -29,7 +29,9 @@ fn url(visit: &Visit, view: &str, name: &str) -> Url {
 
 async fn known(visit: &Visit) -> Result<Known, String> {
     let known = mirrors::known(visit.client()).await?;
-    known.silent.iter().chain(&known.offline()).for_each(|why| visit.missing("Partitions", why));
+    for why in known.silent.iter().map(String::from).chain(known.offline()) {
+        visit.missing("Partitions", why);
+    }
     Ok(known)
 }
 
@@ -83,7 +85,9 @@ impl Progress {
     async fn read(visit: &Visit, name: &str) -> Result<Progress, String> {
         let settings = mirrors::settings_of(visit.client(), name).await?;
         let known = known(visit).await?;
-        let ends = visit.part("End offsets", async { Ok(mirrors::ends(visit.client(), &known, name).await) });
+        let ends = visit.part("End offsets", async {
+            Ok::<_, String>(mirrors::ends(visit.client(), &known, name).await)
+        });
         let ends = ends.await.unwrap_or_default();
         let summary = known.summary(name, &settings);
         let left_out = known.looks.get(name).map(|looks| mirrors::left_out(looks)).unwrap_or_default();

@@ -71,7 +71,7 @@ async fn blocked(visit: &Visit, client: &Client) -> Result<Vec<Blocked>, String>
     let mut failures = Vec::new();
     let topics: Vec<String> = visit.param("topics").split_whitespace().map(str::to_owned).collect();
     let mut findings = hanging::find(client, &topics, &mut failures).await?;
-    failures.dedup();
+    failures.dedup_by(|one, other| one.full_message() == other.full_message());
     failures.truncate(FAILURES_MAX);
     failures.iter().for_each(|why| visit.missing("Blocked partitions", why));
     let mut partitions: Vec<NamedPartition> = findings.iter().map(|found| found.partition.clone()).collect();

@@ -30,7 +30,8 @@ pub(super) async fn run(client: &Client, patience: Patience, args: &DrainArgs) -
         return cancel(client, &cluster.state, &ids).await;
     }
     let who = names_of(&ids);
-    let proposal = cluster.drain().map_err(|why| format!("{who} cannot be drained: {why}"))?;
+    let proposal =
+        cluster.drain().map_err(|why| format!("{who} cannot be drained: {}", why.full_message()))?;
     if !args.execute {
         return Ok(rebalance::show(&cluster, &proposal));
     }

@@ -64,13 +64,13 @@ pub async fn until_in_sync(
 }
 
 async fn look(client: &Client, id: i32) -> Result<usize, Lacks> {
-    let brokers = cluster_state::brokers(client).await.map_err(Lacks::Answer)?;
+    let brokers = cluster_state::brokers(client).await.map_err(|why| Lacks::Answer(why.into()))?;
     match brokers.get(&id) {
         None => return Err(Lacks::Registration),
         Some(broker) if broker.is_fenced => return Err(Lacks::Unfencing),
         Some(_) => {}
     }
-    let state = ClusterState::read(client, None, Some(id)).await.map_err(Lacks::Answer)?;
+    let state = ClusterState::read(client, None, Some(id)).await.map_err(|why| Lacks::Answer(why.into()))?;
     let replicas = state.replicas_of(id).count();
     let out: Vec<PartitionState> = state.replicas_of(id).filter(|p| !p.isr.contains(&id)).cloned().collect();
     if out.is_empty() { Ok(replicas) } else { Err(Lacks::Sync { out, replicas }) }

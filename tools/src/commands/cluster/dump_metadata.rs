@@ -30,7 +30,7 @@ pub(super) async fn run(
     let address = controller.or(active);
     let address =
         address.ok_or("the brokers do not report the controller's address; use --controller host:port")?;
-    let session = client.node(&address).session().await.map_err(|e| to_message(e))?;
+    let session = client.node(&address).session().await.map_err(to_message)?;
     let log = MetadataLog::new(session, None).in_epoch(leader_epoch);
     let read = read(&log).await.map_err(|error| explain(&address, error))?;
     let mut output = Output::new(&["file", "bytes", "first_offset", "next_offset"]);

@@ -239,7 +239,7 @@ async fn until_caught_up(client: &Client, node: &ClusterNode, deadline: &Deadlin
                 }
                 Err(why) => why,
             },
-            Err(why) => why,
+            Err(why) => why.into(),
         };
         if !deadline.pause(clock, clock.now() - begun).await {
             let seconds = deadline.limit.as_secs();

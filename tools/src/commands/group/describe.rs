@@ -31,7 +31,7 @@ pub(super) async fn run(client: &Client, args: GroupDescribeArgs) -> Result<Outp
                 kind.name()
             )),
             (Ok(group), _) => groups.push(group),
-            (Err(why), _) => failures.push(why),
+            (Err(why), _) => failures.push(why.into()),
         }
     }
     let mut output = match args {
@@ -171,9 +171,12 @@ async fn states(client: &Client, groups: &[Described]) -> Output {
     for group in groups {
         let reason = match &group.topology {
             _ if group.state != "NotReady" => None,
-            Some(topology) => {
-                Some(topology.obstacle(client).await.unwrap_or_else(|why| format!("unknown: {why}")))
-            }
+            Some(topology) => Some(
+                topology
+                    .obstacle(client)
+                    .await
+                    .unwrap_or_else(|why| format!("unknown: {}", why.full_message())),
+            ),
             None => Some(SEE_LOG.to_owned()),
         };
         let mut row: Vec<Value> = vec![

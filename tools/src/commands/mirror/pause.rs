@@ -27,7 +27,7 @@ pub(super) async fn wait(client: &Client, patience: Patience, name: &str) -> Res
         let responses = each_broker(client, &request).await?;
         let behind = responses.received.iter().find(|(_, response)| !is_paused(response));
         let behind = behind.map(|(id, _)| format!("broker {id} has not received the change"));
-        let Some(why) = behind.or(responses.silent.into_iter().next()) else { return Ok(()) };
+        let Some(why) = behind.or(responses.silent.first().map(String::from)) else { return Ok(()) };
         if !deadline.pause(clock, clock.now() - begun).await {
             return Err(format!("mirror {name} is set to paused, but may still be copying: {why}"));
         }

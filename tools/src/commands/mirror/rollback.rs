@@ -312,7 +312,7 @@ async fn groups(
         } else {
             groups::offsets::commit(source, name, &committed, &topic_names).await
         };
-        if let Err(why) = copied {
+        if let Err(why) = copied.map_err(String::from) {
             output.failure(format!("cannot copy the offsets of group {name} to the source: {why}"));
         }
         if group.has_members() {

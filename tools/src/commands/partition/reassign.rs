@@ -194,7 +194,7 @@ pub(crate) async fn replicate(client: &Client, topic: &str, replicas: usize) -> 
     let new = plan::plan(&current, &candidates, Some(replicas))?;
     let targets: Vec<_> = keys.into_iter().zip(new.into_iter().map(Some)).collect();
     match alter(client, &targets).await?.into_values().next() {
-        Some(why) => Err(why),
+        Some(why) => Err(why.into()),
         None => Ok(()),
     }
 }
@@ -294,7 +294,7 @@ async fn execute(
         return Ok(output);
     };
     let stays = |why: String| format!("{why}; `weir partition reassign --verify` clears the throttle");
-    throttle.set(client, state, bytes_per_second).await.map_err(stays)?;
+    throttle.set(client, state, bytes_per_second).await.map_err(|why| stays(why.into()))?;
     let carried_out = carry_out(client, patience, pace, state, changed, placed).await;
     let (mut output, is_moving) = carried_out.map_err(stays)?;
     throttle.end(client, is_moving, &mut output.remarks).await;

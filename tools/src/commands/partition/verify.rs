@@ -50,7 +50,8 @@ impl Replica<'_> {
             ..Default::default()
         };
         let what = format!("partition {partition} on broker {broker}");
-        let response = client.call_broker(broker, &request).await.map_err(|why| format!("{what}: {why}"))?;
+        let response = client.call_broker(broker, &request).await;
+        let response = response.map_err(|error| error.context(|why| format!("{what}: {why}")))?;
         let result = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let result = result.ok_or_else(|| format!("{what}: the response is empty"))?;
         check_code(&what, result.error_code, result.error_message.as_ref())?;

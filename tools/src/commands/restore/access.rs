@@ -27,7 +27,7 @@ pub(super) async fn check(client: &Client, access: &Access, remarks: &mut Remark
     if !access.acls.is_empty()
         && let Err(why) = acls::all(client).await
     {
-        remarks.failure(format!("ACLs cannot be restored: {why}"));
+        remarks.failure(format!("ACLs cannot be restored: {}", why.full_message()));
     }
 }
 

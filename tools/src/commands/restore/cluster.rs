@@ -296,6 +296,6 @@ async fn add_settings(
     if changes.is_empty() {
         Ok(())
     } else {
-        configs::change(client, entity.kind, &entity.name, &changes).await
+        Ok(configs::change(client, entity.kind, &entity.name, &changes).await?)
     }
 }

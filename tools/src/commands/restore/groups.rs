@@ -112,8 +112,8 @@ async fn commit(
         Ok(())
     } else if is_share {
         let starts = wanted.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect();
-        share_offsets::alter(client, id, &starts).await
+        Ok(share_offsets::alter(client, id, &starts).await?)
     } else {
-        offsets::commit(client, id, &wanted, names).await
+        Ok(offsets::commit(client, id, &wanted, names).await?)
     }
 }

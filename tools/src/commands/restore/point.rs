@@ -19,7 +19,7 @@ pub(super) fn query(args: &ClusterRestoreArgs) -> Result<Option<PointQuery>, Str
     let Some(text) = args.time.as_deref().map(pasted::name) else { return Ok(None) };
     let time_ms = match text.eq_ignore_ascii_case("latest") {
         true => i64::MAX,
-        false => moment::time_ms(text).map_err(|why| format!("--time: {why}, or latest"))?,
+        false => moment::time_ms(text).map_err(|why| format!("--time: {}, or latest", why.full_message()))?,
     };
     let ignored_topics = args.ignored_topics.iter().map(|name| pasted::name(name).to_owned()).collect();
     Ok(Some(PointQuery { time_ms, includes_expired: args.expired, ignored_topics }))

@@ -296,7 +296,7 @@ async fn finish(
         let why = match offsets::at(client, &partitions, LATEST).await {
             Ok(ends) if ends.values().zip(&restored.receipts).all(|(end, r)| *end >= r.end_offset) => break,
             Ok(_) => "a leader has not read its manifest; see its log".to_owned(),
-            Err(why) => why,
+            Err(why) => why.into(),
         };
         if !deadline.pause(clock, (clock.now() - begun) / 4).await {
             let name = &topic.name;
@@ -305,8 +305,8 @@ async fn finish(
             ));
         }
     }
-    match topic.is_in_bucket() {
-        true => configs::change(client, EntityKind::Topic, &topic.name, &[(RESTORED_FROM, None)]).await,
-        false => Ok(()),
+    if topic.is_in_bucket() {
+        configs::change(client, EntityKind::Topic, &topic.name, &[(RESTORED_FROM, None)]).await?;
     }
+    Ok(())
 }

@@ -77,5 +77,5 @@ pub(super) async fn restore(
         saved.iter().filter(|user| !kept.contains(user.name.as_str())).map(credential).collect();
     // The credentials of a user are adjacent, so that an interruption leaves at most one user incomplete.
     new.sort_by(|a, b| a.name.cmp(&b.name));
-    users::set(client, new).await
+    Ok(users::set(client, new).await?)
 }

@@ -53,7 +53,7 @@ pub(super) async fn delete(
             timeout_ms: client.timeout_ms(),
             ..Default::default()
         };
-        let answer = leader.node.call(&request).await.map_err(|e| to_message(e))?;
+        let answer = leader.node.call(&request).await.map_err(to_message)?;
         for p in answer.topics.iter().flat_map(|t| &t.partitions) {
             match check_code(&format!("{name}-{}", p.partition_index), p.error_code, None) {
                 Ok(()) => output.row(vec![name.into(), p.partition_index.into(), p.low_watermark.into()]),

@@ -9,6 +9,7 @@ use wire::client::NamedPartition;
 use crate::client::Client;
 use crate::offsets::{self, EARLIEST, LATEST};
 use crate::replica_sizes::{self, ReplicaSize};
+use crate::{AdminError, ErrorKind};
 
 /// A broker that hangs must not block the change.
 const WAIT_MAX: Duration = Duration::from_secs(3);
@@ -25,8 +26,8 @@ pub(super) struct Estimate {
 }
 
 impl Estimate {
-    fn failed(why: String) -> Estimate {
-        Estimate { amount: 0, gap: Some(why) }
+    fn failed(error: AdminError) -> Estimate {
+        Estimate { amount: 0, gap: Some(error.into()) }
     }
 
     /// Adds the amount of one replica.
@@ -52,18 +53,19 @@ impl Estimate {
 
 pub(super) async fn in_time<T>(
     client: &Client,
-    read: impl Future<Output = Result<T, String>>,
-) -> Result<T, String> {
+    read: impl Future<Output = Result<T, AdminError>>,
+) -> Result<T, AdminError> {
     // Cancellation is safe: the requests only read or validate.
     let result = client.host.clock().timeout(client.timeout.min(WAIT_MAX), Box::pin(read)).await;
-    result.unwrap_or_else(|_| Err("the brokers did not respond in time".to_owned()))
+    result
+        .unwrap_or_else(|_| Err(AdminError::new(ErrorKind::TimedOut, "the brokers did not respond in time")))
 }
 
 /// The partitions with their leaders, and an empty estimate that accounts for those without one.
 async fn partitions(
     client: &Client,
     topic: &str,
-) -> Result<(BTreeSet<(i32, NamedPartition)>, Estimate), String> {
+) -> Result<(BTreeSet<(i32, NamedPartition)>, Estimate), AdminError> {
     let all = client.topics(&[topic.to_owned()]).await?.pop().unwrap_or_default().partitions;
     let online = all.iter().filter(|p| p.leader_id >= 0);
     let online: BTreeSet<_> = online.map(|p| (p.leader_id, (Str::from(topic), p.partition_index))).collect();

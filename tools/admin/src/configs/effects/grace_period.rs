@@ -5,9 +5,11 @@ use protocol::messages::describe_configs_response::DescribeConfigsSynonym;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
 use super::estimates::in_time;
-use crate::client::{Client, check_code};
+use crate::client::Client;
 use crate::configs::{DELETE, Entity, EntityKind, ask};
+use crate::error::check_about;
 use crate::words::time_in_words;
+use crate::{AdminError, ErrorKind};
 
 const NAME: &str = "weir.remote.deleted.retention.ms";
 const DATA: &str = "deleted topics, expired segments and earlier backups";
@@ -28,7 +30,10 @@ pub(super) async fn note(client: &Client, entity: &Entity, changes: &[AlterableC
             let time = time_in_words(ms);
             format!("deletes {DATA} from the bucket after {time}, also existing ones; they cannot be restored then")
         }),
-        Err(why) => Some(format!("may delete {DATA} from the bucket; the effect of this change is unknown: {why}")),
+        Err(error) => {
+            let why = error.full_message();
+            Some(format!("may delete {DATA} from the bucket; the effect of this change is unknown: {why}"))
+        }
     }
 }
 
@@ -37,7 +42,7 @@ async fn shortened_ms(
     client: &Client,
     entity: &Entity,
     given_ms: Option<i64>,
-) -> Result<Option<i64>, String> {
+) -> Result<Option<i64>, AdminError> {
     let brokers = client.metadata(Some(&[])).await?.brokers;
     let (source, names) = match entity.is_all_brokers() {
         true => (OF_ALL_BROKERS, brokers.iter().map(|broker| broker.node_id.to_string()).collect()),
@@ -48,10 +53,19 @@ async fn shortened_ms(
         let broker = Entity { kind: EntityKind::Broker, name };
         let mut result =
             ask(client, &broker, Some(vec![Str::from_static(NAME)])).await?.pop().unwrap_or_default();
-        check_code("cannot read the settings", result.error_code, result.error_message.as_ref())?;
+        check_about(
+            &broker.to_string(),
+            "cannot read the settings",
+            result.error_code,
+            result.error_message.as_ref(),
+        )?;
         let values = result.configs.pop().unwrap_or_default().synonyms;
-        let (before_ms, after_ms) = periods_ms(&values, source, given_ms)
-            .ok_or_else(|| format!("{broker} does not report the value that will apply"))?;
+        let (before_ms, after_ms) = periods_ms(&values, source, given_ms).ok_or_else(|| {
+            AdminError::new(
+                ErrorKind::Unsupported,
+                format!("{broker} does not report the value that will apply"),
+            )
+        })?;
         shortened.extend((after_ms < before_ms).then_some(after_ms));
     }
     Ok(shortened.into_iter().min())

@@ -7,7 +7,7 @@ use std::time::Duration;
 use admin::cluster_state::{self, ClusterState};
 use admin::reassignments::throttle::Throttle;
 use admin::reassignments::{self, Assignment};
-use admin::{Client, Remarks, balance};
+use admin::{AdminError, Client, Remarks, balance};
 use wire::client::NamedPartition;
 
 use crate::jobs;
@@ -98,10 +98,10 @@ impl Execution {
         }
         let refused = reassignments::start(client, &self.moves).await?;
         if let Some(id) = self.leaving {
-            remarks.notes.extend(balance::cordon(client, id).await.err());
+            remarks.notes.extend(balance::cordon(client, id).await.err().map(String::from));
         }
         self.wait(client).await?;
-        if let Some(why) = refused.values().next() {
+        if let Some(why) = refused.values().next().map(AdminError::full_message) {
             return Err(format!("{} moves were rejected, for example {why}", refused.len()));
         }
         let now = reassignments::seen(client, &self.moves, &Default::default()).await?;
@@ -123,7 +123,7 @@ impl Execution {
                     responded = clock.now()
                 }
                 Ok(_) => return Ok(()),
-                Err(why) if clock.now() - responded > SILENT_MAX => return Err(why),
+                Err(why) if clock.now() - responded > SILENT_MAX => return Err(why.into()),
                 Err(_) => {}
             }
             clock.sleep(POLL_INTERVAL).await;

@@ -23,7 +23,9 @@ pub(super) async fn progress(
         followers.extend(moving.adding_replicas.iter().map(|id| (*id, key.clone())));
         leaders.extend(state.partition(&key.0, key.1).and_then(|p| Some((key.clone(), p.leader?))));
     }
-    let bytes = async { Ok(admin::replica_sizes::copy_progress(visit.client(), &followers, &leaders).await) };
+    let bytes = async {
+        Ok::<_, String>(admin::replica_sizes::copy_progress(visit.client(), &followers, &leaders).await)
+    };
     let bytes = visit.part("Copied bytes", bytes).await;
     let table = partition_table(visit, "Moves", running.into_iter().collect())
         .prefix("moves-")
@@ -47,7 +49,7 @@ pub(super) async fn cancel(visit: Visit) -> Outcome {
     let client = visit.client();
     let targets: Vec<_> =
         cluster_state::reassignments(client).await?.into_keys().map(|key| (key, None)).collect();
-    let failures = reassignments::alter(client, &targets).await?.into_values().collect();
+    let failures = reassignments::alter(client, &targets).await?.into_values().map(String::from).collect();
     let mut remarks = Remarks { failures, ..Remarks::default() };
     let topics: BTreeSet<_> = targets.into_iter().map(|((topic, _), _)| topic).collect();
     throttle::clear_if_done(client, topics.iter(), &mut remarks).await;

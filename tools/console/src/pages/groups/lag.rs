@@ -27,7 +27,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     remarks.failures.iter().for_each(|why| visit.missing("Offsets", why));
     let queries = [Query::whole(Measure::GroupLag, &group.name)];
     let (history, report) = tokio::join!(
-        visit.part("Chart", async { Ok(History::read(client, &queries).await) }),
+        visit.part("Chart", async { Ok::<_, String>(History::read(client, &queries).await) }),
         visit.part("Lag", lag::of_group(client, &group)),
     );
     let (history, report) = (history.unwrap_or_default(), report.unwrap_or_default());

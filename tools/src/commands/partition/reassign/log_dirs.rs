@@ -29,7 +29,8 @@ fn by_broker(wanted: &[Placed]) -> BTreeMap<i32, Vec<&Placed>> {
 /// Requests the target directories. Fails at the first rejected replica.
 pub(super) async fn ask_for(client: &Client, wanted: &[Placed]) -> Result<(), String> {
     for (broker, wanted) in by_broker(wanted) {
-        let answer = client.call_broker(broker, &request(&wanted)).await.map_err(|why| {
+        let answer = client.call_broker(broker, &request(&wanted)).await.map_err(|error| {
+            let why = error.full_message();
             format!("cannot apply the log_dirs of the plan: {why}; use \"any\" to let the broker choose")
         })?;
         for topic in &answer.results {
