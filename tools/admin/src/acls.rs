@@ -77,9 +77,9 @@ pub async fn describe(client: &Client, filter: DescribeAclsRequest) -> Result<Ve
     read(client.call(&filter).await?)
 }
 
-fn read(answer: DescribeAclsResponse) -> Result<Vec<Acl>, AdminError> {
-    check("cannot list ACLs", answer.error_code, answer.error_message.as_ref())?;
-    Ok(acls::described_entries(answer).collect())
+fn read(response: DescribeAclsResponse) -> Result<Vec<Acl>, AdminError> {
+    check("cannot list ACLs", response.error_code, response.error_message.as_ref())?;
+    Ok(acls::described_entries(response).collect())
 }
 
 pub async fn all(client: &Client) -> Result<Vec<Acl>, AdminError> {
@@ -88,10 +88,10 @@ pub async fn all(client: &Client) -> Result<Vec<Acl>, AdminError> {
 
 /// All ACLs of a cluster, or `None` if it has no authorizer.
 pub async fn all_if_any(client: &Client) -> Result<Option<BTreeSet<Acl>>, AdminError> {
-    let answer = client.call(&acls::all_entries()).await?;
-    match ErrorCode::from_code(answer.error_code) {
+    let response = client.call(&acls::all_entries()).await?;
+    match ErrorCode::from_code(response.error_code) {
         ErrorCode::SecurityDisabled => Ok(None),
-        _ => read(answer).map(|entries| Some(entries.into_iter().collect())),
+        _ => read(response).map(|entries| Some(entries.into_iter().collect())),
     }
 }
 
@@ -111,8 +111,8 @@ pub async fn create(client: &Client, entries: &[Acl]) -> Result<(), AdminError> 
         return Ok(());
     }
     let creations = entries.iter().map(Acl::creation).collect();
-    let answer = client.ask_controller(&CreateAclsRequest { creations, ..Default::default() }).await?;
-    for result in &answer.results {
+    let response = client.ask_controller(&CreateAclsRequest { creations, ..Default::default() }).await?;
+    for result in &response.results {
         check("cannot create an ACL", result.error_code, result.error_message.as_ref())?;
     }
     Ok(())
@@ -124,8 +124,8 @@ pub async fn delete(client: &Client, entries: &[Acl]) -> Result<(), AdminError> 
         return Ok(());
     }
     let filters = entries.iter().map(Acl::exact_filter).collect();
-    let answer = client.ask_controller(&DeleteAclsRequest { filters, ..Default::default() }).await?;
-    for result in &answer.filter_results {
+    let response = client.ask_controller(&DeleteAclsRequest { filters, ..Default::default() }).await?;
+    for result in &response.filter_results {
         check("cannot delete an ACL", result.error_code, result.error_message.as_ref())?;
     }
     Ok(())

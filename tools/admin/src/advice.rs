@@ -84,11 +84,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sentence_says_what_why_and_what_next() {
-        let said = sentence("group g", ErrorCode::NonEmptyGroup, Some("The group is not empty."));
+    fn a_sentence_has_the_subject_the_code_and_advice() {
+        let message = sentence("group g", ErrorCode::NonEmptyGroup, Some("The group is not empty."));
         let expected = "group g: NON_EMPTY_GROUP: The group is not empty: stop the group's members first; \
                         `weir group describe --members` shows them";
-        assert_eq!(said, expected);
+        assert_eq!(message, expected);
         assert_eq!(sentence("t", ErrorCode::CorruptMessage, None), "t: CORRUPT_MESSAGE");
     }
 }

@@ -17,7 +17,7 @@ use crate::configs::{self, EntityKind};
 use crate::elections::{Election, ask_for_leaders};
 use crate::reassignments::Assignment;
 use crate::replica_sizes::MoveCost;
-use crate::words::bytes_in_words;
+use crate::words::format_bytes;
 use crate::{AdminError, ErrorKind, Remarks};
 
 /// The default for the allowed deviation of a broker from its share.
@@ -120,7 +120,7 @@ impl Balance {
             Obstacle::NoRoom { broker, bytes } => {
                 let message = format!(
                     "broker {broker} has no disk space for the {} that it would receive: add a broker or larger disks",
-                    bytes_in_words(*bytes)
+                    format_bytes(*bytes)
                 );
                 AdminError::new(ErrorKind::Conflict, message)
                     .about(format!("broker {broker}"))

@@ -94,15 +94,15 @@ impl Client {
         }
         let apart = Cluster::new(&self.host, all, self.options.clone());
         // Cancellation is safe: it closes the connections.
-        let asked = self.host.clock().timeout(self.timeout, Box::pin(apart.call_any(request, true))).await;
-        Ok(asked.map_err(|_| AdminError::no_controller())??)
+        let result = self.host.clock().timeout(self.timeout, Box::pin(apart.call_any(request, true))).await;
+        Ok(result.map_err(|_| AdminError::no_controller())??)
     }
 
     /// Fetches optional information, usually from the controllers, with a short time-out.
-    pub async fn aside<T>(&self, look: impl Future<Output = Result<T, AdminError>>) -> Result<T, AdminError> {
+    pub async fn aside<T>(&self, read: impl Future<Output = Result<T, AdminError>>) -> Result<T, AdminError> {
         // Cancellation is safe: `ask_controller` keeps no state, and the other requests are read-only.
-        let looked = self.host.clock().timeout(self.timeout.min(ASIDE_MAX), look).await;
-        looked.unwrap_or_else(|_| Err(AdminError::no_controller()))
+        let result = self.host.clock().timeout(self.timeout.min(ASIDE_MAX), read).await;
+        result.unwrap_or_else(|_| Err(AdminError::no_controller()))
     }
 
     /// Sends a request to a broker that is known from earlier metadata.
@@ -248,12 +248,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silence_is_blamed_on_whoever_decides() {
+    fn the_timeout_of_a_forwarded_request_names_the_controllers() {
         let timed_out =
             |key| to_message(ClusterError::Call(CallError::TimedOut { peer: "b:9092".into(), key }));
-        let said = timed_out(ApiKey::DescribeQuorum);
-        assert!(said.contains("majority of the controllers") && !said.contains("b:9092"), "{said}");
-        let said = timed_out(ApiKey::Metadata);
-        assert!(said.starts_with("b:9092 did not answer Metadata"), "{said}");
+        let message = timed_out(ApiKey::DescribeQuorum);
+        assert!(message.contains("majority of the controllers") && !message.contains("b:9092"), "{message}");
+        let message = timed_out(ApiKey::Metadata);
+        assert!(message.starts_with("b:9092 did not answer Metadata"), "{message}");
     }
 }

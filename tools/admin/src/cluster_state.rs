@@ -274,15 +274,15 @@ fn partitions_of(topic: &MetadataResponseTopic, min_isrs: &BTreeMap<Str, usize>)
 /// Every broker that is registered.
 pub async fn brokers(client: &Client) -> Result<BTreeMap<i32, BrokerState>, AdminError> {
     let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
-    let answer = client.cluster.call_any(&request, true).await?;
-    check("cannot describe the cluster", answer.error_code, answer.error_message.as_ref())?;
+    let response = client.cluster.call_any(&request, true).await?;
+    check("cannot describe the cluster", response.error_code, response.error_message.as_ref())?;
     let state = |b: &protocol::messages::describe_cluster_response::DescribeClusterBroker| BrokerState {
         host: b.host.to_string(),
         port: b.port,
         rack: b.rack.as_ref().map(Str::to_string),
         is_fenced: b.is_fenced,
     };
-    Ok(answer.brokers.iter().map(|b| (b.broker_id, state(b))).collect())
+    Ok(response.brokers.iter().map(|b| (b.broker_id, state(b))).collect())
 }
 
 /// The registered brokers that are down or still starting. Metadata responses omit them.
@@ -299,14 +299,14 @@ pub async fn reassignments(
         topics: None,
         ..Default::default()
     };
-    let answer = client.ask_controller(&request).await?;
-    check("cannot list reassignments", answer.error_code, answer.error_message.as_ref())?;
+    let response = client.ask_controller(&request).await?;
+    check("cannot list reassignments", response.error_code, response.error_message.as_ref())?;
     let named =
         |topic: protocol::messages::list_partition_reassignments_response::OngoingTopicReassignment| {
             let name = topic.name;
             topic.partitions.into_iter().map(move |p| ((name.clone(), p.partition_index), p))
         };
-    Ok(answer.topics.into_iter().flat_map(named).collect())
+    Ok(response.topics.into_iter().flat_map(named).collect())
 }
 
 /// `min.insync.replicas` by topic. Omits topics that were deleted meanwhile.
@@ -324,9 +324,9 @@ async fn min_isrs(client: &Client, topics: Vec<Str>) -> Result<BTreeMap<Str, usi
         resources: topics.into_iter().map(resource).collect(),
         ..Default::default()
     };
-    let answer = client.cluster.call_any(&request, true).await?;
+    let response = client.cluster.call_any(&request, true).await?;
     let mut found = BTreeMap::new();
-    for result in answer.results {
+    for result in response.results {
         let value = result.configs.first().and_then(|c| c.value.as_ref()?.parse::<usize>().ok());
         if let Some(value) = value {
             found.insert(result.resource_name, value);
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_called_by_the_worst_of_its_states() {
+    fn a_partition_reports_its_most_severe_state() {
         assert_eq!(partition(&[1, 2, 3], &[1, 2, 3], 2).word(), "in-sync");
         assert_eq!(partition(&[1, 2, 3, 4], &[1, 2, 3], 2).word(), "under-replicated");
         assert_eq!(partition(&[1, 2, 3], &[1, 2], 2).word(), "at-min-isr");
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_is_being_added_is_not_missed_yet() {
+    fn a_replica_that_is_being_added_does_not_count_as_under_replicated() {
         let moving = PartitionState { adding: vec![4], ..partition(&[4, 1, 2], &[1, 2], 2) };
         assert!(!moving.is_under_replicated());
         assert!(PartitionState { adding: Vec::new(), ..moving }.is_under_replicated());

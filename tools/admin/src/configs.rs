@@ -119,11 +119,11 @@ pub async fn ask(
     };
     let request =
         DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, ..Default::default() };
-    let answer = match entity.broker()? {
+    let response = match entity.broker()? {
         Some(id) => client.call_broker(id, &request).await?,
         None => client.call(&request).await?,
     };
-    Ok(answer.results)
+    Ok(response.results)
 }
 
 /// Which of these configs are set dynamically on the topic or broker.
@@ -196,9 +196,9 @@ pub async fn every_entity(
         EntityKind::Group | EntityKind::ClientMetrics | EntityKind::Mirror => {
             let request =
                 ListConfigResourcesRequest { resource_types: vec![type_of(kind)], ..Default::default() };
-            let answer = client.call(&request).await?;
-            check("cannot list config resources", answer.error_code, None)?;
-            answer.config_resources.iter().map(|r| r.resource_name.to_string()).collect()
+            let response = client.call(&request).await?;
+            check("cannot list config resources", response.error_code, None)?;
+            response.config_resources.iter().map(|r| r.resource_name.to_string()).collect()
         }
     };
     Ok(names.into_iter().map(|name| Entity { kind, name }).collect())
@@ -246,14 +246,14 @@ pub async fn send(
         validate_only: dry_run,
         ..Default::default()
     };
-    let answer = match entity.broker()? {
+    let response = match entity.broker()? {
         Some(id) => {
             client.metadata(Some(&[])).await?;
             client.call_broker(id, &request).await?
         }
         None => client.call(&request).await?,
     };
-    for result in &answer.responses {
+    for result in &response.responses {
         let what = format!("{entity} was not changed");
         check_about(&entity.to_string(), &what, result.error_code, result.error_message.as_ref())?;
     }
@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_brokers_have_no_name_on_the_wire_and_only_they() {
+    fn only_the_broker_defaults_have_an_empty_resource_name() {
         let entity = |kind| Entity { kind, name: ALL_BROKERS.to_owned() };
         assert_eq!(entity(EntityKind::Broker).resource_name(), "");
         assert_eq!(entity(EntityKind::Topic).resource_name(), "default");

@@ -31,9 +31,9 @@ pub async fn ask_for_leaders(
         ..Default::default()
     };
     // The request is idempotent, so it can be retried.
-    let answer = client.ask_controller(&request).await?;
-    check("no leader was elected", answer.error_code, None)?;
-    Ok(answer)
+    let response = client.ask_controller(&request).await?;
+    check("no leader was elected", response.error_code, None)?;
+    Ok(response)
 }
 
 fn by_topic(wanted: &[NamedPartition]) -> Vec<TopicPartitions> {

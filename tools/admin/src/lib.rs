@@ -16,7 +16,6 @@ pub mod mirrors;
 pub mod moment;
 pub mod offsets;
 pub mod pasted;
-pub mod patience;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
@@ -25,6 +24,7 @@ pub mod replica_sizes;
 pub mod topics;
 pub mod transactions;
 pub mod users;
+pub mod wait_limit;
 pub mod words;
 
 pub use ::client::ErrorKind;

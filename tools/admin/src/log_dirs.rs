@@ -9,9 +9,9 @@ use crate::error::check_about;
 
 pub async fn log_dirs_of(client: &Client, broker: i32) -> Result<Vec<DescribeLogDirsResult>, AdminError> {
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-    let answer = client.call_broker(broker, &request).await?;
-    check_response(broker, answer.error_code)?;
-    Ok(answer.results)
+    let response = client.call_broker(broker, &request).await?;
+    check_response(broker, response.error_code)?;
+    Ok(response.results)
 }
 
 pub(crate) fn check_response(broker_id: i32, code: i16) -> Result<(), AdminError> {

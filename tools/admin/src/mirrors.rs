@@ -22,7 +22,7 @@ use crate::client::Client;
 use crate::configs::{self, DELETE, EntityKind, SET};
 use crate::error::check_resource;
 use crate::offsets::{self, LATEST};
-use crate::patience::{Deadline, retried};
+use crate::wait_limit::{Deadline, retried};
 use crate::{AdminError, ErrorKind, each_broker, log_dirs};
 
 /// A mirrored partition, as reported by its leader.
@@ -62,7 +62,7 @@ pub type Ends = BTreeMap<NamedPartition, i64>;
 pub struct Known {
     pub copies: BTreeMap<NamedPartition, Copied>,
     /// The brokers' reports by mirror name.
-    pub looks: BTreeMap<Str, Vec<MirrorLook>>,
+    pub statuses: BTreeMap<Str, Vec<MirrorLook>>,
     /// Errors of live brokers that did not respond. The partitions that they lead are missing from `copies`.
     pub silent: Vec<AdminError>,
     /// The topics with a partition that has no leader. Such partitions are missing from `copies` too.
@@ -91,8 +91,8 @@ impl Known {
     pub fn summary(&self, name: &str, settings: &BTreeMap<String, Option<String>>) -> Summary {
         let copies: Vec<_> = self.copies.iter().filter(|(_, copy)| *copy.mirror == *name).collect();
         let topics: BTreeSet<&Str> = copies.iter().map(|((topic, _), _)| topic).collect();
-        let looks = self.looks.get(name).map(Vec::as_slice).unwrap_or_default();
-        let failure = looks.iter().map(|look| &look.failure).find(|failure| !failure.is_empty());
+        let statuses = self.statuses.get(name).map(Vec::as_slice).unwrap_or_default();
+        let failure = statuses.iter().map(|status| &status.failure).find(|failure| !failure.is_empty());
         let stopped = copies.iter().find(|(_, copy)| *copy.state == *"diverged");
         let is_returned = !copies.is_empty() && copies.iter().all(|(_, copy)| *copy.state == *"returned");
         let is_paused = settings.get("paused").is_some_and(|value| value.as_deref() == Some("true"));
@@ -110,7 +110,7 @@ impl Known {
             topics: topics.len(),
             partitions: copies.len(),
             behind_ms: copies.iter().map(|(_, copy)| copy.behind_ms.max(0)).max(),
-            refused_topics: looks.iter().map(|look| look.refused.len()).sum(),
+            refused_topics: statuses.iter().map(|status| status.refused.len()).sum(),
             obstacle: obstacle.cloned(),
         }
     }
@@ -171,12 +171,12 @@ pub async fn known(client: &Client) -> Result<Known, AdminError> {
     let responses =
         each_broker(client, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await?;
     let mut known = Known { silent: responses.silent, leaderless, ..Known::default() };
-    for (leader, answer) in responses.received {
-        log_dirs::check_response(leader, answer.error_code)?;
-        for look in answer.mirrors {
-            known.looks.entry(look.name.detached()).or_default().push(look);
+    for (leader, response) in responses.received {
+        log_dirs::check_response(leader, response.error_code)?;
+        for status in response.mirrors {
+            known.statuses.entry(status.name.detached()).or_default().push(status);
         }
-        for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
+        for topic in response.results.iter().flat_map(|dir| &dir.topics) {
             for p in topic.partitions.iter().filter(|p| !p.mirror.is_empty()) {
                 let copied = Copied {
                     leader,
@@ -214,10 +214,11 @@ pub async fn set_paused(client: &Client, name: &str, is_paused: bool) -> Result<
 }
 
 /// Notes about everything that is not copied.
-pub fn left_out(looks: &[MirrorLook]) -> Vec<String> {
-    let refused = looks.iter().flat_map(|look| &look.refused);
+pub fn left_out(statuses: &[MirrorLook]) -> Vec<String> {
+    let refused = statuses.iter().flat_map(|status| &status.refused);
     let refused = refused.map(|refused| format!("topic {} is not copied: {}", refused.topic, refused.reason));
-    let obstacles = looks.iter().map(|look| look.access_obstacle.as_str()).filter(|why| !why.is_empty());
+    let obstacles =
+        statuses.iter().map(|status| status.access_obstacle.as_str()).filter(|why| !why.is_empty());
     refused.chain(obstacles.map(str::to_owned)).collect()
 }
 
@@ -235,9 +236,8 @@ pub async fn offsets(client: &Client, partitions: &[NamedPartition]) -> Result<E
 /// The mirror, without its secrets.
 pub async fn mirror(client: &Client, name: &str) -> Result<Mirror, AdminError> {
     let settings = settings_of(client, name).await?;
-    let told =
-        settings.iter().filter_map(|(name, value)| Some((Str::from(name.as_str()), value.as_deref()?)));
-    let values = told.filter(|(name, _)| config::mirror().get(name).is_some());
+    let set = settings.iter().filter_map(|(name, value)| Some((Str::from(name.as_str()), value.as_deref()?)));
+    let values = set.filter(|(name, _)| config::mirror().get(name).is_some());
     let values = values.map(|(name, value)| (name, Str::from(value))).collect();
     Mirror::parse(name, &values).map_err(|error| {
         AdminError::new(ErrorKind::Invalid, error.to_string()).about(format!("mirror {name}"))
@@ -252,16 +252,16 @@ pub async fn set_topics(
 ) -> Result<(), AdminError> {
     let request = topic_changes(topics, configs);
     // The request is idempotent. A broker reports a time-out if the controller fails before it responds.
-    let is_lost = |answer: &IncrementalAlterConfigsResponse| {
-        answer.responses.iter().any(|topic| topic.error_code == ErrorCode::RequestTimedOut.code())
+    let is_lost = |response: &IncrementalAlterConfigsResponse| {
+        response.responses.iter().any(|topic| topic.error_code == ErrorCode::RequestTimedOut.code())
     };
     let call = || client.cluster.call_any(&request, true);
-    let answer = retried(client, call, |answer| answer.as_ref().is_ok_and(is_lost)).await?;
-    answer.responses.iter().try_for_each(|answer| {
+    let response = retried(client, call, |response| response.as_ref().is_ok_and(is_lost)).await?;
+    response.responses.iter().try_for_each(|response| {
         check_resource(
-            &format!("topic {}", answer.resource_name),
-            answer.error_code,
-            answer.error_message.as_ref(),
+            &format!("topic {}", response.resource_name),
+            response.error_code,
+            response.error_message.as_ref(),
         )
     })
 }

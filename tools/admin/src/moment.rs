@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_times_and_durations_are_rejected() {
         for text in [
             "",
             "yesterday",

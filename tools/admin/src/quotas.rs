@@ -31,17 +31,17 @@ pub async fn alter(client: &Client, entity: Vec<EntityData>, ops: Vec<OpData>) -
     let entry = EntryData { entity, ops, ..Default::default() };
     let request =
         AlterClientQuotasRequest { entries: vec![entry], validate_only: false, ..Default::default() };
-    let answer = client.ask_controller(&request).await?;
-    for entry in &answer.entries {
+    let response = client.ask_controller(&request).await?;
+    for entry in &response.entries {
         check("cannot change quotas", entry.error_code, entry.error_message.as_ref())?;
     }
     Ok(())
 }
 
 pub async fn describe(client: &Client) -> Result<Vec<DescribedQuotas>, AdminError> {
-    let answer = client.call(&DescribeClientQuotasRequest::default()).await?;
-    check("cannot list quotas", answer.error_code, answer.error_message.as_ref())?;
-    Ok(answer.entries.unwrap_or_default())
+    let response = client.call(&DescribeClientQuotasRequest::default()).await?;
+    check("cannot list quotas", response.error_code, response.error_message.as_ref())?;
+    Ok(response.entries.unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use wire::client::NamedPartition;
 use crate::client::Client;
 use crate::cluster_state::ClusterState;
 use crate::error::{check, check_about};
-use crate::patience::Patience;
+use crate::wait_limit::WaitLimit;
 use crate::{AdminError, ErrorKind};
 
 /// The longest expected delay of a broker's metadata behind the controller.
@@ -73,10 +73,10 @@ pub async fn alter(
         topics: topics.into_iter().map(topic).collect(),
         ..Default::default()
     };
-    let answer = client.cluster.call_any(&request, false).await?;
-    check("nothing was reassigned", answer.error_code, answer.error_message.as_ref())?;
+    let response = client.cluster.call_any(&request, false).await?;
+    check("nothing was reassigned", response.error_code, response.error_message.as_ref())?;
     let mut refused = BTreeMap::new();
-    for topic in answer.responses {
+    for topic in response.responses {
         for p in topic.partitions {
             // The move completed before it could be cancelled.
             let is_over = ErrorCode::from_code(p.error_code) == ErrorCode::NoReassignmentInProgress;
@@ -105,14 +105,14 @@ pub async fn seen(
     still: &BTreeSet<NamedPartition>,
 ) -> Result<ClusterState, AdminError> {
     let clock = client.host.clock();
-    let deadline = Patience { asked: Some(SEEN_WITHIN) }.deadline(clock.now());
+    let deadline = WaitLimit { timeout: Some(SEEN_WITHIN) }.deadline(clock.now());
     loop {
-        let looked = clock.now();
+        let begun = clock.now();
         let state = read_topics(client, targets).await?;
         let is_there = |(key, target): &(NamedPartition, Vec<i32>)| {
             still.contains(key) || state.partition(&key.0, key.1).is_none_or(|p| p.replicas == *target)
         };
-        if targets.iter().all(is_there) || !deadline.pause(clock, clock.now() - looked).await {
+        if targets.iter().all(is_there) || !deadline.pause(clock, clock.now() - begun).await {
             return Ok(state);
         }
     }

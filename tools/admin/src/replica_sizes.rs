@@ -9,7 +9,7 @@ use wire::client::NamedPartition;
 
 use crate::client::Client;
 use crate::cluster_state::log_dirs_with;
-use crate::words::bytes_in_words;
+use crate::words::format_bytes;
 
 /// What one replica reports about its size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl std::ops::AddAssign for MoveCost {
 impl MoveCost {
     /// A note for the user. None if nothing is saved.
     pub fn savings(&self) -> Option<String> {
-        let saved = bytes_in_words(self.saved_bytes);
+        let saved = format_bytes(self.saved_bytes);
         (self.saved_bytes > 0)
             .then(|| format!("tiered storage saves copying {saved}, which are in the object store"))
     }

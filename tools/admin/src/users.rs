@@ -22,9 +22,9 @@ pub const DEFAULT_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("it is n
 const PASSWORD_CHARS: usize = 24;
 
 pub async fn list(client: &Client) -> Result<Vec<User>, AdminError> {
-    let answer = client.call(&DescribeUserScramCredentialsRequest { users: None }).await?;
-    check("cannot list users", answer.error_code, answer.error_message.as_ref())?;
-    Ok(answer.results.into_iter().filter(|user| user.error_code == ErrorCode::None.code()).collect())
+    let response = client.call(&DescribeUserScramCredentialsRequest { users: None }).await?;
+    check("cannot list users", response.error_code, response.error_message.as_ref())?;
+    Ok(response.results.into_iter().filter(|user| user.error_code == ErrorCode::None.code()).collect())
 }
 
 /// Salts a password for each mechanism. This takes milliseconds of CPU time.
@@ -87,9 +87,9 @@ async fn alter(
     name: &str,
     request: AlterUserScramCredentialsRequest,
 ) -> Result<(), AdminError> {
-    let answer = client.ask_controller(&request).await?;
+    let response = client.ask_controller(&request).await?;
     let what = format!("user {name}");
-    answer
+    response
         .results
         .iter()
         .try_for_each(|result| check_resource(&what, result.error_code, result.error_message.as_ref()))

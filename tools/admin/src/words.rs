@@ -1,7 +1,7 @@
 //! Formats sizes, durations and counts for people.
 
 /// 1234567 as 1.2 MB.
-pub fn bytes_in_words(bytes: u64) -> String {
+pub fn format_bytes(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["kB", "MB", "GB", "TB", "PB"];
     if bytes < 1000 {
         return format!("{bytes} B");
@@ -14,7 +14,7 @@ pub fn bytes_in_words(bytes: u64) -> String {
 }
 
 /// 90000 as 90 s, 300000 as 5 min.
-pub fn time_in_words(milliseconds: i64) -> String {
+pub fn format_duration(milliseconds: i64) -> String {
     let seconds = milliseconds / 1000;
     match seconds {
         ..120 => format!("{seconds} s"),
@@ -42,8 +42,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_told_in_the_unit_that_fits() {
-        let told = [0, 999, 1000, 999_949, 999_950, 1_234_567_890].map(bytes_in_words);
-        assert_eq!(told, ["0 B", "999 B", "1.0 kB", "999.9 kB", "1.0 MB", "1.2 GB"]);
+    fn bytes_are_formatted_in_a_suitable_unit() {
+        let texts = [0, 999, 1000, 999_949, 999_950, 1_234_567_890].map(format_bytes);
+        assert_eq!(texts, ["0 B", "999 B", "1.0 kB", "999.9 kB", "1.0 MB", "1.2 GB"]);
     }
 }

@@ -1,6 +1,6 @@
 //! Formats numbers of any integer type in the same way as the `weir` command.
 
-use admin::words::{bytes_in_words, grouped, time_in_words};
+use admin::words::{format_bytes, format_duration, grouped};
 
 /// Every digit, in groups of three.
 pub(crate) fn count(number: impl TryInto<i128>) -> String {
@@ -16,13 +16,13 @@ pub(crate) fn counted(number: impl TryInto<i128>, noun: &str) -> String {
 }
 
 pub(crate) fn bytes(bytes: impl TryInto<u64>) -> String {
-    bytes_in_words(bytes.try_into().unwrap_or(0))
+    format_bytes(bytes.try_into().unwrap_or(0))
 }
 
 pub(crate) fn duration(ms: impl TryInto<i64>) -> String {
     match ms.try_into().unwrap_or(i64::MAX) {
         ms @ 1..1000 => format!("{ms} ms"),
-        ms => time_in_words(ms),
+        ms => format_duration(ms),
     }
 }
 

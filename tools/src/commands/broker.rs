@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use admin::client::{Client, check_code, to_message};
 use admin::cluster_state::{ClusterState, registered, share};
 use admin::log_dirs::log_dirs_of;
-use admin::patience::Patience;
 use admin::quorum::ask_quorum;
+use admin::wait_limit::WaitLimit;
 use protocol::Str;
 use protocol::messages::UnregisterBrokerRequest;
 use serde_json::Value;
@@ -20,17 +20,18 @@ mod drain;
 pub mod wait;
 
 /// Runs the command and returns its output.
-pub async fn run(client: Client, patience: Patience, command: BrokerCommand) -> Result<Output, String> {
+pub async fn run(client: Client, wait_limit: WaitLimit, command: BrokerCommand) -> Result<Output, String> {
     match command {
         BrokerCommand::List => list(&client).await,
         BrokerCommand::Describe { id } => describe(&client, id).await,
-        BrokerCommand::Drain(args) => drain::run(&client, patience, &args).await,
+        BrokerCommand::Drain(args) => drain::run(&client, wait_limit, &args).await,
         BrokerCommand::Unregister { brokers, force } => unregister(&client, &brokers, force).await,
         BrokerCommand::Wait { id } => {
             let clock = client.host.clock();
             let mut progress = Progress::new(clock, format!("broker {id}, replicas in sync"), None);
             let begun = clock.now();
-            let in_sync = wait::until_in_sync(&client, id, &patience.deadline(begun), &mut progress).await?;
+            let in_sync =
+                wait::until_in_sync(&client, id, &wait_limit.deadline(begun), &mut progress).await?;
             let mut output = Output::new(&["broker", "replicas", "in_sync", "seconds"]);
             let seconds = (clock.now() - begun).as_millis() as f64 / 1000.0;
             output.row(vec![id.into(), in_sync.into(), in_sync.into(), seconds.into()]);

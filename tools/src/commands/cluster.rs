@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use admin::advice;
 use admin::client::{Client, check_code, to_message};
 use admin::log_dirs::{self, log_dirs_of};
-use admin::patience::Patience;
 use admin::quorum::{ask_quorum, leader, metadata_log};
+use admin::wait_limit::WaitLimit;
 use metadata::MetadataVersion;
 use metadata::features::METADATA_VERSION;
 use protocol::ErrorCode;
@@ -26,7 +26,7 @@ pub(crate) mod rebalance;
 mod rolling_restart;
 
 /// Runs the command and returns its output.
-pub async fn run(client: Client, patience: Patience, args: ClusterArgs) -> Result<Output, String> {
+pub async fn run(client: Client, wait_limit: WaitLimit, args: ClusterArgs) -> Result<Output, String> {
     match args.command {
         ClusterCommand::Describe => describe(&client).await,
         ClusterCommand::Quorum => quorum(&client).await,
@@ -34,11 +34,11 @@ pub async fn run(client: Client, patience: Patience, args: ClusterArgs) -> Resul
         ClusterCommand::LogDirs { brokers, partitions, topics } => {
             log_dirs(&client, &brokers, partitions, &topics).await
         }
-        ClusterCommand::Rebalance(args) => rebalance::run(&client, patience, &args).await,
+        ClusterCommand::Rebalance(args) => rebalance::run(&client, wait_limit, &args).await,
         ClusterCommand::RollingRestart(restart) => {
-            rolling_restart::run(&client, patience, &args.target, &restart).await
+            rolling_restart::run(&client, wait_limit, &args.target, &restart).await
         }
-        ClusterCommand::Restore(args) => restore::cluster::run(&client, patience, args).await,
+        ClusterCommand::Restore(args) => restore::cluster::run(&client, wait_limit, args).await,
         ClusterCommand::DumpMetadata { directory, controller } => {
             dump_metadata::run(&client, directory, controller).await
         }

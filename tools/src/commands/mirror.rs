@@ -7,7 +7,7 @@ use std::time::Duration;
 use admin::client::{Client, check_code, to_message};
 use admin::configs::{self, EntityKind};
 use admin::mirrors::{self, cutover, ends, known, left_out, settings_of};
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use protocol::messages::AlterConfigsRequest;
 use protocol::messages::alter_configs_request::AlterConfigsResource;
 use protocol::messages::describe_log_dirs_response::MirrorLook;
@@ -34,16 +34,16 @@ mod verify;
 const RATE_OVER: Duration = Duration::from_secs(1);
 
 /// Runs the command and returns its output.
-pub async fn run(client: Client, patience: Patience, command: MirrorCommand) -> Result<Output, String> {
+pub async fn run(client: Client, wait_limit: WaitLimit, command: MirrorCommand) -> Result<Output, String> {
     match command {
         MirrorCommand::Plan(args) => plan::run(&client, args).await,
         MirrorCommand::Access(args) => access::run(&client, args).await,
-        MirrorCommand::Create(args) => create(&client, patience, args).await,
+        MirrorCommand::Create(args) => create(&client, wait_limit, args).await,
         MirrorCommand::List => list(&client).await,
         MirrorCommand::Describe { name } => describe(&client, &name).await,
         MirrorCommand::Pause { name } => {
             let output = set_paused(&client, name.clone(), true).await?;
-            pause::wait(&client, patience, &name).await?;
+            pause::wait(&client, wait_limit, &name).await?;
             Ok(output)
         }
         MirrorCommand::Resume { name } => set_paused(&client, name, false).await,
@@ -54,18 +54,18 @@ pub async fn run(client: Client, patience: Patience, command: MirrorCommand) -> 
             output.row(vec![name.into(), true.into()]);
             Ok(output)
         }
-        MirrorCommand::Cutover(args) => cut_over(&client, patience, args).await,
+        MirrorCommand::Cutover(args) => cut_over(&client, wait_limit, args).await,
         MirrorCommand::Run(args) => {
             crate::server::log_to_stderr();
             mirror_maker::run(&client.host, &args.file, &args.clusters, args.metrics.as_deref()).await?;
             Ok(Output::new(&[]))
         }
-        MirrorCommand::Rollback(args) => rollback::run(&client, patience, args).await,
-        MirrorCommand::Verify(args) => verify::run(&client, patience, args).await,
+        MirrorCommand::Rollback(args) => rollback::run(&client, wait_limit, args).await,
+        MirrorCommand::Verify(args) => verify::run(&client, wait_limit, args).await,
     }
 }
 
-async fn create(client: &Client, patience: Patience, args: MirrorCreateArgs) -> Result<Output, String> {
+async fn create(client: &Client, wait_limit: WaitLimit, args: MirrorCreateArgs) -> Result<Output, String> {
     let of_file = || args.from.file_stem().map(|stem| stem.to_string_lossy().into_owned());
     let name = args.name.clone().or_else(of_file).unwrap_or_default();
     if !configs::set_values(client, EntityKind::Mirror, &name).await?.is_empty() {
@@ -77,7 +77,7 @@ async fn create(client: &Client, patience: Patience, args: MirrorCreateArgs) -> 
     let changes: Vec<(&str, Option<&str>)> =
         changes.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))).collect();
     configs::change(client, EntityKind::Mirror, &name, &changes).await?;
-    match first_look(client, patience, &name).await {
+    match first_look(client, wait_limit, &name).await {
         Ok(look) => {
             let mut output = list(client).await?;
             left_out(&[look]).into_iter().for_each(|note| output.note(note));
@@ -122,17 +122,17 @@ fn settings(args: &MirrorCreateArgs) -> Result<BTreeMap<String, String>, String>
 }
 
 /// Waits until the broker that manages the mirror's topics has contacted the source, and returns its report.
-async fn first_look(client: &Client, patience: Patience, name: &str) -> Result<MirrorLook, String> {
+async fn first_look(client: &Client, wait_limit: WaitLimit, name: &str) -> Result<MirrorLook, String> {
     const USUAL: Duration = Duration::from_secs(30);
     let clock = client.host.clock();
-    let deadline = Patience { asked: patience.asked.or(Some(USUAL)) }.deadline(clock.now());
+    let deadline = WaitLimit { timeout: wait_limit.asked.or(Some(USUAL)) }.deadline(clock.now());
     loop {
         let begun = clock.now();
-        let looks = known(client).await?.looks.remove(name).unwrap_or_default();
-        if let Some(look) = looks.iter().find(|look| !look.failure.is_empty()) {
+        let statuses = known(client).await?.statuses.remove(name).unwrap_or_default();
+        if let Some(look) = statuses.iter().find(|look| !look.failure.is_empty()) {
             return Err(look.failure.to_string());
         }
-        if let Some(look) = looks.into_iter().find(|look| look.is_keeper) {
+        if let Some(look) = statuses.into_iter().find(|look| look.is_keeper) {
             return Ok(look);
         }
         if !deadline.pause(clock, clock.now() - begun).await {
@@ -200,8 +200,8 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
     client.host.clock().sleep(RATE_OVER).await;
     let known = known(client).await?;
     let after = ends(client, &known, name).await;
-    let looks = known.looks.get(name).map(Vec::as_slice).unwrap_or_default();
-    let failure = looks.iter().map(|look| look.failure.as_str()).find(|failure| !failure.is_empty());
+    let statuses = known.statuses.get(name).map(Vec::as_slice).unwrap_or_default();
+    let failure = statuses.iter().map(|look| look.failure.as_str()).find(|failure| !failure.is_empty());
     let set = |name: &str| settings.get(name).cloned().flatten().map_or(Value::Null, Value::from);
     let (mut records_left, mut records_per_second) = ((!known.is_partial(name)).then_some(0), 0);
     let mut rows = Vec::new();
@@ -242,7 +242,7 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
     known.silent.iter().for_each(|why| output.failure(why));
     output.remarks.notes.extend(known.offline());
     rows.into_iter().for_each(|row| output.row(row));
-    left_out(looks).into_iter().for_each(|note| output.note(note));
+    left_out(statuses).into_iter().for_each(|note| output.note(note));
     Ok(output)
 }
 
@@ -259,7 +259,7 @@ async fn connect_source(client: &Client, file: &Path) -> Result<Client, String> 
     }
 }
 
-async fn cut_over(client: &Client, patience: Patience, args: MirrorCutoverArgs) -> Result<Output, String> {
+async fn cut_over(client: &Client, wait_limit: WaitLimit, args: MirrorCutoverArgs) -> Result<Output, String> {
     let MirrorCutoverArgs { name, from, topics, deny_writes, still, without_groups, .. } = args;
     let source = match from {
         Some(file) => Some(connect_source(client, &file).await?),
@@ -267,7 +267,7 @@ async fn cut_over(client: &Client, patience: Patience, args: MirrorCutoverArgs) 
     };
     let options =
         cutover::Options { name, source, topics, deny_writes, still_seconds: still, without_groups };
-    let outcome = cutover::run(client, patience, options).await?;
+    let outcome = cutover::run(client, wait_limit, options).await?;
     let facts = vec![("producers_waited_ms", outcome.waited_ms.into())];
     let mut output = Output::about("topics", facts, &["topic", "partitions", "records"]);
     for topic in &outcome.topics {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use admin::client::{Client, check_code, topic_and_partitions};
 use admin::cluster_state::{ClusterState, PartitionState};
 use admin::elections::{Election, ask_for_leaders};
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use protocol::{ErrorCode, messages::elect_leaders_response::PartitionResult};
 use wire::client::NamedPartition;
 
@@ -16,11 +16,11 @@ pub(crate) mod reassign;
 mod verify;
 
 /// Runs the command and returns its output.
-pub async fn run(client: Client, patience: Patience, command: PartitionCommand) -> Result<Output, String> {
+pub async fn run(client: Client, wait_limit: WaitLimit, command: PartitionCommand) -> Result<Output, String> {
     match command {
         PartitionCommand::List(args) => list(&client, &args).await,
         PartitionCommand::Elect(args) => elect(&client, &args).await,
-        PartitionCommand::Reassign(args) => reassign::run(&client, patience, &args).await,
+        PartitionCommand::Reassign(args) => reassign::run(&client, wait_limit, &args).await,
         PartitionCommand::Verify(args) => verify::verify(&client, &args).await,
         PartitionCommand::DiscardDamaged(args) => verify::discard(&client, &args).await,
     }

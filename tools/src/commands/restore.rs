@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use admin::client::{Client, check_code};
 use admin::configs::{self, Entity, EntityKind};
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use bucket::Bucket;
 use cloud::StoreSettings;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -36,7 +36,7 @@ const RETENTION: &str = "weir.remote.deleted.retention.ms";
 /// The cluster that receives the topics, and its bucket.
 pub(super) struct Destination {
     client: Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     pub(super) bucket: Bucket,
     pub(super) layout: Layout,
     brokers: usize,
@@ -49,7 +49,7 @@ pub(super) struct Destination {
 impl Destination {
     pub(super) async fn open(
         client: &Client,
-        patience: Patience,
+        wait_limit: WaitLimit,
         args: &BucketArgs,
     ) -> Result<Destination, String> {
         let metadata = client.metadata(None).await?;
@@ -94,7 +94,7 @@ impl Destination {
         let brokers = metadata.brokers.len();
         Ok(Destination {
             client: client.clone(),
-            patience,
+            wait_limit,
             bucket,
             layout,
             brokers,

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use admin::client::{Client, check_code, to_message};
-use admin::patience::Patience;
 use admin::topics;
+use admin::wait_limit::WaitLimit;
 use protocol::messages::DescribeTopicPartitionsRequest;
 use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use protocol::{ErrorCode, Str};
@@ -23,7 +23,7 @@ mod storage;
 pub use records::timestamp;
 
 /// Runs the command and returns its output.
-pub async fn run(client: Client, patience: Patience, command: TopicCommand) -> Result<Output, String> {
+pub async fn run(client: Client, wait_limit: WaitLimit, command: TopicCommand) -> Result<Output, String> {
     match command {
         TopicCommand::Create { name, partitions, replication_factor, configs, if_not_exists } => {
             if if_not_exists && exists(&client, &name).await? {
@@ -40,9 +40,9 @@ pub async fn run(client: Client, patience: Patience, command: TopicCommand) -> R
         TopicCommand::Alter { name, partitions } => alter(&client, &name, partitions).await,
         TopicCommand::Repair { dry_run } => repair::run(&client, dry_run).await,
         TopicCommand::Delete { names } => delete(&client, &names).await,
-        TopicCommand::Restore(args) => restore::deleted_topic::run(&client, patience, args).await,
+        TopicCommand::Restore(args) => restore::deleted_topic::run(&client, wait_limit, args).await,
         TopicCommand::SetAside { name, discard, bucket } => {
-            set_aside::run(&client, patience, name.as_deref(), discard, &bucket).await
+            set_aside::run(&client, wait_limit, name.as_deref(), discard, &bucket).await
         }
         TopicCommand::DeleteRecords { name, before, partitions } => {
             records::delete(&client, &name, &before, &partitions).await

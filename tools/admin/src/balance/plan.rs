@@ -82,7 +82,7 @@ pub enum Obstacle {
 /// Returns new replicas for each partition. `tolerance` is the allowed deviation from a broker's share, such as 0.1.
 pub fn plan(brokers: &[Broker], partitions: &[Partition], tolerance: f64) -> Result<Vec<Vec<i32>>, Obstacle> {
     let mut planning = Planning::new(brokers, partitions, tolerance);
-    planning.empty_those_who_leave()?;
+    planning.empty_leaving_brokers()?;
     planning.level(OF_REPLICAS);
     planning.level(OF_LEADERS);
     planning.refuse_full()?;
@@ -92,7 +92,7 @@ pub fn plan(brokers: &[Broker], partitions: &[Partition], tolerance: f64) -> Res
 /// Moves only the replicas of the brokers being drained.
 pub fn drain(brokers: &[Broker], partitions: &[Partition]) -> Result<Vec<Vec<i32>>, Obstacle> {
     let mut planning = Planning::new(brokers, partitions, 0.0);
-    planning.empty_those_who_leave()?;
+    planning.empty_leaving_brokers()?;
     planning.refuse_full()?;
     Ok(planning.ids())
 }
@@ -207,7 +207,7 @@ impl<'a> Planning<'a> {
     }
 
     /// Moves replicas off the drained brokers. The largest go first, while most targets are available.
-    fn empty_those_who_leave(&mut self) -> Result<(), Obstacle> {
+    fn empty_leaving_brokers(&mut self) -> Result<(), Obstacle> {
         let mut leaving: Vec<(usize, usize)> = Vec::new();
         for (partition, replicas) in self.replicas.iter().enumerate() {
             let leaves = |broker: &&usize| self.brokers[**broker].part == Part::Leaves;

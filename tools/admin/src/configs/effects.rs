@@ -14,7 +14,7 @@ use protocol::{ErrorCode, Str};
 use super::{APPEND, DELETE, DYNAMIC_TOPIC_CONFIG, Entity, EntityKind, SUBTRACT, ask, send};
 use crate::client::Client;
 use crate::error::check_about;
-use crate::words::{bytes_in_words, time_in_words};
+use crate::words::{format_bytes, format_duration};
 use crate::{AdminError, ErrorKind};
 use estimates::in_time;
 
@@ -174,7 +174,7 @@ fn in_topic_unit(name: &str, value: &str) -> String {
 }
 
 async fn of_topic(client: &Client, topic: &str, before: &Rules, after: &Rules) -> Vec<String> {
-    let mut told = Vec::new();
+    let mut notes = Vec::new();
     let is_less = |new: Option<u64>, old: Option<u64>| {
         new.is_some_and(|new| !before.deletes || old.is_none_or(|old| new < old))
     };
@@ -183,8 +183,8 @@ async fn of_topic(client: &Client, topic: &str, before: &Rules, after: &Rules) -
         && let Some(age_ms_max) = after.age_ms_max.filter(|_| is_less(age(after), age(before)))
     {
         let (age, count) =
-            (time_in_words(age_ms_max), estimates::older_than(client, topic, age_ms_max).await);
-        told.extend(count.note(
+            (format_duration(age_ms_max), estimates::older_than(client, topic, age_ms_max).await);
+        notes.extend(count.note(
             |count| format!("deletes about {count} records, which are older than {age}"),
             &format!("deletes all records that are older than {age}"),
         ));
@@ -192,51 +192,48 @@ async fn of_topic(client: &Client, topic: &str, before: &Rules, after: &Rules) -
     if after.deletes
         && let Some(bytes_max) = after.bytes_max.filter(|_| is_less(after.bytes_max, before.bytes_max))
     {
-        told.extend(estimates::larger_than(client, topic, bytes_max).await.note(
-            |bytes| format!("deletes up to {} of the oldest records", bytes_in_words(bytes)),
-            &format!(
-                "deletes the oldest records of each partition that exceeds {}",
-                bytes_in_words(bytes_max)
-            ),
+        notes.extend(estimates::larger_than(client, topic, bytes_max).await.note(
+            |bytes| format!("deletes up to {} of the oldest records", format_bytes(bytes)),
+            &format!("deletes the oldest records of each partition that exceeds {}", format_bytes(bytes_max)),
         ));
     }
     if after.compacts && !before.compacts {
-        told.push(
+        notes.push(
             "compaction deletes all records of a key except the newest; existing records without a key are \
              kept, but new ones are rejected"
                 .to_owned(),
         );
     }
     if after.compacts && after.tombstones_ms < before.tombstones_ms {
-        let time = time_in_words(after.tombstones_ms);
-        told.push(format!("consumers that are more than {time} behind may miss deletions of keys"));
+        let time = format_duration(after.tombstones_ms);
+        notes.push(format!("consumers that are more than {time} behind may miss deletions of keys"));
     }
     if after.compacts && before.compacts && after.compaction_lag_ms < before.compaction_lag_ms {
-        let time = time_in_words(after.compaction_lag_ms);
-        told.push(format!("compaction deletes the replaced records of a key that are older than {time}"));
+        let time = format_duration(after.compaction_lag_ms);
+        notes.push(format!("compaction deletes the replaced records of a key that are older than {time}"));
     }
     if before.has_backup && !after.has_backup {
-        told.push(
+        notes.push(
             "deletes the topic's backup from the bucket after weir.remote.deleted.retention.ms".to_owned(),
         );
     }
     if after.elects_unclean && !before.elects_unclean {
-        told.push(
+        notes.push(
             "a replica that is out of sync may become the leader, which deletes the records that it lacks"
                 .to_owned(),
         );
     }
     if before.is_tiered && !after.is_tiered {
-        told.extend(of_disabled_tiering(client, topic).await);
+        notes.extend(of_disabled_tiering(client, topic).await);
     }
-    told
+    notes
 }
 
 /// The note for a change that turns tiered storage off.
 async fn of_disabled_tiering(client: &Client, topic: &str) -> Option<String> {
     const ONLY_REMOTE: &str = "which are only in the object store";
     estimates::only_remote(client, topic).await.note(
-        |bytes| format!("deletes {} of the oldest records, {ONLY_REMOTE}", bytes_in_words(bytes)),
+        |bytes| format!("deletes {} of the oldest records, {ONLY_REMOTE}", format_bytes(bytes)),
         &format!("deletes the oldest records, {ONLY_REMOTE}"),
     )
 }

@@ -9,7 +9,7 @@ use super::not_found;
 use crate::AdminError;
 use crate::client::Client;
 use crate::error::check_about;
-use crate::words::time_in_words;
+use crate::words::format_duration;
 
 /// The verdict of a group without a problem.
 pub const FINE: &str = "fine";
@@ -67,9 +67,9 @@ impl Total {
 /// The lag of a partition in records, or `None` if its end offset is unknown.
 pub fn records(lag: &PartitionLag) -> Option<i64> {
     // Brokers of earlier releases report only the offsets.
-    let told =
+    let reported =
         || if lag.lag >= 0 { lag.lag } else { lag.end_offset.saturating_sub(lag.committed_offset).max(0) };
-    (lag.end_offset >= 0).then(told)
+    (lag.end_offset >= 0).then(reported)
 }
 
 /// Whether an entry stands for the partitions of the topics that the user may not describe.
@@ -120,7 +120,7 @@ fn explain_verdict(group: &ListedGroup) -> Option<String> {
     let worst = same().max_by_key(|lag| lag.unread_for_ms)?;
     let (name, place) = (&group.group_id, place(worst, same().count()));
     let is_share = group.protocol_type == *"share";
-    let age = time_in_words(worst.unread_for_ms);
+    let age = format_duration(worst.unread_for_ms);
     Some(match group.verdict.as_str() {
         "slow" => format!(
             "{name} is slow: on {place} it consumes {:.0} records per second while producers write \
@@ -134,7 +134,7 @@ fn explain_verdict(group: &ListedGroup) -> Option<String> {
             "{name} is stalled: its {} members have not committed progress on {place} for {}, and \
              the oldest unread record is {age} old; check whether they can process the record at offset {}",
             group.members,
-            time_in_words(worst.unmoved_for_ms),
+            format_duration(worst.unmoved_for_ms),
             worst.committed_offset
         ),
         "stopped" => {
@@ -159,7 +159,7 @@ fn explain_verdict(group: &ListedGroup) -> Option<String> {
         "losing-data" if worst.expires_in_ms > 0 => format!(
             "{name} is losing data: in {} retention will delete records of {place} that it has not \
              read; increase retention.ms or retention.bytes to keep them",
-            time_in_words(worst.expires_in_ms)
+            format_duration(worst.expires_in_ms)
         ),
         "losing-data" => format!(
             "{name} has lost data: retention deleted unread records of {place} from offset {}",
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_partition_says_what_is_wrong() {
+    fn the_explanation_names_the_worst_partition() {
         let stalled =
             explain(&group("stalled", &[("fine", 900_000), ("stalled", 60_000), ("stalled", 300_000)]));
         let stalled = stalled.expect("something is wrong");

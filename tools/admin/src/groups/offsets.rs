@@ -69,10 +69,10 @@ pub fn request(
 
 /// Returns the first error of any partition.
 pub async fn send(client: &Client, request: &OffsetCommitRequest) -> Result<ErrorCode, AdminError> {
-    let code_of = |answer: &OffsetCommitResponse| {
-        let codes = answer.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
+    let code_of = |response: &OffsetCommitResponse| {
+        let codes = response.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
         codes.into_iter().find(|code| *code != ErrorCode::None.code()).unwrap_or_default()
     };
-    let answer = client.cluster.call_coordinator(&request.group_id, request, code_of).await?;
-    Ok(ErrorCode::from_code(code_of(&answer)))
+    let response = client.cluster.call_coordinator(&request.group_id, request, code_of).await?;
+    Ok(ErrorCode::from_code(code_of(&response)))
 }

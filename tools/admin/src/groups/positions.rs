@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_records_that_are_left_are_lag() {
+    fn lag_excludes_deleted_records() {
         assert_eq!((lag(100, 0, 1000), lag(100, 600, 1000)), (900, 400));
         assert_eq!((lag(100, 1000, 1000), lag(1990, 0, 1000)), (0, 0), "emptied by retention; out of range");
     }

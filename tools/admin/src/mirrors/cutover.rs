@@ -30,7 +30,7 @@ use super::{
 };
 use crate::client::Client;
 use crate::configs::{self, EntityKind};
-use crate::patience::{Deadline, Patience};
+use crate::wait_limit::{Deadline, WaitLimit};
 use crate::{AdminError, ErrorKind};
 
 /// Limits how long producers are blocked while brokers apply the change.
@@ -77,13 +77,13 @@ struct Cutover<'a> {
     notes: Vec<String>,
 }
 
-pub async fn run(client: &Client, patience: Patience, options: Options) -> Result<Outcome, AdminError> {
+pub async fn run(client: &Client, wait_limit: WaitLimit, options: Options) -> Result<Outcome, AdminError> {
     // A wrong address fails here. Afterwards, the cut-over waits for brokers that restart.
     client.metadata(Some(&[])).await?;
     let client = &client.reconnecting();
     let options = Options { source: options.source.as_ref().map(Client::reconnecting), ..options };
     let clock = client.host.clock();
-    let mut cutover = Cutover::new(client, &options, patience.deadline(clock.now())).await?;
+    let mut cutover = Cutover::new(client, &options, wait_limit.deadline(clock.now())).await?;
     let checked = if cutover.is_decided().await? { Ok(clock.now()) } else { cutover.stop_copying().await };
     let begun = match checked {
         Ok(begun) => begun,
@@ -219,7 +219,7 @@ impl<'a> Cutover<'a> {
                 self.client,
                 &self.partitions,
                 "held",
-                &Patience { asked: Some(HELD_WITHIN) }.deadline(begun),
+                &WaitLimit { timeout: Some(HELD_WITHIN) }.deadline(begun),
             )
             .await?;
             fence::put_up(source, &self.topics).await?;
@@ -275,7 +275,7 @@ impl<'a> Cutover<'a> {
             return Ok(());
         };
         let Some(((source, _), before)) = self.source.as_ref().zip(before) else { return Ok(()) };
-        if let Some(why) = in_words_of_writers(&producers.written_since(&before)) {
+        if let Some(why) = still_written(&producers.written_since(&before)) {
             return Err(AdminError::new(ErrorKind::Conflict, why));
         }
         let names = producers.check_undecided(source).await?;
@@ -340,16 +340,16 @@ impl<'a> Cutover<'a> {
 /// An error message for topics that have more records at the source than in this cluster.
 fn left_behind(here: &Ends, there: &Ends) -> Option<String> {
     let more = there.iter().filter(|(key, end)| here.get(*key).is_none_or(|here| here < end));
-    in_words_of_writers(&more.map(|((topic, _), _)| topic).collect())
+    still_written(&more.map(|((topic, _), _)| topic).collect())
 }
 
 /// An error message for topics whose end offsets have changed.
 pub fn moved(before: &Ends, now: &Ends) -> Option<String> {
     let moved = before.iter().filter(|(key, end)| now.get(*key) != Some(*end));
-    in_words_of_writers(&moved.map(|((topic, _), _)| topic).collect())
+    still_written(&moved.map(|((topic, _), _)| topic).collect())
 }
 
-fn in_words_of_writers(topics: &BTreeSet<&Str>) -> Option<String> {
+fn still_written(topics: &BTreeSet<&Str>) -> Option<String> {
     let names: Vec<&str> = topics.iter().take(5).map(|topic| topic.as_str()).collect();
     (!names.is_empty()).then(|| {
         format!(

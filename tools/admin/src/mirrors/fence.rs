@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fence_is_told_from_what_an_operator_denies() {
+    fn other_deny_acls_are_not_fences() {
         let fence = entry(&Str::from("orders"));
         assert!(is_fence(&fence));
         let others = [

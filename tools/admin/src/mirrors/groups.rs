@@ -9,7 +9,7 @@ use wire::client::{CommittedOffset, NamedPartition};
 
 use crate::client::Client;
 use crate::groups::{self, Listed};
-use crate::patience::{Patience, retried};
+use crate::wait_limit::{WaitLimit, retried};
 use crate::{AdminError, ErrorKind};
 
 /// Group offsets are copied every few seconds, so a longer wait does not help.
@@ -29,7 +29,7 @@ pub(super) async fn await_copied(
     let mut groups = all_groups(source).await?;
     groups.retain(|group| group.has_positions() && mirror.has_group(&group.name));
     let clock = client.host.clock();
-    let deadline = Patience { asked: Some(GROUPS_WITHIN) }.deadline(clock.now());
+    let deadline = WaitLimit { timeout: Some(GROUPS_WITHIN) }.deadline(clock.now());
     let mut notes = groups::settings::missing_here(client, source, &groups).await;
     for listed in groups {
         let group = Str::from(listed.name.as_str());
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_is_further_here_needs_no_word_and_one_that_is_behind_does() {
+    fn only_a_group_that_is_behind_the_source_gets_a_note() {
         let found = |there: &[_], here: &[_]| GroupDifference::of(&offsets(there), &offsets(here));
         assert_eq!(found(&[(0, 5)], &[(0, 5), (1, 7)]), None);
         let further = found(&[(0, 5)], &[(0, 9)]).expect("they differ");

@@ -15,7 +15,7 @@ use super::{Known, all_known};
 use crate::AdminError;
 use crate::client::Client;
 use crate::configs::{self, EntityKind};
-use crate::patience::{Deadline, Patience};
+use crate::wait_limit::{Deadline, WaitLimit};
 
 /// A mirror adds new topics and partitions within seconds.
 const ADDED_WITHIN: Duration = Duration::from_secs(30);
@@ -88,7 +88,7 @@ pub async fn compare(
     deadline: &Deadline,
 ) -> Result<(Known, NotCopied), AdminError> {
     let clock = client.host.clock();
-    let added = Patience { asked: Some(ADDED_WITHIN) }.deadline(clock.now());
+    let added = WaitLimit { timeout: Some(ADDED_WITHIN) }.deadline(clock.now());
     loop {
         let begun = clock.now();
         let known = all_known(client, deadline).await?;
@@ -111,9 +111,9 @@ async fn not_copied(
     for ((topic, _), _) in known.copies.iter().filter(|(_, copy)| copy.mirror == mirror.name) {
         *copied.entry(topic).or_default() += 1;
     }
-    let looks = known.looks.get(&mirror.name).into_iter().flatten();
-    let reasons: BTreeMap<&str, &str> = looks
-        .flat_map(|look| &look.refused)
+    let statuses = known.statuses.get(&mirror.name).into_iter().flatten();
+    let reasons: BTreeMap<&str, &str> = statuses
+        .flat_map(|status| &status.refused)
         .map(|refused| (refused.topic.as_str(), refused.reason.as_str()))
         .collect();
     let mut here: Option<BTreeSet<Str>> = None;
@@ -158,18 +158,18 @@ mod tests {
     #[test]
     fn topics_and_partitions_without_a_copy_are_missing_unless_they_were_cut_over() {
         let topic = Str::from("t");
-        let told = |counts, counterpart, reason| {
+        let added = |counts, counterpart, reason| {
             let mut found = NotCopied::default();
             found.add(&topic, counts, counterpart, reason);
             found
         };
-        let grown = told((6, 3), Counterpart::Copy, None);
+        let grown = added((6, 3), Counterpart::Copy, None);
         assert_eq!(grown.missing, ["topic t has 6 partitions at the source, and 3 are copied"]);
-        let refused = told((1, 0), Counterpart::Missing, Some("no room"));
+        let refused = added((1, 0), Counterpart::Missing, Some("no room"));
         assert_eq!(refused.missing, ["topic t is not copied: no room"]);
         assert!(refused.is_refused && !grown.is_refused);
-        assert_eq!(told((1, 0), Counterpart::CutOver, None), NotCopied::default());
-        let clash = told((1, 0), Counterpart::Other, Some("a topic of this name is here"));
+        assert_eq!(added((1, 0), Counterpart::CutOver, None), NotCopied::default());
+        let clash = added((1, 0), Counterpart::Other, Some("a topic of this name is here"));
         assert!(clash.missing.is_empty() && clash.clashes.len() == 1);
     }
 }

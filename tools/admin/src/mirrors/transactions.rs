@@ -13,8 +13,8 @@ use protocol::{ApiKey, ErrorCode, Str};
 use wire::client::{ClusterError, NamedPartition};
 
 use crate::client::Client;
-use crate::patience::Deadline;
 use crate::transactions::{coordinators, open};
+use crate::wait_limit::Deadline;
 use crate::{AdminError, ErrorKind};
 
 /// Lower than `transaction.max.timeout.ms` of almost every cluster.

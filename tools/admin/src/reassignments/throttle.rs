@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gives_and_who_gets_is_throttled_also_of_what_moves_already() {
+    fn the_throttle_covers_both_ends_of_new_and_running_moves() {
         let partitions = vec![
             partition("t", 0, &[1, 2], &[]),
             partition("t", 1, &[4, 1, 2], &[4]),

@@ -15,7 +15,7 @@ use protocol::{ErrorCode, InternalTopic, Str};
 use super::OPEN_STATES;
 use crate::client::Client;
 use crate::error::{check_about, check_resource};
-use crate::patience::retried;
+use crate::wait_limit::retried;
 use crate::{AdminError, ErrorKind, each_broker};
 
 /// The error for a coordinator that is offline.

@@ -12,7 +12,7 @@ use wire::client::{ClusterError, NamedPartition, Node};
 
 use crate::client::Client;
 use crate::error::check_about;
-use crate::patience::retried;
+use crate::wait_limit::retried;
 use crate::{AdminError, ErrorKind};
 
 const PARTITIONS_PER_REQUEST: usize = 500;

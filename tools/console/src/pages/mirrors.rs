@@ -90,7 +90,8 @@ impl Progress {
         });
         let ends = ends.await.unwrap_or_default();
         let summary = known.summary(name, &settings);
-        let left_out = known.looks.get(name).map(|looks| mirrors::left_out(looks)).unwrap_or_default();
+        let left_out =
+            known.statuses.get(name).map(|statuses| mirrors::left_out(statuses)).unwrap_or_default();
         let is_partial = known.is_partial(name);
         let own = known.copies.into_iter().filter(|(_, copy)| *copy.mirror == *name);
         let copies = own.map(|(key, copy)| (key.clone(), (copy, ends.get(&key).copied()))).collect();

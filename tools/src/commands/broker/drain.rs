@@ -6,7 +6,7 @@
 use admin::balance::{self, Balance};
 use admin::client::Client;
 use admin::cluster_state::{ClusterState, PartitionState, registered};
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use wire::client::NamedPartition;
 
 use crate::cli::DrainArgs;
@@ -14,7 +14,7 @@ use crate::commands::cluster::rebalance;
 use crate::commands::partition::reassign;
 use crate::output::Output;
 
-pub(super) async fn run(client: &Client, patience: Patience, args: &DrainArgs) -> Result<Output, String> {
+pub(super) async fn run(client: &Client, wait_limit: WaitLimit, args: &DrainArgs) -> Result<Output, String> {
     let state = ClusterState::read(client, None, None).await?;
     let ids = super::meant(&args.brokers, &state);
     if ids.is_empty() {
@@ -39,7 +39,7 @@ pub(super) async fn run(client: &Client, patience: Patience, args: &DrainArgs) -
     for id in &ids {
         open.extend(balance::cordon(client, *id).await.err());
     }
-    let mut output = rebalance::execute(client, patience, &args.pace, &cluster, &proposal).await?;
+    let mut output = rebalance::execute(client, wait_limit, &args.pace, &cluster, &proposal).await?;
     open.into_iter().for_each(|note| output.note(note));
     if !args.pace.no_wait && output.failed().is_ok() {
         balance::check_drained(client, &ids, &mut output.remarks).await?;

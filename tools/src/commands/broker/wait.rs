@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use admin::client::Client;
 use admin::cluster_state::{self, ClusterState, PartitionState};
-use admin::patience::Deadline;
-use admin::words::bytes_in_words;
+use admin::wait_limit::Deadline;
+use admin::words::format_bytes;
 use host::Instant;
 use wire::client::NamedPartition;
 
@@ -93,7 +93,7 @@ impl Behind {
             {
                 (0, 0) => String::new(),
                 (0, _) => "an unknown amount behind".to_owned(),
-                (behind, _) => format!("{} behind{}", bytes_in_words(behind), progress.caveat()),
+                (behind, _) => format!("{} behind{}", format_bytes(behind), progress.caveat()),
             };
             self.next = client.host.clock().now() + BYTES_EVERY;
         }

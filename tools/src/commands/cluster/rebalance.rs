@@ -10,22 +10,26 @@
 use admin::balance::plan::{Broker, Measure, Part};
 use admin::balance::{self, Balance, Proposal};
 use admin::client::Client;
-use admin::patience::Patience;
-use admin::words::bytes_in_words;
+use admin::wait_limit::WaitLimit;
+use admin::words::format_bytes;
 use serde_json::Value;
 
 use crate::cli::{MovePace, RebalanceArgs};
 use crate::commands::partition::reassign::{self, file};
 use crate::output::Output;
 
-pub(super) async fn run(client: &Client, patience: Patience, args: &RebalanceArgs) -> Result<Output, String> {
+pub(super) async fn run(
+    client: &Client,
+    wait_limit: WaitLimit,
+    args: &RebalanceArgs,
+) -> Result<Output, String> {
     let cluster = Balance::read(client, &[]).await?;
     let proposal = cluster.rebalance(args.tolerance)?;
     if let Some(path) = &args.save {
         file::write(client, path, &proposal.changed).await?;
     }
     if args.execute {
-        return execute(client, patience, &args.pace, &cluster, &proposal).await;
+        return execute(client, wait_limit, &args.pace, &cluster, &proposal).await;
     }
     Ok(show(&cluster, &proposal))
 }
@@ -58,7 +62,7 @@ pub(crate) fn show(cluster: &Balance, proposal: &Proposal) -> Output {
                 "{} of {} partitions would change and {} would be copied; nothing was changed, add --execute to apply the plan",
                 proposal.changed.len(),
                 cluster.state.partitions.len(),
-                bytes_in_words(proposal.cost.copied_bytes)
+                format_bytes(proposal.cost.copied_bytes)
             ),
         });
     output.remarks.notes.extend(proposal.cost.savings());
@@ -69,13 +73,13 @@ pub(crate) fn show(cluster: &Balance, proposal: &Proposal) -> Output {
 /// Starts the moves in addition to running ones, then elects preferred leaders.
 pub(crate) async fn execute(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     pace: &MovePace,
     cluster: &Balance,
     proposal: &Proposal,
 ) -> Result<Output, String> {
     let moves = cluster.moves(proposal);
-    let mut output = reassign::move_replicas(client, patience, pace, &cluster.state, &moves).await?;
+    let mut output = reassign::move_replicas(client, wait_limit, pace, &cluster.state, &moves).await?;
     if pace.no_wait {
         output.note("after the moves, run `weir partition elect preferred --all` to balance leaders");
     } else if output.failed().is_ok() {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use admin::client::Client;
 use admin::cluster_state::{self, ClusterState};
-use admin::patience::{Deadline, Patience};
+use admin::wait_limit::{Deadline, WaitLimit};
 use serde_json::Value;
 
 use self::nodes::{ClusterNode, Danger, dangers};
@@ -29,7 +29,7 @@ mod watch;
 
 pub(super) async fn run(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     target: &Target,
     args: &RollingRestartArgs,
 ) -> Result<Output, String> {
@@ -54,13 +54,13 @@ pub(super) async fn run(
         wanted.iter().try_for_each(|node| words(command, node).map(drop))?;
     }
     let left = wanted.iter().map(|node| node.id).collect();
-    Ok(each(client, patience, target, args, left).await)
+    Ok(each(client, wait_limit, target, args, left).await)
 }
 
 /// Restarts the nodes one at a time. Completed nodes are shown even if a later one fails.
 async fn each(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     target: &Target,
     args: &RollingRestartArgs,
     mut left: Vec<i32>,
@@ -70,7 +70,7 @@ async fn each(
     let mut done = Vec::new();
     while !left.is_empty() {
         let begun = clock.now();
-        let node = match one(client, patience, args, &left).await {
+        let node = match one(client, wait_limit, args, &left).await {
             Ok(node) => node,
             Err(why) => {
                 output.failure(explain(&why, &done, &resume::command(target, args, &left)));
@@ -149,26 +149,26 @@ fn refuse_hopeless(
 /// Restarts the next remaining node.
 async fn one(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     args: &RollingRestartArgs,
     left: &[i32],
 ) -> Result<ClusterNode, String> {
     let clock = client.host.clock();
-    let node = until_safe(client, &patience.deadline(clock.now()), left, args.force).await?;
+    let node = until_safe(client, &wait_limit.deadline(clock.now()), left, args.force).await?;
     let mut progress = Progress::new(clock, format!("node {}, replicas in sync", node.id), None);
     let mut watch = Watch::new(client, &node).await?;
     let gone_within = match &args.command {
         Some(command) => {
             progress.say(&format!("{node}: restarting it"));
-            run_command(client, &words(command, &node)?, &patience.deadline(clock.now())).await?;
-            patience.deadline(clock.now())
+            run_command(client, &words(command, &node)?, &wait_limit.deadline(clock.now())).await?;
+            wait_limit.deadline(clock.now())
         }
         None => {
             progress.say(&format!(
                 "{node}: restart it now; this command continues when the node is back and in sync"
             ));
             // A manual restart has no default time limit.
-            patience.deadline_if_asked(clock.now())
+            wait_limit.deadline_if_set(clock.now())
         }
     };
     if !watch.until_gone(&gone_within).await {
@@ -177,14 +177,14 @@ async fn one(
             gone_within.limit.as_secs()
         ));
     }
-    let back_within = patience.deadline(clock.now());
+    let back_within = wait_limit.deadline(clock.now());
     watch.until_back(&back_within).await.map_err(|why| {
         format!(
             "{node} stopped and did not come back within {} s ({why}); check its log",
             back_within.limit.as_secs()
         )
     })?;
-    let in_sync_within = patience.deadline(clock.now());
+    let in_sync_within = wait_limit.deadline(clock.now());
     if node.is_broker {
         wait::until_in_sync(client, node.id, &in_sync_within, &mut progress).await?;
     }

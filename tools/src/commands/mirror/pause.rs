@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use admin::client::Client;
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use admin::{configs, each_broker};
 use protocol::Str;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -12,7 +12,7 @@ use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 const USUAL_WAIT: Duration = Duration::from_secs(30);
 
 /// Returns when every live broker reports that the mirror is paused.
-pub(super) async fn wait(client: &Client, patience: Patience, name: &str) -> Result<(), String> {
+pub(super) async fn wait(client: &Client, wait_limit: WaitLimit, name: &str) -> Result<(), String> {
     let resource = DescribeConfigsResource {
         resource_type: configs::MIRROR,
         resource_name: Str::from(name),
@@ -21,7 +21,7 @@ pub(super) async fn wait(client: &Client, patience: Patience, name: &str) -> Res
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     let clock = client.host.clock();
-    let deadline = Patience { asked: patience.asked.or(Some(USUAL_WAIT)) }.deadline(clock.now());
+    let deadline = WaitLimit { timeout: wait_limit.asked.or(Some(USUAL_WAIT)) }.deadline(clock.now());
     loop {
         let begun = clock.now();
         let responses = each_broker(client, &request).await?;

@@ -16,8 +16,8 @@ use admin::configs::{self, EntityKind};
 use admin::groups;
 use admin::mirrors::transactions::Producers;
 use admin::mirrors::{cutover, fence, known, mirror, offsets, set_topics};
-use admin::patience::{Deadline, Patience};
 use client::producer::{Producer, ProducerOptions};
+use admin::wait_limit::{Deadline, WaitLimit};
 use futures_util::future::join_all;
 use host::Instant;
 use metadata::Mirror;
@@ -46,10 +46,10 @@ const STILL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     args: MirrorRollbackArgs,
 ) -> Result<Output, String> {
-    let deadline = patience.deadline(client.host.clock().now());
+    let deadline = wait_limit.deadline(client.host.clock().now());
     let mirror = mirror(client, &args.name).await?;
     if mirror.is_paused {
         return Err(format!("mirror {0} is paused: run `weir mirror resume {0}` first", args.name));
@@ -232,7 +232,7 @@ async fn carry(carriers: &mut [Carrier<'_>], progress: &mut Progress) -> Result<
 /// Waits until all leaders have stopped accepting writes and all replicas have the last records.
 async fn fenced(client: &Client, partitions: &[NamedPartition]) -> Result<(), String> {
     let clock = client.host.clock();
-    let deadline = Patience { asked: Some(FENCED_WITHIN) }.deadline(clock.now());
+    let deadline = WaitLimit { timeout: Some(FENCED_WITHIN) }.deadline(clock.now());
     loop {
         let begun = clock.now();
         let known = known(client).await?;
@@ -251,7 +251,7 @@ async fn fenced(client: &Client, partitions: &[NamedPartition]) -> Result<(), St
 async fn end_transactions(client: &Client, partitions: &[NamedPartition]) -> Result<Vec<String>, String> {
     let (clock, mut notes) = (client.host.clock(), BTreeSet::new());
     let begun = clock.now();
-    let deadline = Patience { asked: Some(FENCED_WITHIN) }.deadline(begun);
+    let deadline = WaitLimit { timeout: Some(FENCED_WITHIN) }.deadline(begun);
     loop {
         let producers = Producers::read(client, partitions).await?;
         let producers =

@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 
 use admin::client::Client;
 use admin::cluster_state::{ClusterState, PartitionState};
-use admin::patience::Patience;
 use admin::reassignments::throttle::{self, Throttle};
 use admin::reassignments::{self, Assignment, alter, refuse_down};
 use admin::replica_sizes::{self, MoveCost};
-use admin::words::bytes_in_words;
+use admin::wait_limit::WaitLimit;
+use admin::words::format_bytes;
 use protocol::Str;
 use serde_json::Value;
 use wire::client::NamedPartition;
@@ -30,14 +30,18 @@ mod follow;
 mod log_dirs;
 mod plan;
 
-pub(super) async fn run(client: &Client, patience: Patience, args: &ReassignArgs) -> Result<Output, String> {
+pub(super) async fn run(
+    client: &Client,
+    wait_limit: WaitLimit,
+    args: &ReassignArgs,
+) -> Result<Output, String> {
     let mut state = ClusterState::read(client, None, None).await?;
     state.add_reassignments(client).await?;
     if args.list {
-        return follow::moving(client, patience, &state, None, args.wait).await;
+        return follow::moving(client, wait_limit, &state, None, args.wait).await;
     }
     if args.verify || args.cancel {
-        return verify_or_cancel(client, patience, args, &state).await;
+        return verify_or_cancel(client, wait_limit, args, &state).await;
     }
     let (plan, placed) = planned(client, &state, args).await?;
     refuse_down(&state, &plan)?;
@@ -57,13 +61,13 @@ pub(super) async fn run(client: &Client, patience: Patience, args: &ReassignArgs
     }
     refuse_company(&state, args.additional)?;
     log_dirs::ask_for(client, &placed).await?;
-    execute(client, patience, &args.pace, &state, &changed, &placed).await
+    execute(client, wait_limit, &args.pace, &state, &changed, &placed).await
 }
 
 /// Verifies or cancels the moves of a plan file or of the given topics.
 async fn verify_or_cancel(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     args: &ReassignArgs,
     state: &ClusterState,
 ) -> Result<Output, String> {
@@ -85,8 +89,8 @@ async fn verify_or_cancel(
         wanted.iter().filter(|key| is_there(key)).map(|(topic, _)| topic.clone()).collect();
     if !args.cancel {
         let wanted = Some((wanted, planned));
-        let mut output = follow::moving(client, patience, state, wanted, args.wait).await?;
-        let is_moving = log_dirs::follow(client, patience, &placed, args.wait, &mut output).await?;
+        let mut output = follow::moving(client, wait_limit, state, wanted, args.wait).await?;
+        let is_moving = log_dirs::follow(client, wait_limit, &placed, args.wait, &mut output).await?;
         if !args.preserve_throttles && !is_moving {
             throttle::clear_if_done(client, topics.iter(), &mut output.remarks).await;
         }
@@ -245,7 +249,7 @@ async fn show(
         false => format!(
             "{} of {partitions} partitions would change and {} would be copied; nothing was changed, add --execute to apply the plan",
             changed.len(),
-            bytes_in_words(total.copied_bytes)
+            format_bytes(total.copied_bytes)
         ),
     });
     output.remarks.notes.extend(total.savings());
@@ -270,19 +274,19 @@ fn refuse_company(state: &ClusterState, additional: bool) -> Result<(), String> 
 /// Moves replicas in addition to running reassignments.
 pub(crate) async fn move_replicas(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     pace: &MovePace,
     state: &ClusterState,
     changed: &Assignment,
 ) -> Result<Output, String> {
     refuse_down(state, changed)?;
-    execute(client, patience, pace, state, changed, &[]).await
+    execute(client, wait_limit, pace, state, changed, &[]).await
 }
 
 /// Executes the moves, with a throttle for their duration if requested.
 async fn execute(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     pace: &MovePace,
     state: &ClusterState,
     changed: &Assignment,
@@ -290,12 +294,12 @@ async fn execute(
 ) -> Result<Output, String> {
     let throttle = Throttle::new(state, changed);
     let Some(bytes_per_second) = pace.throttle.filter(|_| !throttle.is_empty()) else {
-        let (output, _) = carry_out(client, patience, pace, state, changed, placed).await?;
+        let (output, _) = carry_out(client, wait_limit, pace, state, changed, placed).await?;
         return Ok(output);
     };
     let stays = |why: String| format!("{why}; `weir partition reassign --verify` clears the throttle");
     throttle.set(client, state, bytes_per_second).await.map_err(|why| stays(why.into()))?;
-    let carried_out = carry_out(client, patience, pace, state, changed, placed).await;
+    let carried_out = carry_out(client, wait_limit, pace, state, changed, placed).await;
     let (mut output, is_moving) = carried_out.map_err(stays)?;
     throttle.end(client, is_moving, &mut output.remarks).await;
     Ok(output)
@@ -304,7 +308,7 @@ async fn execute(
 /// Executes the moves. Also returns whether replicas are still moving between log directories.
 async fn carry_out(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     pace: &MovePace,
     state: &ClusterState,
     changed: &Assignment,
@@ -314,10 +318,10 @@ async fn carry_out(
     let begun: Assignment = changed.iter().filter(|(key, _)| !refused.contains_key(key)).cloned().collect();
     let mut output = match pace.no_wait {
         true => follow::begun(state, &begun),
-        false => follow::until_done(client, patience, state, &begun).await?,
+        false => follow::until_done(client, wait_limit, state, &begun).await?,
     };
     refused.into_values().for_each(|why| output.failure(why));
-    let is_moving = log_dirs::follow(client, patience, placed, !pace.no_wait, &mut output).await?;
+    let is_moving = log_dirs::follow(client, wait_limit, placed, !pace.no_wait, &mut output).await?;
     if changed.is_empty() && placed.is_empty() {
         output.note("all partitions already match the plan: there is nothing to move");
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin::Remarks;
 use admin::client::Client;
 use admin::configs::{self, Entity, EntityKind};
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use protocol::calendar::in_utc;
 use tiered::Layout;
 use tiered::backup::{
@@ -34,10 +34,10 @@ struct Content {
 
 pub(crate) async fn run(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     args: ClusterRestoreArgs,
 ) -> Result<Output, String> {
-    let destination = Destination::open(client, patience, &args.bucket).await?;
+    let destination = Destination::open(client, wait_limit, &args.bucket).await?;
     let mut remarks = Remarks::default();
     let content = Content::read(&destination, &args, &mut remarks).await?;
     let Content { backup, lineage, groups: saved, .. } = &content;

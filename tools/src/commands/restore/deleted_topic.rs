@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use admin::client::Client;
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use protocol::Uuid;
 use protocol::calendar::in_utc;
 use tiered::backup::{PURGING, has_backup, is_in_bucket, is_tiered};
@@ -28,7 +28,7 @@ struct Candidates {
 
 pub(crate) async fn run(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     args: TopicRestoreArgs,
 ) -> Result<Output, String> {
     let id =
@@ -38,7 +38,7 @@ pub(crate) async fn run(
         None if args.expired => Selection::Expired,
         None => Selection::Live,
     };
-    let destination = Destination::open(client, patience, &args.bucket).await?;
+    let destination = Destination::open(client, wait_limit, &args.bucket).await?;
     let candidates = candidates(&destination, &args, id, selection).await?;
     let name = match &args.name {
         Some(name) if !args.list => name,

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use admin::configs::{self, EntityKind};
 use admin::offsets::{self, LATEST};
 use admin::topics;
-use admin::words::bytes_in_words;
+use admin::words::format_bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::{Str, Uuid};
 use tiered::TopicEntry;
@@ -55,7 +55,7 @@ impl Meter {
     fn add(&self, bytes: u64) {
         let (progress, done) = &mut *self.0.lock().expect("no code that holds this lock panics");
         *done += bytes;
-        progress.set(*done / 1_000_000, self.1.div_ceil(1_000_000), bytes_in_words(*done));
+        progress.set(*done / 1_000_000, self.1.div_ceil(1_000_000), format_bytes(*done));
     }
 }
 
@@ -175,7 +175,7 @@ pub(super) async fn run(destination: &Destination, wanted: &[Wanted]) -> Vec<Res
         copies.push(async move { copy(destination, topic, plans?, meter).await });
     }
     let mut results: Vec<_> = stream::iter(copies).buffered(TOPICS_AT_ONCE).collect().await;
-    let deadline = destination.patience.deadline(destination.client.host.clock().now());
+    let deadline = destination.wait_limit.deadline(destination.client.host.clock().now());
     for (topic, result) in wanted.iter().zip(&mut results) {
         if let Ok(restored) = result
             && let Err(why) = finish(destination, topic, restored, deadline).await
@@ -287,7 +287,7 @@ async fn finish(
     destination: &Destination,
     topic: &Wanted,
     restored: &Restored,
-    deadline: admin::patience::Deadline,
+    deadline: admin::wait_limit::Deadline,
 ) -> Result<(), String> {
     let (client, clock) = (&destination.client, destination.client.host.clock());
     let partitions = topic.named_partitions(restored.receipts.len() as i32);

@@ -2,7 +2,7 @@
 //! those that were set aside.
 
 use admin::client::Client;
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use bucket::Condition;
 use futures_util::{StreamExt, stream};
 use protocol::calendar::in_utc;
@@ -22,12 +22,12 @@ const READS_MAX: usize = 16;
 
 pub(super) async fn run(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     name: Option<&str>,
     discards: bool,
     args: &BucketArgs,
 ) -> Result<Output, String> {
-    let destination = Destination::open(client, patience, args).await?;
+    let destination = Destination::open(client, wait_limit, args).await?;
     if let Some(name) = name.filter(|name| !destination.topics.contains_key(*name)) {
         return Err(format!("topic {name} does not exist; `weir topic restore --list` shows deleted topics"));
     }

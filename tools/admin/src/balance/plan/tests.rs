@@ -37,14 +37,14 @@ fn copied(partitions: &[Partition], plan: &[Vec<i32>]) -> u64 {
 }
 
 #[test]
-fn what_is_even_stays_as_it_is() {
+fn a_balanced_cluster_is_unchanged() {
     let partitions = dealt(30, 3, 10 * GB);
     let plan = plan(&brokers(&["", "", ""]), &partitions, 0.1).expect("a plan");
     assert!(partitions.iter().zip(&plan).all(|(before, after)| before.replicas == *after), "{plan:?}");
 }
 
 #[test]
-fn brokers_that_come_get_their_share_and_little_else_is_copied() {
+fn new_brokers_get_their_share_with_few_other_moves() {
     let partitions = dealt(60, 3, 10 * GB);
     let brokers = brokers(&["", "", "", ""]);
     let plan = plan(&brokers, &partitions, 0.1).expect("a plan");
@@ -89,7 +89,7 @@ fn racks_are_kept_apart() {
 }
 
 #[test]
-fn a_broker_that_leaves_costs_its_own_replicas_and_no_others() {
+fn a_drain_moves_only_the_replicas_of_its_broker() {
     let mut brokers = brokers(&["a", "b", "c", "a"]);
     brokers[3].part = Part::Leaves;
     let mut partitions = dealt(12, 3, GB);
@@ -101,7 +101,7 @@ fn a_broker_that_leaves_costs_its_own_replicas_and_no_others() {
 }
 
 #[test]
-fn what_has_no_place_is_told() {
+fn a_drain_reports_too_few_brokers_and_full_disks() {
     let mut brokers = brokers(&["", "", ""]);
     brokers[0].part = Part::Leaves;
     let partitions = dealt(3, 3, GB);
@@ -112,7 +112,7 @@ fn what_has_no_place_is_told() {
 }
 
 #[test]
-fn who_is_down_or_cordoned_keeps_what_it_has_and_gets_nothing() {
+fn a_down_or_cordoned_broker_keeps_its_replicas_and_gets_no_more() {
     let mut brokers = brokers(&["", "", "", ""]);
     brokers[3].part = Part::Stays;
     let mut partitions = dealt(10, 3, GB);
@@ -123,7 +123,7 @@ fn who_is_down_or_cordoned_keeps_what_it_has_and_gets_nothing() {
 
 /// For any input, the plan keeps replica counts and rack spread, and no broker is far above the mean.
 #[test]
-fn any_start_becomes_even() {
+fn any_assignment_becomes_balanced() {
     let mut dice = 7_u64;
     let mut below = |n: u64| {
         dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

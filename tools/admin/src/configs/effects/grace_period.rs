@@ -8,7 +8,7 @@ use super::estimates::in_time;
 use crate::client::Client;
 use crate::configs::{DELETE, Entity, EntityKind, ask};
 use crate::error::check_about;
-use crate::words::time_in_words;
+use crate::words::format_duration;
 use crate::{AdminError, ErrorKind};
 
 const NAME: &str = "weir.remote.deleted.retention.ms";
@@ -27,7 +27,7 @@ pub(super) async fn note(client: &Client, entity: &Entity, changes: &[AlterableC
     };
     match in_time(client, shortened_ms(client, entity, given_ms)).await {
         Ok(after_ms) => after_ms.map(|ms| {
-            let time = time_in_words(ms);
+            let time = format_duration(ms);
             format!("deletes {DATA} from the bucket after {time}, also existing ones; they cannot be restored then")
         }),
         Err(error) => {

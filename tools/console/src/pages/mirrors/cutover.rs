@@ -9,7 +9,7 @@ use std::time::Duration;
 use admin::client::ClientConfig;
 use admin::configs::{self, Entity, EntityKind};
 use admin::mirrors::cutover::{self, Options};
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use admin::{Client, Remarks};
 use metadata::Mirror;
 use wire::client::ClientSecurity;
@@ -62,7 +62,7 @@ pub(super) async fn start(visit: Visit) -> Outcome {
         ..Options::default()
     };
     jobs::start(&visit, &subject(name), "The cut-over".to_owned(), |visit| async move {
-        let outcome = cutover::run(visit.client(), Patience { asked: Some(WAIT_MAX) }, options).await?;
+        let outcome = cutover::run(visit.client(), WaitLimit { timeout: Some(WAIT_MAX) }, options).await?;
         Ok(Remarks { notes: outcome.notes, ..Remarks::default() })
     })?;
     visit.redirect(url(&visit, "show", name))

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use admin::client::Client;
-use admin::patience::Deadline;
+use admin::wait_limit::Deadline;
 use host::{Clock, Instant};
 use protocol::Str;
 use protocol::messages::ApiVersionsRequest;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use admin::client::Client;
 use admin::cluster_state::{self, ClusterState, PartitionState};
-use admin::patience::Patience;
 use admin::reassignments::{Assignment, read_topics, seen};
+use admin::wait_limit::WaitLimit;
 use wire::client::NamedPartition;
 
 use super::row;
@@ -42,12 +42,12 @@ pub(super) fn begun(state: &ClusterState, begun: &Assignment) -> Output {
 /// Waits until partitions have their target replicas. `before` is the state at the start of the move.
 pub(super) async fn until_done(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     before: &ClusterState,
     targets: &Assignment,
 ) -> Result<Output, String> {
     let clock = client.host.clock();
-    let deadline = patience.deadline_if_asked(clock.now());
+    let deadline = wait_limit.deadline_if_set(clock.now());
     let mut progress = Progress::new(clock, "bytes copied", None);
     let added = |(key, target): &(NamedPartition, Vec<i32>)| {
         let settled: Vec<i32> = before.partition(&key.0, key.1).map(stays).unwrap_or_default();
@@ -117,7 +117,7 @@ fn stays(p: &PartitionState) -> Vec<i32> {
 /// Shows running moves of all or some partitions. With a plan, also shows completed ones.
 pub(super) async fn moving(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     state: &ClusterState,
     wanted: Option<(Vec<NamedPartition>, Option<Assignment>)>,
     wait: bool,
@@ -134,7 +134,7 @@ pub(super) async fn moving(
         .map(|p| (p.key(), p.target_replicas()))
         .collect();
     if wait {
-        let ended = until_done(client, patience, state, &under_way).await?;
+        let ended = until_done(client, wait_limit, state, &under_way).await?;
         if plan.is_none() || ended.failed().is_err() {
             return Ok(ended);
         }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use admin::advice;
 use admin::client::Client;
 use admin::cluster_state;
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsResponse};
 use protocol::{ErrorCode, Str};
@@ -119,7 +119,7 @@ pub(super) async fn count_moves(client: &Client, wanted: &[Placed]) -> Result<us
 /// moving.
 pub(super) async fn follow(
     client: &Client,
-    patience: Patience,
+    wait_limit: WaitLimit,
     wanted: &[Placed],
     wait: bool,
     output: &mut Output,
@@ -128,7 +128,7 @@ pub(super) async fn follow(
         return Ok(false);
     }
     let clock = client.host.clock();
-    let deadline = patience.deadline_if_asked(clock.now());
+    let deadline = wait_limit.deadline_if_set(clock.now());
     let mut progress = Progress::new(clock, "replicas in their log directories", None);
     let places = loop {
         let looked = clock.now();
