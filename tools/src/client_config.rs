@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_what_to_do() {
+    fn invalid_settings_are_rejected_with_advice() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("client.properties");
         for (text, why) in [

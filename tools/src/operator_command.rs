@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host::Clock;
 
-const LOOKED_AT_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Waits for a command to exit. Returns None on a time-out.
 pub(crate) async fn until_ended(
@@ -20,6 +20,6 @@ pub(crate) async fn until_ended(
         if ended.is_some() || clock.now() - begun > within {
             return Ok(ended);
         }
-        clock.sleep(LOOKED_AT_EVERY).await;
+        clock.sleep(POLL_INTERVAL).await;
     }
 }

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_told_together() {
+    fn failures_are_reported_together() {
         let mut output = sample();
         assert_eq!(output.failed(), Ok(()));
         output.failure("one");

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn short_work_shows_nothing_and_long_work_a_line_that_goes_away() {
+    fn only_long_work_shows_a_temporary_progress_line() {
         let screen = Screen::default();
         let seen = screen.clone();
         let world = host::sim::World::new(1);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn work_of_others_is_shown_with_its_detail_and_may_go_back() {
+    fn polled_progress_shows_its_detail_and_may_decrease() {
         let screen = Screen::default();
         let seen = screen.clone();
         let world = host::sim::World::new(1);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn work_without_a_known_end_tells_its_speed() {
+    fn progress_without_a_total_shows_the_rate() {
         let shown = line("sent", 1_234_567, None, Duration::from_secs(2));
         assert_eq!(shown, "sent  1,234,567  617,283 per second");
     }

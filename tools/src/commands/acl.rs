@@ -224,9 +224,9 @@ async fn remove(client: &Client, args: AclChangeArgs) -> Result<Output, String> 
         let after = before.iter().filter(|acl| !goes(acl)).cloned().collect::<BTreeSet<_>>();
         return effects::show(&rules(client).await?, before, after);
     }
-    let answer = client.ask_controller(&DeleteAclsRequest { filters, ..Default::default() }).await?;
+    let response = client.ask_controller(&DeleteAclsRequest { filters, ..Default::default() }).await?;
     let mut gone = BTreeSet::new();
-    for result in answer.filter_results {
+    for result in response.filter_results {
         check_code("cannot delete ACLs", result.error_code, result.error_message.as_ref())?;
         gone.extend(result.matching_acls.into_iter().map(|acl| Acl {
             resource_type: acl.resource_type,

@@ -272,12 +272,12 @@ mod tests {
         let mut foreign = last.clone();
         foreign[16] = 9;
         for (what, damaged, next) in [("its CRC", altered, Some(4)), ("its format", foreign, None)] {
-            let (after, told) = checked([&first[..], &damaged].concat());
+            let (after, result) = checked([&first[..], &damaged].concat());
             assert_eq!(after, next, "{what}");
-            let told = told.expect_err(what);
-            assert!(told.contains("audit-0") && told.contains("offset 2"), "{what}: {told}");
+            let result = result.expect_err(what);
+            assert!(result.contains("audit-0") && result.contains("offset 2"), "{what}: {result}");
         }
-        let (after, told) = checked(last[..70].to_vec());
-        assert!(after.is_none() && told.is_err(), "no whole batch comes");
+        let (after, result) = checked(last[..70].to_vec());
+        assert!(after.is_none() && result.is_err(), "no whole batch comes");
     }
 }

@@ -96,8 +96,8 @@ async fn describe(client: &Client, id: i32) -> Result<Output, String> {
 
 /// The roles of the node. Fails without an active controller.
 async fn roles(client: &Client, id: i32) -> Result<Vec<&'static str>, String> {
-    let answer = client.aside(ask_quorum(client)).await?;
-    let quorum = answer.topics.iter().flat_map(|t| &t.partitions).next();
+    let response = client.aside(ask_quorum(client)).await?;
+    let quorum = response.topics.iter().flat_map(|t| &t.partitions).next();
     let votes = quorum.is_some_and(|q| q.current_voters.iter().any(|voter| voter.replica_id == id));
     let is_active = quorum.is_some_and(|q| q.leader_id == id);
     let controller = votes.then_some(if is_active { "active controller" } else { "controller" });
@@ -120,9 +120,9 @@ async fn unregister(client: &Client, brokers: &BrokerIds, force: bool) -> Result
     let mut output = Output::new(&["broker", "unregistered"]);
     for id in ids {
         let request = UnregisterBrokerRequest { broker_id: id, ..Default::default() };
-        let answer = client.cluster.call_any(&request, false).await.map_err(to_message)?;
+        let response = client.cluster.call_any(&request, false).await.map_err(to_message)?;
         let refused = format!("broker {id} was not unregistered");
-        check_code(&refused, answer.error_code, answer.error_message.as_ref())?;
+        check_code(&refused, response.error_code, response.error_message.as_ref())?;
         output.row(vec![id.into(), true.into()]);
     }
     Ok(output)

@@ -48,12 +48,12 @@ pub async fn run(client: Client, wait_limit: WaitLimit, args: ClusterArgs) -> Re
 async fn describe(client: &Client) -> Result<Output, String> {
     client.metadata(Some(&[])).await?; // Loads the brokers' addresses.
     let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
-    let answer = client.call(&request).await?;
-    check_code("cannot describe the cluster", answer.error_code, answer.error_message.as_ref())?;
+    let response = client.call(&request).await?;
+    check_code("cannot describe the cluster", response.error_code, response.error_message.as_ref())?;
     let mut rows = Vec::new();
     let mut finalized = Value::Null;
     let mut unreached = Vec::new();
-    for b in &answer.brokers {
+    for b in &response.brokers {
         let mut supported = Value::Null;
         if !b.is_fenced {
             match versions_of(client, b.broker_id).await {
@@ -76,7 +76,7 @@ async fn describe(client: &Client) -> Result<Output, String> {
     // DescribeCluster reports an arbitrary broker as the controller, because brokers forward admin requests.
     let active = client.aside(ask_quorum(client)).await.map(|quorum| leader(&quorum));
     let facts = vec![
-        ("cluster_id", answer.cluster_id.as_str().into()),
+        ("cluster_id", response.cluster_id.as_str().into()),
         ("controller", active.as_ref().ok().copied().flatten().into()),
         ("metadata_version", finalized),
     ];
@@ -111,9 +111,9 @@ fn metadata_version(level: i16) -> Value {
 }
 
 async fn quorum(client: &Client) -> Result<Output, String> {
-    let answer = ask_quorum(client).await?;
-    let partition = metadata_log(&answer)?;
-    let addresses: BTreeMap<i32, Vec<String>> = answer
+    let response = ask_quorum(client).await?;
+    let partition = metadata_log(&response)?;
+    let addresses: BTreeMap<i32, Vec<String>> = response
         .nodes
         .iter()
         .map(|n| (n.node_id, n.listeners.iter().map(|l| format!("{}:{}", l.host, l.port)).collect()))

@@ -35,10 +35,10 @@ struct Quorum {
 
 impl Quorum {
     async fn ask(client: &Client) -> Result<Quorum, String> {
-        let answer = ask_quorum(client).await?;
-        let listeners = answer.nodes.into_iter().map(|node| (node.node_id, node.listeners)).collect();
+        let response = ask_quorum(client).await?;
+        let listeners = response.nodes.into_iter().map(|node| (node.node_id, node.listeners)).collect();
         let partition =
-            answer.topics.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
+            response.topics.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
         let partition = partition.ok_or("the DescribeQuorum response is empty")?;
         Ok(Quorum {
             leader: partition.leader_id,
@@ -164,8 +164,8 @@ async fn add(
         ack_when_committed,
         ..Default::default()
     };
-    let answer = client.call(&request).await?;
-    check_code(&format!("controller {id}"), answer.error_code, answer.error_message.as_ref())?;
+    let response = client.call(&request).await?;
+    check_code(&format!("controller {id}"), response.error_code, response.error_message.as_ref())?;
     let mut output = Output::new(&["added", "directory_id"]);
     output.row(vec![id.into(), directory.to_string().into()]);
     Ok(output)
@@ -182,8 +182,8 @@ async fn remove(client: &Client, id: i32, directory_id: Option<String>) -> Resul
         voter_directory_id: directory,
         ..Default::default()
     };
-    let answer = client.call(&request).await?;
-    check_code(&format!("controller {id}"), answer.error_code, answer.error_message.as_ref())?;
+    let response = client.call(&request).await?;
+    check_code(&format!("controller {id}"), response.error_code, response.error_message.as_ref())?;
     let mut output = Output::new(&["removed", "directory_id"]);
     output.row(vec![id.into(), directory.to_string().into()]);
     Ok(output)

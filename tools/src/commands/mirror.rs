@@ -77,10 +77,10 @@ async fn create(client: &Client, wait_limit: WaitLimit, args: MirrorCreateArgs) 
     let changes: Vec<(&str, Option<&str>)> =
         changes.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))).collect();
     configs::change(client, EntityKind::Mirror, &name, &changes).await?;
-    match first_look(client, wait_limit, &name).await {
-        Ok(look) => {
+    match first_status(client, wait_limit, &name).await {
+        Ok(status) => {
             let mut output = list(client).await?;
-            left_out(&[look]).into_iter().for_each(|note| output.note(note));
+            left_out(&[status]).into_iter().for_each(|note| output.note(note));
             Ok(output)
         }
         Err(why) => {
@@ -122,18 +122,18 @@ fn settings(args: &MirrorCreateArgs) -> Result<BTreeMap<String, String>, String>
 }
 
 /// Waits until the broker that manages the mirror's topics has contacted the source, and returns its report.
-async fn first_look(client: &Client, wait_limit: WaitLimit, name: &str) -> Result<MirrorLook, String> {
+async fn first_status(client: &Client, wait_limit: WaitLimit, name: &str) -> Result<MirrorLook, String> {
     const USUAL: Duration = Duration::from_secs(30);
     let clock = client.host.clock();
-    let deadline = WaitLimit { timeout: wait_limit.asked.or(Some(USUAL)) }.deadline(clock.now());
+    let deadline = WaitLimit { timeout: wait_limit.timeout.or(Some(USUAL)) }.deadline(clock.now());
     loop {
         let begun = clock.now();
         let statuses = known(client).await?.statuses.remove(name).unwrap_or_default();
-        if let Some(look) = statuses.iter().find(|look| !look.failure.is_empty()) {
-            return Err(look.failure.to_string());
+        if let Some(status) = statuses.iter().find(|status| !status.failure.is_empty()) {
+            return Err(status.failure.to_string());
         }
-        if let Some(look) = statuses.into_iter().find(|look| look.is_keeper) {
-            return Ok(look);
+        if let Some(status) = statuses.into_iter().find(|status| status.is_keeper) {
+            return Ok(status);
         }
         if !deadline.pause(clock, clock.now() - begun).await {
             return Err("timed out waiting for a broker to contact the source".to_owned());
@@ -148,9 +148,9 @@ async fn delete(client: &Client, name: &str) -> Result<(), String> {
         resource_name: Str::from(name),
         ..Default::default()
     };
-    let answer =
+    let response =
         client.call(&AlterConfigsRequest { resources: vec![resource], ..Default::default() }).await?;
-    answer
+    response
         .responses
         .iter()
         .try_for_each(|r| check_code(&format!("mirror {name}"), r.error_code, r.error_message.as_ref()))
@@ -201,7 +201,7 @@ async fn describe(client: &Client, name: &str) -> Result<Output, String> {
     let known = known(client).await?;
     let after = ends(client, &known, name).await;
     let statuses = known.statuses.get(name).map(Vec::as_slice).unwrap_or_default();
-    let failure = statuses.iter().map(|look| look.failure.as_str()).find(|failure| !failure.is_empty());
+    let failure = statuses.iter().map(|status| status.failure.as_str()).find(|failure| !failure.is_empty());
     let set = |name: &str| settings.get(name).cloned().flatten().map_or(Value::Null, Value::from);
     let (mut records_left, mut records_per_second) = ((!known.is_partial(name)).then_some(0), 0);
     let mut rows = Vec::new();

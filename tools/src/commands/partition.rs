@@ -124,9 +124,9 @@ async fn elect(client: &Client, args: &ElectArgs) -> Result<Output, String> {
         ElectionType::Preferred => Election::Preferred,
         ElectionType::Unclean => Election::Unclean,
     };
-    let answer = ask_for_leaders(client, election, wanted.as_deref()).await?;
+    let response = ask_for_leaders(client, election, wanted.as_deref()).await?;
     let mut output = Output::new(&["topic", "partition", "result"]);
-    for topic in &answer.replica_election_results {
+    for topic in &response.replica_election_results {
         let mut partitions: Vec<_> = topic.partition_result.iter().collect();
         partitions.sort_by_key(|p| p.partition_id);
         for p in partitions {

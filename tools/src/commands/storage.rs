@@ -108,13 +108,14 @@ struct FirstQuorum {
 
 impl FirstQuorum {
     fn new(host: &Host, plan: &Plan, first: &FirstControllers) -> Result<Option<FirstQuorum>, String> {
-        let is_told = first.standalone || first.initial_controllers.is_some() || first.no_initial_controllers;
+        let has_quorum_option =
+            first.standalone || first.initial_controllers.is_some() || first.no_initial_controllers;
         let Some(controller) = plan.controller() else {
             let is_founder = first.standalone || first.initial_controllers.is_some();
             let refused = "this node is not a controller: omit --standalone and --initial-controllers";
             return if is_founder { Err(refused.to_owned()) } else { Ok(None) };
         };
-        if !controller.voters.is_empty() && is_told {
+        if !controller.voters.is_empty() && has_quorum_option {
             return Err(
                 "controller.quorum.voters already defines the initial controllers: remove that setting, or \
              omit --standalone, --initial-controllers and --no-initial-controllers"
@@ -126,7 +127,7 @@ impl FirstQuorum {
             return Err("--no-initial-controllers requires the setting controller.quorum.bootstrap.servers"
                 .to_owned());
         }
-        if controller.voters.is_empty() && !is_told && !is_alone {
+        if controller.voters.is_empty() && !has_quorum_option && !is_alone {
             return Err("one of --standalone, --initial-controllers and --no-initial-controllers is required, because \
              controller.quorum.voters is not set"
                 .to_owned());

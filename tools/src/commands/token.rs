@@ -31,9 +31,9 @@ pub async fn run(client: Client, command: TokenCommand) -> Result<Output, String
             let renew_period_ms = period.as_deref().map_or(Ok(-1), duration_ms)?;
             let request =
                 RenewDelegationTokenRequest { hmac: bytes_of(&hmac)?, renew_period_ms, ..Default::default() };
-            let answer = client.ask_controller(&request).await?;
-            check_code("cannot renew the token", answer.error_code, None)?;
-            Ok(one("expires_ms", answer.expiry_timestamp_ms.into()))
+            let response = client.ask_controller(&request).await?;
+            check_code("cannot renew the token", response.error_code, None)?;
+            Ok(one("expires_ms", response.expiry_timestamp_ms.into()))
         }
         TokenCommand::Expire { hmac } => {
             let expiry_time_period_ms = -1;
@@ -42,8 +42,8 @@ pub async fn run(client: Client, command: TokenCommand) -> Result<Output, String
                 expiry_time_period_ms,
                 ..Default::default()
             };
-            let answer = client.call(&request).await?;
-            check_code("cannot expire the token", answer.error_code, None)?;
+            let response = client.call(&request).await?;
+            check_code("cannot expire the token", response.error_code, None)?;
             Ok(one("expired", hmac.into()))
         }
     }
@@ -77,10 +77,10 @@ async fn list(client: &Client, owners: &[String]) -> Result<Output, String> {
         owners: (!owners.is_empty()).then_some(owners),
         ..Default::default()
     };
-    let answer = client.call(&request).await?;
-    check_code("cannot list tokens", answer.error_code, None)?;
+    let response = client.call(&request).await?;
+    check_code("cannot list tokens", response.error_code, None)?;
     let mut output = Output::new(&COLUMNS);
-    for token in answer.tokens {
+    for token in response.tokens {
         let renewers =
             token.renewers.iter().map(|one| format!("{}:{}", one.principal_type, one.principal_name));
         output.row(vec![

@@ -179,18 +179,18 @@ async fn eligible_leaders(client: &Client, mut names: Vec<Str>) -> Result<Eligib
             cursor: cursor.take(),
             ..Default::default()
         };
-        let answer = match client.cluster.call_any(&request, true).await {
+        let response = match client.cluster.call_any(&request, true).await {
             Err(ClusterError::Call(CallError::NoVersion { .. })) => return Ok(found),
-            answer => answer.map_err(to_message)?,
+            response => response.map_err(to_message)?,
         };
-        for topic in answer.topics {
+        for topic in response.topics {
             let name = topic.name.unwrap_or_default().detached();
             for p in topic.partitions {
                 let elr = p.eligible_leader_replicas.unwrap_or_default();
                 found.insert((name.clone(), p.partition_index), (elr, p.last_known_elr.unwrap_or_default()));
             }
         }
-        let Some(next) = answer.next_cursor else { return Ok(found) };
+        let Some(next) = response.next_cursor else { return Ok(found) };
         cursor = Some(Cursor {
             topic_name: next.topic_name,
             partition_index: next.partition_index,

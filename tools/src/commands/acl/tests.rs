@@ -17,27 +17,27 @@ fn change(line: &str) -> AclChangeArgs {
     }
 }
 
-fn told(entries: &[Acl]) -> Vec<String> {
+fn summaries(entries: &[Acl]) -> Vec<String> {
     let operation = |acl: &Acl| Operation::from_code(acl.operation).map_or("?", Operation::name);
     entries.iter().map(|acl| format!("{} {} {}", acl.principal, operation(acl), acl.resource_name)).collect()
 }
 
 #[test]
-fn roles_are_what_kafkas_tool_makes_of_them() {
+fn roles_expand_to_the_same_acls_as_in_kafkas_tool() {
     let producer =
         entries(&change("add --allow-principal User:a --producer --idempotent --topic t")).expect("valid");
     let expected =
         ["User:a WRITE t", "User:a CREATE t", "User:a DESCRIBE t", "User:a IDEMPOTENT_WRITE kafka-cluster"];
-    assert_eq!(told(&producer), expected);
+    assert_eq!(summaries(&producer), expected);
     let consumer =
         entries(&change("add --allow-principal User:a --consumer --topic t --group g")).expect("valid");
-    assert_eq!(told(&consumer), ["User:a READ t", "User:a DESCRIBE t", "User:a READ g"]);
+    assert_eq!(summaries(&consumer), ["User:a READ t", "User:a DESCRIBE t", "User:a READ g"]);
     let all = entries(&change("add --deny-principal User:b --topic t")).expect("valid");
-    assert_eq!(told(&all), ["User:b ALL t"]);
+    assert_eq!(summaries(&all), ["User:b ALL t"]);
 }
 
 #[test]
-fn what_makes_no_sense_is_named_with_its_cure() {
+fn invalid_options_are_rejected_with_advice() {
     for (line, word) in [
         ("add --allow-principal User:a", "--topic"),
         ("add --topic t", "--allow-principal"),
@@ -62,7 +62,7 @@ fn a_star_behind_a_name_gets_a_hint() {
 }
 
 #[test]
-fn a_dry_run_shows_who_is_hit() {
+fn a_dry_run_shows_the_affected_principals() {
     let rules = Authorizer::Standard { super_users: vec![Str::from("User:root")], allow_if_no_entry: true };
     let new = entries(&change("add --allow-principal User:a --operation Read --topic t")).expect("valid");
     let output = effects::show(&rules, Vec::new(), new.into_iter().collect()).expect("shown");
@@ -87,7 +87,10 @@ fn blanks_around_pasted_names_are_left_out() {
     };
     let AclCommand::Add(typed) = parsed.command else { panic!("it is `add`") };
     let new = entries(&typed.clone().trimmed()).expect("valid");
-    assert_eq!((told(&new), new[0].host.as_str()), (vec!["User:ann READ orders".to_owned()], "10.0.0.1"));
+    assert_eq!(
+        (summaries(&new), new[0].host.as_str()),
+        (vec!["User:ann READ orders".to_owned()], "10.0.0.1")
+    );
 
     let removes = |before: &[Acl]| {
         let mut typed = typed.clone();
@@ -108,7 +111,7 @@ fn blanks_around_pasted_names_are_left_out() {
 }
 
 #[test]
-fn entries_are_removed_by_what_is_said_and_no_more() {
+fn remove_filters_only_by_the_given_options() {
     let filters = removed(&change("remove --topic t")).expect("valid");
     assert_eq!((filters.len(), filters[0].operation, filters[0].permission_type), (1, acls::ANY, acls::ANY));
     let filters =

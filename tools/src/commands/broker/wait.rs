@@ -23,7 +23,7 @@ const NAMED_MAX: usize = 3;
 #[derive(Debug)]
 enum Lacks {
     /// The cluster or the broker does not respond.
-    Answer(String),
+    Response(String),
     Registration,
     Unfencing,
     /// The out-of-sync replicas and the total replica count.
@@ -44,16 +44,16 @@ pub async fn until_in_sync(
     let mut behind = Behind { next: clock.now(), shown: String::new() };
     loop {
         let begun = clock.now();
-        let lacks = match look(client, id).await {
+        let lacks = match check_recovered(client, id).await {
             Ok(replicas) => return Ok(replicas),
             Err(lacks) => lacks,
         };
         match &lacks {
             Lacks::Sync { out, replicas } => {
-                let detail = behind.told(client, id, out).await;
+                let detail = behind.detail(client, id, out).await;
                 progress.set((replicas - out.len()) as u64, *replicas as u64, detail);
             }
-            Lacks::Answer(_) => progress.set(0, 0, "not responding yet"),
+            Lacks::Response(_) => progress.set(0, 0, "not responding yet"),
             Lacks::Registration => progress.set(0, 0, "not registered yet"),
             Lacks::Unfencing => progress.set(0, 0, "fenced"),
         }
@@ -63,14 +63,15 @@ pub async fn until_in_sync(
     }
 }
 
-async fn look(client: &Client, id: i32) -> Result<usize, Lacks> {
-    let brokers = cluster_state::brokers(client).await.map_err(|why| Lacks::Answer(why.into()))?;
+async fn check_recovered(client: &Client, id: i32) -> Result<usize, Lacks> {
+    let brokers = cluster_state::brokers(client).await.map_err(|why| Lacks::Response(why.into()))?;
     match brokers.get(&id) {
         None => return Err(Lacks::Registration),
         Some(broker) if broker.is_fenced => return Err(Lacks::Unfencing),
         Some(_) => {}
     }
-    let state = ClusterState::read(client, None, Some(id)).await.map_err(|why| Lacks::Answer(why.into()))?;
+    let state =
+        ClusterState::read(client, None, Some(id)).await.map_err(|why| Lacks::Response(why.into()))?;
     let replicas = state.replicas_of(id).count();
     let out: Vec<PartitionState> = state.replicas_of(id).filter(|p| !p.isr.contains(&id)).cloned().collect();
     if out.is_empty() { Ok(replicas) } else { Err(Lacks::Sync { out, replicas }) }
@@ -83,7 +84,7 @@ struct Behind {
 }
 
 impl Behind {
-    async fn told(&mut self, client: &Client, id: i32, out: &[PartitionState]) -> String {
+    async fn detail(&mut self, client: &Client, id: i32, out: &[PartitionState]) -> String {
         if client.host.clock().now() >= self.next {
             let followers: BTreeSet<(i32, NamedPartition)> = out.iter().map(|p| (id, p.key())).collect();
             let leaders: BTreeMap<NamedPartition, i32> =
@@ -104,7 +105,7 @@ impl Behind {
 fn in_a_sentence(id: i32, lacks: &Lacks, limit: Duration, behind: &str) -> String {
     let seconds = limit.as_secs();
     match lacks {
-        Lacks::Answer(why) => format!("cannot confirm that broker {id} is back after {seconds} s: {why}"),
+        Lacks::Response(why) => format!("cannot confirm that broker {id} is back after {seconds} s: {why}"),
         Lacks::Registration => format!(
             "broker {id} is not registered after {seconds} s: check that it is running with node.id={id}, \
              and read its log"
@@ -139,17 +140,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_waits_in_vain_is_told_what_is_missing() {
+    fn a_timeout_names_what_the_broker_lacks() {
         let limit = Duration::from_secs(9);
         let out =
             (0..5).map(|index| PartitionState { topic: Str::from_static("t"), index, ..Default::default() });
         let lacks = Lacks::Sync { out: out.collect(), replicas: 7 };
-        let said = in_a_sentence(2, &lacks, limit, "1.5 MB behind");
-        assert!(said.contains("5 of its 7 replicas"), "{said}");
-        assert!(said.contains("(t-0, t-1, t-2 and 2 more, 1.5 MB behind)"), "{said}");
+        let message = in_a_sentence(2, &lacks, limit, "1.5 MB behind");
+        assert!(message.contains("5 of its 7 replicas"), "{message}");
+        assert!(message.contains("(t-0, t-1, t-2 and 2 more, 1.5 MB behind)"), "{message}");
         assert!(in_a_sentence(2, &Lacks::Registration, limit, "").contains("not registered after 9 s"));
         assert!(in_a_sentence(2, &Lacks::Unfencing, limit, "").contains("fenced after 9 s"));
-        let said = in_a_sentence(2, &Lacks::Answer("no route".to_owned()), limit, "");
-        assert!(said.ends_with("no route"), "{said}");
+        let message = in_a_sentence(2, &Lacks::Response("no route".to_owned()), limit, "");
+        assert!(message.ends_with("no route"), "{message}");
     }
 }

@@ -50,10 +50,10 @@ pub(super) async fn run(
 
 /// The address of the active controller, if known, and its epoch.
 async fn active_controller(client: &Client) -> Result<(Option<String>, i32), String> {
-    let answer = ask_quorum(client).await?;
-    let partition = answer.topics.iter().flat_map(|t| &t.partitions).next();
+    let response = ask_quorum(client).await?;
+    let partition = response.topics.iter().flat_map(|t| &t.partitions).next();
     let (leader, epoch) = partition.map_or((-1, -1), |p| (p.leader_id, p.leader_epoch));
-    let node = answer.nodes.iter().find(|n| n.node_id == leader);
+    let node = response.nodes.iter().find(|n| n.node_id == leader);
     let listener = node.and_then(|n| n.listeners.first());
     Ok((listener.map(|l| format!("{}:{}", l.host, l.port)), epoch))
 }

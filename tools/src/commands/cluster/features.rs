@@ -76,10 +76,10 @@ async fn set(
         validate_only: dry_run,
         ..Default::default()
     };
-    let answer = client.call(&request).await?;
-    check_code("no level was changed", answer.error_code, answer.error_message.as_ref())?;
+    let response = client.call(&request).await?;
+    check_code("no level was changed", response.error_code, response.error_message.as_ref())?;
     // Before version 2 of the request each feature has an error of its own.
-    for result in &answer.results {
+    for result in &response.results {
         let what = format!("feature {} was not changed", result.feature);
         check_code(&what, result.error_code, result.error_message.as_ref())?;
     }
@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(named_level("metadata.version = 4.3-IV0"), Ok(("metadata.version", 30)));
         assert_eq!(named_level("metadata.version=4.3"), Ok(("metadata.version", 30)));
         for slip in ["group.version", "group.version=4.3", "metadata.version=x", "group.version=99999"] {
-            assert!(named_level(slip).is_err_and(|said| said.contains("NAME=LEVEL")), "{slip}");
+            assert!(named_level(slip).is_err_and(|message| message.contains("NAME=LEVEL")), "{slip}");
         }
     }
 

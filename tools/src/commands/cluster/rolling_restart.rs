@@ -33,7 +33,7 @@ pub(super) async fn run(
     target: &Target,
     args: &RollingRestartArgs,
 ) -> Result<Output, String> {
-    let (nodes, state) = look(client).await?;
+    let (nodes, state) = read_cluster(client).await?;
     if let Some(absent) = args.nodes.iter().find(|id| !nodes.iter().any(|node| node.id == **id)) {
         let ids: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
         return Err(format!("node {absent} is not in the cluster; the nodes are {}", ids.join(", ")));
@@ -91,7 +91,7 @@ async fn each(
     output
 }
 
-async fn look(client: &Client) -> Result<(Vec<ClusterNode>, ClusterState), String> {
+async fn read_cluster(client: &Client) -> Result<(Vec<ClusterNode>, ClusterState), String> {
     let state = ClusterState::read(client, None, None).await?;
     let nodes = nodes::read(client, &state.brokers).await?;
     Ok((nodes, state))
@@ -111,8 +111,8 @@ fn show(wanted: &[ClusterNode], nodes: &[ClusterNode], state: &ClusterState, for
         ];
         output.row(row.to_vec());
         for danger in dangers {
-            let told = format!("stopping node {}: {danger}", node.id);
-            if is_accepted(&danger, force) { output.note(told) } else { output.failure(told) }
+            let message = format!("stopping node {}: {danger}", node.id);
+            if is_accepted(&danger, force) { output.note(message) } else { output.failure(message) }
         }
     }
     output.note("nothing was restarted; omit --dry-run to restart the nodes");
@@ -205,7 +205,7 @@ async fn until_safe(
     let clock = client.host.clock();
     loop {
         let begun = clock.now();
-        let why = match look(client).await {
+        let why = match read_cluster(client).await {
             Err(why) => why,
             Ok((nodes, state)) => {
                 let next = nodes.iter().find(|node| left.contains(&node.id));
@@ -303,15 +303,15 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_says_what_is_done_and_how_to_go_on() {
-        let said = explain("it broke", &[1, 3], "weir cluster rolling-restart --node 2");
-        assert!(said.starts_with("it broke\nweir: restarted so far: node 1, 3;"), "{said}");
-        assert!(said.ends_with("\n  weir cluster rolling-restart --node 2"), "{said}");
+    fn a_failure_lists_the_restarted_nodes_and_the_command_to_resume() {
+        let message = explain("it broke", &[1, 3], "weir cluster rolling-restart --node 2");
+        assert!(message.starts_with("it broke\nweir: restarted so far: node 1, 3;"), "{message}");
+        assert!(message.ends_with("\n  weir cluster rolling-restart --node 2"), "{message}");
         assert!(explain("it broke", &[], "").contains("restarted so far: no node;"));
     }
 
     #[test]
-    fn force_goes_without_what_never_passes_and_waits_for_the_rest() {
+    fn force_accepts_permanent_dangers_and_waits_for_transient_ones() {
         let hopeless = || Danger::Replicas { partitions: vec!["t-0".to_owned()], topic: "t".to_owned() };
         let behind = || Danger::Isr(vec!["u-0".to_owned()]);
         let quorum = || Danger::Quorum(vec![3]);

@@ -61,20 +61,20 @@ async fn committed(client: &Client, name: &str, topics: &[String]) -> Result<Out
         topics: wanted.into_iter().map(topic).collect(),
         ..Default::default()
     };
-    let answer = client.cluster.call_coordinator(&group, &request, |answer| answer.error_code).await;
-    let answer = answer.map_err(to_message)?;
-    check_code(&format!("group {name}"), answer.error_code, None)?;
+    let response = client.cluster.call_coordinator(&group, &request, |response| response.error_code).await;
+    let response = response.map_err(to_message)?;
+    check_code(&format!("group {name}"), response.error_code, None)?;
     let mut output = Output::new(COLUMNS);
-    for topic in &answer.topics {
+    for topic in &response.topics {
         let mut partitions: Vec<_> = topic.partitions.iter().collect();
         partitions.sort_by_key(|p| p.partition_index);
         for p in partitions {
             let what = format!("cannot delete the offset of {}-{}", topic.name, p.partition_index);
-            let told = check_code(&what, p.error_code, None);
+            let result = check_code(&what, p.error_code, None);
             let row =
-                [name.into(), topic.name.as_str().into(), p.partition_index.into(), told.is_ok().into()];
+                [name.into(), topic.name.as_str().into(), p.partition_index.into(), result.is_ok().into()];
             output.row(row.to_vec());
-            if let Err(why) = told {
+            if let Err(why) = result {
                 output.failure(why);
             }
         }

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_known_is_left_open_and_what_never_ends_is_said() {
+    fn drain_times_distinguish_unknown_from_never() {
         assert_eq!(
             (drain(-1.0), drain(f64::INFINITY), drain(12.4)),
             (Value::Null, "never".into(), 12.0.into())

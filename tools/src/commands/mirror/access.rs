@@ -122,10 +122,10 @@ fn entries(changes: &[(&Quota, bool)]) -> Vec<EntryData> {
 }
 
 async fn quotas(client: &Client) -> Result<BTreeSet<Quota>, String> {
-    let answer = client.call(&DescribeClientQuotasRequest::default()).await?;
-    check_code("cannot list quotas", answer.error_code, answer.error_message.as_ref())?;
+    let response = client.call(&DescribeClientQuotasRequest::default()).await?;
+    check_code("cannot list quotas", response.error_code, response.error_message.as_ref())?;
     let mut quotas = BTreeSet::new();
-    for entry in answer.entries.unwrap_or_default() {
+    for entry in response.entries.unwrap_or_default() {
         let mut entity: Vec<_> =
             entry.entity.iter().map(|part| (part.entity_type.detached(), part.entity_name.clone())).collect();
         entity.sort();
@@ -138,10 +138,10 @@ async fn quotas(client: &Client) -> Result<BTreeSet<Quota>, String> {
 
 /// The SCRAM users of a cluster.
 async fn users(client: &Client) -> Result<BTreeSet<Str>, String> {
-    let answer =
+    let response =
         client.call(&DescribeUserScramCredentialsRequest { users: None, ..Default::default() }).await?;
-    check_code("cannot list users", answer.error_code, answer.error_message.as_ref())?;
-    let known = answer.results.into_iter().filter(|user| user.error_code == ErrorCode::None.code());
+    check_code("cannot list users", response.error_code, response.error_message.as_ref())?;
+    let known = response.results.into_iter().filter(|user| user.error_code == ErrorCode::None.code());
     Ok(known.map(|user| user.user.detached()).collect())
 }
 
@@ -159,7 +159,7 @@ mod tests {
             quota("ann", "producer_byte_rate"),
         ];
         let entries = entries(&quotas.iter().map(|quota| (quota, false)).collect::<Vec<_>>());
-        let told = entries.iter().map(|entry| (entry.entity[0].entity_name.clone(), entry.ops.len()));
-        assert_eq!(told.collect::<Vec<_>>(), [(Some(Str::from("ann")), 2), (Some(Str::from("bob")), 1)]);
+        let counts = entries.iter().map(|entry| (entry.entity[0].entity_name.clone(), entry.ops.len()));
+        assert_eq!(counts.collect::<Vec<_>>(), [(Some(Str::from("ann")), 2), (Some(Str::from("bob")), 1)]);
     }
 }

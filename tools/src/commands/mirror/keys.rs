@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_each_side_has_cleaned_for_itself_is_no_difference() {
+    fn independent_compaction_is_not_a_difference() {
         let mut keys = Keys::default();
         // The source has cleaned the first value of k1, the copy has cleaned a tombstone and what it has deleted.
         let (there, here) = (

@@ -21,7 +21,7 @@ pub(super) async fn wait(client: &Client, wait_limit: WaitLimit, name: &str) -> 
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     let clock = client.host.clock();
-    let deadline = WaitLimit { timeout: wait_limit.asked.or(Some(USUAL_WAIT)) }.deadline(clock.now());
+    let deadline = WaitLimit { timeout: wait_limit.timeout.or(Some(USUAL_WAIT)) }.deadline(clock.now());
     loop {
         let begun = clock.now();
         let responses = each_broker(client, &request).await?;

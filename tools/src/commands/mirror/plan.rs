@@ -113,8 +113,8 @@ fn heartbeats<'a>(there: &[MetadataResponseTopic], wanted: &[&'a MetadataRespons
 async fn transactional_producers(client: &Client, source: &Client) -> Option<String> {
     let mut ids = BTreeSet::new();
     for broker in source.cluster.view().brokers.keys() {
-        if let Ok(answer) = source.call_broker(*broker, &ListTransactionsRequest::default()).await {
-            ids.extend(answer.transaction_states.iter().map(|state| state.transactional_id.to_string()));
+        if let Ok(response) = source.call_broker(*broker, &ListTransactionsRequest::default()).await {
+            ids.extend(response.transaction_states.iter().map(|state| state.transactional_id.to_string()));
         }
     }
     let consequence = match transactions::supports(client, ApiKey::EndTxn).await.ok()? {
@@ -140,13 +140,13 @@ async fn sizes(
     let mut sizes = BTreeMap::new();
     for (leader, led) in leaders {
         let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-        let answer = source.call_broker(leader, &request).await?;
+        let response = source.call_broker(leader, &request).await?;
         check_code(
             "cannot read the topic sizes of the source (requires DESCRIBE on the cluster)",
-            answer.error_code,
+            response.error_code,
             None,
         )?;
-        for topic in answer.results.into_iter().flat_map(|dir| dir.topics) {
+        for topic in response.results.into_iter().flat_map(|dir| dir.topics) {
             for p in topic.partitions.iter().filter(|p| !p.is_future_key) {
                 let key = (topic.name.detached(), p.partition_index);
                 if led.contains(&key) {

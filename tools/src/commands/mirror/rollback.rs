@@ -40,7 +40,7 @@ const FENCED_WITHIN: Duration = Duration::from_secs(30);
 /// The time for producers to commit transactions that need no more writes.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
 /// How often `--keep-ready` logs.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// How long the source is observed to detect writes.
 const STILL: Duration = Duration::from_secs(1);
 
@@ -94,7 +94,7 @@ async fn roll_back(
         let begun = clock.now();
         let records = carry(&mut carriers, &mut progress).await?;
         if let Some(readiness) = &mut readiness {
-            readiness.tell(clock.now(), records);
+            readiness.report(clock.now(), records);
             clock.sleep(NEARLY).await;
         } else if clock.now() - begun < NEARLY {
             break;
@@ -187,14 +187,14 @@ async fn cut_over(client: &Client, mirror: &Mirror, asked: &[String]) -> Result<
 /// periodically.
 #[derive(Default)]
 struct Readiness {
-    told: Option<Instant>,
+    reported: Option<Instant>,
     records: u64,
 }
 
 impl Readiness {
-    fn tell(&mut self, now: Instant, records: u64) {
+    fn report(&mut self, now: Instant, records: u64) {
         self.records += records;
-        match self.told {
+        match self.reported {
             None => {
                 crate::server::log_to_stderr();
                 tracing::info!(
@@ -202,12 +202,12 @@ impl Readiness {
                     "ready to roll back: the source has all records; copying new records until this command is stopped"
                 );
             }
-            Some(told) if now - told >= TOLD_EVERY && self.records > 0 => {
+            Some(reported) if now - reported >= REPORT_INTERVAL && self.records > 0 => {
                 tracing::info!(records = self.records, "still ready to roll back");
             }
             Some(_) => return,
         }
-        (self.told, self.records) = (Some(now), 0);
+        (self.reported, self.records) = (Some(now), 0);
     }
 }
 

@@ -34,8 +34,8 @@ pub(super) async fn delete(
     let all = || topic.partitions.iter().map(|p| p.partition_index).collect();
     let wanted: Vec<i32> = if partitions.is_empty() { all() } else { partitions.to_vec() };
     let keys: Vec<NamedPartition> = wanted.iter().map(|p| (Str::from(name), *p)).collect();
-    let mut answers: BTreeMap<NamedPartition, Result<i64, ClusterError>> = BTreeMap::new();
-    let by_leader = client.cluster.by_leader(keys, false, &mut answers).await;
+    let mut responses: BTreeMap<NamedPartition, Result<i64, ClusterError>> = BTreeMap::new();
+    let by_leader = client.cluster.by_leader(keys, false, &mut responses).await;
     let mut output = Output::new(&["topic", "partition", "log_start_offset"]);
     for (leader, asked) in by_leader.into_values() {
         let partition = |(_, index): &NamedPartition| DeleteRecordsPartition {
@@ -53,15 +53,15 @@ pub(super) async fn delete(
             timeout_ms: client.timeout_ms(),
             ..Default::default()
         };
-        let answer = leader.node.call(&request).await.map_err(to_message)?;
-        for p in answer.topics.iter().flat_map(|t| &t.partitions) {
+        let response = leader.node.call(&request).await.map_err(to_message)?;
+        for p in response.topics.iter().flat_map(|t| &t.partitions) {
             match check_code(&format!("{name}-{}", p.partition_index), p.error_code, None) {
                 Ok(()) => output.row(vec![name.into(), p.partition_index.into(), p.low_watermark.into()]),
                 Err(why) => output.failure(why),
             }
         }
     }
-    for error in answers.into_values().filter_map(Result::err) {
+    for error in responses.into_values().filter_map(Result::err) {
         output.failure(to_message(error));
     }
     Ok(output)

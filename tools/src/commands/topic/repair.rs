@@ -59,7 +59,7 @@ pub(super) async fn run(client: &Client, dry_run: bool) -> Result<Output, String
         let shape = Shape::read(client, internal, topic, metadata.brokers.len()).await?;
         let repaired = if dry_run { Ok(()) } else { shape.repair(client).await };
         match repaired {
-            Ok(()) => shape.tell(&mut output),
+            Ok(()) => shape.report(&mut output),
             Err(why) => output.failure(why),
         }
     }
@@ -76,8 +76,8 @@ pub(crate) async fn advise(client: &Client, output: &mut Output) {
     let names = InternalTopic::ALL.map(|topic| Str::from_static(topic.name()));
     let request = describe(TOPIC, &names, &[CLEANUP_POLICY]);
     // The note is optional, so errors are ignored. A topic that does not exist has no configs.
-    let Ok(answer) = client.cluster.call_any(&request, true).await else { return };
-    for result in &answer.results {
+    let Ok(response) = client.cluster.call_any(&request, true).await else { return };
+    for result in &response.results {
         let policy = result.configs.first().and_then(|config| config.value.as_deref());
         let internal = InternalTopic::of(&result.resource_name);
         if let Some((topic, policy)) = internal.zip(policy)
@@ -122,8 +122,8 @@ impl Shape {
         let number = |name: &str| {
             setting(name).parse::<i32>().map_err(|_| format!("the broker does not report its setting {name}"))
         };
-        let answer = client.call(&describe(TOPIC, &[name], &[])).await?;
-        let own = answer.results.first().ok_or("the DescribeConfigs response for the topic is empty")?;
+        let response = client.call(&describe(TOPIC, &[name], &[])).await?;
+        let own = response.results.first().ok_or("the DescribeConfigs response for the topic is empty")?;
         check_code(
             &format!("cannot describe the configs of topic {}", internal.name()),
             own.error_code,
@@ -150,7 +150,7 @@ impl Shape {
     }
 
     /// Adds a row for each difference and its resolution.
-    fn tell(&self, output: &mut Output) {
+    fn report(&self, output: &mut Output) {
         let name = self.internal.name();
         for (config, now, needed) in &self.configs {
             let row: [&str; 5] = [name, config, now, needed, "corrected"];
@@ -201,9 +201,9 @@ impl Shape {
             ..Default::default()
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-        let answer = client.call(&request).await?;
+        let response = client.call(&request).await?;
         let what = format!("the configs of topic {} were not corrected", self.internal.name());
-        answer.responses.iter().try_for_each(|r| check_code(&what, r.error_code, r.error_message.as_ref()))
+        response.responses.iter().try_for_each(|r| check_code(&what, r.error_code, r.error_message.as_ref()))
     }
 
     /// A commit in the milliseconds between the emptiness check and the deletion is lost. It can only be the first
@@ -216,9 +216,9 @@ impl Shape {
             timeout_ms: client.timeout_ms(),
             ..Default::default()
         };
-        let answer = client.call(&request).await?;
+        let response = client.call(&request).await?;
         let what = format!("topic {name} was not recreated");
-        answer
+        response
             .responses
             .iter()
             .try_for_each(|r| check_code(&what, r.error_code, r.error_message.as_ref()))?;
@@ -239,10 +239,10 @@ impl Shape {
             timeout_ms: client.timeout_ms(),
             ..Default::default()
         };
-        let answer = client.call(&request).await?;
+        let response = client.call(&request).await?;
         // A group may have triggered its creation in the meantime, with the same configuration.
         let mut refused =
-            answer.topics.iter().filter(|t| t.error_code != ErrorCode::TopicAlreadyExists.code());
+            response.topics.iter().filter(|t| t.error_code != ErrorCode::TopicAlreadyExists.code());
         refused.try_for_each(|t| check_code(&what, t.error_code, t.error_message.as_ref()))
     }
 }
@@ -255,9 +255,10 @@ async fn server_settings(
     let name = topic.name.as_deref().unwrap_or_default();
     let leader = topic.partitions.iter().map(|p| p.leader_id).find(|id| *id >= 0);
     let leader = leader.ok_or_else(|| format!("topic {name} has no leader"))?;
-    let answer = client.call_broker(leader, &describe(BROKER, &[Str::from(leader.to_string())], &[])).await?;
+    let response =
+        client.call_broker(leader, &describe(BROKER, &[Str::from(leader.to_string())], &[])).await?;
     let result =
-        answer.results.into_iter().next().ok_or("the DescribeConfigs response for the broker is empty")?;
+        response.results.into_iter().next().ok_or("the DescribeConfigs response for the broker is empty")?;
     check_code(
         &format!("cannot describe the configs of broker {leader}"),
         result.error_code,
@@ -308,16 +309,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_set_for_the_topic_stays_unless_it_loses_offsets() {
+    fn topic_configs_are_kept_unless_they_lose_offsets() {
         let present = [
             config("cleanup.policy", "compact,delete", DYNAMIC_TOPIC_CONFIG),
             config("compression.type", "zstd", DYNAMIC_TOPIC_CONFIG),
             config("segment.bytes", "1073741824", 5),
         ];
         let differing = differing(InternalTopic::ConsumerOffsets, &present, |_| "104857600".to_owned());
-        let told: Vec<_> = differing.iter().map(|(name, now, needed)| (*name, &**now, &**needed)).collect();
+        let found: Vec<_> = differing.iter().map(|(name, now, needed)| (*name, &**now, &**needed)).collect();
         let expected =
             [("cleanup.policy", "compact,delete", "compact"), ("segment.bytes", "1073741824", "104857600")];
-        assert_eq!(told, expected);
+        assert_eq!(found, expected);
     }
 }

@@ -164,13 +164,13 @@ pub(super) fn dangers(nodes: &[ClusterNode], state: &ClusterState, id: i32) -> V
     let hopeless: Vec<&PartitionState> =
         endangered().filter(|p| p.replicas.len() <= p.in_sync_min()).collect();
     // Includes partitions with too few replicas: stopping now would remove their last complete replica.
-    let passing: Vec<&PartitionState> = endangered().filter(|p| p.isr.len() < p.replicas.len()).collect();
+    let transient: Vec<&PartitionState> = endangered().filter(|p| p.isr.len() < p.replicas.len()).collect();
     let names = |all: &[&PartitionState]| all.iter().map(ToString::to_string).collect();
     if let Some(first) = hopeless.first() {
         dangers.push(Danger::Replicas { partitions: names(&hopeless), topic: first.topic.to_string() });
     }
-    if !passing.is_empty() {
-        dangers.push(Danger::Isr(names(&passing)));
+    if !transient.is_empty() {
+        dangers.push(Danger::Isr(names(&transient)));
     }
     dangers.extend(quorum_danger(nodes, id));
     dangers
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_down_is_restarted_first() {
+    fn nodes_that_are_down_are_restarted_first() {
         let down = ClusterNode { is_up: false, ..node(3, true, None) };
         assert_eq!(order(vec![node(1, true, Some(true)), node(2, true, None), down]), [3, 1, 2]);
     }
@@ -249,12 +249,12 @@ mod tests {
         assert_eq!(dangers(&[], &state, 1), [Danger::Isr(vec!["t-1".to_owned()])]);
         assert_eq!(dangers(&[], &state, 2), [Danger::Isr(vec!["t-1".to_owned(), "t-2".to_owned()])]);
         assert_eq!(dangers(&[], &state, 4), [], "it is in no ISR");
-        let said = dangers(&[], &state, 1)[0].to_string();
-        assert!(said.contains("t-1") && said.contains("weir partition list"), "{said}");
+        let message = dangers(&[], &state, 1)[0].to_string();
+        assert!(message.contains("t-1") && message.contains("weir partition list"), "{message}");
     }
 
     #[test]
-    fn partitions_without_a_replica_to_spare_are_told_apart() {
+    fn partitions_without_a_spare_replica_are_reported_separately() {
         let state = state(vec![partition(0, &[1], &[1], 2), partition(1, &[1, 2], &[1, 2], 2)]);
         let found = dangers(&[], &state, 1);
         let expected =
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_is_up_when_the_active_one_hears_of_it() {
+    fn a_controller_is_up_if_it_reaches_the_active_one() {
         let voter = |replica_id, last_fetch_timestamp| ReplicaState {
             replica_id,
             last_fetch_timestamp,

@@ -39,7 +39,7 @@ mod tests {
     use crate::cli::{Cli, ClusterCommand, Command};
 
     #[test]
-    fn the_rest_is_restarted_as_the_others_were() {
+    fn the_command_to_resume_keeps_the_options() {
         let words =
             ["-b", "h:1,h:2", "--timeout", "50", "-c", "ssh {host} 'true'", "--pause", "9", "--force"];
         let cli =

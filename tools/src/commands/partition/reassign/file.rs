@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_can_be_read() {
+    fn a_written_plan_reads_back() {
         let plan: Assignment =
             vec![((Str::from_static("t"), 0), vec![3, 1]), ((Str::from_static("u"), 2), vec![2])];
         assert_eq!(assignment(&named(to_json(&plan))), Ok(plan));
@@ -219,12 +219,15 @@ mod tests {
             Placed { key: (Str::from_static("t"), 3), broker: 2, log_dir: Str::from_static("/data") };
         assert_eq!(entry(json!(["any", "/data"])), Ok(vec![placed]));
         assert_eq!(entry(json!(["any", "any"])), Ok(Vec::new()));
-        let said = entry(json!(["/data"])).expect_err("one is missing");
-        assert!(said.contains("plan.json: t-3") && said.contains("one directory for each"), "{said}");
+        let message = entry(json!(["/data"])).expect_err("one is missing");
+        assert!(
+            message.contains("plan.json: t-3") && message.contains("one directory for each"),
+            "{message}"
+        );
     }
 
     #[test]
-    fn slips_are_told_with_the_name_of_the_file() {
+    fn errors_in_a_plan_name_the_file() {
         let one = |entry: Value| json!({ "partitions": [entry] });
         let slips = [
             (json!({}), "non-empty list \"partitions\""),
@@ -238,11 +241,11 @@ mod tests {
             (one(json!({ "topic": "t", "partition": 0, "replicas": [1, 1] })), "different brokers"),
         ];
         for (value, expected) in slips {
-            let said = assignment(&named(value)).expect_err(expected);
-            assert!(said.contains("plan.json") && said.contains(expected), "{said}");
+            let message = assignment(&named(value)).expect_err(expected);
+            assert!(message.contains("plan.json") && message.contains(expected), "{message}");
         }
         let twice = json!({ "topic": "t", "partition": 0, "replicas": [1] });
-        let said = assignment(&named(json!({ "partitions": [twice.clone(), twice] }))).expect_err("twice");
-        assert!(said.contains("t-0 is listed twice"), "{said}");
+        let message = assignment(&named(json!({ "partitions": [twice.clone(), twice] }))).expect_err("twice");
+        assert!(message.contains("t-0 is listed twice"), "{message}");
     }
 }

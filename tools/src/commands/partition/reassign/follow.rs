@@ -56,23 +56,23 @@ pub(super) async fn until_done(
     };
     let followers: BTreeSet<(i32, NamedPartition)> = targets.iter().flat_map(added).collect();
     let mut is_in_time = true;
-    let mut answered = clock.now();
+    let mut responded = clock.now();
     let still = loop {
-        let looked = clock.now();
-        match look(client, targets, &followers).await {
+        let begun = clock.now();
+        match poll(client, targets, &followers).await {
             Ok((still, _)) if still.is_empty() || !is_in_time => break still,
             Ok((still, bytes)) => {
-                answered = clock.now();
+                responded = clock.now();
                 let done = targets.len() - still.len();
                 let text = format!("{done} of {} partitions done{}", targets.len(), bytes.caveat());
                 progress.set(bytes.copied_bytes, bytes.total_bytes, text);
             }
-            Err(why) if !is_in_time || clock.now() - answered > SILENT_MAX => return Err(why),
+            Err(why) if !is_in_time || clock.now() - responded > SILENT_MAX => return Err(why),
             // A broker restarts, or another controller takes over.
             Err(_) => {}
         }
         // Poll once more after the deadline, to report the final state.
-        is_in_time = deadline.pause(clock, clock.now() - looked).await;
+        is_in_time = deadline.pause(clock, clock.now() - begun).await;
     };
     drop(progress);
     let now = seen(client, targets, &still).await?;
@@ -94,7 +94,7 @@ pub(super) async fn until_done(
 }
 
 /// The partitions that are still moving, with the copied and total bytes of the new replicas.
-async fn look(
+async fn poll(
     client: &Client,
     targets: &Assignment,
     followers: &BTreeSet<(i32, NamedPartition)>,
@@ -153,12 +153,12 @@ pub(super) async fn moving(
     if targets.is_empty() {
         output.note("nothing is being reassigned");
     }
-    tell_down(&mut output, state, &still);
+    note_down_brokers(&mut output, state, &still);
     Ok(output)
 }
 
 /// Adds a note for each broker that is down and blocks a move.
-fn tell_down(output: &mut Output, state: &ClusterState, still: &BTreeSet<NamedPartition>) {
+fn note_down_brokers(output: &mut Output, state: &ClusterState, still: &BTreeSet<NamedPartition>) {
     let moving = state.partitions.iter().filter(|p| still.contains(&p.key()));
     let is_down = |id: &&i32| state.brokers.get(*id).is_none_or(|broker| broker.is_fenced);
     for id in moving.flat_map(|p| &p.adding).filter(is_down).collect::<BTreeSet<_>>() {

@@ -29,11 +29,11 @@ fn by_broker(wanted: &[Placed]) -> BTreeMap<i32, Vec<&Placed>> {
 /// Requests the target directories. Fails at the first rejected replica.
 pub(super) async fn ask_for(client: &Client, wanted: &[Placed]) -> Result<(), String> {
     for (broker, wanted) in by_broker(wanted) {
-        let answer = client.call_broker(broker, &request(&wanted)).await.map_err(|error| {
+        let response = client.call_broker(broker, &request(&wanted)).await.map_err(|error| {
             let why = error.full_message();
             format!("cannot apply the log_dirs of the plan: {why}; use \"any\" to let the broker choose")
         })?;
-        for topic in &answer.results {
+        for topic in &response.results {
             for p in &topic.partitions {
                 let what = format!("{}-{} on broker {broker}", topic.topic_name, p.partition_index);
                 check(&what, ErrorCode::from_code(p.error_code))?;
@@ -87,16 +87,16 @@ struct Place {
 async fn places<'a>(client: &Client, wanted: &'a [Placed]) -> Result<Vec<(&'a Placed, Place)>, String> {
     let mut found = Vec::new();
     for (broker, wanted) in by_broker(wanted) {
-        let answer =
+        let response =
             cluster_state::log_dirs_with(client, broker, wanted.iter().map(|placed| &placed.key)).await?;
-        found.extend(wanted.into_iter().map(|placed| (placed, place(&answer, placed))));
+        found.extend(wanted.into_iter().map(|placed| (placed, place(&response, placed))));
     }
     Ok(found)
 }
 
-fn place(answer: &DescribeLogDirsResponse, wanted: &Placed) -> Place {
+fn place(response: &DescribeLogDirsResponse, wanted: &Placed) -> Place {
     let mut place = Place::default();
-    for dir in &answer.results {
+    for dir in &response.results {
         let of_topic = dir.topics.iter().filter(|topic| topic.name == wanted.key.0);
         for p in of_topic.flat_map(|topic| &topic.partitions).filter(|p| p.partition_index == wanted.key.1) {
             let which = if p.is_future_key { &mut place.moves_to } else { &mut place.log_dir };
@@ -131,17 +131,17 @@ pub(super) async fn follow(
     let deadline = wait_limit.deadline_if_set(clock.now());
     let mut progress = Progress::new(clock, "replicas in their log directories", None);
     let places = loop {
-        let looked = clock.now();
+        let begun = clock.now();
         let places = places(client, wanted).await?;
         let moving = places.iter().filter(|(_, place)| place.moves_to.is_some()).count();
-        if moving == 0 || !wait || !deadline.pause(clock, clock.now() - looked).await {
+        if moving == 0 || !wait || !deadline.pause(clock, clock.now() - begun).await {
             break places;
         }
         let (done, of) = ((wanted.len() - moving) as u64, wanted.len() as u64);
         progress.set(done, of, format!("{moving} still moving"));
     };
     drop(progress);
-    tell(&places, output);
+    report(&places, output);
     Ok(places.iter().any(|(_, place)| place.moves_to.is_some()))
 }
 
@@ -150,7 +150,7 @@ fn is_planned(log_dir: &str, placed: &Placed) -> bool {
     std::path::Path::new(log_dir).ends_with(placed.log_dir.trim_start_matches("./"))
 }
 
-fn tell(places: &[(&Placed, Place)], output: &mut Output) {
+fn report(places: &[(&Placed, Place)], output: &mut Output) {
     let mut there = 0;
     for (placed, place) in places {
         let what = format!("the replica of {}-{} on broker {}", placed.key.0, placed.key.1, placed.broker);
@@ -185,11 +185,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_that_is_to_come_is_no_error_and_one_that_would_have_to_move_is() {
+    fn a_future_replica_is_accepted_and_an_unsupported_move_is_an_error() {
         assert_eq!(check("t-0 on broker 1", ErrorCode::ReplicaNotAvailable), Ok(()));
-        let said = check("t-0 on broker 1", ErrorCode::UnsupportedVersion).expect_err("it is there");
-        assert!(said.starts_with("t-0 on broker 1 is in another") && said.contains("any"), "{said}");
-        let said = check("t-0 on broker 1", ErrorCode::LogDirNotFound).expect_err("there is none");
-        assert!(said.contains("weir cluster log-dirs"), "{said}");
+        let message = check("t-0 on broker 1", ErrorCode::UnsupportedVersion).expect_err("it is there");
+        assert!(message.starts_with("t-0 on broker 1 is in another") && message.contains("any"), "{message}");
+        let message = check("t-0 on broker 1", ErrorCode::LogDirNotFound).expect_err("there is none");
+        assert!(message.contains("weir cluster log-dirs"), "{message}");
     }
 }

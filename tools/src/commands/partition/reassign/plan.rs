@@ -184,13 +184,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_even_already_stays_as_it_is() {
+    fn a_balanced_assignment_is_unchanged() {
         let before = vec![vec![1, 2], vec![2, 3], vec![3, 1]];
         assert_eq!(plan(&before, &brokers(&["", "", ""]), None), Ok(before));
     }
 
     #[test]
-    fn a_broker_that_goes_costs_its_own_replicas_and_no_others() {
+    fn removing_a_broker_moves_only_its_replicas() {
         let before = vec![vec![1, 4], vec![2, 4], vec![3, 1], vec![4, 2], vec![2, 3], vec![3, 1]];
         let after = plan(&before, &brokers(&["", "", ""]), None).expect("a plan");
         assert_eq!(copied(&before, &after), 3, "{after:?}");
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_comes_takes_its_share_and_no_more() {
+    fn a_new_broker_gets_only_its_share() {
         let before: Vec<Vec<i32>> = (0..12).map(|n| vec![1 + n % 3, 1 + (n + 1) % 3]).collect();
         let after = plan(&before, &brokers(&["", "", "", ""]), None).expect("a plan");
         assert_eq!(loads(&after), [6, 6, 6, 6], "{after:?}");
@@ -224,13 +224,13 @@ mod tests {
         assert_eq!((copied(&before, &after), loads(&after)), (3, vec![2, 2, 2]), "{after:?}");
         let back = plan(&after, &brokers(&["", "", ""]), Some(1)).expect("a plan");
         assert_eq!((copied(&after, &back), loads(&back)), (0, vec![1, 1, 1]), "{back:?}");
-        let said = plan(&before, &brokers(&["", "", ""]), Some(4)).expect_err("too many");
-        assert!(said.contains("4 replicas") && said.contains("--brokers"), "{said}");
+        let message = plan(&before, &brokers(&["", "", ""]), Some(4)).expect_err("too many");
+        assert!(message.contains("4 replicas") && message.contains("--brokers"), "{message}");
     }
 
     /// Whatever the start: different brokers, as many as asked, loads and leaders even.
     #[test]
-    fn any_start_becomes_even() {
+    fn any_assignment_becomes_balanced() {
         let mut dice = 7_u64;
         let mut below = |n: u64| {
             dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
