@@ -49,7 +49,7 @@ pub use transaction::{TransactionAbortArgs, TransactionArgs, TransactionCommand,
 pub use user::{Mechanism, UserArgs, UserCommand};
 
 use crate::output::Format;
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 
 /// A Kafka-protocol broker cluster in one binary.
 #[derive(Debug, Parser)]
@@ -161,10 +161,10 @@ const REQUEST_SECONDS_MAX: u64 = 60;
 
 impl Target {
     /// For commands that wait for the cluster: `--timeout` limits the whole wait as well as each request.
-    pub fn for_waiting(&self) -> (Target, Patience) {
+    pub fn for_waiting(&self) -> (Target, WaitLimit) {
         let asked = self.timeout.map(|seconds| seconds.max(1));
         let timeout = asked.map(|seconds| seconds.min(REQUEST_SECONDS_MAX));
-        (Target { timeout, ..self.clone() }, Patience { asked: asked.map(Duration::from_secs) })
+        (Target { timeout, ..self.clone() }, WaitLimit { timeout: asked.map(Duration::from_secs) })
     }
 }
 

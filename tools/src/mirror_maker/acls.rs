@@ -18,7 +18,7 @@ pub(super) async fn take_over(flow: &Flow, source: &Client, target: &Client) -> 
     let Some(here) = admin::acls::all_if_any(target).await? else { return Ok(()) };
     let wanted: BTreeSet<Acl> = there.iter().filter_map(|entry| at_target(flow, entry)).collect();
     let missing: Vec<Acl> = wanted.difference(&here).cloned().collect();
-    admin::acls::create(target, &missing).await
+    Ok(admin::acls::create(target, &missing).await?)
 }
 
 /// The corresponding ACL at the target, or `None` if this ACL is not copied.

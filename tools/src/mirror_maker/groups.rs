@@ -93,7 +93,7 @@ impl Groups {
         ahead.retain(|key, at| own.get(key).is_none_or(|own| own.offset < at.offset));
         match ahead.is_empty() {
             true => Ok(()),
-            false => groups::offsets::commit(target, group, &ahead, topic_names).await,
+            false => Ok(groups::offsets::commit(target, group, &ahead, topic_names).await?),
         }
     }
 

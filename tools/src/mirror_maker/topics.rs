@@ -150,7 +150,7 @@ impl Topics {
         let results = match target.ask_controller(&request).await {
             Ok(answer) => answer.results,
             Err(why) => {
-                grown.iter().for_each(|(name, _)| self.tell(name, why.clone(), WHAT));
+                grown.iter().for_each(|(name, _)| self.tell(name, String::from(&why), WHAT));
                 return Vec::new();
             }
         };

@@ -22,9 +22,9 @@ use std::time::Duration;
 use admin::client::{Client, to_message};
 use admin::mirrors::lost_markers::is_commit;
 use admin::offsets::{EARLIEST, LATEST};
-use admin::patience::{Deadline, Patience};
 use client::ClientError;
 use client::producer::Producer;
+use admin::wait_limit::{Deadline, WaitLimit};
 use protocol::batch::{Batch, BatchBuilder, BatchOptions, Compression, Record, batches};
 use protocol::bounds;
 use wire::client::{Cluster, FetchOptions, NamedPartition};
@@ -190,7 +190,7 @@ impl<'a> Carrier<'a> {
 
     async fn abort_at(&mut self, marker_offset: i64) -> Result<(), String> {
         let clock = self.source.host.clock();
-        let deadline = Patience { asked: Some(self.source.timeout) }.deadline(clock.now());
+        let deadline = WaitLimit { timeout: Some(self.source.timeout) }.deadline(clock.now());
         loop {
             match self.write_hidden(marker_offset).await {
                 Ok(true) => break,

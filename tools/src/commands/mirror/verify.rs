@@ -17,7 +17,7 @@ use admin::configs::{self, EntityKind};
 use admin::mirrors::source::NotCopied;
 use admin::mirrors::{all_known, mirror, source};
 use admin::offsets::{EARLIEST, LATEST};
-use admin::patience::Patience;
+use admin::wait_limit::WaitLimit;
 use protocol::Str;
 use protocol::batch::{Batch, BatchHeader, batches};
 use serde_json::Value;
@@ -35,7 +35,7 @@ const FETCH_BYTES: i32 = 8 << 20;
 
 pub(super) async fn run(
     client: &Client,
-    patience: Patience,
+    patience: WaitLimit,
     args: MirrorVerifyArgs,
 ) -> Result<Output, String> {
     let clock = client.host.clock();
