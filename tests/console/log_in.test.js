@@ -240,7 +240,7 @@ test('a removed right stops the next click, and a new password ends the session'
 
 // The configuration in the documentation.
 function proxyLocation() {
-  const [location] = fs.readFileSync(`${ROOT}/docs/console.md`, 'utf8').match(/location \/weir\/ \{[^}]*\}/);
+  const [location] = fs.readFileSync(`${ROOT}/docs/guides/console.md`, 'utf8').match(/location \/weir\/ \{[^}]*\}/);
   return `proxy_bind ${PROXY}; ${location}`;
 }
 

@@ -71,7 +71,7 @@ pub struct MirrorCreateArgs {
     /// consumers and Kafka Connect
     #[arg(short, long = "groups", value_name = "PATTERN")]
     pub groups: Vec<String>,
-    /// A setting of the mirror, e.g. bytes.per.second.max=50000000; may be repeated. docs/settings.md lists them
+    /// A setting of the mirror, e.g. bytes.per.second.max=50000000; may be repeated. docs/reference/settings.md lists them
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub set: Vec<String>,
 }
