@@ -13,7 +13,7 @@ use protocol::Uuid;
 use protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
 
 use super::connections::Endpoints;
-use ledger::Ledger;
+use ledger::{Ledger, Thread};
 
 const GROUP: &str = "app";
 pub(super) const TOPIC: &str = "words";
@@ -35,6 +35,11 @@ pub(super) enum ProcessState {
     Killed,
 }
 
+/// The threads of all processes. Every second process has two.
+fn threads() -> impl Iterator<Item = Thread> {
+    (0..PROCESSES).flat_map(|process| (0..=process % 2).map(move |index| Thread { process, index }))
+}
+
 pub(super) struct Application {
     endpoints: Endpoints,
     topic_id: Uuid,
@@ -46,11 +51,9 @@ impl Application {
     pub(super) fn start(endpoints: Endpoints, topic_id: Uuid) -> Arc<Application> {
         let processes = Mutex::new([ProcessState::Running; PROCESSES]);
         let application = Arc::new(Application { endpoints, topic_id, processes, ledger: Mutex::default() });
-        for process in 0..PROCESSES {
-            for index in 0..=process % 2 {
-                let thread = member::run(Arc::clone(&application), ledger::Thread { process, index });
-                drop(application.endpoints.host.spawn("stream thread", thread));
-            }
+        for thread in threads() {
+            let member = member::run(Arc::clone(&application), thread);
+            drop(application.endpoints.host.spawn("stream thread", member));
         }
         application
     }

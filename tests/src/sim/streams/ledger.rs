@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host::Instant;
 
-use super::{PARTITIONS, SESSION, STATEFUL, SUBTOPOLOGIES};
+use super::{PARTITIONS, SESSION, STATEFUL, SUBTOPOLOGIES, threads};
 use crate::sim::findings::Findings;
 
 pub const ACTIVE_TWICE: &str = "a task is active twice";
@@ -83,6 +83,10 @@ impl Ledger {
     /// Why the group has not settled, while all processes run.
     pub(in crate::sim) fn unsettled(&self, now: Instant, standby_replicas: usize) -> Vec<String> {
         let mut reasons = Vec::new();
+        let members = self.threads_with(now, |_| true);
+        for thread in threads().filter(|thread| !members.contains(thread)) {
+            reasons.push(format!("{thread:?} has not joined"));
+        }
         for task in
             SUBTOPOLOGIES.into_iter().flat_map(|id| (0..PARTITIONS).map(move |partition| (id, partition)))
         {
