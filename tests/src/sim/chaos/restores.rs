@@ -122,6 +122,7 @@ impl Chaos {
         self.let_pass(2 * SECOND);
         findings.broken.extend(self.wait(RECOVERY_MAX, Chaos::open_transactions));
         let ended_ms = self.now_ms();
+        tracing::info!("{:?} all transactions have ended at {ended_ms}", self.cluster.world.now());
         findings.broken.extend(self.with_whole_disks(|chaos| {
             let is_complete =
                 |chaos: &Chaos| chaos.find_point(i64::MAX).is_some_and(|it| it.time_ms > ended_ms + 500);
@@ -162,6 +163,7 @@ impl Chaos {
         let mut restored = FinalState::default();
         for (number, point) in points.into_iter().enumerate() {
             let (name, time_ms) = (&*format!("restored-{number}").leak(), point.time_ms);
+            tracing::info!("restoring the point at {time_ms} as {name}");
             let offsets = offsets_of(&point, workload.topic_id);
             let undone = self.restore(point, workload.topic_id, name)?;
             restored = FinalState { offsets, ..self.read(workload, name, &[])? };
@@ -170,7 +172,15 @@ impl Chaos {
             *happened.entry(RESTORED).or_default() += 1;
             *happened.entry(UNDONE).or_default() += undone;
         }
-        if restored.logs == truth.logs { Ok(()) } else { Err("the latest point lacks records".to_owned()) }
+        for (partition, log) in &truth.logs {
+            let found = restored.logs.get(partition);
+            if found != Some(log) {
+                let missing: Vec<_> =
+                    log.iter().filter(|one| !found.into_iter().flatten().any(|it| it == *one)).collect();
+                return Err(format!("the latest point lacks records of partition {partition}: {missing:?}"));
+            }
+        }
+        Ok(())
     }
 
     fn read(
