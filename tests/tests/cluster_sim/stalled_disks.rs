@@ -7,7 +7,9 @@ use futures_util::future::join_all;
 use host::sim::{CrashKind, DiskFaults};
 use protocol::ErrorCode;
 use tests::sim::client::Client;
+use tests::sim::connections::Endpoints;
 use tests::sim::tiered::requests;
+use tests::sim::transactions::producer::{Library, Producer, Writes};
 use tests::sim::{Broken, Cluster, Layout};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -116,6 +118,99 @@ fn sim_a_hung_log_dir_stops_only_partitions_without_another_replica() {
             );
         }
     }
+}
+
+/// The fetch with which a follower may join also advances the high watermark, which needs the leader's disk.
+#[test]
+fn sim_a_follower_that_catches_up_while_the_leaders_disk_hangs_joins_the_isr() {
+    let scene = Scene::start(0);
+    scene.create("t", (3, 2));
+    let (cluster, world) = (&scene.cluster, &scene.cluster.world);
+    let replica = |broker: i32, index: i32| {
+        let all = cluster.live_brokers().get(&broker)?.replicas.all();
+        all.into_iter().find(|p| *p.topic == *"t" && p.id.partition == index)
+    };
+    let registered = |index: i32| {
+        let image = cluster.committed().unwrap().image;
+        image.topics.by_name("t").unwrap().partition(index).unwrap().clone()
+    };
+    let index = (0..PARTITIONS).find(|index| registered(*index).leader == BROKER).unwrap();
+    let leader = replica(BROKER, index).unwrap();
+    let write = || {
+        let client = scene.client.clone();
+        drop(world.host().spawn("writer", async move { client.produce("t", index, "v").await }));
+        world.run_for(5 * SECOND);
+    };
+    cluster.crash(12, CrashKind::Process);
+    write();
+    cluster.crash(13, CrashKind::Process);
+    write();
+    assert_eq!(registered(index).isr, [BROKER]);
+    assert_eq!((leader.offsets().high_watermark.0, leader.offsets().log_end.0), (1, 2));
+
+    cluster.restart(12);
+    while replica(12, index).is_none_or(|follower| follower.offsets().log_end.0 < 2) {
+        assert!(world.now() < LIMIT, "the records are not replicated");
+        world.run_for(Duration::from_micros(20));
+    }
+    scene.hang(leader.place().log_dir.to_str());
+    world.run_for(3 * SECOND);
+    scene.hang(None);
+    world.run_for(4 * SECOND);
+    assert_eq!(registered(index).isr, [BROKER, 12]);
+    assert_eq!(leader.offsets().high_watermark.0, 2);
+}
+
+#[test]
+fn sim_a_coordinator_that_is_elected_during_a_stall_sends_the_missing_markers() {
+    let settings = &[
+        ("weir.log.dir.stall.timeout.ms", "1000"),
+        ("transaction.state.log.num.partitions", "1"),
+        ("transaction.state.log.replication.factor", "1"),
+        ("transaction.state.log.min.isr", "1"),
+    ];
+    let layout = Layout { controllers: 1, brokers: 3, settings, ..Layout::default() };
+    let cluster = Cluster::start(0, layout, Broken::default());
+    let world = &cluster.world;
+    world.run_for(5 * SECOND);
+    let init = |id: &'static str| {
+        let endpoints = Endpoints::of(&cluster);
+        async move { Producer::init(&endpoints, id, Library::Java, LIMIT).await }
+    };
+    let replica = |broker: i32, topic: &str| {
+        cluster.live_brokers()[&broker].replicas.all().into_iter().find(|p| *p.topic == *topic)
+    };
+    let mut producer = world.block_on(LIMIT, init("a")).unwrap().unwrap();
+    let coordinator = (11..14).find(|id| replica(*id, "__transaction_state").is_some()).unwrap();
+    let leader = (11..14).find(|id| *id != coordinator).unwrap();
+    let node = Client::new(world.host(), cluster.addresses()).any();
+    let write = async move {
+        requests::create_topic(&node, "t", &[&[leader]], &[("min.insync.replicas", "1")]).await.unwrap();
+        producer.send("t", &Writes::from([(0, vec!["v".to_owned()])])).await.unwrap();
+        producer
+    };
+    let mut producer = world.block_on(LIMIT, write).unwrap();
+    cluster.crash(leader, CrashKind::Process);
+    assert_eq!(world.block_on(LIMIT, async move { producer.end(true).await }), Ok(Ok(())));
+
+    // A write stalls the disk, and then the coordinator is fenced and elected again.
+    let state = replica(coordinator, "__transaction_state").unwrap();
+    let (machine, epoch) = (cluster.machine(coordinator), state.leader_epoch());
+    let hung_dir = state.place().log_dir.to_str().map(Into::into);
+    machine.set_disk_faults(DiskFaults { hung_dir, ..DiskFaults::default() });
+    let writer = world.host().spawn("writer", init("b"));
+    world.run_for(2 * SECOND);
+    writer.abort();
+    world.partition(machine, cluster.machine(1));
+    world.run_for(4 * SECOND);
+    world.heal_all();
+    world.run_for(6 * SECOND);
+    assert!(state.is_stalled());
+    machine.set_disk_faults(DiskFaults::default());
+    cluster.restart(leader);
+    world.run_for(10 * SECOND);
+    assert!(state.leader_epoch() > epoch);
+    assert_eq!(replica(leader, "t").unwrap().offsets().last_stable.0, 2);
 }
 
 #[test]
