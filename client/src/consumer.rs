@@ -83,6 +83,7 @@ impl Default for ConsumerOptions {
 
 /// The result of a poll. The events of one partition are in order.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant)] // Nearly all events are `Records`, so a box would save nothing.
 pub enum Event {
     /// The position is now after these records. There are none if the fetch had only markers or aborted records.
     Records(PartitionRecords),

@@ -46,7 +46,10 @@ pub fn token_refused(
 }
 
 /// Adapts a response to its version: before version 3, it omits the requester.
-pub fn token_answer(version: i16, response: CreateDelegationTokenResponse) -> CreateDelegationTokenResponse {
+pub fn token_response(
+    version: i16,
+    response: CreateDelegationTokenResponse,
+) -> CreateDelegationTokenResponse {
     const FIRST_VERSION_WITH_REQUESTER: i16 = 3;
     if version >= FIRST_VERSION_WITH_REQUESTER {
         return response;

@@ -37,8 +37,8 @@ pub use client_quotas::{ClientQuotas, Rate};
 pub use cluster_shares::ClusterShares;
 pub use config_access::refusal_to_describe_configs;
 pub use delegation_tokens::{
-    delegation_token_hmac, delegation_token_of, delegation_token_password, token_answer, token_owner,
-    token_refused,
+    delegation_token_hmac, delegation_token_of, delegation_token_password, token_owner, token_refused,
+    token_response,
 };
 pub use describe_tokens::describe_delegation_tokens;
 pub use describe_users::describe_scram_credentials;

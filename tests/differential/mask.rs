@@ -25,7 +25,7 @@ const IDS: &[(&str, &str)] = &[
     ("SessionId", "session"),
 ];
 
-/// Tagged fields from here on are Weir's: see `protocol/import/schema.py`.
+/// Tagged fields from here on are Weir's: see `protocol/schema/weir.schema`.
 const OWN_TAGS_FROM: u32 = 10_000;
 
 pub fn is_weirs(field: &Field) -> bool {

@@ -34,16 +34,16 @@ pub fn run(cli: cli::Cli) -> Result<(), String> {
         Command::Consume(args) => write_records(args),
         Command::Topic(args) => {
             // Only a restore waits. The other commands use all of `--timeout` for their request.
-            let (_, patience) = args.target.for_waiting();
-            show(&args.target, false, move |client| Box::new(topic::run(client, patience, args.command)))
+            let (_, wait_limit) = args.target.for_waiting();
+            show(&args.target, false, move |client| Box::new(topic::run(client, wait_limit, args.command)))
         }
         Command::Partition(args) => {
-            let (target, patience) = args.target.for_waiting();
-            show(&target, false, move |client| Box::new(partition::run(client, patience, args.command)))
+            let (target, wait_limit) = args.target.for_waiting();
+            show(&target, false, move |client| Box::new(partition::run(client, wait_limit, args.command)))
         }
         Command::Broker(args) => {
-            let (target, patience) = args.target.for_waiting();
-            show(&target, false, move |client| Box::new(broker::run(client, patience, args.command)))
+            let (target, wait_limit) = args.target.for_waiting();
+            show(&target, false, move |client| Box::new(broker::run(client, wait_limit, args.command)))
         }
         Command::Group(args) => {
             show(&args.target, false, |client| Box::new(group::run(client, args.command)))
@@ -52,15 +52,15 @@ pub fn run(cli: cli::Cli) -> Result<(), String> {
             show(&args.target, false, |client| Box::new(transaction::run(client, args.command)))
         }
         Command::Mirror(args) => {
-            let (target, patience) = args.target.for_waiting();
-            show(&target, false, move |client| Box::new(mirror::run(client, patience, args.command)))
+            let (target, wait_limit) = args.target.for_waiting();
+            show(&target, false, move |client| Box::new(mirror::run(client, wait_limit, args.command)))
         }
         Command::Config(args) => {
             show(&args.target, false, |client| Box::new(config::run(client, args.command)))
         }
         Command::Cluster(args) => {
-            let (target, patience) = args.target.for_waiting();
-            show(&target, false, move |client| Box::new(cluster::run(client, patience, args)))
+            let (target, wait_limit) = args.target.for_waiting();
+            show(&target, false, move |client| Box::new(cluster::run(client, wait_limit, args)))
         }
         Command::Controller(args) => {
             show(&args.target, false, |client| Box::new(controller::run(client, args.command)))

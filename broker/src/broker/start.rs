@@ -69,7 +69,7 @@ impl Broker {
         let client_quotas = Arc::new(client_quotas(&config.server));
         let shared = shared_by_listeners(host, (&metrics, &telemetry), &metadata, &client_quotas);
         let bound = listeners::bind(host, &config, &shared, &mut security).await?;
-        let http = http::bind(config.http.as_ref(), &mut security).await?;
+        let http = http::bind(host, config.http.as_ref(), &mut security).await?;
         let endpoints = endpoints(&config.listeners, &bound);
         let identity = identity(host, &config, &log_dirs, endpoints);
         let link = Arc::new(ControllerLink::new(host, identity, &controllers, links.to_controllers));

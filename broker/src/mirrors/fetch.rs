@@ -73,7 +73,7 @@ pub(super) enum NoResponse {
 }
 
 impl NoResponse {
-    pub(super) fn to_message(self) -> String {
+    pub(super) fn into_message(self) -> String {
         match self {
             NoResponse::Call(error) => to_message(&ClusterError::Call(error)),
             error => error.to_string(),

@@ -159,7 +159,7 @@ async fn run(copying: Arc<Copying>, fetcher: Arc<Fetcher>, leader: i32) {
             Err(error) => {
                 // The source omits unchanged partitions, so these copies would appear to wait forever.
                 line.session.restart();
-                let why = error.to_message();
+                let why = error.into_message();
                 for asked in &due {
                     copying.status.set(asked.id(), CopyState::Waiting(why.clone()));
                     fetcher.failed(&asked.followed, clock.now(), copying::waits());

@@ -75,19 +75,8 @@ pub(crate) struct Bound {
     config: HttpConfig,
 }
 
-/// Like `bind_on`, for the host of the running task.
-pub(crate) async fn bind(
-    wanted: Option<&HttpConfig>,
-    security: &mut NodeSecurity,
-) -> Result<Option<Bound>, StartError> {
-    if wanted.is_none() {
-        return Ok(None);
-    }
-    bind_on(&host::current(), wanted, security).await
-}
-
 /// Binds the port, and loads the certificate if TLS is enabled.
-pub(crate) async fn bind_on(
+pub(crate) async fn bind(
     host: &Host,
     wanted: Option<&HttpConfig>,
     security: &mut NodeSecurity,
@@ -124,7 +113,7 @@ pub async fn serve_controller(
     let nothing = Arc::<MetadataCache>::default();
     let mut security = NodeSecurity::new(host, node_id, properties, nothing, None);
     security.share_certificates(certificates.clone());
-    let Some(bound) = bind_on(host, Some(config), &mut security).await? else { return Ok(None) };
+    let Some(bound) = bind(host, Some(config), &mut security).await? else { return Ok(None) };
     let port = bound.port();
     let sources = Sources { broker: None, quorum: Arc::new(quorum.into()), certificates };
     host.spawn("http security", security.keep());
@@ -312,9 +301,9 @@ mod tests {
             has_remote_metrics: true,
             token: None,
         };
-        assert!(matches!(bind_on(&host, Some(&default), &mut security).await, Ok(None)));
+        assert!(matches!(bind(&host, Some(&default), &mut security).await, Ok(None)));
         let chosen = HttpConfig { is_chosen: true, ..default };
-        assert!(matches!(bind_on(&host, Some(&chosen), &mut security).await, Err(StartError::Http { .. })));
+        assert!(matches!(bind(&host, Some(&chosen), &mut security).await, Err(StartError::Http { .. })));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::access::Principal;
 use protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use protocol::{ErrorCode, Str};
-use security::{delegation_token_hmac, token_answer, token_owner, token_refused};
+use security::{delegation_token_hmac, token_owner, token_refused, token_response};
 use wire::{Context, Operation, Resource, ResourceType};
 
 use crate::decide;
@@ -17,7 +17,7 @@ pub async fn handle(
     request: CreateDelegationTokenRequest,
 ) -> CreateDelegationTokenResponse {
     let version = cx.version;
-    token_answer(version, create(node, cx, request).await)
+    token_response(version, create(node, cx, request).await)
 }
 
 async fn create(

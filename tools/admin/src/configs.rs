@@ -35,7 +35,7 @@ const DYNAMIC_MIRROR_CONFIG: i8 = 100;
 const OWN_SOURCES: [i8; 3] = [DYNAMIC_TOPIC_CONFIG, DYNAMIC_BROKER_CONFIG, DYNAMIC_MIRROR_CONFIG];
 
 /// Weir's extension of Kafka's `ConfigResource.Type`.
-pub const MIRROR: i8 = 100;
+pub const MIRROR: i8 = metadata::ResourceType::MIRROR.0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntityKind {

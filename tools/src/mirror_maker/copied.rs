@@ -112,7 +112,11 @@ impl CopiedPartition {
 
     /// Copies records up to `end`, limited by `TURN_BYTES`. The next call retries after a failure, which may duplicate
     /// records.
-    pub(super) async fn go_on(&mut self, clusters: (&Cluster, &Cluster), end: i64) -> Result<(), String> {
+    pub(super) async fn copy_available(
+        &mut self,
+        clusters: (&Cluster, &Cluster),
+        end: i64,
+    ) -> Result<(), String> {
         self.end = end;
         let done = self.copy(clusters, end).await;
         let now = self.host.clock().now();

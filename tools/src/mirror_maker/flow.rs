@@ -237,7 +237,7 @@ impl<'a> Copying<'a> {
             .collect();
         let mut pause = REST;
         for some in behind.chunks_mut(AT_ONCE) {
-            let turns = some.iter_mut().map(|(partition, end)| partition.go_on(clusters, *end));
+            let turns = some.iter_mut().map(|(partition, end)| partition.copy_available(clusters, *end));
             let done = join_all(turns).await;
             for ((partition, end), done) in some.iter_mut().zip(done) {
                 let next = partition.next.unwrap_or(0);

@@ -142,7 +142,7 @@ impl Future for Pending {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         // The sender is dropped with the task, when its node stops.
-        let response = Pin::new(&mut self.answer).poll(cx);
+        let response = Pin::new(&mut self.response).poll(cx);
         response.map(|response| response.unwrap_or_else(|_| Err(closed_error(&self.peer, TASK_ENDED))))
     }
 }
@@ -330,7 +330,7 @@ impl Drop for Guard<'_> {
         let queued = std::iter::from_fn(|| self.incoming.try_recv().ok()).filter_map(|o| o.waiting);
         for waiting in sent.into_iter().chain(queued) {
             // The caller may have stopped waiting.
-            let _ = waiting.answer.send(Err(error.clone()));
+            let _ = waiting.response.send(Err(error.clone()));
         }
     }
 }
@@ -387,7 +387,7 @@ async fn read_responses(
         match decode_response_header(&mut input, first.key, first.version) {
             Ok(correlation_id) if correlation_id == first.correlation_id => {
                 // The response is dropped if the caller has stopped waiting.
-                let _ = first.answer.send(Ok(input.into_rest()));
+                let _ = first.response.send(Ok(input.into_rest()));
             }
             Ok(other) => {
                 let reason = format!(

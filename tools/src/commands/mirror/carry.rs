@@ -91,7 +91,7 @@ impl<'a> Carrier<'a> {
 
     /// Copies the available records, up to `TURN_BYTES`. Returns the number of offsets and whether the source has
     /// caught up.
-    pub(super) async fn go_on(&mut self) -> Result<(u64, bool), String> {
+    pub(super) async fn copy_available(&mut self) -> Result<(u64, bool), String> {
         let (begun, mut end) = (self.sent, offset(self.here, self.key, LATEST).await?);
         let (mut bytes, mut has_more, mut is_hidden) = (0, true, false);
         while self.read < end && bytes < TURN_BYTES && has_more {

@@ -218,7 +218,7 @@ async fn carry(carriers: &mut [Carrier<'_>], progress: &mut Progress) -> Result<
         let mut is_all = false;
         while !is_all {
             is_all = true;
-            for turn in join_all(some.iter_mut().map(Carrier::go_on)).await {
+            for turn in join_all(some.iter_mut().map(Carrier::copy_available)).await {
                 let (records, is_done) = turn?;
                 progress.add(records);
                 sum += records;

@@ -35,12 +35,12 @@ const FETCH_BYTES: i32 = 8 << 20;
 
 pub(super) async fn run(
     client: &Client,
-    patience: WaitLimit,
+    wait_limit: WaitLimit,
     args: MirrorVerifyArgs,
 ) -> Result<Output, String> {
     let clock = client.host.clock();
     let source = connect_source(client, &args.from).await?;
-    let deadline = patience.deadline(clock.now());
+    let deadline = wait_limit.deadline(clock.now());
     let (known, not_copied) =
         match configs::set_values(client, EntityKind::Mirror, &args.name).await?.is_empty() {
             // The mirror was deleted, but its topics remain.
