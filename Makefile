@@ -85,7 +85,7 @@ console: build test-deps ## run the long browser tests of the console
 	CONSOLE=long tests/console/run.sh test
 
 mirror-long: build test-deps ## mirror a Kafka under load for ten minutes, with 50 broker kills and 50 connection failures
-	WEIR_MIRROR_KILLS=50 WEIR_MIRROR_SECONDS=600 WEIR_MIRROR_CUTS=50 cargo test --release --locked --workspace --test mirror -- --nocapture a_kafka_is_copied a_line_that_breaks
+	WEIR_MIRROR_KILLS=50 WEIR_MIRROR_SECONDS=600 WEIR_MIRROR_CUTS=50 cargo test --release --locked --workspace --test mirror -- --nocapture kafka_is_mirrored_exactly repeated_disconnects
 
 differential-random: build test-deps ## compare Kafka and Weir on REQUESTS=20000 random requests, with SEED=n
 	DIFFERENTIAL=kafka DIFFERENTIAL_REQUESTS=$(or $(REQUESTS),20000) DIFFERENTIAL_SEED=$(or $(SEED),1) cargo test --release --locked --workspace --test differential

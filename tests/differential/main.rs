@@ -305,7 +305,7 @@ fn play_beside_kafka(suite: &Suite, sides: &Sides, accepted: &Accepted) -> Found
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 #[test]
-fn weir_answers_as_kafka_does() {
+fn weir_responds_like_kafka() {
     let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let suite = Suite::read("");
     assert!(!suite.scenarios.is_empty(), "there are scenarios");
@@ -327,17 +327,17 @@ fn weir_answers_as_kafka_does() {
 }
 
 #[test]
-fn three_nodes_answer_as_three_of_kafka_do() {
+fn three_nodes_respond_like_three_kafka_nodes() {
     compare_with_kafka(THREE_NODES);
 }
 
 #[test]
-fn a_quorum_that_others_may_join_answers_as_kafkas_does() {
+fn a_dynamic_quorum_responds_like_kafka() {
     compare_with_kafka(DYNAMIC_QUORUM);
 }
 
 #[test]
-fn a_secured_node_lets_in_and_refuses_as_kafkas_does() {
+fn a_secured_node_accepts_and_rejects_requests_like_kafka() {
     compare_with_kafka(SECURED);
 }
 

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_calls_are_put_in_their_places() {
+    fn variables_and_function_calls_are_resolved() {
         let names: Names = [("t".to_owned(), json!("topic")), ("n".to_owned(), json!(7))].into();
         let resolved =
             resolve(&read("{a: $t, b: $t-b, c: $n, d: [bytes(abc), add($n, 1)], e: repeat(ab, 2)}"), &names);

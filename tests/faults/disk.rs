@@ -145,7 +145,7 @@ pub(crate) fn sweep() {
 }
 
 #[test]
-fn a_power_cut_takes_what_was_not_synced_and_nothing_else() {
+fn a_power_cut_loses_only_unsynced_data() {
     use std::io::Write as _;
     sweep();
     let dir = directory();

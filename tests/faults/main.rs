@@ -43,7 +43,7 @@ const BOUNDED_SEED: u64 = 2;
 
 /// `make faults` says how many faults; without it, the bounded form.
 #[test]
-fn nothing_that_was_promised_is_broken_by_faults() {
+fn faults_violate_no_guarantee() {
     if !have_clients() {
         return;
     }
@@ -63,7 +63,7 @@ fn nothing_that_was_promised_is_broken_by_faults() {
 /// The same machinery finds what is lost where nothing is flushed: this is what the other runs would look like if Weir
 /// acknowledged what is not on a disk.
 #[test]
-fn all_power_lost_without_flushes_is_noticed() {
+fn a_total_power_loss_without_flushes_is_detected() {
     if !have_clients() {
         return;
     }
@@ -74,7 +74,7 @@ fn all_power_lost_without_flushes_is_noticed() {
 }
 
 #[test]
-fn all_power_lost_at_once_takes_nothing_that_is_flushed() {
+fn a_total_power_loss_loses_no_flushed_records() {
     if !have_clients() {
         return;
     }
@@ -84,7 +84,7 @@ fn all_power_lost_at_once_takes_nothing_that_is_flushed() {
 }
 
 #[test]
-fn one_of_two_log_dirs_takes_only_its_replicas_with_it() {
+fn losing_one_of_two_log_dirs_affects_only_its_replicas() {
     if !have_clients() {
         return;
     }

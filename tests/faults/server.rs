@@ -267,7 +267,7 @@ fn a_wrong_clock_is_wrong() {
 }
 
 #[test]
-fn a_panic_is_found_with_what_it_says() {
+fn a_panic_is_found_with_its_message() {
     let log = "one\nthread 'weir' panicked at a.rs:1:2:\nit is impossible\nthree\nthread 'weir' panicked at b.rs:3:4:";
     assert_eq!(
         panics(log),

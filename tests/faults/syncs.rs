@@ -39,7 +39,7 @@ fn status(pid: u32, field: &str) -> Option<String> {
 }
 
 #[test]
-fn syncs_fail_from_the_moment_they_shall_and_writes_succeed() {
+fn syncs_fail_after_the_signal_and_writes_succeed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let library = match library(dir.path()) {
         Ok(library) => library,

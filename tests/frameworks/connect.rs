@@ -188,7 +188,7 @@ fn connect_standalone_copies_every_line_over_kill_9() {
 }
 
 #[test]
-fn connect_distributed_goes_on_where_it_was() {
+fn connect_distributed_resumes_at_its_last_position() {
     if !runtimes::have("kafka") {
         return;
     }

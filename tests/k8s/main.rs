@@ -45,7 +45,7 @@ fn say(text: &str) {
 
 #[test]
 #[ignore = "`make k8s`: needs root, and a Kubernetes that is fetched or built first"]
-fn a_release_lives_on_kubernetes() {
+fn a_release_survives_upgrades_and_disruptions_on_kubernetes() {
     let (machines, begun) = (Machines::start(), Instant::now());
     steps::install(&machines);
     say(&format!("installed and tested after {:.0} s", begun.elapsed().as_secs_f64()));

@@ -218,7 +218,7 @@ fn event(line: &str) -> Option<Event> {
 }
 
 #[test]
-fn a_silence_counts_for_the_time_in_which_it_lies() {
+fn a_gap_counts_only_within_the_measured_interval() {
     let start = Instant::now();
     let at = |seconds: u64| start + Duration::from_secs(seconds);
     let times: Vec<Instant> = [0, 1, 2, 9, 10, 11].map(at).into();

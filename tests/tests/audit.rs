@@ -23,7 +23,7 @@ fn of<'a>(lines: &'a [Value], event: &str) -> Vec<&'a Value> {
 }
 
 #[test]
-fn changes_refusals_and_strangers_are_written_down() {
+fn changes_denials_and_failed_authentications_are_audited() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("audit.log");
     let settings =

@@ -39,7 +39,7 @@ fn closes(node: &Node, bytes: &[u8]) -> bool {
 }
 
 #[test]
-fn lengths_that_lie_close_the_connection() {
+fn invalid_frame_lengths_close_the_connection() {
     let mut node = Node::start(&[]);
     for length in [-1i32, i32::MIN, i32::MAX, 0, 1, 200 << 20] {
         let mut bytes = length.to_be_bytes().to_vec();
@@ -53,7 +53,7 @@ fn lengths_that_lie_close_the_connection() {
 }
 
 #[test]
-fn unknown_keys_and_versions_get_kafkas_answer() {
+fn unknown_keys_and_versions_are_handled_as_in_kafka() {
     let mut node = Node::start(&[]);
     assert!(closes(&node, &frame(&[0x7f, 0xff, 0, 0, 0, 0, 0, 1, 0xff, 0xff])), "an unknown key");
     assert!(

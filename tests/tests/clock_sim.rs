@@ -168,7 +168,7 @@ fn sim_a_broker_that_starts_with_an_empty_disk_and_a_wrong_clock_deletes_nothing
 }
 
 #[test]
-fn sim_retention_goes_on_while_one_clock_of_three_is_wrong() {
+fn sim_retention_continues_while_one_clock_of_three_is_wrong() {
     for (ahead_ms, stamps_records) in [(MONTH_MS, true), (-MONTH_MS, true), (-MONTH_MS, false)] {
         let mut run = Run::start(3, stamps_records);
         run.cluster.world.run_for(3 * SECOND);

@@ -62,7 +62,7 @@ fn find(broken: Broken, promise: &str) {
 const LOST: &str = "was: \"acknowledged\"";
 
 #[test]
-fn sim_finds_what_a_leader_loses_that_acknowledges_before_replication() {
+fn sim_finds_lost_records_if_a_leader_acknowledges_before_replication() {
     let broker = broker::Broken { commits_alone: true, ..Default::default() };
     find(Broken { broker, ..Default::default() }, LOST);
 }
@@ -83,29 +83,29 @@ fn sim_finds_brokers_that_ignore_leader_epochs() {
 }
 
 #[test]
-fn sim_finds_reads_of_what_is_not_committed() {
+fn sim_finds_reads_of_uncommitted_records() {
     let broker = broker::Broken { reads_ahead: true, ..Default::default() };
     find(Broken { broker, ..Default::default() }, "was: \"read\"");
 }
 
 #[test]
-fn sim_finds_what_is_lost_with_a_broker_that_is_believed_after_an_unclean_stop() {
+fn sim_finds_lost_records_if_a_broker_is_trusted_after_an_unclean_shutdown() {
     let controller = controller::decide::Broken { trusts_unclean: true, ..Default::default() };
     find(Broken { controller, ..Default::default() }, LOST);
 }
 
 #[test]
-fn sim_finds_what_is_lost_with_all_power_where_brokers_do_not_flush() {
+fn sim_finds_lost_records_after_a_total_power_loss_without_flushes() {
     find(Broken { never_flushes: true, ..Default::default() }, LOST);
 }
 
 #[test]
-fn sim_finds_what_is_lost_with_all_power_where_the_page_cache_is_believed_after_a_failed_sync() {
+fn sim_finds_lost_records_if_the_page_cache_is_trusted_after_a_failed_sync() {
     find(Broken { believes_cache: true, ..Default::default() }, LOST);
 }
 
 #[test]
-fn sim_finds_offsets_that_go_back_where_members_are_answered_before_the_commit() {
+fn sim_finds_offsets_that_regress_if_responses_precede_the_commit() {
     let broker = broker::Broken { answers_groups_early: true, ..Default::default() };
     find(Broken { broker, ..Default::default() }, "was acknowledged, and");
 }

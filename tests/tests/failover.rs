@@ -67,7 +67,7 @@ fn a_killed_leader_loses_nothing_of_an_idempotent_producer() {
 }
 
 #[test]
-fn a_node_that_stops_in_order_hands_its_leaders_over_first() {
+fn a_controlled_shutdown_moves_leadership_first() {
     // Heartbeats far apart: the others tell at once that they know the new leaders, or the stop would wait for them.
     let settings = ["broker.heartbeat.interval.ms=25000", "broker.session.timeout.ms=60000", CLUSTER_ID];
     let mut nodes = Node::cluster(3, &settings);

@@ -97,7 +97,7 @@ async fn ages(client: &Client) -> BTreeMap<String, i64> {
 }
 
 #[test]
-fn the_age_of_a_backlog_is_right_whatever_clocks_say_and_whoever_leads() {
+fn the_age_of_a_backlog_is_correct_with_wrong_clocks_and_leader_changes() {
     let cluster =
         Cluster::start(3, Layout { controllers: 1, brokers: 3, ..Layout::default() }, Broken::default());
     let client = Client::new(cluster.world.host(), cluster.addresses());

@@ -176,7 +176,7 @@ fn sim_groups_keep_their_promises() {
 
 /// The checker is awake: where an answer leaves before its records are on the disk, a power loss is noticed.
 #[test]
-fn sim_groups_that_are_answered_before_their_records_are_durable_are_found() {
+fn sim_finds_groups_that_respond_before_their_records_are_durable() {
     let is_found = (0..60).any(|seed| {
         let outcome = std::panic::catch_unwind(|| run(seed, false, &[POWER]));
         outcome.is_ok_and(|broken| broken.iter().any(|told| told.contains("was acknowledged")))

@@ -102,7 +102,7 @@ fn create(node: &Node, topic: &str, partitions: &str) {
 }
 
 #[test]
-fn a_group_goes_on_where_it_stopped_after_kill_9() {
+fn a_group_resumes_at_its_committed_offsets_after_kill_9() {
     if !runtimes::have("kcat") {
         return;
     }
@@ -124,7 +124,7 @@ fn a_group_goes_on_where_it_stopped_after_kill_9() {
 }
 
 #[test]
-fn running_members_live_through_kill_9_and_share_what_comes() {
+fn running_members_survive_kill_9_and_share_new_records() {
     if !runtimes::have("kcat") {
         return;
     }

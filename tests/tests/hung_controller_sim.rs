@@ -29,7 +29,7 @@ fn seen(cluster: &Cluster, topic: &str) -> (BTreeMap<i32, (i32, i32)>, Vec<i32>)
 }
 
 #[test]
-fn sim_a_controller_that_hangs_is_replaced_before_anybody_is_fenced_for_it() {
+fn sim_a_hung_controller_is_replaced_before_any_broker_is_fenced() {
     for seed in 0..20 {
         let cluster = Cluster::start(
             seed,
@@ -60,7 +60,7 @@ fn sim_a_controller_that_hangs_is_replaced_before_anybody_is_fenced_for_it() {
 }
 
 #[test]
-fn sim_a_controller_that_is_slow_costs_nobody_its_session() {
+fn sim_a_slow_controller_expires_no_broker_session() {
     for seed in 0..10 {
         // Five: it takes long to ask all the others.
         let cluster = Cluster::start(

@@ -24,7 +24,7 @@ fn committed(node: &Node) -> Value {
 }
 
 #[test]
-fn an_unused_topic_is_made_anew_and_one_with_offsets_keeps_them() {
+fn an_unused_topic_is_recreated_and_one_with_offsets_keeps_them() {
     let node = Node::start(&["offsets.topic.num.partitions=5", "offsets.topic.replication.factor=1"]);
     shown(&node, &["topic", "create", "orders"]);
     shown(&node, &["topic", "create", OFFSETS, "-p", "1"]);
@@ -61,7 +61,7 @@ fn let_retention_pass(node: &Node) {
 /// The archive holds `__consumer_offsets` as a monitor made it that came before any group: one partition, no configs. Group
 /// `billing` has committed offset 1 of `orders`.
 #[test]
-fn a_topic_that_an_earlier_release_made_wrongly_is_told_and_repaired_with_all_offsets() {
+fn a_misconfigured_topic_of_an_earlier_release_is_reported_and_repaired_with_all_offsets() {
     let settings = [
         "offsets.topic.replication.factor=1",
         "log.retention.ms=1000",

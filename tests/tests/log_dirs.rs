@@ -34,7 +34,7 @@ fn records(node: &Node) -> usize {
 }
 
 #[test]
-fn a_replica_moves_to_another_log_directory_and_kafkas_tool_brings_it_back() {
+fn a_replica_moves_to_another_log_directory_and_kafkas_tool_moves_it_back() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = (a.path().to_str().unwrap(), b.path().to_str().unwrap());
     let node = Node::start(&[&format!("log.dirs={a},{b}"), "offsets.topic.replication.factor=1"]);
@@ -126,7 +126,7 @@ fn directory_id(log_dir: &str) -> String {
 }
 
 #[test]
-fn a_directory_is_emptied_and_another_disk_put_in_its_place_while_the_node_runs() {
+fn a_directory_is_drained_and_its_disk_replaced_while_the_node_runs() {
     let (a, b, away) =
         (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = (a.path().to_str().unwrap(), b.path().to_str().unwrap());

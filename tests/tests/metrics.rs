@@ -147,7 +147,7 @@ const EXPORTED_BY_KAFKA: &[&str] = &[
 ];
 
 #[test]
-fn dashboards_find_every_name_that_they_ask_for() {
+fn all_metrics_that_dashboards_query_exist() {
     let node = Node::start(&[]);
     for args in [&["topic", "create", "t"][..], &["topic", "list"]] {
         assert!(node.weir(args).status.success());
@@ -212,7 +212,7 @@ fn a_java_client_pushes_its_metrics_and_they_appear() {
 }
 
 #[test]
-fn a_controller_alone_tells_of_its_quorum() {
+fn a_dedicated_controller_reports_quorum_metrics() {
     let (port, http_port) = (tests::process::free_port(), tests::process::free_port());
     let dir = tempfile::tempdir().unwrap();
     let mut command = std::process::Command::new(tests::process::weir_binary());
@@ -248,7 +248,7 @@ fn a_controller_alone_tells_of_its_quorum() {
 /// Figures, not a test: `cargo test --release -p tests --test metrics -- --ignored --nocapture`.
 #[test]
 #[ignore = "takes a minute and prints figures"]
-fn figures_of_an_answer_with_ten_thousand_partitions_and_a_thousand_groups() {
+fn figures_of_a_scrape_with_ten_thousand_partitions_and_a_thousand_groups() {
     let node = Node::start(&["offsets.topic.num.partitions=50"]);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(fill(&node.bootstrap(), 100, 100, 1000));

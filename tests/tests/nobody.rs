@@ -249,7 +249,7 @@ fn is_mute(json: &Json) -> bool {
 }
 
 #[test]
-fn strangers_are_told_versions_and_mechanisms_alone() {
+fn unauthenticated_clients_get_only_versions_and_mechanisms() {
     let node = started();
     for port in [node.port, node.controller_port] {
         for (key, version, filling, request) in requests() {
@@ -263,7 +263,7 @@ fn strangers_are_told_versions_and_mechanisms_alone() {
 }
 
 #[test]
-fn without_rights_nothing_is_told_and_nothing_is_done() {
+fn a_user_without_permissions_reads_and_changes_nothing() {
     let node = started();
     administer(&node, &["topic", "create", TOPIC], "");
     administer(&node, &["produce", TOPIC], "much\n");

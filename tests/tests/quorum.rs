@@ -292,7 +292,7 @@ fn a_controller_is_added_by_its_id_and_one_that_lost_its_disk_is_replaced() {
 }
 
 #[test]
-fn controllers_that_are_told_to_join_by_themselves_do() {
+fn controllers_with_auto_join_become_voters() {
     let mut nodes: Vec<Node> = (1..=3).map(Node::new).collect();
     let bootstrap = [nodes[0].address()];
     for node in &mut nodes {
@@ -307,7 +307,7 @@ fn controllers_that_are_told_to_join_by_themselves_do() {
 }
 
 #[test]
-fn a_directory_that_kafkas_tool_formatted_founds_a_quorum_here() {
+fn a_directory_that_kafkas_tool_formatted_starts_a_quorum() {
     if !runtimes::have("kafka") {
         return;
     }

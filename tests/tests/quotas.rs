@@ -11,7 +11,7 @@ fn said(output: &Output) -> String {
 }
 
 #[test]
-fn whoever_changes_too_much_is_refused_until_he_may_go_on() {
+fn changes_above_the_mutation_quota_are_rejected_until_the_quota_is_removed() {
     let node = Node::start(&[]);
     let run = |args: &[&str]| node.weir(args);
     // Eleven seconds' worth may be used at once: one partition here, and whoever begins may go over it.
@@ -51,7 +51,7 @@ fn write_to_all(bootstrap: &str, topic: &str, partitions: usize) -> Duration {
 }
 
 #[test]
-fn one_budget_holds_for_all_brokers_together_and_a_topic_has_its_own() {
+fn a_cluster_quota_covers_all_brokers_and_a_topic_has_its_own_quota() {
     let nodes = Node::cluster(3, &[CLUSTER_ID, "default.replication.factor=1"]);
     let bootstrap = Node::bootstrap_of(&nodes);
     let run = |args: &[&str]| {

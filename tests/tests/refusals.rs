@@ -182,7 +182,7 @@ fn broker_beside(node: &Node, dir: &tempfile::TempDir, settings: &[&str]) -> Com
 }
 
 #[test]
-fn a_broker_of_another_cluster_and_one_with_a_used_id_are_refused_and_the_cluster_goes_on() {
+fn brokers_with_a_wrong_cluster_id_or_a_used_node_id_are_rejected_and_the_cluster_continues() {
     let mut node = Node::start(&[CLUSTER_ID]);
     let dir = tempfile::tempdir().unwrap();
     let said = refused(broker_beside(&node, &dir, &["node.id=2", "cluster.id=5L6g3nShT-eMCtK--X86sw"]));
@@ -212,7 +212,7 @@ fn a_broker_of_another_cluster_and_one_with_a_used_id_are_refused_and_the_cluste
 }
 
 #[test]
-fn an_advertised_listener_at_which_nobody_is_found_is_named() {
+fn an_unreachable_advertised_listener_is_logged() {
     let address = format!("127.0.0.1:{}", free_port());
     let node = Node::start(&[&format!("advertised.listeners=PLAINTEXT://{address}")]);
     let warning = format!("is not reachable from this broker at {address}: Connection refused");
@@ -224,7 +224,7 @@ fn an_advertised_listener_at_which_nobody_is_found_is_named() {
 }
 
 #[test]
-fn a_controller_whose_quorum_line_disagrees_with_the_others_is_refused_and_the_cluster_goes_on() {
+fn a_controller_with_different_voters_is_rejected_and_the_cluster_continues() {
     let mut nodes = Node::cluster(3, &[CLUSTER_ID]);
     nodes[2].kill();
     let voters = |last: &str| {

@@ -99,7 +99,7 @@ const REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 #[test]
-fn a_throttled_move_takes_as_long_as_the_rate_says() {
+fn a_throttled_move_copies_at_the_configured_rate() {
     let at_full_speed = move_to_another(&[], &[]);
     assert!(at_full_speed < Duration::from_secs(3), "{at_full_speed:?}");
     let least = Duration::from_secs((VALUES * VALUE_BYTES / BYTES_PER_SECOND) as u64 - 2);
@@ -110,7 +110,7 @@ fn a_throttled_move_takes_as_long_as_the_rate_says() {
 }
 
 #[test]
-fn a_rate_holds_for_the_named_replicas_alone() {
+fn a_rate_applies_only_to_the_listed_replicas() {
     let of_others = move_to_another(
         &[(REPLICAS[0], "0:99,7:11"), (REPLICAS[1], "")],
         &[(RATES[0], "1000000"), (RATES[1], "1000000")],
@@ -119,7 +119,7 @@ fn a_rate_holds_for_the_named_replicas_alone() {
 }
 
 #[test]
-fn who_is_in_sync_is_never_held_up() {
+fn in_sync_replicas_are_never_throttled() {
     let cluster =
         Cluster::start(1, Layout { controllers: 1, brokers: 3, ..Layout::default() }, Broken::default());
     let client = Client::new(cluster.world.host(), cluster.addresses());

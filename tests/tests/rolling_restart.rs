@@ -293,7 +293,7 @@ fn refused(node: &Node, args: &[&str]) -> String {
 }
 
 #[test]
-fn what_would_lose_something_is_refused_and_the_operators_own_hand_is_seen() {
+fn unsafe_restarts_are_refused_and_manual_restarts_are_detected() {
     let mut nodes = cluster();
     nodes[0].create_replicated("t", &["--config", "min.insync.replicas=2"]);
     nodes[0].wait_for_leader("t", "three in sync", |(_, isr)| isr == 3);

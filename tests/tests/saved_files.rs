@@ -136,7 +136,7 @@ fn lines_become_the_same_records_in_every_form() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named_with_file_line_setting_and_cure() {
+fn an_invalid_file_is_reported_with_its_name_line_setting_and_advice() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("some.properties");
     let unmarked: Vec<u8> = "node.id=1\n".encode_utf16().flat_map(u16::to_le_bytes).collect();

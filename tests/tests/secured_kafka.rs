@@ -161,7 +161,7 @@ impl Secured {
 }
 
 #[test]
-fn weir_makes_itself_known_to_a_secured_kafka() {
+fn weir_authenticates_to_a_secured_kafka() {
     if !runtimes::have("kafka") {
         return;
     }

@@ -38,7 +38,7 @@ fn consume(cluster: &Secured, file: &str, topic: &str) -> Told {
 }
 
 #[test]
-fn users_log_in_by_every_mechanism_and_do_what_they_may() {
+fn users_authenticate_with_every_mechanism_and_acls_apply() {
     let plain = "listener.name.clients.plain.sasl.jaas.config=\
                  org.apache.kafka.common.security.plain.PlainLoginModule required user_carol=\"carols-secret\";";
     let mechanisms = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
@@ -250,7 +250,7 @@ fn https(port: u16, path: &str, head: &str) -> String {
 }
 
 #[test]
-fn metrics_are_told_over_tls_to_those_who_have_the_token() {
+fn metrics_require_tls_and_the_token() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path().join("security");
     let mut init = Command::new(weir_binary());

@@ -153,7 +153,7 @@ fn exceptions() -> BTreeMap<String, usize> {
 }
 
 #[test]
-fn functions_fit_a_screen_and_files_a_sitting() {
+fn functions_and_files_stay_within_their_length_limits() {
     let allowed = exceptions();
     assert!(
         allowed.len() < EXCEPTIONS_LIMIT,
@@ -185,7 +185,7 @@ fn functions_fit_a_screen_and_files_a_sitting() {
 }
 
 #[test]
-fn every_file_says_what_it_is() {
+fn every_file_starts_with_a_module_comment() {
     let silent: Vec<String> = rust_files()
         .into_iter()
         .filter(|f| !read(&root().join(f)).lines().next().unwrap_or("").starts_with("//!"))
@@ -194,7 +194,7 @@ fn every_file_says_what_it_is() {
 }
 
 #[test]
-fn nothing_is_left_lying_about() {
+fn production_code_has_no_banned_markers_or_calls() {
     // Spelled in halves, so that this file does not find itself.
     let banned: Vec<(String, &str)> = vec![
         (["TO", "DO"].concat(), "open an issue, or list it under Not yet"),
@@ -376,7 +376,7 @@ fn documentation_states_the_present_and_gives_reasons() {
 }
 
 #[test]
-fn a_diary_is_not_taken_for_documentation() {
+fn dates_and_seed_numbers_in_documentation_are_rejected() {
     let diary =
         "# x\n## Decided\n- 2026-11-24 A cut leaves a mark (seeds 1179, 1983).\n- Seed 35 brought it back.\n";
     assert_eq!(
@@ -398,7 +398,7 @@ fn anchor(heading: &str) -> String {
 }
 
 #[test]
-fn links_of_documentation_lead_somewhere() {
+fn links_in_documentation_resolve() {
     let documents = documents();
     let mut faults = Vec::new();
     for (name, text) in &documents {

@@ -56,7 +56,7 @@ fn reset(node: &Node, place: &[&str]) -> Vec<Value> {
 }
 
 #[test]
-fn offsets_go_to_every_place_that_kafkas_tool_knows() {
+fn offsets_reset_to_every_target_that_kafkas_tool_supports() {
     let node = node_with_records();
     let between = now_ms() + 1;
     while now_ms() <= between {
@@ -100,7 +100,7 @@ fn now_ms() -> u128 {
 }
 
 #[test]
-fn a_group_with_members_is_described_and_left_alone() {
+fn a_group_with_members_is_described_but_cannot_be_changed() {
     let node = node_with_records();
     let member = member::join(&node.bootstrap(), "g", "t");
     let states = shown(&node, &["group", "describe", "g", "--state"]);
@@ -140,7 +140,7 @@ fn groups_and_their_offsets_are_deleted() {
 }
 
 #[test]
-fn configs_are_set_shown_with_their_source_and_taken_back() {
+fn configs_are_set_shown_with_their_source_and_deleted() {
     let node = Node::start(&["log.retention.hours=5"]);
     stdout(&node.weir(&["topic", "create", "t"]));
     let one = |args: &[&str]| shown(&node, &[&["config", "describe"], args].concat())[0].clone();
@@ -274,7 +274,7 @@ fn topics_grow_and_lose_records_and_show_their_offsets() {
 }
 
 #[test]
-fn a_config_file_says_where_the_cluster_is() {
+fn a_config_file_sets_the_bootstrap_servers() {
     let node = Node::start(&[]);
     let file = node.dir.path().join("client.properties");
     std::fs::write(&file, format!("bootstrap.servers={}\n", node.bootstrap())).unwrap();
@@ -306,7 +306,7 @@ fn best_seconds(node: &Node, args: &[&str]) -> (f64, f64) {
 }
 
 #[test]
-fn each_command_answers_in_less_than_50_ms() {
+fn each_command_finishes_in_less_than_50_ms() {
     let node = node_with_records();
     reset(&node, &["--to-earliest"]);
     let dump = node.dir.path().join("dump");

@@ -63,7 +63,7 @@ fn listed(node: &Node, filter: &str) -> Vec<Value> {
 }
 
 #[test]
-fn what_is_wrong_with_partitions_is_listed_while_a_broker_is_down_and_nothing_after_it_is_back() {
+fn unhealthy_partitions_are_listed_only_while_a_broker_is_down() {
     let mut nodes = cluster();
     create(&nodes[0], "alone", &[3], &[]);
     create(&nodes[0], "pair", &[3, 1], &["-c", "min.insync.replicas=2"]);
@@ -137,7 +137,7 @@ fn throttles(node: &Node, kind: &str, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn replicas_move_by_a_plan_and_back_by_the_file_of_before() {
+fn replicas_move_by_a_plan_and_back_by_the_saved_assignment() {
     let nodes = cluster();
     let node = &nodes[0];
     stdout(&node.weir(&["topic", "create", "t", "-p", "6", "-r", "2"]));
@@ -180,7 +180,7 @@ fn replicas_move_by_a_plan_and_back_by_the_file_of_before() {
 }
 
 #[test]
-fn a_move_that_hangs_is_shown_refused_company_and_taken_back() {
+fn a_stalled_move_is_listed_blocks_other_moves_and_can_be_cancelled() {
     let mut nodes = cluster();
     create(&nodes[0], "t", &[1, 2], &[]);
     create(&nodes[0], "u", &[1], &[]);
@@ -260,7 +260,7 @@ fn without_a_majority_of_the_controllers_commands_show_what_brokers_know() {
 }
 
 #[test]
-fn a_broker_is_forgotten_when_it_is_down_and_holds_nothing() {
+fn a_broker_is_unregistered_only_when_it_is_down_and_has_no_replicas() {
     let mut nodes = cluster();
     create(&nodes[0], "t", &[3, 1], &[]);
     let said = refused(&nodes[0], &["broker", "unregister", "3"]);

@@ -53,7 +53,7 @@ fn topics_are_created_shown_and_deleted() {
 }
 
 #[test]
-fn records_go_in_and_come_out_across_a_stop_and_a_kill() {
+fn produced_records_are_consumed_after_a_stop_and_a_kill() {
     let mut node = Node::start(&[]);
     stdout(&node.weir(&["topic", "create", "t", "-p", "2"]));
     let sent = produce(&node, &["t", "-k", ":", "-z", "zstd", "-H", "a=1", "-o", "json"], "x:1\ny:2\nx:3\n");
@@ -80,7 +80,7 @@ fn records_go_in_and_come_out_across_a_stop_and_a_kill() {
 }
 
 #[test]
-fn http_tells_health_and_metrics_and_series_die_with_their_topic() {
+fn http_serves_health_and_metrics_and_removes_the_series_of_a_deleted_topic() {
     let node = Node::start(&[]);
     stdout(&node.weir(&["topic", "create", "counted"]));
     stdout(&produce(&node, &["counted"], "one\ntwo\n"));

@@ -66,7 +66,7 @@ fn directories_are_formatted_once_and_shown() {
 }
 
 #[test]
-fn who_founds_the_quorum_is_said_where_it_cannot_be_known() {
+fn format_requires_the_initial_controllers_if_the_config_has_no_voters() {
     let (dir, config) = config();
     let format = |more: &[&str]| storage(&[&["format", "-t", CLUSTER][..], more].concat(), &config);
     let named = refused(format(&["--standalone"]));
@@ -111,7 +111,7 @@ fn kafkas_tool_reads_what_is_formatted_here() {
 }
 
 #[test]
-fn made_up_ids_can_be_used() {
+fn generated_ids_are_valid_cluster_ids() {
     let made_up = |args: &[&str]| {
         told(Command::new(weir_binary()).args(["storage", "random-uuid"]).args(args).output().unwrap())
     };

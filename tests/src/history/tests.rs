@@ -94,7 +94,7 @@ fn a_refused_record_that_is_read_is_found() {
 }
 
 #[test]
-fn a_record_that_nobody_sent_there_is_found() {
+fn a_record_that_was_not_sent_to_its_partition_is_found() {
     let events = history(&["assigned c 0 1; sent a 0 a1; acked a 0 a1 0; polled c 0 0 a1; polled c 1 0 a1"]);
     let foreign = Anomaly::ForeignRead { partition: 1, value: "a1".to_owned() };
     assert_eq!(check(&events, &logs(&[(0, &[(0, "a1")]), (1, &[(0, "a1")])])), [foreign]);
@@ -127,7 +127,7 @@ fn a_poll_that_skips_is_found_though_others_read_it() {
 }
 
 #[test]
-fn a_record_that_nobody_was_given_is_found() {
+fn a_record_that_no_consumer_received_is_found() {
     let unseen = Anomaly::Unseen { partition: 0, offset: 2, value: "a3".to_owned() };
     assert_eq!(polled("polled c 0 0 a1; polled c 0 1 a2"), [unseen]);
 }

@@ -79,7 +79,7 @@ impl Side {
 }
 
 #[test]
-fn kafkas_tools_say_of_weir_what_they_say_of_kafka() {
+fn kafkas_tools_print_the_same_output_for_weir_and_kafka() {
     if !runtimes::have("kafka") || !runtimes::have("kcat") {
         return;
     }

@@ -16,7 +16,7 @@ fn permissions(bootstrap: &str) -> Vec<String> {
 }
 
 #[test]
-fn permissions_and_quotas_are_taken_over_and_taken_away() {
+fn acls_and_quotas_are_copied_and_removed() {
     let (source, target) = (Node::start(RULES), Node::start(RULES));
     let (there, here) = (source.bootstrap(), target.bootstrap());
     let dir = tempfile::tempdir().unwrap();
@@ -73,7 +73,7 @@ fn permissions_and_quotas_are_taken_over_and_taken_away() {
 }
 
 #[test]
-fn a_mirror_brings_permissions_along_and_takes_away_what_the_source_revokes() {
+fn a_mirror_copies_acls_and_removes_those_that_the_source_revokes() {
     let (source, target) = (Node::start(RULES), Node::start(RULES));
     let (there, here) = (source.bootstrap(), target.bootstrap());
     weir(&there, &["topic", "create", "orders"]).out();

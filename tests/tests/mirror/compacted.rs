@@ -28,7 +28,7 @@ fn keys(bootstrap: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_key_that_is_deleted_while_the_mirror_is_paused_for_long_does_not_come_back() {
+fn a_key_that_is_deleted_during_a_long_pause_is_deleted_from_the_copy() {
     if !runtimes::have("kcat") {
         return;
     }

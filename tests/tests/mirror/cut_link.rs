@@ -72,7 +72,7 @@ impl Line {
 }
 
 #[test]
-fn a_line_that_breaks_again_and_again_loses_nothing() {
+fn repeated_disconnects_lose_no_records() {
     let mut source = Node::unstarted(1, &[]);
     let port = free_port();
     source[0].add_settings([format!("advertised.listeners=PLAINTEXT://127.0.0.1:{port}")]);

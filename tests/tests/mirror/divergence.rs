@@ -34,7 +34,7 @@ fn await_end(here: &str, topic: &str, end: i64) {
 }
 
 #[test]
-fn whatever_the_source_has_lost_is_told_and_others_go_on() {
+fn divergence_is_reported_and_other_topics_continue() {
     let mut source = Node::start(&[]);
     let here = Node::start(&[]);
     let (there, here) = (source.bootstrap(), here.bootstrap());
@@ -76,7 +76,7 @@ fn whatever_the_source_has_lost_is_told_and_others_go_on() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_with_what_to_do() {
+fn invalid_mirrors_are_rejected_with_advice() {
     let (source, here) = (Node::start(&[]), Node::start(&[]));
     let (there, here) = (source.bootstrap(), here.bootstrap());
     weir(&there, &["topic", "create", "clash"]).out();
@@ -119,7 +119,7 @@ fn what_cannot_work_is_refused_with_what_to_do() {
 ///   second leader   old [0 .. 19]  newer  [20 ............ 59]
 /// ```
 #[test]
-fn after_two_unclean_elections_a_copy_is_cut_where_both_logs_part() {
+fn after_two_unclean_elections_a_copy_is_truncated_where_the_logs_diverge() {
     let settings = [CLUSTER_ID, "broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=300"];
     let (mut source, here) = (Node::cluster(3, &settings), Node::start(&[]));
     let (there, here) = (Node::bootstrap_of(&source), here.bootstrap());

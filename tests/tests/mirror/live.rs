@@ -29,7 +29,7 @@ fn check(here: &str, topic: &str, load: &mut Load) {
 }
 
 #[test]
-fn producers_and_groups_that_moved_before_notice_nothing_of_the_cut_over() {
+fn a_cut_over_does_not_disrupt_producers_and_groups_that_moved_earlier() {
     if !runtimes::have("kafka") || !runtimes::have("librdkafka") || !runtimes::have("kcat") {
         return;
     }

@@ -115,7 +115,7 @@ fn offsets(bootstrap: &str, group: &str) -> Result<Vec<[String; 3]>, String> {
 }
 
 #[test]
-fn a_kafka_is_copied_exactly_while_brokers_die_and_clients_then_go_on_here() {
+fn kafka_is_mirrored_exactly_across_broker_crashes_and_clients_continue_on_the_target() {
     if !runtimes::have("kafka") || !runtimes::have("librdkafka") {
         return;
     }

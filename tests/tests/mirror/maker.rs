@@ -82,7 +82,7 @@ fn translated(target: &str, group: &str) -> String {
 }
 
 #[test]
-fn mirror_maker_hands_over_and_nothing_is_copied_twice_or_in_a_circle() {
+fn a_takeover_from_mirror_maker_causes_no_duplicates_or_cycles() {
     if !runtimes::have("kafka") {
         return;
     }

@@ -26,7 +26,7 @@ fn read(bootstrap: &str, records: usize) -> (usize, usize) {
 }
 
 #[test]
-fn a_group_that_moves_before_the_cut_over_goes_on_where_it_was() {
+fn a_group_that_moves_before_the_cut_over_resumes_at_its_offsets() {
     if !runtimes::have("kcat") {
         return;
     }
@@ -62,7 +62,7 @@ const RULES: &[&str] = &[
 ];
 
 #[test]
-fn producers_that_use_this_cluster_go_on_while_others_are_denied_at_the_source() {
+fn producers_on_the_target_continue_while_writes_to_the_source_are_denied() {
     let (source, here) = (Node::start(RULES), Node::start(&[]));
     let (there, here) = (source.bootstrap(), here.bootstrap());
     weir(&there, &["topic", "create", "orders"]).out();

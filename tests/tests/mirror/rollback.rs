@@ -48,7 +48,7 @@ fn write_and_clean(here: &str) {
 }
 
 #[test]
-fn topics_that_were_cut_over_go_back_with_all_that_was_written_since() {
+fn a_rollback_copies_all_records_written_since_the_cut_over() {
     if !runtimes::have("kafka") {
         return;
     }

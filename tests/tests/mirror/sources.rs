@@ -49,7 +49,7 @@ impl OldKafka {
 }
 
 #[test]
-fn a_kafka_of_2018_is_copied_and_what_is_older_still_waits() {
+fn kafka_2_1_is_mirrored_and_older_message_formats_wait() {
     if !runtimes::have("old-kafka") || !runtimes::have("librdkafka") || !runtimes::have("kcat") {
         return;
     }

@@ -13,7 +13,7 @@ fn produce(bootstrap: &str, lines: usize) {
 }
 
 #[test]
-fn a_byte_that_turned_over_is_found_and_named() {
+fn a_flipped_bit_is_reported_with_its_offset() {
     let (source, mut copy) = (Node::start(&[]), Node::start(&[]));
     let (there, here) = (source.bootstrap(), copy.bootstrap());
     weir(&there, &["topic", "create", "orders"]).out();

@@ -212,7 +212,7 @@ fn config(bootstrap: &str, topic: &str, name: &str) -> String {
 }
 
 #[test]
-fn weir_copies_what_mirror_maker_copies_and_each_goes_on_where_the_other_has_ended() {
+fn weir_copies_the_same_data_as_mirror_maker_and_each_resumes_after_the_other() {
     if !runtimes::have("kafka") || !runtimes::have("kcat") {
         return;
     }

@@ -112,7 +112,7 @@ fn is_to_be_written() -> bool {
 }
 
 #[test]
-fn the_list_of_settings_without_effect_is_what_the_sources_say() {
+fn the_list_of_settings_without_effect_matches_the_source_code() {
     let (path, expected) = (root().join(LIST), without_effect());
     if is_to_be_written() {
         std::fs::write(&path, &expected).unwrap();
@@ -148,7 +148,7 @@ fn the_chart_knows_the_settings() {
 }
 
 #[test]
-fn our_own_settings_are_explained_and_no_note_is_left_behind() {
+fn weir_settings_have_notes_and_no_note_is_stale() {
     let faults = page::faults_of_notes();
     assert!(faults.is_empty(), "protocol/schema/configs-notes.txt: {faults:#?}");
 }
