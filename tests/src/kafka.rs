@@ -181,15 +181,15 @@ impl Drop for Kafka {
     }
 }
 
-/// What a tool said.
+/// The exit code and the output of a command.
 #[derive(Clone, Debug, Default)]
-pub struct Told {
+pub struct CommandOutput {
     pub code: i32,
     pub out: String,
     pub err: String,
 }
 
-impl Told {
+impl CommandOutput {
     /// Its standard output. Panics if it failed.
     pub fn out(self) -> String {
         assert_eq!(self.code, 0, "{}\n{}", self.out, self.err);
@@ -218,7 +218,7 @@ impl Tools {
     }
 
     /// Runs a tool to its end.
-    pub fn run(&mut self, tool: &str, args: &[&str], input: &str) -> Told {
+    pub fn run(&mut self, tool: &str, args: &[&str], input: &str) -> CommandOutput {
         let class = self.classes.lines().find_map(|l| l.strip_prefix(tool)?.strip_prefix(' '));
         let class = class.unwrap_or_else(|| panic!("no such tool: {tool}"));
         let input = input.replace('\n', "\\n").replace('\t', "\\t");
@@ -233,7 +233,7 @@ impl Tools {
             self.answers.read_exact(&mut bytes).expect("as many as it said");
             String::from_utf8_lossy(&bytes).into_owned()
         };
-        Told { code: code as i32, out: take(out), err: take(err) }
+        CommandOutput { code: code as i32, out: take(out), err: take(err) }
     }
 }
 

@@ -484,7 +484,7 @@ impl Drop for Node {
 /// Other people's programs. `make test-deps` installs them.
 pub mod runtimes {
     use super::*;
-    use crate::kafka::Told;
+    use crate::kafka::CommandOutput;
 
     /// Whether `name` (`kcat`, `kafka`, a client) is here. Missing: a loud word for a person, a failure for CI.
     pub fn have(name: &str) -> bool {
@@ -505,13 +505,13 @@ pub mod runtimes {
     /// Runs a program to its end with `input` on its standard input and returns its standard output. Panics when it fails.
     pub fn run(command: Command, input: &[u8]) -> String {
         let what = format!("{command:?}");
-        let Told { code, out, err } = told(command, input);
+        let CommandOutput { code, out, err } = told(command, input);
         assert!(code == 0, "{what}\nexit {code}\n{out}\n{err}");
         out
     }
 
     /// Runs a program to its end with `input` on its standard input.
-    pub fn told(mut command: Command, input: &[u8]) -> Told {
+    pub fn told(mut command: Command, input: &[u8]) -> CommandOutput {
         let what = format!("{command:?}");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|e| panic!("{what}: {e}"));
@@ -522,7 +522,7 @@ pub mod runtimes {
         writer.join().expect("the writer does not panic");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         // No code: a signal ended it.
-        Told {
+        CommandOutput {
             code: output.status.code().unwrap_or(-1),
             out: text(&output.stdout),
             err: text(&output.stderr),

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::kafka::Told;
+use crate::kafka::CommandOutput;
 use crate::process::{Node, free_port, runtimes, weir_binary};
 
 /// See the module.
@@ -53,7 +53,7 @@ impl Secured {
     }
 
     /// Runs `weir ARGS` as the administrator, who shows a certificate.
-    pub fn admin(&self, args: &[&str], input: &str) -> Told {
+    pub fn admin(&self, args: &[&str], input: &str) -> CommandOutput {
         self.weir("admin.properties", &self.node_bootstrap(), args, input)
     }
 
@@ -64,7 +64,7 @@ impl Secured {
     }
 
     /// Runs `weir ARGS` as somebody who has a file here, on the listener where certificates are asked for.
-    pub fn node_client(&self, file: &str, args: &[&str]) -> Told {
+    pub fn node_client(&self, file: &str, args: &[&str]) -> CommandOutput {
         self.weir(file, &self.node_bootstrap(), args, "")
     }
 
@@ -76,11 +76,11 @@ impl Secured {
     }
 
     /// Runs `weir ARGS` as somebody who has a file here, on the listener where passwords are asked for.
-    pub fn client(&self, file: &str, args: &[&str], input: &str) -> Told {
+    pub fn client(&self, file: &str, args: &[&str], input: &str) -> CommandOutput {
         self.weir(file, &Node::bootstrap_of(&self.nodes), args, input)
     }
 
-    fn weir(&self, file: &str, bootstrap: &str, args: &[&str], input: &str) -> Told {
+    fn weir(&self, file: &str, bootstrap: &str, args: &[&str], input: &str) -> CommandOutput {
         let mut command = Command::new(weir_binary());
         command
             .args(args)

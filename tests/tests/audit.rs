@@ -7,11 +7,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tests::kafka::Told;
+use tests::kafka::CommandOutput;
 use tests::process::{runtimes, weir_binary};
 use tests::secured::Secured;
 
-fn verify(files: &[&Path], more: &[&str]) -> Told {
+fn verify(files: &[&Path], more: &[&str]) -> CommandOutput {
     let mut command = Command::new(weir_binary());
     command.args(["audit", "verify"]).args(files).args(more);
     runtimes::told(command, b"")

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use tests::kafka::{Kafka, Told};
+use tests::kafka::{CommandOutput, Kafka};
 use tests::process::{Node, free_port, runtimes, weir_binary};
 
 const PASSWORD: &str = "s3cret \"quoted\" = password";
@@ -149,7 +149,7 @@ impl Secured {
     }
 
     /// `weir topic create` with these settings.
-    fn create(&self, topic: &str, port: u16, settings: &str) -> Told {
+    fn create(&self, topic: &str, port: u16, settings: &str) -> CommandOutput {
         let config = self.file("client.properties");
         std::fs::write(&config, settings.replace("DIR", self.dir.path().to_str().unwrap())).unwrap();
         let mut command = Command::new(weir_binary());

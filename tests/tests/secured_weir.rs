@@ -12,7 +12,7 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use tests::kafka::{Told, Tools};
+use tests::kafka::{CommandOutput, Tools};
 use tests::process::{free_port, runtimes, weir_binary};
 use tests::secured::Secured;
 use tests::signed_token::IdentityProvider;
@@ -28,12 +28,12 @@ fn allow(cluster: &Secured, user: &str, topic: &str) {
     cluster.administer(&[&["acl", "add", "--allow-principal", &principal][..], &rights].concat(), "");
 }
 
-fn is_refused(told: &Told, why: &str) {
+fn is_refused(told: &CommandOutput, why: &str) {
     assert!(told.code != 0 && told.err.contains(why), "not {why:?}: {}{}", told.out, told.err);
     assert!(!told.err.contains("secret"), "{}", told.err);
 }
 
-fn consume(cluster: &Secured, file: &str, topic: &str) -> Told {
+fn consume(cluster: &Secured, file: &str, topic: &str) -> CommandOutput {
     cluster.client(file, &["consume", topic, "--from", "earliest", "--exit-at-end"], "")
 }
 

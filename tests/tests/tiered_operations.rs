@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tests::kafka::{Told, Tools};
+use tests::kafka::{CommandOutput, Tools};
 use tests::process::{CLUSTER_ID, Node, root, runtimes, weir_binary};
 
 const WITHIN: Duration = Duration::from_secs(60);
@@ -46,7 +46,7 @@ impl Cluster {
     }
 }
 
-fn run(node: &Node, words: &str, input: &str) -> Told {
+fn run(node: &Node, words: &str, input: &str) -> CommandOutput {
     let mut command = Command::new(weir_binary());
     command.env("WEIR_BOOTSTRAP", node.bootstrap()).args(words.split(' '));
     runtimes::told(command, input.as_bytes())

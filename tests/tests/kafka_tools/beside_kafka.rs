@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::process::Command;
 
-use tests::kafka::{Kafka, Told, Tools};
+use tests::kafka::{CommandOutput, Kafka, Tools};
 use tests::process::{Node, Server as _, runtimes, weir_binary};
 
 use crate::scenario::{self, Step};
@@ -38,7 +38,7 @@ struct Side {
 
 impl Side {
     /// Runs a step, and masks in what it says what may differ.
-    fn run(&self, tools: &mut Tools, files: &Path, step: &Step) -> Told {
+    fn run(&self, tools: &mut Tools, files: &Path, step: &Step) -> CommandOutput {
         let fill = |text: &str| {
             let files = files.to_str().expect("a UTF-8 path");
             text.replace("{at}", &format!("--bootstrap-server 127.0.0.1:{}", self.port))
@@ -57,11 +57,11 @@ impl Side {
             "kcat" => self.kcat(&args, step.input),
             tool => tools.run(tool, &args, step.input),
         };
-        Told { out: self.mask(&told.out), ..told }
+        CommandOutput { out: self.mask(&told.out), ..told }
     }
 
     /// kcat, told where to go first; one that waits for records that do not come is ended.
-    fn kcat(&self, args: &[&str], input: &str) -> Told {
+    fn kcat(&self, args: &[&str], input: &str) -> CommandOutput {
         let bootstrap = format!("127.0.0.1:{}", self.port);
         let mut command = Command::new("timeout");
         // The end of a partition is told by a fetch that has waited.
@@ -118,10 +118,11 @@ fn weir_copies_the_metadata_log_of(kafka: &Kafka, dir: &Path) {
 }
 
 /// What is wrong with a step, if something is.
-fn fault(step: &Step, ours: &Told, theirs: &Told) -> Option<String> {
+fn fault(step: &Step, ours: &CommandOutput, theirs: &CommandOutput) -> Option<String> {
     let report = |why: &str| {
-        let side =
-            |name: &str, told: &Told| format!("--- {name}: exit {}\n{}{}", told.code, told.out, told.err);
+        let side = |name: &str, told: &CommandOutput| {
+            format!("--- {name}: exit {}\n{}{}", told.code, told.out, told.err)
+        };
         Some(format!("{why}\n{}\n{}", side("Weir", ours), side("Kafka", theirs)))
     };
     if ours.code != theirs.code {

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tests::kafka::{Kafka, Told};
+use tests::kafka::{CommandOutput, Kafka};
 use tests::process::{CLUSTER_ID, Node, Server, runtimes, weir_binary};
 
 mod access;
@@ -35,7 +35,7 @@ fn number(name: &str, or: u64) -> u64 {
 }
 
 /// `weir ARGS` against a cluster.
-pub fn weir(bootstrap: &str, args: &[&str]) -> Told {
+pub fn weir(bootstrap: &str, args: &[&str]) -> CommandOutput {
     let mut command = Command::new(weir_binary());
     command.env("WEIR_BOOTSTRAP", bootstrap).args(args);
     runtimes::told(command, b"")

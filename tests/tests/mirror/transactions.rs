@@ -25,7 +25,7 @@ fn committed(bootstrap: &str, topic: &str) -> (Value, Vec<String>) {
 }
 
 #[track_caller]
-fn assert_succeeds_with(told: &Told, note: &str) {
+fn assert_succeeds_with(told: &CommandOutput, note: &str) {
     assert!(told.code == 0 && told.err.contains(note), "{}", told.err);
 }
 

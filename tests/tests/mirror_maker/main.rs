@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::{Records, Str};
 use serde_json::Value;
-use tests::kafka::{Kafka, Told};
+use tests::kafka::{CommandOutput, Kafka};
 use tests::process::{Node, Server, runtimes, signal, weir_binary};
 use wire::client::{Cluster, ClusterOptions};
 
@@ -103,7 +103,7 @@ impl Drop for Maker {
     }
 }
 
-fn told(bootstrap: &str, args: &[&str]) -> Told {
+fn told(bootstrap: &str, args: &[&str]) -> CommandOutput {
     let mut command = Command::new(weir_binary());
     command.env("WEIR_BOOTSTRAP", bootstrap).args(args);
     runtimes::told(command, b"")

@@ -2,7 +2,7 @@
 
 use tests::secured::Secured;
 
-use super::{Duration, Instant, PASSWORD, Told, WITHIN};
+use super::{CommandOutput, Duration, Instant, PASSWORD, WITHIN};
 
 /// Starts a node with the user alice and the topics `a` and `b`, which have one record each.
 fn start() -> (Secured, String) {
@@ -26,7 +26,7 @@ fn allow(cluster: &Secured, operation: &str, resource: &str) {
 
 /// Repeats a command until its output contains `part`, because a broker applies an ACL after the response.
 #[track_caller]
-fn run_until(cluster: &Secured, file: &str, words: &str, part: &str) -> Told {
+fn run_until(cluster: &Secured, file: &str, words: &str, part: &str) -> CommandOutput {
     let deadline = Instant::now() + WITHIN;
     loop {
         let result = cluster.client(file, &words.split(' ').collect::<Vec<_>>(), "");

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tests::kafka::Told;
+use tests::kafka::CommandOutput;
 use tests::process::{runtimes, weir_binary};
 
 pub(crate) const WITHIN: Duration = Duration::from_secs(120);
@@ -27,7 +27,7 @@ impl Cli {
         command
     }
 
-    pub(crate) fn run(&self, line: &str) -> Told {
+    pub(crate) fn run(&self, line: &str) -> CommandOutput {
         runtimes::told(self.command(line), b"")
     }
 
