@@ -243,7 +243,7 @@ impl Transaction {
 }
 
 #[test]
-fn a_deleted_topic_comes_back_with_its_copied_records_and_settings() {
+fn a_deleted_topic_is_restored_with_its_copied_records_and_settings() {
     let bucket = tempfile::tempdir().unwrap();
     let site = Site::start(1, bucket.path(), &[CLUSTER_ID]);
     let throttle = "leader.replication.throttled.replicas";

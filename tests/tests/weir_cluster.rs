@@ -232,7 +232,7 @@ fn a_stalled_move_is_listed_blocks_other_moves_and_can_be_cancelled() {
 }
 
 #[test]
-fn without_a_majority_of_the_controllers_commands_show_what_brokers_know() {
+fn without_a_majority_of_the_controllers_commands_show_the_metadata_of_brokers() {
     let mut nodes = cluster();
     create(&nodes[0], "t", &[1, 2, 3], &[]);
     // The active controller is the last to go: alone, it would believe in itself for a while.

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn acls_and_quotas_come_back_and_the_report_counts_the_users() {
+fn acls_and_quotas_are_restored_and_the_report_counts_the_users() {
     let bucket = tempfile::tempdir().unwrap();
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let settings = [CLUSTER_ID, authorizer, "super.users=User:ANONYMOUS"];
@@ -33,7 +33,7 @@ fn acls_and_quotas_come_back_and_the_report_counts_the_users() {
 }
 
 #[test]
-fn missing_and_damaged_objects_are_reported_and_the_other_records_come_back() {
+fn missing_and_damaged_objects_are_reported_and_the_other_records_are_restored() {
     let bucket = tempfile::tempdir().unwrap();
     let mut lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
     let dir = lost.create("t", &format!("-p 1 {TIERED}"));
@@ -69,7 +69,7 @@ fn missing_and_damaged_objects_are_reported_and_the_other_records_come_back() {
 }
 
 #[test]
-fn expired_records_and_the_deleted_topics_of_a_lost_cluster_come_back() {
+fn expired_records_and_the_deleted_topics_of_a_lost_cluster_are_restored() {
     let bucket = tempfile::tempdir().unwrap();
     let mut lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
     let (expired, deleted) = (lost.create_filled("expired"), lost.create_filled("deleted"));

@@ -34,7 +34,7 @@ fn wait_for_generation(dir: &Path, end: i64) {
 }
 
 #[test]
-fn a_compacted_topic_comes_back_with_the_values_that_compaction_has_removed_since() {
+fn a_compacted_topic_is_restored_with_values_that_compaction_removed_later() {
     let bucket = tempfile::tempdir().unwrap();
     let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, CLEANER]);
     let site = Site::start(3, bucket.path(), &[OTHER_CLUSTER_ID]);

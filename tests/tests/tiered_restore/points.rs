@@ -100,7 +100,7 @@ fn a_partition_with_uncopied_records_limits_the_point_unless_it_is_ignored() {
 }
 
 #[test]
-fn users_come_back_only_with_the_right_key_and_the_bucket_hides_them() {
+fn users_are_restored_only_with_the_right_key_and_the_bucket_hides_them() {
     let (bucket, files_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, &format!("weir.remote.backup.key={KEY}")]);
     lost.weir("user set alice");

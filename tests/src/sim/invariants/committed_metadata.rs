@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_that_changes_below_what_was_committed_is_noticed() {
+    fn a_change_of_committed_metadata_is_detected() {
         let mut images = Images::default();
         assert_eq!(images.look(vec![(1, at(10, 0)), (2, at(8, 0))]), Vec::<String>::new());
         assert_eq!(images.look(vec![(1, at(12, 5)), (2, at(10, 0))]), Vec::<String>::new());
