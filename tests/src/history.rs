@@ -31,14 +31,14 @@ pub enum Event {
         partition: i32,
         value: String,
     },
-    /// Told to be written. No offset: it had been before, and the answer to that was lost.
+    /// Acknowledged as written. It has no offset if an earlier attempt wrote it and that response was lost.
     Acknowledged {
         producer: String,
         partition: i32,
         value: String,
         offset: Option<i64>,
     },
-    /// Told to be refused: it is not there, and will not be.
+    /// Rejected: the record is not in the log, and never will be.
     Failed {
         producer: String,
         partition: i32,

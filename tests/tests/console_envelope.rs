@@ -1,4 +1,4 @@
-//! Tests the envelope with which a console acts for its users: who may send it, and what applies afterwards.
+//! Tests the envelope with which a console acts for its users: its permitted senders, and the ACLs and quotas.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
 use std::time::{Duration, Instant};

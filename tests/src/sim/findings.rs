@@ -1,4 +1,4 @@
-//! What the clients of a run report: violated guarantees, and how often the expected events happened.
+//! Collects the results of a run's clients: violated guarantees, and how often the expected events happened.
 
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `requests` | single requests: topics, settings, Fetch, ListOffsets, DeleteRecords |
 //! | `workload` | the producers, consumers and administrators of a run |
-//! | `ledger` | what the clients were told, and the invariants on their responses |
+//! | `ledger` | the responses that the clients received, and their invariants |
 
 pub mod ledger;
 pub mod requests;

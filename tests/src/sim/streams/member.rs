@@ -1,7 +1,7 @@
 //! One stream thread: it sends heartbeats, restores stores, and opens and closes tasks as they are assigned.
 //!
-//! A coordinator that has not yet learned of its replacement still answers heartbeats, as in Kafka. A thread therefore
-//! counts its session only from heartbeats after which the same broker has committed an offset.
+//! A coordinator that has not yet learned of its replacement still responds to heartbeats, as in Kafka. A thread
+//! therefore counts its session only from heartbeats after which the same broker has committed an offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What the clients of tiered topics were told. Every response must agree with all earlier ones.
+//! Records the responses to the clients of tiered topics. Every response must agree with all earlier ones.
 //!
 //! One consumer follows the end of each partition, so the ledger learns most batches from local disks. Other consumers
 //! read them again later, from the store.
