@@ -12,7 +12,9 @@ dir=$(mktemp -d)
 port=$((20000 + RANDOM % 10000))
 export WEIR_BOOTSTRAP=127.0.0.1:$port
 
-"$weir" server --set "log.dirs=$dir/data" --set "listeners=PLAINTEXT://$WEIR_BOOTSTRAP" --set weir.http.address= 2> "$dir/log" &
+"$weir" server --set "log.dirs=$dir/data" --set weir.http.address= \
+  --set "listeners=PLAINTEXT://$WEIR_BOOTSTRAP,CONTROLLER://127.0.0.1:$((port + 1))" \
+  --set "controller.quorum.voters=1@127.0.0.1:$((port + 1))" 2> "$dir/log" &
 node=$!
 trap 'kill "$node"; wait "$node"; rm -rf "$dir"' EXIT
 for _ in $(seq 100); do "$weir" topic list > /dev/null 2>&1 && break; sleep 0.1; done
