@@ -221,7 +221,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(60);
 
     #[test]
-    fn a_panic_ends_the_simulated_node_unless_it_is_one_clients() {
+    fn a_panic_stops_the_node_unless_the_task_is_isolated() {
         let world = World::new(1);
         let node = world.node("a");
         node.expect_panics();
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_can_begin_anew_does_so_and_is_missed_meanwhile() {
+    fn a_restartable_task_restarts_after_a_panic_and_is_reported_missing_until_then() {
         let world = World::new(1);
         let node = world.node("a");
         node.expect_panics();

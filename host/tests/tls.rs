@@ -194,7 +194,7 @@ fn every_cipher_carries_both_directions() {
 }
 
 #[test]
-fn what_was_decrypted_to_see_that_something_came_is_not_lost() {
+fn data_decrypted_by_a_readiness_check_is_not_lost() {
     on_loopback(async |host| {
         let (client, server) = encrypted(&host).await;
         let (_client_read, mut client_write) = client.split();
@@ -232,7 +232,7 @@ fn a_client_certificate_is_shown_to_the_server() {
 }
 
 #[test]
-fn a_client_without_a_certificate_is_refused_where_one_is_asked_for() {
+fn a_client_without_a_certificate_is_rejected_if_one_is_required() {
     on_loopback(async |host| {
         let authority = Authority::new();
         let (near, far) = shake(&host, authority.client(), authority.server_asking_for_certificates()).await;
@@ -260,7 +260,7 @@ fn a_certificate_of_a_foreign_authority_or_for_another_name_is_refused() {
 }
 
 #[test]
-fn a_peer_that_speaks_no_tls_is_an_error_and_not_a_wait() {
+fn a_plaintext_peer_fails_the_handshake_without_hanging() {
     on_loopback(async |host| {
         let (near, far) = connected(&host).await;
         let accepted = host.spawn("accepts", host::real::accept_tls(far, Authority::new().server()));
@@ -272,7 +272,7 @@ fn a_peer_that_speaks_no_tls_is_an_error_and_not_a_wait() {
 }
 
 #[test]
-fn an_end_without_a_goodbye_is_an_error() {
+fn a_close_without_close_notify_is_an_error() {
     on_loopback(async |host| {
         let (client, server) = encrypted(&host).await;
         let (mut read, _write) = client.split();
@@ -312,7 +312,7 @@ fn a_writer_waits_for_a_reader_that_does_not_read() {
 }
 
 #[test]
-fn tls_wants_a_plaintext_connection_below_it() {
+fn tls_requires_a_plaintext_tcp_connection() {
     on_loopback(async |host| {
         let (client, server) = encrypted(&host).await;
         let twice = host::real::accept_tls(server, Authority::new().server()).await;

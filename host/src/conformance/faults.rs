@@ -47,7 +47,7 @@ fn after_crash(seed: u64, kind: CrashKind) -> (Vec<u8>, bool) {
 }
 
 #[test]
-fn a_disk_that_fails_does_not_deny_its_files() {
+fn exists_returns_true_if_the_disk_returns_an_error() {
     let world = World::new(1);
     let node = world.node("a");
     node.set_disk_faults(DiskFaults { read_errors_per_million: 1_000_000, ..DiskFaults::default() });
@@ -122,7 +122,7 @@ fn after_failed_sync(drops: bool) -> [u8; 3] {
 }
 
 #[test]
-fn what_a_sync_failed_to_write_is_read_until_the_cache_is_dropped_or_the_power_goes() {
+fn data_of_a_failed_sync_is_readable_until_cache_eviction_or_power_loss() {
     assert_eq!(after_failed_sync(false), [2, 2, 1]);
     assert_eq!(after_failed_sync(true), [2, 1, 1]);
 }
@@ -189,7 +189,7 @@ fn directory_after_power_cut(seed: u64, synced: &'static [&'static str]) -> (boo
 }
 
 #[test]
-fn a_directory_whose_parent_was_not_synced_may_be_lost_with_all_that_is_in_it() {
+fn a_directory_whose_parent_was_not_synced_may_be_lost_with_its_contents() {
     let outcomes = |synced| -> std::collections::BTreeSet<(bool, bool)> {
         (0..60).map(|seed| directory_after_power_cut(seed, synced)).collect()
     };
@@ -236,7 +236,7 @@ fn a_crash_ends_tasks_jobs_and_connections() {
 }
 
 #[test]
-fn a_paused_node_does_nothing_and_goes_on_afterwards() {
+fn a_paused_node_runs_no_tasks_until_it_resumes() {
     let world = World::new(4);
     let node = world.node("a");
     let (host, count) = (node.host(), std::sync::Arc::new(std::sync::atomic::AtomicU64::new(0)));
@@ -260,7 +260,7 @@ fn a_paused_node_does_nothing_and_goes_on_afterwards() {
 }
 
 #[test]
-fn a_cut_holds_what_is_sent_until_it_heals() {
+fn a_network_partition_delays_data_until_it_heals() {
     let world = World::new(5);
     let (a, b) = (world.node("a"), world.node("b"));
     let host = b.host();
@@ -308,7 +308,7 @@ fn clocks_may_be_wrong_and_timers_with_them() {
 }
 
 #[test]
-fn a_disk_fails_fills_and_stalls_when_told() {
+fn injected_disk_faults_cause_errors_a_full_disk_and_stalls() {
     let world = World::new(7);
     let node = world.node("a");
     let host = node.host();
@@ -339,7 +339,7 @@ fn a_disk_fails_fills_and_stalls_when_told() {
 }
 
 #[test]
-fn a_run_that_cannot_go_on_is_told_from_a_long_one() {
+fn a_deadlock_is_distinguished_from_a_long_run() {
     let world = World::new(8);
     let stuck = world.block_on(LIMIT, std::future::pending::<()>());
     assert!(matches!(stuck, Err(Stuck::Deadlock(_))), "{stuck:?}");

@@ -91,7 +91,7 @@ fn lock_records(fd: &OwnedFd) -> rustix::io::Result<()> {
         l_pid: 0,
     };
     // SAFETY: the descriptor is open, and the kernel reads one `flock`, which outlives the call. Tested by
-    // `a_lock_and_that_of_java_shut_each_other_out`.
+    // `a_file_lock_and_a_java_file_lock_exclude_each_other`.
     match unsafe { libc::fcntl(fd.as_raw_fd(), libc::F_OFD_SETLK, &raw const whole) } {
         0 => Ok(()),
         _ => Err(Errno::from_io_error(&io::Error::last_os_error()).unwrap_or(Errno::IO)),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_and_that_of_java_shut_each_other_out() -> io::Result<()> {
+    fn a_file_lock_and_a_java_file_lock_exclude_each_other() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
         let path = dir.path().join(".lock");
         let open = || -> io::Result<OwnedFd> {

@@ -71,7 +71,7 @@ fn boot_seconds() -> Option<f64> {
 #[cfg(test)]
 mod tests {
     #[tokio::test]
-    async fn a_process_knows_what_it_takes() {
+    async fn usage_reports_memory_open_files_and_start_time() {
         let host = crate::real::host();
         let usage = host.usage().expect("this is Linux");
         assert!(usage.resident_bytes > 1 << 20 && usage.virtual_bytes >= usage.resident_bytes, "{usage:?}");

@@ -45,7 +45,7 @@ fn a_clock_that_jumps_leaves_the_true_time_between_the_bounds() {
 }
 
 #[test]
-fn a_time_that_has_stood_for_a_day_is_trusted() {
+fn a_clock_that_is_stable_for_a_day_is_trusted() {
     for jump_ms in [HOUR_MS, MONTH_MS, -HOUR_MS, -MONTH_MS] {
         let mut time = known();
         time.bounds(at(5, jump_ms));
@@ -54,7 +54,7 @@ fn a_time_that_has_stood_for_a_day_is_trusted() {
 }
 
 #[test]
-fn small_corrections_are_taken_over() {
+fn small_corrections_are_accepted() {
     let mut time = known();
     assert_eq!(errors(&mut time, at(1, 9_000)), (9_000, 9_000));
     assert_eq!(errors(&mut time, at(2, -9_000)), (-9_000, -9_000));
@@ -63,7 +63,7 @@ fn small_corrections_are_taken_over() {
 }
 
 #[test]
-fn what_other_nodes_say_holds_until_they_are_silent() {
+fn the_time_of_other_nodes_applies_until_they_stop_reporting() {
     let mut time = ExpectedTime::default();
     // Wrong from the start.
     assert_eq!(time.bounds(at(0, MONTH_MS)), TimeBounds { earliest_ms: 0, latest_ms: START_MS + MONTH_MS });
@@ -93,7 +93,7 @@ fn a_restart_does_not_make_a_wrong_clock_right() {
 }
 
 #[test]
-fn after_a_start_of_the_machine_it_is_at_least_as_late_as_before() {
+fn the_earliest_time_does_not_decrease_after_a_reboot() {
     let mut time = known();
     let text = time.remember(at(HOUR_MS, 0), "boot one").expect("known");
     // The machine was off for an hour, and its uptime restarted from zero.
@@ -121,7 +121,7 @@ fn a_machine_that_is_off_each_night_does_not_fall_behind_for_ever() {
 }
 
 #[test]
-fn a_damaged_file_counts_as_none() {
+fn a_damaged_file_is_ignored() {
     let mut time = known();
     for text in ["", "1\n", "1\n5 5\n", "2\n5 5 b\n", "1\n5 5 b\nx y\n", "1\n5 5 b", "1\n5 5 b\n2 1\n1 1\n"] {
         assert!(!time.recall(text, at(0, 0), "b"), "{text:?}");
@@ -130,7 +130,7 @@ fn a_damaged_file_counts_as_none() {
 }
 
 #[test]
-fn an_answer_that_was_on_its_way_for_long_does_not_hold_up_a_clock_that_is_right() {
+fn a_delayed_response_does_not_affect_a_correct_clock() {
     let mut time = ExpectedTime::default();
     time.hear(START_MS, at(0, 0));
     time.hear(START_MS + HOUR_MS - 300_000, at(HOUR_MS, 0));
@@ -148,7 +148,7 @@ fn an_answer_that_was_on_its_way_for_long_does_not_hold_up_a_clock_that_is_right
 }
 
 #[test]
-fn a_machine_that_does_not_know_the_time_finds_nothing_old_until_it_is_confirmed() {
+fn the_earliest_time_is_zero_until_the_clock_is_confirmed() {
     let unknown = TimeReport { wall_ms: Some(START_MS), is_known: false };
     let mut time = ExpectedTime::default();
     assert_eq!((time.report(at(0, 0)), time.bounds(at(0, 0)).earliest_ms), (unknown, 0));

@@ -77,7 +77,7 @@ fn take(_: Priority) {}
 fn become_idle() -> bool {
     let (this_thread, priority): (libc::pid_t, libc::c_int) = (0, 0);
     // SAFETY: the kernel reads one integer, which outlives the call. Tested by
-    // `a_job_yields_to_others_and_whoever_brought_it_does_not`.
+    // `a_job_runs_at_low_priority_but_its_caller_does_not`.
     let set = unsafe {
         libc::syscall(libc::SYS_sched_setscheduler, this_thread, libc::SCHED_IDLE, &raw const priority)
     };
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_yields_to_others_and_whoever_brought_it_does_not() {
+    fn a_job_runs_at_low_priority_but_its_caller_does_not() {
         let (background, before) = (Background::default(), own());
         assert_eq!(background.run(own).1, libc::SCHED_IDLE);
         background.was_starved.store(true, Ordering::Relaxed);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_was_starved_is_told_from_one_that_ran() {
+    fn a_starved_job_is_distinguished_from_one_that_ran() {
         let ms = Duration::from_millis;
         assert!(!is_starved(ms(5), ms(4)) && !is_starved(ms(15), ms(0)) && !is_starved(ms(300), ms(100)));
         assert!(is_starved(ms(300), ms(4)));

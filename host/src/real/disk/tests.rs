@@ -116,7 +116,7 @@ fn lanes_run_at_the_same_time_and_an_exclusive_job_separates_them() {
 }
 
 #[test]
-fn jobs_of_many_items_run_side_by_side() {
+fn jobs_of_many_items_run_concurrently() {
     let disk = RealDisk::new(OnPanic::GoesOn);
     let began = Arc::new(AtomicUsize::new(0));
     let job = move |_: &Fs, ()| {
@@ -131,7 +131,7 @@ fn jobs_of_many_items_run_side_by_side() {
 }
 
 #[test]
-fn a_panic_beside_others_loses_the_call_and_not_the_queue() {
+fn a_panic_in_a_concurrent_job_fails_the_call_but_not_the_queue() {
     let disk = RealDisk::new(OnPanic::GoesOn);
     for threads in [1, 2, 3] {
         let job = |_: &Fs, item: i32| assert!(item != 2, "as told");
@@ -205,7 +205,7 @@ fn a_disk_that_was_slow_to_read_gets_no_read_inline_for_a_while() {
 }
 
 #[test]
-fn a_job_that_panics_loses_its_own_caller_and_not_the_queue() {
+fn a_job_that_panics_fails_its_caller_but_not_the_queue() {
     let disk = RealDisk::new(OnPanic::GoesOn);
     let lost = wait(disk.run_slow(|_: &Fs| panic!("as told")));
     assert_eq!(lost, Err(DiskGone));
@@ -291,7 +291,7 @@ fn files_are_synced_side_by_side_but_never_more_than_a_few() {
 }
 
 #[test]
-fn a_failed_sync_is_told_to_all_who_waited_for_it() {
+fn a_failed_sync_returns_its_error_to_all_waiting_callers() {
     let gated = gated();
     let first = gated.ask(0);
     gated.begun.recv_timeout(LIMIT).unwrap();

@@ -38,7 +38,7 @@ async fn the_next_address_is_tried_while_the_first_is_silent() {
 }
 
 #[tokio::test]
-async fn when_no_address_can_be_reached_the_reason_is_told() {
+async fn the_error_is_returned_if_no_address_is_reachable() {
     let free = TcpListener::bind(loopback(5, 0)).await.unwrap().local_addr().unwrap();
     let failure = connect_to_any(vec![free, free]).await.unwrap_err();
     assert_eq!(failure.kind(), io::ErrorKind::ConnectionRefused);
@@ -46,7 +46,7 @@ async fn when_no_address_can_be_reached_the_reason_is_told() {
 }
 
 #[tokio::test]
-async fn a_short_read_leaves_nothing_to_try_and_misses_neither_data_nor_the_end() {
+async fn a_short_read_clears_readiness_and_misses_neither_data_nor_the_end() {
     use tokio::io::AsyncWriteExt;
     let listener = TcpListener::bind(loopback(1, 0)).await.unwrap();
     let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();

@@ -136,7 +136,7 @@ fn a_cold_region_is_read_ahead_on_another_thread() {
 }
 
 #[test]
-fn a_region_that_is_cold_only_at_its_end_is_found_out() {
+fn a_region_that_is_cold_only_at_its_end_is_detected() {
     let on_disk = OnDisk::new();
     let fd = on_disk.fd();
     on_disk.assert_notices_eviction(2 * STEP_BYTES, || {
@@ -179,7 +179,7 @@ fn a_cold_region_that_is_encrypted_is_read_on_another_thread_too() {
 }
 
 #[test]
-fn small_regions_are_copied_up_to_a_large_one_and_to_a_bound() {
+fn small_regions_are_copied_up_to_the_first_large_region_or_the_total_limit() {
     let on_disk = OnDisk::new();
     let head = || Chunk::Bytes(Bytes::from_static(b"head"));
     let region = |position, length| Chunk::File(on_disk.region(position, length));
@@ -231,7 +231,7 @@ fn a_region_whose_file_was_cut_is_an_error() {
 }
 
 #[test]
-fn buffers_are_used_again_but_only_so_many_are_kept() {
+fn buffers_are_reused_and_their_number_is_limited() {
     let buffers = Buffers::default();
     for _ in 0..BUFFERS_MAX + 10 {
         buffers.give_back(vec![0; BUFFER_BYTES]);
