@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn no_retry_comes_before_the_time_that_the_store_names() {
+    fn a_retry_waits_for_the_delay_that_the_store_requests() {
         let pause =
             |wanted| RetryPolicy::Upload.pause(&response(429, Some(wanted)), 0, Duration::from_secs(1), 0);
         assert_eq!(pause(Duration::from_secs(7)), Some(Duration::from_secs(7)));

@@ -59,7 +59,7 @@ async fn a_write_checks_its_condition_only_after_it_has_the_lock() {
 }
 
 #[tokio::test]
-async fn what_a_crash_leaves_is_hidden_and_later_deleted() {
+async fn temporary_files_of_a_crash_are_hidden_and_later_deleted() {
     let root = tempfile::tempdir().unwrap();
     let (old, recent) = (root.path().join(".weir-upload-1"), root.path().join(".weir-upload-2"));
     File::create(&old).unwrap().set_modified(SystemTime::now() - Duration::from_secs(7200)).unwrap();
