@@ -38,7 +38,7 @@ fn decode(schema: &Schema, digits: &str) -> Result<String, DecodeError> {
 }
 
 #[test]
-fn null_empty_text_binary_and_invalid_text_are_told_apart() {
+fn null_empty_text_binary_and_invalid_text_are_distinguished() {
     assert_eq!(Decoded::plain(None).format, Format::Null);
     for (bytes, format) in [
         (&b""[..], Format::Empty),

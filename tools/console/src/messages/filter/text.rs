@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_is_found_as_stored_as_shown_and_as_meant() {
+    fn json_is_found_in_its_stored_displayed_and_unescaped_forms() {
         let json = r#"{"name":"M\u00fcller \u5c71\u7530","url":"http:\/\/a\/b", "n" : [1,{}],
             "in":"{\"\u00e4\":\"C:\\x\"}"}"#;
         for (query, expected) in [
