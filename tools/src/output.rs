@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn facts_stand_above_the_rows_and_wide_columns_only_in_json() {
+    fn facts_precede_the_rows_and_wide_columns_appear_only_in_json() {
         let facts = vec![("cluster_id", "x".into()), ("leader", 1.into())];
         let mut output = Output::about("nodes", facts, &["id", "wide"]).only_in_json(1);
         output.row(vec![1.into(), "very".into()]);

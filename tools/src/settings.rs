@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sentence_about_a_setting_says_where_it_was_given() {
+    fn a_message_about_a_setting_names_its_source() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("server.properties");
         std::fs::write(&file, "node.id=1\n\u{a0}num.partitions=1\u{a0}000 \nlog.dirs=/a\n").expect("written");

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_is_unregistered_when_it_is_down_and_holds_nothing() {
+    fn a_broker_is_unregistered_only_when_it_is_down_and_has_no_replicas() {
         assert_eq!(refuse_in_use(&state(true, &[2]), 1), Ok(()));
         let alive = refuse_in_use(&state(false, &[2]), 1).expect_err("refused");
         assert!(alive.contains("alive") && alive.contains("stop it first"), "{alive}");

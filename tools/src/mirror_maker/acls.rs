@@ -44,7 +44,7 @@ mod tests {
     use crate::mirror_maker::plan::tests::flow;
 
     #[test]
-    fn readers_may_read_the_copy_and_nobody_may_write_it() {
+    fn read_acls_are_copied_and_write_acls_are_not() {
         let flow = flow("a->b.enabled=true\ntopics=orders");
         let entry = |topic: &str, operation: Operation, permission: Permission| Acl {
             resource_type: ResourceType::Topic.code(),

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_gets_what_is_set_at_the_source() {
+    fn a_topic_gets_the_configs_of_its_source() {
         let wanted = Wanted::of(&flow("a->b.enabled=true"), topic());
         assert_eq!(names(wanted.set.keys()), ["cleanup.policy", "retention.ms", "weir.own"]);
         let wanted = Wanted::of(&flow("a->b.enabled=true\nuse.defaults.from=source"), topic());
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_source_leaves_to_its_default_is_removed() {
+    fn only_configs_that_have_their_default_at_the_source_are_removed() {
         let wanted = Wanted::of(&flow("a->b.enabled=true"), topic());
         let text = |text: &&'static str| Str::from_static(text);
         let own = ["flush.ms", "segment.bytes", "only.here", "cleanup.policy"];

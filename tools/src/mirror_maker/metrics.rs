@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_long_ago_counts_in_sums_and_not_in_rates() {
+    fn old_samples_do_not_count_in_rates() {
         let at = |seconds| Instant::from_start(Duration::from_secs(seconds));
         let mut series = Series::new(at(0));
         series.current.records = 60;

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_acts_or_changes_nothing_is_silent() {
+    fn supported_and_harmless_properties_cause_no_warning() {
         for property in [
             "topics=x",
             "a->b.topics=x",
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_effect_is_named() {
+    fn properties_without_effect_cause_a_warning() {
         for (property, why) in [
             ("b.topics=x", "a->b.topics"),
             ("a->b.offset.storage.topic=x", "has no effect in MirrorMaker"),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_copy_other_records_is_refused() {
+    fn properties_that_would_change_the_copied_records_are_rejected() {
         for property in ["a->b.transforms=mask", "predicates=x", "topic.filter.class=com.example.Own"] {
             assert!(told(property).expect_err("refused").contains("not supported"), "{property}");
         }

@@ -279,7 +279,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn damage_is_an_error_and_a_cut_is_the_end() {
+    fn a_corrupt_message_is_an_error_and_a_truncated_one_ends_the_input() {
         let mut whole = message(7, 1, 0, 99, (None, Some(b"v")));
         let cut = Bytes::from(whole[..whole.len() - 1].to_vec());
         assert!(OldMessage::read(&cut).expect("cut off").is_none());

@@ -312,7 +312,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_flow_wins_over_what_counts_for_all() {
+    fn flow_settings_override_global_settings() {
         let plan = plan(
             "a->b.enabled=true\nb->a.enabled=false\ntopics=x.*\na->b.topics=orders, pay.*\ntasks.max=4\nreplication.factor=1",
         )
@@ -329,7 +329,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_would_be_copied_otherwise_is_refused_and_what_nobody_knows_is_told() {
+    fn unsupported_settings_are_rejected_and_unknown_ones_get_a_note() {
         let refused = |text: &str| plan(text).err().expect("refused");
         assert!(refused("a->b.enabled=true\na->b.transforms=mask").contains("a->b.transforms"));
         assert!(
@@ -349,7 +349,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn settings_that_mirror_maker_honours_act() {
+    fn settings_that_mirror_maker_honours_take_effect() {
         let flow = flow(
             "a->b.enabled=true\nb.offset.storage.topic=mm2-offsets\noffset.storage.partitions=5\n\
              a.consumer.auto.offset.reset=latest\ntopics.blacklist=secret.*\nsource.cluster.alias=old\n\
@@ -365,7 +365,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn enabled_without_a_flow_counts_for_all_that_write_heartbeats() {
+    fn a_global_enabled_applies_to_all_flows_that_write_heartbeats() {
         let flows = |text: &str| plan(text).map(|plan| plan.flows.len()).unwrap_or_default();
         assert_eq!(flows("enabled=true"), 2);
         assert_eq!(flows("enabled=true\nb->a.enabled=false"), 1);

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn names_tell_where_a_topic_came_from() {
+    fn topic_names_identify_the_source_cluster() {
         let named = policy(false, ".");
         assert_eq!(named.remote_topic("a", "orders"), "a.orders");
         for (topic, is_cycle) in [
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_separator_ends() {
+    fn an_empty_separator_causes_no_endless_loop() {
         let joined = policy(false, "");
         assert_eq!(joined.remote_topic("", "orders"), "orders");
         assert!(!joined.is_cycle("orders", "backup") && !joined.is_heartbeats("orders"));

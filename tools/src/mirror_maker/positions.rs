@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn the_position_that_was_written_last_counts_wherever_it_stands() {
+    fn the_latest_position_wins_regardless_of_read_order() {
         let mut found = Found::default();
         found.add(vec![entry(STRIMZI, 0, 100, 10), entry(STRIMZI, 0, 500, 30)], "a");
         found.add(vec![entry(CONNECTOR, 0, 200, 20), entry(CONNECTOR, 1, 7, 40)], "a");
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_reads_back_with_the_topic_it_is_of() {
+    fn a_position_reads_back_with_its_topic_id() {
         let position = Position { offset: 41, topic_id: Uuid(7), epochs: Epochs::of_text("0:42") };
         assert_eq!(Position::read(&position.to_json()), Some(position));
         let of_mirror_maker = Position::read(&json!({"offset": 41})).expect("a position");

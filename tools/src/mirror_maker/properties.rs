@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_may_stand_with_the_client_that_uses_them() {
+    fn credentials_may_be_set_per_client() {
         let user = |text: &str, role| properties(text).client(FLOW, role).remove("sasl.jaas.config");
         assert_eq!(
             user("a.consumer.sasl.jaas.config=c;a.sasl.jaas.config=x", Role::Source).as_deref(),

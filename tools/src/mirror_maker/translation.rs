@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_goes_on_at_the_record_that_it_has_not_read() {
+    fn a_group_resumes_at_its_first_unread_record() {
         let mut known = Translation::default();
         known.note(100, 0, 20);
         known.note(120, 20, 30);
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_copied_again_counts_from_then_on() {
+    fn records_that_are_copied_again_replace_earlier_translations() {
         let mut known = Translation::default();
         known.note(0, 0, 10);
         known.note(5, 10, 5);

@@ -182,7 +182,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn objects_are_read_and_refusals_told_in_the_words_of_the_api() {
+    async fn objects_are_read_and_errors_keep_the_message_of_the_api() {
         let refusal = serde_json::json!({"message": "exceeded quota: q"});
         let fake = fake_api(vec![(200, serde_json::json!({"a": 1})), (403, refusal)]).await;
         assert_eq!(fake.api.get("/x").await, Ok(serde_json::json!({"a": 1})));
@@ -198,7 +198,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn a_pod_without_an_account_is_told_what_it_lacks() {
+    async fn a_missing_service_account_is_reported() {
         let Failure { why, .. } = at(Path::new("/nowhere"), 1).get("/x").await.expect_err("no token");
         assert!(why.contains("/nowhere/token") && why.contains("service account"), "{why}");
     }

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_claim_asks_for_more_and_waits_until_it_has_it() {
+    async fn a_claim_is_expanded_and_the_expansion_is_awaited() {
         let (told, asked) = grown(vec![
             (200, claim("100Gi", "100Gi", json!([]))),
             (200, json!({})),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_stands_against_it_is_told() {
+    async fn a_failed_expansion_reports_its_cause() {
         let refusal = json!({"message": "exceeded quota: q, requested: requests.storage=110Gi"});
         let (told, _) = grown(vec![(200, claim("100Gi", "100Gi", json!([]))), (403, refusal)]).await;
         assert!(told.expect_err("refused").contains("exceeded quota"));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_busy_api_is_asked_again() {
+    async fn requests_to_a_busy_api_are_retried() {
         let busy = json!({"message": "too many requests"});
         let (told, asked) = grown(vec![
             (429, busy.clone()),
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_that_waits_for_the_pod_is_told_from_a_volume_that_grows() {
+    fn a_pending_file_system_resize_is_distinguished_from_a_growing_volume() {
         let of = |kind: &str| {
             let condition = json!([{"type": kind, "status": "True", "message": "m"}]);
             growth(&claim("110Gi", "100Gi", condition), 110 << 30)

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_hears_what_is_wanted_and_its_failure_is_told_in_its_own_words() {
+    async fn a_command_gets_the_directory_and_sizes_and_its_failure_includes_its_output() {
         let hears = r#"test "$WEIR_LOG_DIR $WEIR_FROM_BYTES $WEIR_TO_BYTES" = '/data with $(blanks) 10 20'"#;
         assert_eq!(told(hears).await, Ok(()));
         let failed = told("echo no room in the group >&2; exit 5").await.expect_err("it fails");

@@ -122,7 +122,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_value_may_stand_in_the_environment_a_file_or_a_directory() {
+    fn a_value_may_come_from_the_environment_a_file_or_a_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("a.properties"), "one = 1:2\n").expect("written");
         std::fs::write(dir.path().join("secret"), "two\r\n").expect("written");
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_is_named() {
+    fn missing_values_and_providers_are_reported() {
         let missing = resolved(&[ENV[0], ENV[1], ("broker.rack", "${env:NO_SUCH}")]).expect_err("refused");
         assert!(missing.contains("broker.rack") && missing.contains("NO_SUCH"), "{missing}");
         let no_class = resolved(&ENV[..1]).expect_err("refused");

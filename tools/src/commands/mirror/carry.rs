@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn who_follows_stands_where_cleaning_took_records() {
+    fn compaction_gaps_are_filled_with_the_next_record() {
         let mut packer = Packer::new(11);
         packer.add(&batch(10, &[(10, "there already"), (12, "b")])).expect("a batch");
         packer.add(&batch(13, &[(15, "c")])).expect("a batch");
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wide_gap_is_filled_by_batches_that_a_topic_takes() {
+    fn a_wide_gap_is_filled_by_batches_within_the_size_limit() {
         let mut packer = Packer::new(0);
         packer.add(&batch(0, &[(99_999, "k")])).expect("a batch");
         let (mut count, mut largest) = (0, 0);

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_file_reads_back_and_one_of_something_else_is_left_alone() {
+    async fn a_progress_file_reads_back_and_an_unrelated_file_is_rejected() {
         let (host, dir) = (host::real::host(), tempfile::tempdir().expect("a directory"));
         let path = dir.path().join("verified.json");
         let (key, verified) = ((Str::from("orders"), 3), Verified { next: 41, hash: "ab".to_owned() });

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_a_text_gives_the_same_lines_however_it_arrives() {
+    fn every_encoding_and_chunking_of_a_text_gives_the_same_lines() {
         let clean = "1\n\nz\u{fc}rich\n\u{1f600} 3";
         let utf16 = |text: &str, order: fn(u16) -> [u8; 2]| {
             "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(order).collect::<Vec<u8>>()
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_stays_as_it_is() {
+    fn binary_input_is_unchanged() {
         let mut lines = Lines::new(false);
         assert_eq!(owned(lines.push(b"\xe9\x00\xff\n\xef")), [b"\xe9\x00\xff"]);
         assert_eq!(owned(lines.finish()), [b"\xef"]);

@@ -179,7 +179,7 @@ fn clients_of_bitnami_are_not_users_of_the_controller_and_passwords_have_no_defa
 }
 
 #[test]
-fn variables_of_other_images_are_told_from_those_of_their_scripts() {
+fn setting_variables_of_other_images_are_distinguished_from_script_variables() {
     for (variable, name) in [
         ("KAFKA_LISTENERS", "listeners"),
         ("KAFKA_CFG_LISTENERS", "listeners"),

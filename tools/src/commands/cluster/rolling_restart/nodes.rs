@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_can_spare_none_is_waited_for_while_another_replica_catches_up() {
+    fn a_partition_without_a_spare_replica_is_awaited_while_another_replica_catches_up() {
         let state = state(vec![partition(0, &[1, 2], &[1], 2)]);
         let found = dangers(&[], &state, 1);
         assert!(found.len() == 2 && !found[0].may_pass() && found[1].may_pass(), "{found:?}");
