@@ -1,4 +1,4 @@
-//! Where credentials come from. Every service that issues them is a mock on loopback.
+//! Tests the sources of credentials. Every service that issues them is a mock on loopback.
 
 use std::path::Path;
 

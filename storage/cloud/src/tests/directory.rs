@@ -1,4 +1,4 @@
-//! What is special about a directory: its root, its lock and its temporary files.
+//! Tests a directory as a store: its root, its lock and its temporary files.
 
 use std::fs::File;
 use std::time::{Duration, SystemTime};
