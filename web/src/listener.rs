@@ -122,7 +122,7 @@ impl Listener {
                 Ok(accepted) => accepted,
                 Err(error) if is_of_one_connection(&error) => continue,
                 Err(error) => {
-                    tracing::error!(target: "axum::serve::listener", "accept error: {error}");
+                    tracing::error!(target: LOG_TARGET, %error, "cannot accept an HTTP connection; retrying");
                     host.clock().sleep(ACCEPT_RETRY_WAIT).await;
                     continue;
                 }

@@ -260,7 +260,7 @@ impl Broker {
     }
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let task = task.instrument(tracing::debug_span!("task", name));
+        let task = task.instrument(tracing::debug_span!("task", task = name));
         self.abort_at_stop(self.host.spawn(name, self.host.background(task)));
     }
 
@@ -271,7 +271,7 @@ impl Broker {
     ) {
         let broker = Arc::clone(self);
         let make = move || {
-            let task = run(Arc::clone(&broker)).instrument(tracing::debug_span!("task", name));
+            let task = run(Arc::clone(&broker)).instrument(tracing::debug_span!("task", task = name));
             broker.host.background(task)
         };
         self.abort_at_stop(self.host.spawn_restarting(name, make));

@@ -72,7 +72,7 @@ pub(super) fn prepare(
 
 /// The span of all tasks of a mirror.
 pub(super) fn span(name: &str) -> tracing::Span {
-    tracing::debug_span!(parent: None, "mirror", name)
+    tracing::debug_span!(parent: None, "mirror", mirror = name)
 }
 
 /// Runs until it is aborted. Cancellation is safe: each append is one disk job.

@@ -177,7 +177,7 @@ impl LogStore {
             disk.run_slow(move |fs| Mirror::load(&*reading, fs)).await.map_err(io::Error::other)??;
         let (writes, queue) = mpsc::channel(bounds::CONTROLLER_LOG_WRITES_MAX);
         let name = "raft log writer";
-        host.spawn(name, write_loop(disk, kv, queue).instrument(tracing::debug_span!("task", name)));
+        host.spawn(name, write_loop(disk, kv, queue).instrument(tracing::debug_span!("task", task = name)));
         Ok(LogStore { shared: Arc::new(Shared { mirror: Mutex::new(mirror), writes }) })
     }
 

@@ -1,4 +1,4 @@
-//! Tells the responses that a working store sends from failures.
+//! Distinguishes the responses of a working store from failures.
 //!
 //! The library takes every 404 for a missing object, and nearly every 200 for a success. A missing bucket, a web server
 //! at the endpoint or an error within a 200 would then look like an empty store or a finished copy.

@@ -62,7 +62,8 @@ fn subscriber(
         lines.with_ansi(has_colours).log_internal_errors(true).boxed()
     };
     let (filter, handle) = reload::Layer::new(EnvFilter::new(filter));
-    let spans = filter_fn(move |metadata| is_json || !metadata.is_span());
+    // Text lines show the spans of openraft, and no others.
+    let spans = filter_fn(move |it| is_json || !it.is_span() || it.target().starts_with("openraft"));
     let set_filter = move |text: &str| {
         let filter = EnvFilter::try_new(text).map_err(|error| error.to_string())?;
         handle.reload(filter).map_err(|error| error.to_string())
