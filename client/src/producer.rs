@@ -12,6 +12,7 @@ mod sender;
 mod state;
 mod ticket;
 mod transaction;
+mod window;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -31,8 +32,8 @@ pub use ticket::Ticket;
 use transaction::Transaction;
 pub use transaction::{OffsetCommitter, TransactionOptions};
 
-/// Brokers accept no larger request by default.
-const RECORD_BYTES_MAX: usize = 100 << 20;
+/// Before compression. The format of a batch ends at twice this size.
+const RECORD_BYTES_MAX: usize = 1 << 30;
 
 /// Which replicas must have a record before its ticket is ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +57,7 @@ pub struct ProducerOptions {
     pub batch_bytes: usize,
     /// `send` waits while the records without a result have this size.
     pub buffer_bytes_max: usize,
-    /// Whether the first failure ends the producer. Otherwise, records that are sent after it are written.
+    /// Whether the first failure ends the producer, and fails all records that are not in flight yet.
     pub stops_at_failure: bool,
     pub transaction: Option<TransactionOptions>,
 }

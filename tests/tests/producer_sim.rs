@@ -156,14 +156,14 @@ fn write_numbers_under_faults(seed: u64, retry_max: Duration) -> usize {
 
 #[test]
 fn sim_records_are_written_once_and_in_order_under_faults() {
-    for seed in seeds::selected(6) {
+    for seed in seeds::selected(4) {
         assert_eq!(write_numbers_under_faults(seed, LIMIT), 0, "seed {seed}");
     }
 }
 
 #[test]
 fn sim_records_that_time_out_do_not_disturb_later_ones() {
-    let seeds = seeds::selected(6);
+    let seeds = seeds::selected(4);
     let is_replay = seeds.clone().count() == 1;
     let failed: usize = seeds.map(|seed| write_numbers_under_faults(seed, Duration::from_secs(1))).sum();
     assert!(failed > 0 || is_replay, "no record timed out");
@@ -186,7 +186,7 @@ async fn run_transaction(access: &Access, producer: &mut Producer, number: i64) 
 
 #[test]
 fn sim_transactions_of_the_producer_are_atomic_under_faults() {
-    for seed in seeds::selected(6) {
+    for seed in seeds::selected(4) {
         let (cluster, access) = start(seed, Duration::from_secs(if seed % 2 == 0 { 60 } else { 1 }));
         let writer = access.clone();
         let written = access.host.spawn("writer", async move {

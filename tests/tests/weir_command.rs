@@ -53,6 +53,18 @@ fn topics_are_created_shown_and_deleted() {
 }
 
 #[test]
+fn produce_writes_nothing_after_a_line_that_is_too_long() {
+    let node = Node::start(&[]);
+    stdout(&node.weir(&["topic", "create", "t", "-p", "3"]));
+    let before: String = (0..10).map(|n| format!("{n}:before\n")).collect();
+    let after: String = (0..1000).map(|n| format!("{n}:after\n")).collect();
+    let sent = produce(&node, &["t", "-k", ":"], &format!("{before}{}\n{after}", "x".repeat(2 << 20)));
+    assert!(String::from_utf8_lossy(&sent.stderr).contains("MESSAGE_TOO_LARGE"), "{sent:?}");
+    let consumed = stdout(&node.weir(&["consume", "t", "--from", "earliest", "--exit-at-end"]));
+    assert_eq!((consumed.matches("before").count(), consumed.lines().count()), (10, 10), "{consumed}");
+}
+
+#[test]
 fn produced_records_are_consumed_after_a_stop_and_a_kill() {
     let mut node = Node::start(&[]);
     stdout(&node.weir(&["topic", "create", "t", "-p", "2"]));

@@ -153,6 +153,32 @@ impl Partition {
         self.trying_since.get_or_insert(now);
     }
 
+    pub(super) fn set_leader(&mut self, leader: Leader) {
+        self.leader = Some(leader);
+        if !self.needs_fresh_metadata {
+            // Nothing has failed, and the wait for room in the leader's window is no retry.
+            self.trying_since = None;
+        }
+    }
+
+    pub(super) fn restart_retry_time(&mut self, now: Instant) {
+        self.trying_since = Some(now);
+    }
+
+    /// Fails the batches that no attempt has had, and returns their size.
+    pub(super) fn fail_unsent(&mut self, error: &ClientError) -> usize {
+        let sent = self.batches.iter().take_while(|batch| batch.base_sequence.is_some()).count();
+        let mut freed_bytes = 0;
+        for batch in self.batches.drain(sent..) {
+            freed_bytes += batch.size_bytes;
+            batch.tickets.complete(Err(error.clone()));
+        }
+        if self.batches.is_empty() {
+            self.trying_since = None;
+        }
+        freed_bytes
+    }
+
     /// Takes the next batch that may be sent now.
     pub(super) fn next_attempt(&mut self, now: Instant) -> Option<Attempt> {
         let window = if self.may_pipeline { IN_FLIGHT_MAX } else { 1 };
@@ -181,17 +207,10 @@ impl Partition {
     }
 
     /// Takes back the batch of an attempt, with the leader's response.
-    pub(super) fn end_attempt(
-        &mut self,
-        id: AttemptId,
-        batch: Batch,
-        result: BatchResult,
-        is_throttled: bool,
-    ) {
+    pub(super) fn end_attempt(&mut self, id: AttemptId, batch: Batch, result: BatchResult) {
         self.in_flight -= 1;
         let has_error = result.is_err() || self.batches.iter().take(IN_FLIGHT_MAX).any(has_failed);
-        // A throttled connection would let the requests behind the first one time out.
-        self.may_pipeline = self.identity.is_some() && !has_error && !is_throttled;
+        self.may_pipeline = self.identity.is_some() && !has_error;
         let is_out_of_order =
             result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::OutOfOrderSequenceNumber));
         let queued = &mut self.batches[(id.batch_number - self.first_batch_number) as usize];
@@ -218,6 +237,9 @@ impl Partition {
         while self.batches.front().is_some_and(|first| matches!(first.result, Some(Ok(_)))) {
             *freed_bytes += self.complete_first(None);
             self.trying_since = (self.in_flight > 0).then_some(now);
+            self.needs_fresh_metadata = false;
+            // The broker may forget an idle producer.
+            self.may_pipeline &= !self.batches.is_empty();
             self.backoff.reset();
         }
         let first = self.batches.front().filter(|_| self.in_flight == 0)?;

@@ -1,6 +1,7 @@
 //! One Produce request: finishes its batches, sends them to the leader, and reads the result of each.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::batch::{Batch, NO_SEQUENCE, TimestampType};
@@ -36,7 +37,8 @@ pub(super) struct Entry {
 
 pub(super) struct Response {
     pub(super) broker_id: i32,
-    pub(super) is_throttled: bool,
+    /// None if the request got no response.
+    pub(super) throttle: Option<Duration>,
     pub(super) results: Vec<(PartitionId, AttemptId, Batch, BatchResult)>,
 }
 
@@ -78,8 +80,9 @@ impl Request {
             Ok(Some(found.base_offset))
         };
         let results = sent.into_iter().map(|(id, attempt, batch, key)| (id, attempt, batch, result_of(&key)));
-        let is_throttled = received.is_some_and(|response| response.throttle_time_ms > 0);
-        Response { broker_id: self.broker_id, is_throttled, results: results.collect() }
+        let throttle_ms = received.map_or(0, |response| response.throttle_time_ms.max(0) as u64);
+        let throttle = response.is_ok().then_some(Duration::from_millis(throttle_ms));
+        Response { broker_id: self.broker_id, throttle, results: results.collect() }
     }
 }
 

@@ -13,9 +13,10 @@ use super::partition::Identity;
 use super::request::Response;
 use super::state::{LookUp, LookUpResult, PartitionId};
 use super::ticket::stopped;
+use super::window::Flight;
 
 enum Event {
-    Response(Response),
+    Response(Flight, Response),
     Leaders(Vec<(PartitionId, LookUpResult)>),
 }
 
@@ -50,8 +51,9 @@ async fn send_forever(StopGuard(shared): &StopGuard) {
             while let requests = state.next_requests(now)
                 && !requests.is_empty()
             {
-                for request in requests {
-                    running.push(Box::pin(async move { Event::Response(request.send(shared).await) }));
+                for (flight, request) in requests {
+                    running
+                        .push(Box::pin(async move { Event::Response(flight, request.send(shared).await) }));
                 }
             }
             state.next_deadline(now)
@@ -64,7 +66,7 @@ async fn send_forever(StopGuard(shared): &StopGuard) {
             () = async { clock.sleep_until(deadline.unwrap_or(now)).await }, if deadline.is_some() => continue,
         };
         match event {
-            Event::Response(response) => shared.lock().end_request(response, clock.now()),
+            Event::Response(flight, response) => shared.lock().end_request(flight, response, clock.now()),
             Event::Leaders(results) => {
                 is_looking_up = false;
                 for (id, result) in results {

@@ -8,9 +8,10 @@ use protocol::Str;
 use protocol::batch::{Batch, BatchBuilder, BatchOptions};
 use wire::client::{ClusterOptions, Leader};
 
-use super::partition::{Content, IN_FLIGHT_MAX, Identity, Partition, QueuedBatch, RetryLimit};
+use super::partition::{Content, Identity, Partition, QueuedBatch, RetryLimit};
 use super::request::{Entry, Request, Response};
 use super::ticket::Ticket;
+use super::window::{Flight, Window};
 use super::{NewRecord, ProducerOptions};
 use crate::ClientError;
 
@@ -46,7 +47,11 @@ pub(super) struct State {
     partitions: Vec<Partition>,
     /// The partitions that have batches.
     busy: BTreeSet<PartitionId>,
-    requests_by_broker: BTreeMap<i32, usize>,
+    /// The partitions after this one are served first, so that all get their turn in a full window.
+    last_served: PartitionId,
+    request_timeout: Duration,
+    /// By broker id.
+    windows: BTreeMap<i32, Window>,
     buffered_bytes: usize,
     /// The error that has ended the producer or its transaction.
     failure: Option<ClientError>,
@@ -72,7 +77,9 @@ impl State {
             ids: BTreeMap::new(),
             partitions: Vec::new(),
             busy: BTreeSet::new(),
-            requests_by_broker: BTreeMap::new(),
+            last_served: PartitionId::MAX - 1,
+            request_timeout: cluster.node.request_timeout,
+            windows: BTreeMap::new(),
             buffered_bytes: 0,
             failure: None,
         }
@@ -82,13 +89,18 @@ impl State {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
+    /// Ends the producer or its transaction. The batches that have been sent still get their own results.
     pub(super) fn fail(&mut self, error: ClientError) {
+        self.busy.retain(|id| {
+            self.buffered_bytes -= self.partitions[*id].fail_unsent(&error);
+            !self.partitions[*id].batches.is_empty()
+        });
         self.failure.get_or_insert(error);
     }
 
     /// Fails the producer and all its tickets.
     pub(super) fn stop(&mut self, error: ClientError) {
-        self.fail(error);
+        self.failure.get_or_insert(error);
         self.ids.clear();
         self.busy.clear();
         self.partitions.clear();
@@ -203,7 +215,7 @@ impl State {
         let partition = &mut self.partitions[id];
         match result {
             Ok((leader, identity)) => {
-                partition.leader = Some(leader);
+                partition.set_leader(leader);
                 if let Some(identity) = identity {
                     partition.set_identity(identity);
                 }
@@ -214,17 +226,19 @@ impl State {
     }
 
     /// At most one request for each leader, with at most one batch of each partition, as the protocol demands.
-    pub(super) fn next_requests(&mut self, now: Instant) -> Vec<Request> {
+    pub(super) fn next_requests(&mut self, now: Instant) -> Vec<(Flight, Request)> {
         let mut requests: BTreeMap<i32, Request> = BTreeMap::new();
-        for &id in &self.busy {
+        let first = self.last_served + 1;
+        for &id in self.busy.range(first..).chain(self.busy.range(..first)) {
             let partition = &mut self.partitions[id];
             let Some(broker_id) = partition.leader.as_ref().map(|leader| leader.broker_id) else { continue };
-            if self.requests_by_broker.get(&broker_id) == Some(&IN_FLIGHT_MAX)
-                || requests.get(&broker_id).is_some_and(|request| request.size_bytes >= REQUEST_BYTES_MAX)
-            {
+            let window = self.windows.entry(broker_id).or_insert_with(|| Window::new(self.request_timeout));
+            let request_bytes = requests.get(&broker_id).map_or(0, |request| request.size_bytes);
+            if !window.has_room(request_bytes, now) || request_bytes >= REQUEST_BYTES_MAX {
                 continue;
             }
             let Some(attempt) = partition.next_attempt(now) else { continue };
+            self.last_served = id;
             let leader = partition.leader.as_ref().expect("the partition has a leader");
             let request = requests.entry(broker_id).or_insert_with(|| Request::new(leader));
             request.size_bytes += attempt.size_bytes;
@@ -237,16 +251,23 @@ impl State {
                 attempt,
             });
         }
-        for broker_id in requests.keys() {
-            *self.requests_by_broker.entry(*broker_id).or_default() += 1;
-        }
-        requests.into_values().collect()
+        let begin = |(broker_id, request): (i32, Request)| {
+            (self.window(broker_id).begin(request.size_bytes, now), request)
+        };
+        requests.into_iter().map(begin).collect()
     }
 
-    pub(super) fn end_request(&mut self, response: Response, now: Instant) {
-        *self.requests_by_broker.get_mut(&response.broker_id).expect("the request was counted") -= 1;
+    fn window(&mut self, broker_id: i32) -> &mut Window {
+        self.windows.get_mut(&broker_id).expect("a request is planned in a window")
+    }
+
+    pub(super) fn end_request(&mut self, flight: Flight, response: Response, now: Instant) {
+        self.window(response.broker_id).end(flight, response.throttle, now);
         for (id, attempt, batch, result) in response.results {
-            self.partitions[id].end_attempt(attempt, batch, result, response.is_throttled);
+            self.partitions[id].end_attempt(attempt, batch, result);
+            if response.throttle.is_none() && flight.is_in_grown_window {
+                self.partitions[id].restart_retry_time(now);
+            }
             self.settle(id, now);
         }
     }
@@ -265,11 +286,12 @@ impl State {
         }
     }
 
-    /// When the next linger time or back-off ends.
+    /// When the next linger time, back-off or throttle time ends.
     pub(super) fn next_deadline(&self, now: Instant) -> Option<Instant> {
         let partitions = self.busy.iter().map(|id| &self.partitions[*id]);
         let deadlines =
             partitions.flat_map(|p| [Some(p.not_before), p.batches.back().and_then(|b| b.open_until)]);
-        deadlines.flatten().filter(|deadline| *deadline > now).min()
+        let throttles = self.windows.values().map(|window| window.not_before);
+        deadlines.flatten().chain(throttles).filter(|deadline| *deadline > now).min()
     }
 }

@@ -67,6 +67,9 @@ struct Progress {
 impl Producer {
     /// Adds partitions to the transaction in one request. `send` does this for each new partition.
     pub async fn add_to_transaction(&self, partitions: &[NamedPartition]) -> Result<(), ClientError> {
+        if partitions.is_empty() {
+            return Ok(());
+        }
         let (transaction, identity) = self.open_transaction()?;
         self.or_fail(transaction.add_partitions(identity, partitions).await)
     }

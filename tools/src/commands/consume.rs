@@ -103,6 +103,8 @@ fn options(args: &ConsumeArgs) -> ConsumerOptions {
     ConsumerOptions {
         read_committed: args.read_committed,
         offset_reset: OffsetReset::Fail,
+        // On a slow link, a larger response would not arrive within the time-out.
+        fetch_bytes_max: 1 << 20,
         ..ConsumerOptions::default()
     }
 }
@@ -122,6 +124,10 @@ async fn offsets_at(
     }
     let timestamp = topic::timestamp(from)
         .map_err(|why| format!("--from must be earliest, latest, an offset or a time: {why}"))?;
+    if !client.cluster.view().topics.contains_key(&partitions[0].0) {
+        // Otherwise each look-up would request the metadata of the whole topic.
+        client.cluster.refresh(Some(std::slice::from_ref(&partitions[0].0))).await.map_err(to_message)?;
+    }
     let mut lookups = Vec::new();
     for partition in partitions {
         lookups.push(offset_for(&client.cluster, partition, timestamp, args.read_committed));

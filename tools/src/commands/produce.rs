@@ -1,6 +1,7 @@
 //! `weir produce`: produces lines of standard input, or values from the command line, as records.
 //!
-//! The command exits if a batch is rejected, because later records would be out of order.
+//! The command exits if a batch is rejected, because later records would be out of order. Batches that are in flight to
+//! other partitions at that time may still be written.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, ErrorKind, IsTerminal};
@@ -61,7 +62,6 @@ pub async fn run(client: Client, args: ProduceArgs) -> Result<Output, String> {
         sent: BTreeMap::new(),
     };
     let written = writer.write_all(&client, input).await;
-    // After a failure, the other partitions still get the records that were read.
     let flushed = writer.producer.flush().await;
     written.and(flushed).map_err(to_message)?;
     writer.summary().await.map_err(to_message)
@@ -115,7 +115,15 @@ impl Writer {
         let (key, value) = split(line, self.separator.as_deref());
         let partition = self.fixed_partition.unwrap_or_else(|| self.partitioner.partition(key));
         let record = NewRecord { timestamp_ms, key, value: Some(value), headers: &self.headers };
+        // The broker may reject a long line. The output then ends exactly before it, in all partitions.
+        let is_long = line.len() >= TURN_BYTES;
+        if is_long {
+            self.producer.flush().await?;
+        }
         let ticket = self.producer.send(&self.topic, partition, record).await?;
+        if is_long {
+            self.producer.flush().await?;
+        }
         self.turn_bytes += line.len() + 1;
         match self.sent.get_mut(&partition) {
             Some(sent) => *sent = (sent.0 + 1, ticket),

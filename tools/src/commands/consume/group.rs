@@ -92,6 +92,9 @@ impl GroupPrinter<'_> {
             Event::Revoked(_) | Event::Lost(_) => self.commit().await,
             Event::Failed { partition, error } => Err(explain(&self.consumer, &partition, error)),
             event => {
+                if let Event::Truncated { partition, offset } = &event {
+                    self.uncommitted.insert(partition.clone(), *offset);
+                }
                 follow_end(&mut self.consumer, self.args, self.ends.as_mut(), &event);
                 Ok(())
             }
