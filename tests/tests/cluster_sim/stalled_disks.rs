@@ -157,7 +157,9 @@ fn sim_a_follower_that_catches_up_while_the_leaders_disk_hangs_joins_the_isr() {
     world.run_for(3 * SECOND);
     scene.hang(None);
     world.run_for(4 * SECOND);
-    assert_eq!(registered(index).isr, [BROKER, 12]);
+    let mut isr = registered(index).isr.clone();
+    isr.sort_unstable();
+    assert_eq!(isr, [BROKER, 12]);
     assert_eq!(leader.offsets().high_watermark.0, 2);
 }
 
