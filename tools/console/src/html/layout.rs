@@ -8,10 +8,11 @@ use crate::http::incoming::Incoming;
 use crate::prelude::*;
 
 /// The label and path of each entry, and the prefixes of the paths that belong to it.
-const NAVIGATION: [(&str, &str, &[&str]); 8] = [
+const NAVIGATION: [(&str, &str, &[&str]); 9] = [
     ("Overview", "/", &[]),
     ("Topics", "/topics", &["/topic", "/message"]),
     ("Groups", "/groups", &["/group"]),
+    ("Schemas", "/schemas", &["/schema"]),
     ("Transactions", "/transactions", &["/transaction"]),
     ("Mirrors", "/mirrors", &["/mirror"]),
     ("Brokers", "/brokers", &["/broker"]),
@@ -23,7 +24,12 @@ pub(crate) fn assets() -> Vec<Route> {
     vec![
         Route::style(
             "/assets/console.css",
-            concat!(include_str!("../../assets/console.css"), include_str!("../../assets/chart.css")),
+            concat!(
+                include_str!("../../assets/console.css"),
+                include_str!("../../assets/chart.css"),
+                include_str!("../../assets/messages.css"),
+                include_str!("../../assets/schemas.css")
+            ),
         ),
         Route::script("/assets/console.js", include_str!("../../assets/console.js")),
         Route::asset("/assets/icon.svg", "image/svg+xml", include_str!("../../assets/icon.svg")),
