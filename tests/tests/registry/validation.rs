@@ -1,0 +1,1 @@
+//! Brokers check the schema ids and payloads of produced records.
