@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use metadata::Image;
 use protocol::batch::{self, BatchHeader};
-use protocol::ids::PartitionId;
+use protocol::ids::{Offset, PartitionId};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
@@ -289,7 +289,9 @@ impl Produce<'_> {
             (Err(error), _) => return invalid(index, partition, &error),
             (Ok(batch), Ok(origin)) => (batch, *origin),
         };
+        let expected_offset = (data.expected_offset != -1).then_some(Offset(data.expected_offset));
         if let Some(mirror) = &settings.mirror
+            && expected_offset.is_none()
             && settings.copy_end != CopyEnd::Returned
             && !batch.header.is_transactional()
             && let Some(producer) = self.broker.mirrors.producer(mirror)
@@ -309,6 +311,7 @@ impl Produce<'_> {
             now_ms: rules.now_ms,
             requires_min_isr: wants_all,
             leader_epoch: None,
+            expected_offset,
         };
         let (appended, leader_epoch) = match partition.append_as_leader(request).await {
             Ok(appended) => appended,
@@ -343,7 +346,7 @@ impl Produce<'_> {
         if reports_log_start {
             response.log_start_offset = partition.offsets().log_start.0;
         }
-        if matches!(error, AppendError::Mirrored { .. }) {
+        if matches!(error, AppendError::Mirrored { .. } | AppendError::UnexpectedOffset { .. }) {
             response.error_message = Some(Str::from(error.to_string()));
         }
         response
