@@ -12,7 +12,7 @@ help: ## list the targets
 	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*## /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
 
 run: build ## build, then start a node on 127.0.0.1:9092 with its data in ./weir-data
-	exec target/release/weir server
+	exec target/release/weir server --dev
 
 build: deps ## build target/release/weir
 	cargo build --release --locked -p tools

@@ -123,6 +123,11 @@ impl Broker {
         assert!(self.quorum.set(quorum).is_ok(), "a process has one controller");
     }
 
+    /// Checks credentials by the rules of this broker's listeners.
+    pub fn authenticator(&self) -> security::console::Authenticator {
+        self.console_users.authenticator.clone()
+    }
+
     /// Opens an in-memory connection to the inter-broker listener. None until the broker serves clients.
     pub fn connect(&self) -> Option<host::Stream> {
         let servers = self.lifecycle.servers();
