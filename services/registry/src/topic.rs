@@ -11,6 +11,8 @@ use protocol::Str;
 
 pub(crate) use self::follower::Follower;
 pub(crate) use self::writer::Writer;
+#[cfg(test)]
+pub(crate) use self::writer::records_of;
 use crate::catalog::Catalog;
 
 pub(crate) const TOPIC: Str = Str::from_static(security::SCHEMAS_TOPIC);

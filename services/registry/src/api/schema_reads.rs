@@ -22,7 +22,7 @@ pub(super) async fn by_id(call: &Call, id: &str, only_text: bool) -> Outcome {
     let found = find_readable(call, parse_id(id)?).await?;
     let mut json = SchemaJson::of(&found.schema.content);
     if let Some((subject, version)) = &found.version {
-        (json.subject, json.version) = (Some(subject), Some(version.number));
+        (json.subject, json.version) = (Some(subject.as_str()), Some(version.number));
     }
     if call.request.flag("fetchMaxId") {
         json.max_id = Some(call.read(|catalog| Ok(catalog.max_id(&found.schema.context))).await?);

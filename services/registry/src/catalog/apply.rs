@@ -14,9 +14,9 @@ impl Catalog {
     pub(crate) fn apply(&mut self, Decoded { change, other_spelling }: Decoded) {
         match other_spelling {
             Some(spelling) if matches!(change, Change::Remove(_)) => {
-                drop(self.other_spellings.remove(&spelling))
+                _ = self.other_spellings.remove(&spelling)
             }
-            Some(spelling) => drop(self.other_spellings.insert(spelling)),
+            Some(spelling) => _ = self.other_spellings.insert(spelling),
             None => {}
         }
         match change {
@@ -30,8 +30,8 @@ impl Catalog {
                 self.configs.insert(scope, *config);
             }
             Change::Remove(Key::Config(scope)) => self.remove_config(&scope),
-            Change::Mode(scope, mode) => drop(self.modes.insert(scope, mode)),
-            Change::Remove(Key::Mode(scope)) => drop(self.modes.remove(&scope)),
+            Change::Mode(scope, mode) => _ = self.modes.insert(scope, mode),
+            Change::Remove(Key::Mode(scope)) => _ = self.modes.remove(&scope),
             Change::DeleteSubject(subject, last) => {
                 let versions = self.subjects.get_mut(subject.as_str()).into_iter().flatten();
                 versions

@@ -116,7 +116,7 @@ impl Follower {
                     tracing::warn!(%error, "the schema registry cannot read its topic; retrying");
                 }
             }
-            self.rounds.send_replace((served, result));
+            self.rounds.send_modify(|round| *round = (served, result));
             if has_failed {
                 clock.sleep(RETRY_WAIT).await;
             }

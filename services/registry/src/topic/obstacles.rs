@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin::broadcast::each_broker;
+use admin::each_broker;
 use host::Instant;
 use metadata::{ConfigResource, Image};
 use protocol::messages::ListGroupsRequest;

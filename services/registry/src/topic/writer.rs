@@ -104,7 +104,8 @@ impl Write<'_> {
             creation::ensure_topic(context, client, self.deadline).await?;
         }
         let (batch, began) = (self.batch(&records), clock.now());
-        let append = client.cluster.produce_batch_at((&TOPIC, 0), offset, batch, self.has_failed);
+        let topic = TOPIC;
+        let append = client.cluster.produce_batch_at((&topic, 0), offset, batch, self.has_failed);
         let appended =
             clock.timeout_at(self.deadline, append).await.map_err(|_| unknown_outcome("no response"))?;
         let Err(error) = appended else {
@@ -175,7 +176,7 @@ fn unknown_outcome(why: impl std::fmt::Display) -> RegistryError {
 }
 
 /// A removal has a tombstone for every spelling of its key. Otherwise the value would return after compaction.
-fn records_of(catalog: &Catalog, changes: &[Change]) -> Vec<(Vec<u8>, Option<String>)> {
+pub(crate) fn records_of(catalog: &Catalog, changes: &[Change]) -> Vec<(Vec<u8>, Option<String>)> {
     let mut records = Vec::new();
     for (key, value) in changes.iter().map(Change::encode) {
         if value.is_none() {
