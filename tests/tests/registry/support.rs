@@ -105,7 +105,10 @@ impl Api {
     pub(crate) fn try_send(&self, method: &str, path: &str, body: &[u8]) -> io::Result<Reply> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port))?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-        let mut head = format!("{method} {path} HTTP/1.1\r\nContent-Length: {}\r\n", body.len());
+        let mut head = format!("{method} {path} HTTP/1.1\r\n");
+        if self.headers.iter().all(|(name, _)| name != "Content-Length") {
+            head.push_str(&format!("Content-Length: {}\r\n", body.len()));
+        }
         head.extend(self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
         head.push_str("Connection: close\r\n\r\n");
         // The server may refuse a large request, and close the connection, before it has read all of it.
@@ -184,4 +187,14 @@ impl std::fmt::Display for Reply {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(out, "{}\n-> {} {:.2000}", self.request, self.status, self.text)
     }
+}
+
+/// An Avro record with these fields, as Java prints it.
+pub(crate) fn avro_record(name: &str, fields: &str) -> String {
+    format!(r#"{{"type":"record","name":"{name}","fields":[{fields}]}}"#)
+}
+
+/// The body of a request with an Avro schema.
+pub(crate) fn avro(schema: &str) -> Value {
+    json!({"schema": schema})
 }
