@@ -45,7 +45,7 @@ fn serve(host: &Host, config: ConsoleConfig, node: NodeAccess, port: &HttpPort) 
         false => port.address,
     };
     let url = format!("{}://{address}{}/", if has_tls { "https" } else { "http" }, config.base_path);
-    let console = Console::start(host, config, node, external::console_client(host));
+    let console = Console::start(host, config, node, external::console_client(host), None);
     port.serve_console(Box::new(move |peer, request| Arc::clone(&console).respond(peer, request)));
     tracing::info!(target: LOG_TARGET, "web console at {url}");
 }

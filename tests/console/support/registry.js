@@ -1,8 +1,10 @@
 // A schema registry on loopback that requires a password. It has an Avro (1), a Protobuf (2) and a JSON schema (3).
+// The schema 4 belongs to the topic `salaries`.
 const { once } = require('node:events');
 const http = require('node:http');
 
 const USER_INFO = 'console:a password of the registry';
+const SALARY = { schemaType: 'PROTOBUF', schema: 'syntax = "proto3"; message Salary { string employee_tax_id = 1; }' };
 const RESPONSES = {
   '/api/schemas/ids/1': { schema: '{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}' },
   '/api/schemas/ids/2': {
@@ -10,8 +12,16 @@ const RESPONSES = {
     schema: 'syntax = "proto3"; import "shop/state.proto"; message Order { int64 id = 1; State state = 2; }',
     references: [{ name: 'shop/state.proto', subject: 'shop/state.proto', version: 1 }],
   },
-  '/api/subjects/shop%2Fstate.proto/versions/1': { schema: 'syntax = "proto3"; enum State { NEW = 0; PAID = 1; }' },
+  '/api/subjects/shop%2Fstate.proto/versions/1?deleted=true': {
+    id: 5,
+    version: 1,
+    schema: 'syntax = "proto3"; enum State { NEW = 0; PAID = 1; }',
+  },
   '/api/schemas/ids/3': { schemaType: 'JSON', schema: '{"type":"object"}' },
+  '/api/schemas/ids/4': SALARY,
+  '/api/schemas/ids/4/versions?deleted=true': [{ subject: 'salaries-value', version: 1 }],
+  '/api/subjects': ['salaries-value'],
+  '/api/subjects/salaries-value/versions/latest': { ...SALARY, id: 4, version: 1 },
 };
 
 // Returns the settings for the nodes, and the list of the paths that they request.

@@ -25,4 +25,4 @@ mod visit;
 mod workers;
 
 pub use config::ConsoleConfig;
-pub use console::{Console, HttpClient};
+pub use console::{BuiltInRegistry, Console, HttpClient};

@@ -1,5 +1,7 @@
 //! The audit log, read from its topic with the user's rights.
 
+use std::sync::Arc;
+
 use axum::http::StatusCode;
 use protocol::batch::Record;
 
@@ -7,7 +9,7 @@ use super::messages::listing::Listing;
 use super::messages::{content, search_form};
 use crate::html::form::Field;
 use crate::messages::decode::json::{self, Kind};
-use crate::messages::decode::{Decoded, Schemas};
+use crate::messages::decode::{Decoded, Decoder};
 use crate::prelude::*;
 use crate::topic::Topic;
 
@@ -61,13 +63,13 @@ async fn show(visit: Visit) -> Outcome {
         topic: &topic,
         url: visit.url("/audit"),
         columns,
-        cells,
+        cells: Arc::new(cells),
         shows_positions: false,
     };
     listing.respond(visit.page(TITLE).actions(verify), fields).await
 }
 
-fn cells(record: &Record, _: &mut Schemas) -> Markup {
+fn cells(record: &Record, _: &mut Decoder) -> Markup {
     let line = Decoded::plain(record.value.as_deref());
     let names =
         ["event", "principal", "address", "request", "operation", "resource", "why", "errors", "asked"];
