@@ -14,6 +14,7 @@ use crate::settings::Settings;
 
 mod access;
 pub(crate) mod schema_registry;
+mod validation;
 mod web_console;
 
 /// The configuration of each service. None if it is disabled.
@@ -38,10 +39,11 @@ impl Services {
     pub(crate) async fn start_on_broker(self, host: &Host, broker: &Arc<Broker>) -> Result<(), Failure> {
         let registry = schema_registry::registry_of(broker, registry::Threads::Separate);
         if let Some(registry) = &registry {
+            validation::attach(broker, registry);
             schema_registry::serve(broker, registry, self.has_dev_registry).await?;
         }
         if let Some(config) = self.console {
-            web_console::serve_on_broker(host, config, broker);
+            web_console::serve_on_broker(host, config, broker, registry);
         }
         Ok(())
     }

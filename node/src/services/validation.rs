@@ -32,11 +32,15 @@ impl SchemaSource for Source {
         self.0.parsed_now(&self.find(subject, id)?)
     }
 
-    fn load<'a>(&'a self, subject: Option<&'a str>, id: SchemaId) -> BoxFuture<'a, Result<Arc<Schema>, LoadError>> {
+    fn load<'a>(
+        &'a self,
+        subject: Option<&'a str>,
+        id: SchemaId,
+    ) -> BoxFuture<'a, Result<Arc<Schema>, LoadError>> {
         Box::pin(async move {
             let deleted = || LoadError::Temporary(format!("schema {id} was just deleted"));
             let stored = self.find(subject, id).ok_or_else(deleted)?;
-            self.0.parsed(&stored).await.map_err(|error| match error.is_temporary() {
+            self.0.parsed(&stored).await.map_err(|error| match error.is_retriable() {
                 true => LoadError::Temporary(error.to_string()),
                 false => LoadError::Invalid(error.to_string()),
             })

@@ -29,7 +29,10 @@ enum Outcome {
 impl Outcome {
     #[track_caller]
     fn assert_invalid(&self, index: i64, words: &str) {
-        assert!(matches!(self, Outcome::Invalid(at, why) if *at == index && why.contains(words)), "{words}: {self:?}");
+        assert!(
+            matches!(self, Outcome::Invalid(at, why) if *at == index && why.contains(words)),
+            "{words}: {self:?}"
+        );
     }
 }
 
@@ -75,11 +78,16 @@ fn a_broker_without_a_registry_address_knows_an_id_as_soon_as_it_is_acknowledged
     let broker = &nodes[1];
     let assignment = json!([{"partitionIndex": 0, "brokerIds": [broker.id()]}]);
     let topic = json!({"name": "t", "numPartitions": -1, "replicationFactor": -1, "assignments": assignment});
-    let created = send(&broker.connect(), ApiKey::CreateTopics, json!({"topics": [topic], "timeoutMs": 30_000}));
+    let created =
+        send(&broker.connect(), ApiKey::CreateTopics, json!({"topics": [topic], "timeoutMs": 30_000}));
     assert_eq!(created["topics"][0]["errorCode"], 0, "{created}");
     Cli(broker.bootstrap()).run(&format!("config set topic t {IDS}")).out();
     // The cluster has no topic `_schemas` yet.
-    WAIT.until_value("validation is on", || produce(broker, "t", &[framed(1, b"")]), |it| matches!(it, Outcome::Invalid(..)));
+    WAIT.until_value(
+        "validation is on",
+        || produce(broker, "t", &[framed(1, b"")]),
+        |it| matches!(it, Outcome::Invalid(..)),
+    );
 
     let mut ids = Vec::new();
     for number in 0..10 {
@@ -90,8 +98,10 @@ fn a_broker_without_a_registry_address_knows_an_id_as_soon_as_it_is_acknowledged
     values[321] = framed(api.register("other-value", "AVRO", "\"string\""), b"\0");
     produce(broker, "t", &values).assert_invalid(321, "is not registered under the subject t-value");
 
-    let guid = schemas::Guid::parse(api.get("/subjects/t-value/versions/1").ok()["guid"].as_str().unwrap()).unwrap();
-    let header = RecordHeader { key: VALUE_HEADER.into(), value: Some(SchemaId::Guid(guid).frame(b"").into()) };
+    let guid =
+        schemas::Guid::parse(api.get("/subjects/t-value/versions/1").ok()["guid"].as_str().unwrap()).unwrap();
+    let header =
+        RecordHeader { key: VALUE_HEADER.into(), value: Some(SchemaId::Guid(guid).frame(b"").into()) };
     assert_eq!(produce_with(broker, "t", &[b"\x02".to_vec()], &[header]), Outcome::Written);
 
     api.delete("/subjects/t-value/versions/1").ok();
@@ -99,26 +109,41 @@ fn a_broker_without_a_registry_address_knows_an_id_as_soon_as_it_is_acknowledged
     produce(broker, "t", &values).assert_invalid(321, "t-value");
     assert_eq!(produce(broker, "t", &values[..1]), Outcome::Written);
     api.delete("/subjects/t-value/versions/1?permanent=true").ok();
-    WAIT.until_value("the id is gone", || produce(broker, "t", &values[..1]), |it| matches!(it, Outcome::Invalid(0, _)));
+    WAIT.until_value(
+        "the id is gone",
+        || produce(broker, "t", &values[..1]),
+        |it| matches!(it, Outcome::Invalid(0, _)),
+    );
 }
 
 #[test]
 fn payloads_of_all_formats_are_checked_also_after_a_restart() {
     let (mut node, api) = support::start(&[]);
     let cli = Cli(node.bootstrap());
-    cli.run(&format!("topic create t -p 1 -c {PAYLOADS} -c redpanda.value.subject.name.strategy=RecordNameStrategy")).out();
+    cli.run(&format!(
+        "topic create t -p 1 -c {PAYLOADS} -c redpanda.value.subject.name.strategy=RecordNameStrategy"
+    ))
+    .out();
     api.register("user", "AVRO", &user(0));
     let team = r#"{"type":"record","name":"Team","fields":[{"name":"lead","type":"User"}]}"#;
     let references = json!([{"name": "User", "subject": "user", "version": 1}]);
     let avro = api.post("/subjects/Team/versions", &json!({"schema": team, "references": references})).id();
-    let protobuf = api.register("p.Item", "PROTOBUF", "syntax = \"proto3\"; package p; message Item { string sku = 1; }");
+    let protobuf = api.register(
+        "p.Item",
+        "PROTOBUF",
+        "syntax = \"proto3\"; package p; message Item { string sku = 1; }",
+    );
     let json = api.register("Order", "JSON", r#"{"title":"Order","properties":{"count":{"minimum":1}}}"#);
     let valid = [framed(avro, b"\x02"), framed(protobuf, b"\0\x0a\x01a"), framed(json, br#"{"count":1}"#)];
     assert_eq!(produce(&node, "t", &valid), Outcome::Written);
     node.kill();
     node.launch();
     // Valid records get at most a retriable error while the registry starts.
-    let first = WAIT.until_value("it decides", || produce(&node, "t", &valid), |it| *it != Outcome::Error(NOT_ENOUGH_REPLICAS));
+    let first = WAIT.until_value(
+        "it decides",
+        || produce(&node, "t", &valid),
+        |it| *it != Outcome::Error(NOT_ENOUGH_REPLICAS),
+    );
     assert_eq!(first, Outcome::Written);
     for (invalid, words) in [
         (framed(avro, b""), "field lead.age: the data ends too early"),
@@ -149,7 +174,11 @@ fn a_cluster_without_a_registry_refuses_validation() {
     node.add_settings(["weir.registry.address=".to_owned()]);
     node.launch();
     let text = [b"text".to_vec()];
-    let outcome = WAIT.until_value("it decides", || produce(&node, "t", &text), |it| *it != Outcome::Error(NOT_ENOUGH_REPLICAS));
+    let outcome = WAIT.until_value(
+        "it decides",
+        || produce(&node, "t", &text),
+        |it| *it != Outcome::Error(NOT_ENOUGH_REPLICAS),
+    );
     outcome.assert_invalid(0, "does not start with a schema id");
     cli.assert_fails(&format!("config set topic t {IDS}"), "weir.registry.address");
     cli.run("config set topic t weir.value.schema.payload.validation=false").out();
