@@ -231,10 +231,10 @@ impl AuditLog {
     }
 
     /// Logs a change of the schema registry after its commit.
-    pub fn registry_change(&self, user: &Principal, address: std::net::IpAddr, request: &str, asked: Json) {
+    pub fn registry_change(&self, user: &Principal, address: std::net::IpAddr, request: &str, details: Json) {
         if self.events.changes {
             let more =
-                json!({ "principal": user.to_string(), "request": request, "asked": asked, "errors": {} });
+                json!({ "principal": user.to_string(), "request": request, "asked": details, "errors": {} });
             self.log_event("change", address, REGISTRY_LISTENER, more);
         }
     }

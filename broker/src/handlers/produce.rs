@@ -211,6 +211,17 @@ fn is_transactional(records: &[u8]) -> bool {
     BatchHeader::read(records).is_ok_and(|header| header.is_transactional())
 }
 
+fn accepted(index: i32, appended: &storage::Appended) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        index,
+        error_code: ErrorCode::None.code(),
+        base_offset: appended.first_offset.0,
+        log_append_time_ms: appended.log_append_time_ms,
+        log_start_offset: appended.log_start_offset.0,
+        ..Default::default()
+    }
+}
+
 fn refused(index: i32, error: ErrorCode) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
@@ -338,14 +349,7 @@ impl Produce<'_> {
                 commit => waiting.push(PendingCommit::new(at, commit, partition, settings)),
             }
         }
-        PartitionProduceResponse {
-            index,
-            error_code: ErrorCode::None.code(),
-            base_offset: appended.first_offset.0,
-            log_append_time_ms: appended.log_append_time_ms,
-            log_start_offset: appended.log_start_offset.0,
-            ..Default::default()
-        }
+        accepted(index, &appended)
     }
 
     fn failed(&self, partition: &Partition, error: &AppendError) -> PartitionProduceResponse {

@@ -1,3 +1,5 @@
+//! Tests of the registry client.
+
 use std::sync::Mutex;
 
 use bytes::Bytes;
