@@ -53,8 +53,7 @@ fn invalid_deep_and_large_schemas_are_refused() {
         ("JSON", format!(r#"{{"title":"{large}"}}"#)),
         ("PROTOBUF", format!("message M {{}} // {large}")),
     ] {
-        let refused = post(&api, schema_type, &schema);
-        assert!(refused.error(if refused.status == 413 { 413 } else { 42201 }).len() < 10_000);
+        assert!(post(&api, schema_type, &schema).error(42209).len() < 10_000);
     }
     assert!(rss_kib(node.pid()) < before_kib + 200_000);
     assert_eq!(api.get("/subjects").ok(), json!([]));
@@ -65,10 +64,10 @@ fn malformed_requests_get_error_objects() {
     let (_node, api) = support::start(&[]);
     api.register("s", "AVRO", r#""int""#);
     let is_refused = |reply: Reply| {
-        let code = reply.json()["error_code"].as_u64().unwrap();
+        let code = reply.json()["error_code"].as_u64().unwrap_or_default();
         assert!((400..500).contains(&reply.status) && reply.error(code as u32).len() < 10_000, "{reply}");
     };
-    let deep = nested(r#"{"metadata":"#, "{}", "}");
+    let deep = format!(r#"{{"metadata":{{"properties":{{"a":{}}}}}}}"#, nested("[", "", "]"));
     let bodies =
         ["", "{", "[]", "null", "{}", r#"{"schema":1}"#, r#"{"schema":"\"int\"","references":[1]}"#, &deep];
     for body in bodies.map(str::as_bytes).into_iter().chain([&b"\xff\xfe"[..]]) {
@@ -83,7 +82,7 @@ fn malformed_requests_get_error_objects() {
     is_refused(api.post(&format!("/subjects/{}/versions", "s".repeat(20_000)), &avro(r#""int""#)));
     api.post("/subjects/a%00b/versions", &avro(r#""int""#)).error(42208);
     let claimed = api.with_header("Content-Length", "1000000000000");
-    assert_eq!(claimed.send("POST", "/subjects/s/versions", b"").status, 413);
+    claimed.send("POST", "/subjects/s/versions", b"").error(42209);
     assert_eq!(api.get("/subjects?offset=2147483647&limit=2147483647").ok(), json!([]));
     assert_eq!(api.get("/subjects").ok(), json!(["s"]));
 }

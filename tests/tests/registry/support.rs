@@ -1,6 +1,6 @@
 //! Starts nodes that serve the schema registry, and calls its REST API.
 
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -138,9 +138,11 @@ impl Reply {
         let headers = head.iter().filter_map(|line| line.split_once(": "));
         let headers = headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
         let mut reply = Reply { request, status, headers, text: String::new() };
-        let length = reply.header("content-length").map_or(0, |length| length.parse().unwrap());
-        let mut body = vec![0; length];
-        input.read_exact(&mut body)?;
+        let body = match reply.header("content-length") {
+            Some(length) => read_bytes(&mut input, length.parse().unwrap())?,
+            None if reply.header("transfer-encoding").is_some() => read_chunks(&mut input)?,
+            None => Vec::new(),
+        };
         reply.text = String::from_utf8(body).unwrap();
         Ok(reply)
     }
@@ -180,6 +182,24 @@ impl Reply {
         let is_expected = body == json!({"error_code": code, "message": message});
         assert!(is_expected && u32::from(self.status) == status, "expected the error {code}: {self}");
         message.to_owned()
+    }
+}
+
+fn read_bytes(input: &mut impl BufRead, length: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; length];
+    input.read_exact(&mut bytes).map(|()| bytes)
+}
+
+fn read_chunks(input: &mut impl BufRead) -> io::Result<Vec<u8>> {
+    let mut body = Vec::new();
+    loop {
+        let mut line = String::new();
+        input.read_line(&mut line)?;
+        let length = usize::from_str_radix(line.trim_end(), 16).map_err(io::Error::other)?;
+        if length == 0 {
+            return Ok(body);
+        }
+        body.extend(&read_bytes(input, length + 2)?[..length]);
     }
 }
 
