@@ -193,7 +193,7 @@ impl Call {
     }
 }
 
-/// Tells a path that does not exist from one that needs another method.
+/// Distinguishes a path that does not exist from one that needs another method.
 fn unknown(path: &[&str]) -> RegistryError {
     match path {
         ["schemas" | "subjects" | "config" | "mode" | "contexts"]

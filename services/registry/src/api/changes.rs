@@ -125,17 +125,17 @@ async fn reply_with_version(
 
 pub(super) async fn delete_subject(call: &Call, name: &str) -> Outcome {
     let (subject, is_permanent) = (deletable_subject(call, name)?, call.request.flag("permanent"));
-    let asked = json!({"subject": subject, "permanent": is_permanent});
+    let requested = json!({"subject": subject, "permanent": is_permanent});
     let decide = move |catalog: &Catalog| deletion::delete_subject(catalog, &subject, is_permanent);
-    Ok(Reply::json(&commit(call, ("DeleteSubject", asked), decide).await?))
+    Ok(Reply::json(&commit(call, ("DeleteSubject", requested), decide).await?))
 }
 
 pub(super) async fn delete_version(call: &Call, name: &str, version: &str) -> Outcome {
     let (subject, wanted) = (deletable_subject(call, name)?, parse_version(version)?);
     let is_permanent = call.request.flag("permanent");
-    let asked = json!({"subject": subject, "version": version, "permanent": is_permanent});
+    let requested = json!({"subject": subject, "version": version, "permanent": is_permanent});
     let decide = move |catalog: &Catalog| deletion::delete_version(catalog, &subject, wanted, is_permanent);
-    Ok(Reply::json(&commit(call, ("DeleteSchemaVersion", asked), decide).await?))
+    Ok(Reply::json(&commit(call, ("DeleteSchemaVersion", requested), decide).await?))
 }
 
 /// A deletion does not follow an alias, so that it removes only what the user has named.
@@ -151,9 +151,9 @@ fn deletable_subject(call: &Call, name: &str) -> Result<String, RegistryError> {
 
 pub(super) async fn update_config(call: &Call, name: &str) -> Outcome {
     let (scope, update) = (configurable_scope(call, name)?, call.request.settings::<Map<String, Value>>()?);
-    let asked = json!({"subject": scope, "config": update.keys().collect::<Vec<_>>(), "compatibility": update.get("compatibility")});
+    let requested = json!({"subject": scope, "config": update.keys().collect::<Vec<_>>(), "compatibility": update.get("compatibility")});
     let decide = move |catalog: &Catalog| scopes::update_config(catalog, &scope, &update);
-    let mut fields = commit(call, ("UpdateSchemaConfig", asked), decide).await?.to_map();
+    let mut fields = commit(call, ("UpdateSchemaConfig", requested), decide).await?.to_map();
     if let Some(level) = fields.remove(LEVEL_FIELD) {
         fields.insert("compatibility".to_owned(), level);
     }
@@ -162,9 +162,10 @@ pub(super) async fn update_config(call: &Call, name: &str) -> Outcome {
 
 pub(super) async fn delete_config(call: &Call, name: &str) -> Outcome {
     let scope = configurable_scope(call, name)?;
-    let asked = json!({"subject": scope});
-    let deleted =
-        commit(call, ("DeleteSchemaConfig", asked), move |catalog| scopes::delete_config(catalog, &scope));
+    let requested = json!({"subject": scope});
+    let deleted = commit(call, ("DeleteSchemaConfig", requested), move |catalog| {
+        scopes::delete_config(catalog, &scope)
+    });
     Ok(Reply::json(&deleted.await?.to_map()))
 }
 
@@ -188,8 +189,8 @@ pub(super) async fn set_mode(call: &Call, name: &str) -> Outcome {
     let mode = call.request.settings::<ModeBody>()?.mode.as_deref().and_then(Mode::from_name);
     let invalid = "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.";
     let mode = mode.ok_or_else(|| RegistryError::new(42204, invalid))?;
-    let asked = json!({"subject": scope, "mode": mode.name(), "force": is_forced});
-    commit(call, ("UpdateSchemaMode", asked), move |catalog| {
+    let requested = json!({"subject": scope, "mode": mode.name(), "force": is_forced});
+    commit(call, ("UpdateSchemaMode", requested), move |catalog| {
         scopes::set_mode(catalog, &scope, mode, is_forced)
     })
     .await?;
@@ -199,8 +200,8 @@ pub(super) async fn set_mode(call: &Call, name: &str) -> Outcome {
 pub(super) async fn delete_mode(call: &Call, name: &str) -> Outcome {
     call.permissions.check_cluster(Operation::Alter)?;
     let (scope, is_recursive) = (call.request.subject(name), call.request.flag("recursive"));
-    let asked = json!({"subject": scope, "recursive": is_recursive});
-    let deleted = commit(call, ("DeleteSchemaMode", asked), move |catalog| {
+    let requested = json!({"subject": scope, "recursive": is_recursive});
+    let deleted = commit(call, ("DeleteSchemaMode", requested), move |catalog| {
         scopes::delete_mode(catalog, &scope, is_recursive)
     });
     Ok(Reply::json(&json!({"mode": deleted.await?.name()})))
@@ -209,16 +210,18 @@ pub(super) async fn delete_mode(call: &Call, name: &str) -> Outcome {
 pub(super) async fn delete_context(call: &Call, name: &str) -> Outcome {
     call.permissions.check_cluster(Operation::Alter)?;
     let context = subject::context_named(name);
-    let asked = json!({"subject": context});
-    commit(call, ("DeleteSchemaContext", asked), move |catalog| scopes::delete_context(catalog, &context))
-        .await?;
+    let requested = json!({"subject": context});
+    commit(call, ("DeleteSchemaContext", requested), move |catalog| {
+        scopes::delete_context(catalog, &context)
+    })
+    .await?;
     Ok(Reply { status: 204, ..Reply::text(String::new()) })
 }
 
 /// Decides with the newest state, and again whenever another node was faster.
 async fn commit<T: Send + 'static>(
     call: &Call,
-    (request, asked): (&'static str, Value),
+    (request, requested): (&'static str, Value),
     decide: impl Fn(&Catalog) -> Decision<T> + Send + Sync + 'static,
 ) -> Result<T, RegistryError> {
     let registry = Arc::clone(&call.registry);
@@ -229,7 +232,7 @@ async fn commit<T: Send + 'static>(
         let mut write = registry.writer.begin(deadline).await?;
         loop {
             if let Some(result) = write.attempt(&decide).await? {
-                audit(&task_call, request, asked);
+                audit(&task_call, request, requested);
                 return Ok(result);
             }
         }
@@ -251,8 +254,8 @@ async fn detached<T: Send + 'static>(
     task.await.unwrap_or_else(|_| Err(RegistryError::internal()))
 }
 
-fn audit(call: &Call, request: &str, asked: Value) {
+fn audit(call: &Call, request: &str, requested: Value) {
     if let Some(log) = &call.registry.context.audit_log {
-        log.registry_change(&call.permissions.user, call.permissions.address, request, asked);
+        log.registry_change(&call.permissions.user, call.permissions.address, request, requested);
     }
 }
