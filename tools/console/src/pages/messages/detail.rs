@@ -165,7 +165,7 @@ impl Detail {
                     @if is_inline { button type="button" data-step=(step) { (label) } }
                     @else { (widgets::button(self.here().with("step", step), label)) }
                 }
-                div.views role="group" aria-label="Format" {
+                div.notations role="group" aria-label="Format" {
                     @for (view, label) in VIEWS {
                         a href=(self.url(view)) data-inline aria-current=[(view == visit.param("view")).then_some("true")] {
                             (label)
