@@ -96,7 +96,7 @@ test('a schema of an external registry is hidden from a user who may not describ
   for (const path of ['/schemas', '/schemas/ids/4', '/schemas/subjects/salaries-value']) {
     assert.doesNotMatch(await (await page.request.get(path)).text(), path === '/schemas' ? /salaries/ : /tax_id/);
   }
-  await suite.cluster.addUser('owner', ['--operation', 'Describe', '--topic', 'salaries']);
+  await suite.cluster.weir(['acl', 'add', '--allow-principal', 'User:owner', '--operation', 'Describe', '--topic', 'salaries']);
   await shows(page, '/topics/own', /employee_tax_id/);
 });
 

@@ -1,41 +1,17 @@
 // Opening, previewing, downloading and editing messages, and their schemas in the built-in registry.
 const { column, download, list, openRow, press, range, reaches, topics } = require('./messages_support');
-const { PASSWORD, assert, assertAccessible, eventually, freePort, setUp, shows, test } = require('./support');
+const { assert, assertAccessible, eventually, setUp, shows, test } = require('./support');
 const { follow, submit } = require('./support/forms');
 const { batch, hex, produce } = require('./support/producer');
+const { builtInRegistry, record } = require('./support/registry');
 
-let registryAddress;
-const suite = setUp(async () => {
-  registryAddress = `127.0.0.1:${await freePort()}`;
-  const settings = [`weir.registry.address=${registryAddress}`, 'weir.registry.security.protocol=PLAINTEXT'];
-  return { brokers: 1, settings: [...settings, 'offsets.topic.replication.factor=1'] };
-});
+const { callRegistry, clusterOptions, register } = builtInRegistry();
+const suite = setUp(clusterOptions);
 const { consume, createTopic } = topics(suite);
 
-const record = (name, fields) => {
-  return { type: 'record', name, fields: Object.entries(fields).map(([field, type]) => ({ name: field, type })) };
-};
 const framed = (id, digits) => hex(`00${id.toString(16).padStart(8, '0')}${digits}`);
 const values = (all) => batch(all.map((value) => ({ value })));
 const texts = (page, selector) => page.locator(selector).allInnerTexts();
-
-function callRegistry(method, path, body) {
-  const headers = { authorization: `Basic ${btoa(`admin:${PASSWORD}`)}`, 'content-type': 'application/json' };
-  return eventually(async () => {
-    const response = await fetch(`http://${registryAddress}${path}`, { method, headers, body: JSON.stringify(body) });
-    const text = await response.text();
-    assert(response.ok, text);
-    return JSON.parse(text);
-  });
-}
-
-// A text is Protobuf, and an object is Avro. Returns the id.
-async function register(subject, source, more = {}) {
-  const schema = typeof source === 'string'
-    ? { schemaType: 'PROTOBUF', schema: `syntax = "proto3"; package shop; ${source}` }
-    : { schema: JSON.stringify(source) };
-  return (await callRegistry('POST', `/subjects/${subject}/versions`, { ...schema, ...more })).id;
-}
 
 test('a message opens inside the list, folds, is copied, and leads to its neighbours', async () => {
   const change = (id) => ({
@@ -195,7 +171,7 @@ test('a user sees a schema only while the registry allows it, although another u
   await assertHidden();
   await suite.cluster.weir(['acl', 'add', ...right]);
   await shows(page, '/topics/own', /employee_tax_id/);
-  await suite.cluster.weir(['acl', 'remove', ...right, '--yes']);
+  await suite.cluster.weir(['acl', 'remove', ...right]);
   await assertHidden();
 });
 
