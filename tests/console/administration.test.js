@@ -90,6 +90,9 @@ test('a partition or a topic is emptied up to the offsets that the page has show
   await page.goto('/topics/bin/partitions');
   assert.match(await follow(page, 'Empty partition 1'), /deletes 5 messages in partition 1 of bin/);
   assert.match(await submit(page, 'Delete messages', { 'Type bin to confirm': 'bi' }), /Nothing was changed/);
+  const form = { confirmation: 'bin', offsets: '1:5', 'topic-id': await page.locator('[name=topic-id]').inputValue() };
+  const foreign = await page.request.post(page.url(), { form, headers: { Origin: 'http://127.0.0.1:1' } });
+  assert.equal(foreign.status(), 403);
   assert.deepEqual(await left(), [5, 5]);
   await submit(page, 'Delete messages', { 'Type bin to confirm': 'bin' });
   assert.deepEqual(await left(), [5, 0]);

@@ -40,6 +40,7 @@ test('an active group shows its members, and says so instead of a reset form', a
     assert.match(await open(page, name), /This group is active/);
     assert.equal(await page.locator('main form').count(), 0);
   }
+  assert.doesNotMatch(await shows(page, '/groups/delete-offsets?id=shipping&topic=orders', /is active/), /Delete these/);
 });
 
 test('a reset sets the offsets of its preview, although messages have arrived since', async () => {
@@ -112,6 +113,9 @@ test('a topic lists its groups with their lag in it, and the offsets in one topi
   await choose(page, 'Delete offsets of a topic');
   assert.match(await submit(page, 'Preview', { Topic: ['unused'] }), /deletes 2 offsets[^]*unused\s+1\s+90/);
   await assertAccessible(page, 'group-delete-offsets');
+  const foreign = await page.request.post(page.url(), { form: {}, headers: { Origin: 'http://127.0.0.1:1' } });
+  assert.equal(foreign.status(), 403);
+  assert.deepEqual(await offsets('both'), [90, 90, 95, 95]);
   await submit(page, 'Delete these offsets');
   assert.deepEqual(await offsets('both'), [95, 95]);
   await shows(page, '/topics/unused/consumers', /No group that you may see has an offset in unused/);
@@ -205,7 +209,11 @@ test('a user sees only permitted groups and topics, and cannot change them', asy
   assert.doesNotMatch(await shows(page, '/groups', /Groups\s+1\s.*team/s), /billing/);
   assert.doesNotMatch(await shows(page, '/groups/show?id=team', /orders/), /secret|Reset offsets|More/);
   assert.equal((await page.goto('/groups/show?id=billing')).status(), 403);
-  for (const [path, button] of [['reset?to=earliest&', 'Reset to these offsets'], ['delete?', 'Delete group']]) {
+  for (const [path, button] of [
+    ['reset?to=earliest&', 'Reset to these offsets'],
+    ['delete?', 'Delete group'],
+    ['delete-offsets?topic=orders&', 'Delete these offsets'],
+  ]) {
     await shows(page, `/groups/${path}id=team`, new RegExp(button));
     assert.match(await submit(page, button), /Permission denied.*You need the (READ|DELETE) permission on the group/s);
   }
