@@ -209,7 +209,7 @@ test('a quota is set, changed and deleted', async () => {
 test('the audit log shows who changed what and who was denied', async () => {
   const [page, reader] = await Promise.all([suite.open(), suite.open('reader')]);
   await shows(reader, '/topics/listed/messages/0/0', /Permission denied/);
-  await shows(page, '/audit?text=listed', /Change\s+User:admin\s+127.0.0.1\s+CreateTopics\s+create topic listed with 1 partition\s/);
+  await shows(page, '/audit?text=listed', /Change\s+User:admin\s+127.0.0.1\s+CreateTopics\s+create topic listed with 1 partition\b/);
   await suite.cluster.weir(['config', 'set', 'topic', 'secret', 'segment.ms=7200000']);
   await shows(page, '/audit?text=segment.ms', /set segment.ms=7200000 on secret/);
   await shows(page, '/audit?text=CreateAcls', /add ACL ALLOW READ on TOPIC public to User:reader from \*/);
