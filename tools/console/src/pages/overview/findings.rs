@@ -50,7 +50,9 @@ pub(super) async fn absent_voters(client: &Client) -> Result<Vec<(i32, Option<i6
     let voters = &admin::quorum::metadata_log(&response)?.current_voters;
     // The leader reports its own clock for itself.
     let now_ms = voters.iter().map(|voter| voter.last_caught_up_timestamp).max().unwrap_or_default();
-    let all = voters.iter().map(|voter| (voter.replica_id, voter.last_caught_up_timestamp));
+    // A silent voter counts as caught up until the log grows.
+    let all =
+        voters.iter().map(|it| (it.replica_id, it.last_caught_up_timestamp.min(it.last_fetch_timestamp)));
     let late = all.filter(|(_, at_ms)| now_ms - at_ms > VOTER_LATE_MS);
     Ok(late.map(|(id, at_ms)| (id, (at_ms >= 0).then_some(now_ms - at_ms))).collect())
 }
