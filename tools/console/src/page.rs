@@ -159,7 +159,7 @@ impl<'a> Page<'a> {
                 }
             }
             @if !self.tabs.is_empty() {
-                div.views {
+                div.tab-bar {
                     nav.tabs aria-label="Views" {
                         @for (label, url) in &self.tabs {
                             a href=(url) aria-current=[(current == Some(url)).then_some("page")] { (label) }

@@ -36,7 +36,7 @@ pub(crate) fn table(
         link(name).map_or_else(|| widgets::name(name), |url| widgets::link(url, name))
     };
     let described = |setting: &Setting| {
-        html! { span.muted.description { (description(definitions, &setting.name)) } }
+        html! { span.muted.explanation { (description(definitions, &setting.name)) } }
     };
     let shown = |setting: &Setting| match setting.is_sensitive {
         true => html! { span.muted { "hidden" } },

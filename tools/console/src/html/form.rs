@@ -72,7 +72,7 @@ pub(crate) fn choices(
     html! {
         fieldset {
             legend { (legend) }
-            div.row.options {
+            div.row.checkboxes {
                 @for value in values {
                     label {
                         input type="checkbox" name=(name) value=(value) checked[selected.contains(&value.as_str())];

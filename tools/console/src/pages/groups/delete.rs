@@ -16,6 +16,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         return page(&visit, &group).body(active_note(&visit, &group, "delete it"));
     }
     let fields = html! {
+        h2 { "Delete this group" }
         p { "This deletes the group and all of its offsets. Its topics and their messages stay." }
         (form::danger("Delete group"))
     };
@@ -58,6 +59,7 @@ pub(super) async fn offsets(visit: Visit) -> Outcome {
         div.row { (form::Field::new(&visit, "topic", "Topic").select(&options)) (form::submit("Preview")) }
     };
     page(&visit, &group).body(html! {
+        h2 { "Delete offsets of a topic" }
         @if options.is_empty() { (widgets::empty("This group has no offsets.")) }
         @else { div.card { (form::get(here.clone(), choice)) } }
         @if is_read { (active_note(&visit, &group, "delete these offsets")) }
