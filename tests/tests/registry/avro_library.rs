@@ -1,4 +1,4 @@
-//! Compares the registry with Apache Avro's Java library, on generated pairs of schemas.
+//! Compares the registry with Apache Avro's Java library, on recorded and on generated schemas.
 
 #[path = "../../../schemas/src/avro/generator.rs"]
 mod generator;
@@ -10,6 +10,41 @@ use crate::support::{self, avro};
 
 /// `WEIR_AVRO_PAIRS` sets another number, and `PROPTEST_RNG_SEED` selects other pairs.
 const PAIRS: u64 = 300;
+
+fn recorded(list: &str) -> Vec<Value> {
+    let cases: Value = serde_json::from_str(include_str!("avro_cases.json")).unwrap();
+    cases[list].as_array().unwrap().clone()
+}
+
+#[test]
+fn recorded_pairs_get_the_errors_of_java() {
+    let (_node, api) = support::start(&[]);
+    for (number, pair) in recorded("pairs").iter().enumerate() {
+        api.register(&format!("s{number}"), "AVRO", &pair["old"].to_string());
+        let path = format!("/compatibility/subjects/s{number}/versions/1?verbose=true");
+        let (reply, errors) =
+            (api.post(&path, &avro(&pair["new"].to_string())), pair["errors"].as_array().unwrap());
+        assert_eq!(reply.ok()["is_compatible"], errors.is_empty(), "{pair}\n{reply}");
+        assert!(errors.iter().all(|error| reply.text.contains(error.as_str().unwrap())), "{pair}\n{reply}");
+    }
+}
+
+#[test]
+fn recorded_texts_are_stored_as_java_prints_them() {
+    let (_node, api) = support::start(&[]);
+    for (number, case) in recorded("texts").iter().enumerate() {
+        let path = format!("/subjects/s{number}/versions");
+        let reply = api.post(&path, &avro(case["text"].as_str().unwrap()));
+        if case["valid_as_new"] == false {
+            reply.error(42201);
+            let Some(stored) = case["stored"].as_str() else { continue };
+            api.put(&format!("/mode/s{number}"), &json!({"mode": "IMPORT"})).ok();
+            api.post(&path, &json!({"schema": stored, "id": 1_000 * number, "version": 1})).id();
+        }
+        let found = api.get(&format!("{path}/1")).ok();
+        assert_eq!([&found["schema"], &found["guid"]], [&case["stored"], &case["guid"]], "{reply}");
+    }
+}
 
 #[test]
 fn stored_texts_and_verdicts_are_those_of_java() {
