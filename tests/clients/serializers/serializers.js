@@ -21,7 +21,8 @@ const Order = protobuf.createFileRegistry(files).getMessage('shop.Order');
 async function serialize(topic, config, headers) {
   if (topic === 'PROTOBUF') {
     const registry = protobuf.createMutableRegistry(Order);
-    const serializer = new ProtobufSerializer(client, SerdeType.VALUE, { ...config, autoRegisterSchemas: true, registry });
+    const options = { ...config, autoRegisterSchemas: true, normalizeSchemas: true, registry };
+    const serializer = new ProtobufSerializer(client, SerdeType.VALUE, options);
     return serializer.serialize(topic, protobuf.fromJson(Order, schemas.order), headers);
   }
   const { reference: name, customer, order } = schemas[topic];
@@ -36,7 +37,7 @@ async function serialize(topic, config, headers) {
 async function deserialize(topic, value, headers) {
   const Deserializer = { AVRO: AvroDeserializer, JSON: JsonDeserializer, PROTOBUF: ProtobufDeserializer }[topic];
   const order = await new Deserializer(client, SerdeType.VALUE, { validate: true }).deserialize(topic, value, headers);
-  return topic === 'PROTOBUF' ? protobuf.toJson(Order, order) : order;
+  return topic === 'PROTOBUF' ? protobuf.toJson(Order, order, { useProtoFieldName: true }) : order;
 }
 
 async function main() {

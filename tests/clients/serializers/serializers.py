@@ -32,6 +32,7 @@ Order = message_factory.GetMessageClass(pool.FindMessageTypeByName("shop.Order")
 
 def serialize(topic, config, context):
     if topic == "PROTOBUF":
+        config = {**config, "normalize.schemas": True}
         return ProtobufSerializer(Order, client, config)(json_format.ParseDict(schemas["order"], Order()), context)
     name = schemas[topic]["reference"]
     client.register_schema(name, Schema(json.dumps(schemas[topic]["customer"]), topic))
