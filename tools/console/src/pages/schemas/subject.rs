@@ -176,7 +176,7 @@ pub(super) async fn differences(visit: Visit) -> Outcome {
     };
     let options: Vec<(String, String)> = subject.versions.iter().rev().map(option).collect();
     let fields = html! {
-        div.row {
+        div.row.schema-versions {
             (Field::new(&visit, "old", "From").value(old.version).select(&options))
             (Field::new(&visit, "new", "To").value(new.version).select(&options))
             button { "Compare" }
