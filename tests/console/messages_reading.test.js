@@ -114,6 +114,20 @@ test('types are named and linked, and dates, money, maps and deleted references 
       '{"day": "2027-01-03", "wei": 1361129467683753853853498429727072845824}',
     ],
     [record('User', { address: 'Address' }), '08426f6e6e', '{"address": {"city": "Bonn"}}', { references }],
+    [
+      record('Row', {
+        time: logical('int', 'time-millis'),
+        price: record('io.debezium.data.VariableScaleDecimal', { scale: 'int', value: 'bytes' }),
+      }),
+      '8089e431 04 0601e240',
+      '{"time": "14:30:00", "price": 1234.56}',
+    ],
+    [
+      `import "google/type/date.proto"; import "google/protobuf/any.proto";
+       message Due { google.type.Date day = 1; google.protobuf.Any note = 2; } message Note { string text = 1; }`,
+      `00 0a0708eb0f10011803 12110a0a${Buffer.from('/shop.Note').toString('hex')}12030a0161`,
+      '{"day": "2027-01-03", "note": {"@type": "/shop.Note", "text": "a"}}',
+    ],
   ];
   const ids = [];
   for (const [index, [schema, , , more]] of cases.entries()) ids.push(await register(`case-${index}`, schema, more));
@@ -122,7 +136,7 @@ test('types are named and linked, and dates, money, maps and deleted references 
   const page = await suite.open();
   await list(page, '/topics/readable?from=oldest');
   assert.deepEqual(await column(page, 'value'), cases.map(([, , shown]) => shown));
-  assert.deepEqual(await texts(page, '.format a'), ['Event', 'Closed', 'Payment', 'Tagged', 'Order', 'User']);
+  assert.deepEqual(await texts(page, '.format a'), ['Event', 'Closed', 'Payment', 'Tagged', 'Order', 'User', 'Row', 'Due']);
   assert.equal(await page.getByRole('link', { name: 'Closed' }).getAttribute('href'), `/schemas/ids/${ids[1]}`);
   await assertAccessible(page, 'messages-with-schemas');
   assert.match(await list(page, '/topics/readable?path=labels.env=prod'), /1 found/);
