@@ -66,6 +66,7 @@ test('the header names the cluster, and a phone shows the content first', async 
   await page.locator('#summary', { hasText: 'messages' }).waitFor();
   const tabs = await page.locator('.tabs').boundingBox();
   assert(tabs.y + tabs.height < 200, `the tabs end at ${tabs.y + tabs.height}`);
+  assert(tabs.height < 50, `the tabs wrap to ${tabs.height} pixels`);
   const link = (name) => page.getByRole('link', { name, exact: true });
   assert.deepEqual([await link('Groups').isVisible(), await link('Delete').isVisible()], [false, false]);
   await page.getByRole('button', { name: 'Menu' }).click();
