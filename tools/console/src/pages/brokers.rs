@@ -236,8 +236,8 @@ fn disk(dir: &DescribeLogDirsResult) -> Markup {
             div.nowrap {
                 (widgets::meter("Disk usage", used, dir.total_bytes))
                 " " (format::bytes(used)) " of " (format::bytes(dir.total_bytes))
-                @if dir.full_in_ms >= 0 { ", full in " (format::duration(dir.full_in_ms)) }
             }
+            @if dir.full_in_ms >= 0 { div { "Full in " (format::duration(dir.full_in_ms)) } }
         }
         div { small { (widgets::name(&dir.log_dir)) @if state != "online" { " " strong { (state) } } } }
     }
