@@ -95,3 +95,39 @@ fn schemas_reach_a_later_bucket_long_before_the_backup_interval_ends() {
     weir(&node.bootstrap(), "cluster restore").out();
     assert_eq!(api.get("/schemas").ok(), old.get("/schemas").ok());
 }
+
+#[test]
+fn a_topic_with_validation_is_restored_after_the_cluster_has_a_registry() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (lost, old) =
+        start(bucket.path(), &["weir.remote.backup.interval.ms=100", "weir.remote.copy.max.delay.ms=500"]);
+    let settings = bucket_settings(bucket.path());
+    let mut node = Node::start(&[&settings.each_ref().map(String::as_str)[..], &[OTHER_CLUSTER_ID]].concat());
+    let (there, here) = (lost.bootstrap(), node.bootstrap());
+    let id = old.register("orders-value", "AVRO", r#""string""#);
+    let configs = "-c remote.storage.enable=true -c confluent.value.schema.validation=true";
+    weir(&there, &format!("topic create orders -p 1 {configs}")).out();
+    records::write(&there, "orders", b"key", Some(&framed(id, b"\x0ahello")), None);
+    let wait_for_records_of = |topics: usize| {
+        let preview = || weir(&here, "cluster restore --dry-run -o json");
+        LONG_WAIT.until_value("the bucket has the records", preview, |output| {
+            let report: serde_json::Value = serde_json::from_str(&output.out).unwrap_or_default();
+            let has_records = |topic: usize| report["topics"][topic]["end_offsets"][0].as_i64() > Some(0);
+            (0..topics).all(has_records) && format!("{}{}", output.out, output.err).contains("orders")
+        });
+    };
+    wait_for_records_of(1);
+
+    let refused = weir(&here, "cluster restore");
+    assert!(refused.code == 1 && refused.err.contains("weir.registry.address"), "{refused:?}");
+    node.stop();
+    let api = Api::add_to(&mut node);
+    node.launch();
+    wait_for_records_of(2);
+    drop(lost);
+    weir(&here, "cluster restore").out();
+    let consume =
+        format!("consume orders --from earliest --max 1 --decode --registry http://127.0.0.1:{}", api.port);
+    assert!(weir(&here, &consume).out().contains(r#""hello""#));
+    assert!(weir(&here, "config describe topic orders").out().contains("confluent.value.schema.validation"));
+}
