@@ -75,7 +75,7 @@ impl RegistryError {
 
     pub(crate) fn invalid_subject(subject: &str) -> RegistryError {
         let rule = "A name has 1 to 1024 bytes and no control characters.";
-        RegistryError::new(42208, format!("{rule} The specified subject '{subject}' is not valid."))
+        RegistryError::new(42208, format!("{rule} The specified subject '{subject:.1024}' is not valid."))
     }
 
     pub(crate) fn too_large(why: impl Display) -> RegistryError {
