@@ -8,6 +8,7 @@ use schemas::{Origin, Reference, Schema, SchemaError};
 
 use super::{
     Definition, Deleted, RegistryClient, RegistryError, SchemaReference, Version, VersionName, qualified,
+    version_path, with_query,
 };
 
 /// A schema with the texts of all its references.
@@ -109,12 +110,12 @@ impl RegistryClient {
     async fn referenced(&self, name: &str, key: &(String, i32)) -> Result<Definition, RegistryError> {
         let (subject, number) = key;
         let version = if *number == -1 { Version::Latest } else { Version::Number(*number) };
-        match self.version(subject, version, Deleted::Included).await {
+        match self.get(with_query(version_path(subject, version)?, &[Deleted::Included.parameter()])).await {
             Err(error) if error.is_not_found() => {
                 let reason = format!("the registry has no version {number} of the subject {subject}");
                 Err(SchemaError::invalid(reason).in_reference(name).into())
             }
-            found => Ok(found?.definition),
+            found => Definition::from_json(&found?),
         }
     }
 }
