@@ -29,6 +29,10 @@ impl RegistryError {
         self.status() >= 500
     }
 
+    pub(crate) fn is_invalid_schema(&self) -> bool {
+        self.code == 42201
+    }
+
     pub(crate) fn bad_request(message: impl Into<String>) -> RegistryError {
         RegistryError::new(400, message)
     }

@@ -60,6 +60,14 @@ impl Config {
         }
     }
 
+    /// Confluent's clients expect a level in every config.
+    pub(crate) fn or_level(self, wider: &Config) -> Config {
+        Config {
+            compatibility_level: self.compatibility_level.or_else(|| wider.compatibility_level.clone()),
+            ..self
+        }
+    }
+
     /// Applies the body of a request. Absent fields stay, and `null` removes a field.
     pub(crate) fn updated(&self, update: &Map<String, Value>) -> Result<Config, RegistryError> {
         let mut fields = self.to_map();

@@ -132,7 +132,10 @@ pub(super) async fn compatibility(call: &Call, name: &str, version: Option<&str>
     let submission = call.submission(&subject).await?;
     let check =
         || call.with_basis((name, &submission), move |parser, basis, it| compare(parser, &basis, it, wanted));
-    let messages = call.fresh(check).await?;
+    let messages = match call.fresh(check).await {
+        Err(error) if error.is_invalid_schema() && call.request.flag("verbose") => vec![error.to_string()],
+        messages => messages?,
+    };
     let mut response = json!({"is_compatible": messages.is_empty()});
     if call.request.flag("verbose") {
         response["messages"] = messages.into();

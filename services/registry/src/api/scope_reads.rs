@@ -8,8 +8,9 @@ use crate::{RegistryError, subject};
 pub(super) async fn config(call: &Call, name: &str) -> Outcome {
     let (scope, inherits) = readable_scope(call, name)?;
     let config = call.read(|catalog| {
-        let config =
-            if inherits { Some(catalog.config(&scope)) } else { catalog.own_config(&scope).cloned() };
+        let applied = catalog.config(&scope);
+        let own = catalog.own_config(&scope).map(|own| own.clone().or_level(&applied));
+        let config = if inherits { Some(applied) } else { own };
         config.ok_or_else(|| {
             RegistryError::new(
                 40408,
