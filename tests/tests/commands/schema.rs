@@ -155,6 +155,14 @@ fn references_levels_and_modes_are_shown_and_apply() {
     assert_eq!(level("j --set NONE"), json!({"subject": "j", "level": "NONE", "inherited": false}));
     weir.register("j", "avro", USER);
     assert_eq!(level("j --reset"), json!({"subject": "j", "level": "FULL", "inherited": true}));
+    weir.call("PUT /config/k", &json!({"normalize": true, "compatibility": "NONE"}));
+    assert_eq!(level("k --reset"), json!({"subject": "k", "level": "FULL", "inherited": true}));
+    assert_eq!(
+        weir.call("GET /config/k", &Value::Null),
+        json!({"normalize": true, "compatibilityLevel": "FULL"})
+    );
+    let invalid = weir.call("POST /compatibility/subjects/j/versions?verbose=true", &json!({"schema": "{"}));
+    assert_eq!(invalid["is_compatible"], false);
     assert_eq!(weir.json("schema mode j --set readonly")[0]["mode"], "READONLY");
     weir.fails("schema delete j", "", "42205");
     assert_eq!(weir.json("schema mode j --reset")[0]["mode"], "READWRITE");

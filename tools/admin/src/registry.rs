@@ -84,6 +84,19 @@ impl RegistryClient {
         Ok(all.into_iter().map(|number| (number, live.binary_search(&number).is_err())).collect())
     }
 
+    /// The subject's own versions. Other requests follow its alias instead.
+    pub async fn own_versions(
+        &self,
+        subject: &str,
+        deleted: Deleted,
+    ) -> Result<Vec<SubjectVersion>, RegistryError> {
+        let path =
+            with_query("/schemas".to_owned(), &[("subjectPrefix", Some(subject)), deleted.parameter()]);
+        let mut versions = list(&self.get(path).await?, |json| SubjectVersion::from_json(subject, json))?;
+        versions.retain(|version| version.subject == subject);
+        Ok(versions)
+    }
+
     pub async fn version(
         &self,
         subject: &str,
@@ -282,6 +295,16 @@ impl RegistryClient {
         let (name, is_own) = self.setting("config", "compatibilityLevel", subject).await?;
         let level = name.map_or(Some(Level::default()), |name| Level::from_name(&name));
         Ok((level.ok_or(RegistryError::InvalidResponse("the compatibility level is unknown"))?, is_own))
+    }
+
+    /// Keeps the other fields of the config, such as an alias.
+    pub async fn reset_level(&self, subject: Option<&str>) -> Result<(), RegistryError> {
+        let config = self.config(subject).await?.unwrap_or_default();
+        let mut fields = config.as_object().into_iter().flatten();
+        match fields.any(|(name, value)| name != "compatibilityLevel" && !value.is_null()) {
+            true => self.set_config(subject, &json!({ "compatibility": null })).await,
+            false => self.delete_config(subject).await,
+        }
     }
 
     pub async fn set_level(&self, subject: Option<&str>, level: Level) -> Result<(), RegistryError> {

@@ -172,10 +172,10 @@ async fn compatibility(
     if let Some(level) = set {
         client.set_level(subject, level).await?;
     } else if reset {
-        client.delete_config(subject).await?;
+        client.reset_level(subject).await?;
     }
     let (level, is_own) = client.level(subject).await?;
-    Ok(setting("level", subject, level.name().into(), is_own))
+    Ok(setting("level", subject, level.name().into(), is_own && !reset))
 }
 
 /// `set` is the new mode, and whether to force it.

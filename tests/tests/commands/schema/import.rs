@@ -128,3 +128,15 @@ fn conflicts_are_named_before_anything_is_written() {
     assert_eq!(target.json("schema compatibility own")[0]["level"], "BACKWARD");
     assert_eq!(target.json("schema mode")[0]["mode"], "READWRITE");
 }
+
+#[test]
+fn a_subject_with_an_alias_keeps_its_own_versions() {
+    let (source, target) = (Registry::start(&[]), Registry::start(&[]));
+    source.register("old", "avro", "\"int\"");
+    source.register("old", "avro", "\"long\"");
+    source.register("older", "avro", "\"string\"");
+    source.call("PUT /config/old", &json!({"alias": "older"}));
+    target.out(&format!("schema import {}", source.url()));
+    assert_eq!(target.call("GET /schemas", &Value::Null), source.call("GET /schemas", &Value::Null));
+    assert_eq!(target.call("GET /schemas/ids/2", &Value::Null)["schema"], "\"long\"");
+}

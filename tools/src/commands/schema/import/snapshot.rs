@@ -76,12 +76,23 @@ impl Snapshot {
 
 async fn read_subject(client: &RegistryClient, subject: &str) -> Result<Snapshot, RegistryError> {
     let mut part = Snapshot { subjects: [subject.to_owned()].into(), ..Snapshot::default() };
-    for (number, is_deleted) in client.version_states(subject).await? {
-        let found = client.version(subject, Version::Number(number), Deleted::Included).await?;
-        // The response for an alias names another subject.
-        let found = SubjectVersion { subject: subject.to_owned(), ..found };
-        part.versions.insert((subject.to_owned(), number), Entry { found, is_deleted });
+    let config = client.config(Some(subject)).await?;
+    let mut add = |found: SubjectVersion, is_deleted| {
+        part.versions.insert((subject.to_owned(), found.version), Entry { found, is_deleted });
+    };
+    if config.as_ref().and_then(|config| config["alias"].as_str()).is_some_and(|alias| !alias.is_empty()) {
+        let live = client.own_versions(subject, Deleted::Hidden).await?;
+        let live: BTreeSet<i32> = live.iter().map(|found| found.version).collect();
+        for found in client.own_versions(subject, Deleted::Included).await? {
+            let is_deleted = !live.contains(&found.version);
+            add(found, is_deleted);
+        }
+    } else {
+        for (number, is_deleted) in client.version_states(subject).await? {
+            let found = client.version(subject, Version::Number(number), Deleted::Included).await?;
+            add(SubjectVersion { subject: subject.to_owned(), ..found }, is_deleted);
+        }
     }
-    part.configs.extend(client.config(Some(subject)).await?.map(|config| (subject.to_owned(), config)));
+    part.configs.extend(config.map(|config| (subject.to_owned(), config)));
     Ok(part)
 }
