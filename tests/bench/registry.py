@@ -118,7 +118,8 @@ def main() -> None:
             measure(node, "by stored text", n, lambda i: with_schema(f"/subjects/topic{i}-value", schema(i)))
             measure(node, "by other text", n, lambda i: with_schema(f"/subjects/topic{i}-value", schema(i, True)))
             measure(node, "latest version", n // 2, lambda i: request(f"/subjects/topic{i}-value/versions/latest"))
-            measure(node, "registrations", n // 25, lambda i: with_schema(f"/subjects/s{i}/versions", schema(10 * COUNT + i)))
+            new = 10 * COUNT
+            measure(node, "registrations", n // 25, lambda i: with_schema(f"/subjects/s{i}/versions", schema(new + i)))
             print(f"memory: {(heap_bytes(node) - empty) / MIB:.1f} MiB; limit {2 * text / MIB + 32:.1f} MiB")
         finally:
             node.terminate()
