@@ -79,10 +79,7 @@ async fn serve_broker(host: &Host, plan: Plan, controller: Option<&Arc<Controlle
             if let Some(controller) = controller {
                 broker.set_quorum_source(quorum_source(controller));
             }
-            if let Err(why) = plan.services.start_on_broker(host, &broker).await {
-                broker.stop().await;
-                return Err(why);
-            }
+            plan.services.start_on_broker(host, &broker);
             Some(broker)
         }
         None => None,

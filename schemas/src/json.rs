@@ -2,7 +2,6 @@
 //!
 //! serde_json offers both only as features, which would change the output of every other crate.
 
-pub(crate) mod escape;
 mod parser;
 
 use std::fmt::{self, Display, Write};

@@ -10,7 +10,7 @@ use protocol::ErrorCode;
 use tracing::level_filters::LevelFilter;
 
 const ROOT: &str = "root";
-const CRATES: [&str; 16] = [
+const CRATES: [&str; 15] = [
     "admin",
     "broker",
     "cloud",
@@ -21,7 +21,6 @@ const CRATES: [&str; 16] = [
     "metadata",
     "object_store",
     "openraft",
-    "registry",
     "security",
     "storage",
     "tiered",

@@ -20,8 +20,7 @@ async function runWorkload(cluster) {
 }
 
 async function main([path]) {
-  const settings = ['weir.console.cluster.name=shop'];
-  const [cluster, browser] = await Promise.all([Cluster.start({ settings }), Browser.launch()]);
+  const [cluster, browser] = await Promise.all([Cluster.start(), Browser.launch()]);
   try {
     const page = await browser.open(cluster.nodes[0].url, { user: 'admin', viewport: { width: 1400, height: 835 } });
     await runWorkload(cluster);

@@ -14,7 +14,6 @@ pub mod partition;
 pub mod produce;
 pub mod quota;
 mod restore;
-pub mod schema;
 pub mod security;
 pub mod storage;
 pub mod token;

@@ -32,10 +32,7 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
 }
 
 fn read_settings(args: &ServerArgs) -> Result<Settings, Failure> {
-    let mut settings =
-        Settings::read(args.config.as_deref(), std::env::vars(), &args.set).map_err(|e| e.to_string())?;
-    settings.is_dev = args.dev;
-    Ok(settings)
+    Settings::read(args.config.as_deref(), std::env::vars(), &args.set).map_err(|e| e.to_string())
 }
 
 /// Prints the notes about the settings, also those that precede an error.

@@ -36,7 +36,6 @@ impl Marker {
             now_ms,
             requires_min_isr: true,
             leader_epoch: None,
-            expected_offset: None,
         }
     }
 }

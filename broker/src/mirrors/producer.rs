@@ -61,11 +61,7 @@ impl SourceProducer {
             topic_data: vec![TopicProduceData {
                 name: topic.clone(),
                 topic_id: leader.topic_id,
-                partition_data: vec![PartitionProduceData {
-                    index,
-                    records: Some(Records::from(records)),
-                    ..Default::default()
-                }],
+                partition_data: vec![PartitionProduceData { index, records: Some(Records::from(records)) }],
             }],
             ..Default::default()
         };

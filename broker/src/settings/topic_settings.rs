@@ -3,7 +3,6 @@
 //! **Invariant:** all values come from one Image. They are recomputed when its configs change, so a change applies to
 //! the next request.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use host::TimeBounds;
@@ -17,7 +16,6 @@ use storage::{CleaningLags, LogConfig, Retention};
 
 use crate::settings::throttled_partitions::ThrottledPartitions;
 use crate::settings::tiering::{self, LogBackup, Tiering};
-use crate::settings::validation::Validation;
 
 /// When a copy of another cluster's topic ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,14 +96,12 @@ pub struct TopicSettings {
     pub copy_end: CopyEnd,
     /// `file.delete.delay.ms`
     pub file_delete_delay: Duration,
-    /// None if the topic does not validate schemas.
-    pub validation: Option<Arc<Validation>>,
     pub log: LogConfig,
 }
 
 impl TopicSettings {
     pub fn of(image: &Image, server: &Configs, node_id: i32, topic: &str) -> TopicSettings {
-        Lookup::new(image, server, node_id, topic).settings(topic)
+        Lookup::new(image, server, node_id, topic).settings()
     }
 
     /// The validation rules for a produced batch.
@@ -174,7 +170,7 @@ impl<'a> Lookup<'a> {
         self.value(name) == Value::Boolean(true)
     }
 
-    fn settings(&self, topic: &str) -> TopicSettings {
+    fn settings(&self) -> TopicSettings {
         let compression = match self.text("compression.type").as_str() {
             "uncompressed" => Some(Compression::None),
             "gzip" => Some(Compression::Gzip),
@@ -223,7 +219,6 @@ impl<'a> Lookup<'a> {
             mirror: self.mirror(),
             copy_end: CopyEnd::parse(&self.text(TOPIC_END)),
             file_delete_delay: Duration::from_millis(self.size("file.delete.delay.ms")),
-            validation: self.topic.own().and_then(|values| Validation::of(topic, values)).map(Arc::new),
             log: self.log(),
         }
     }

@@ -8,6 +8,5 @@ mod failures;
 mod group;
 mod internal_topics;
 mod saved_files;
-mod schema;
 mod storage;
 mod transaction;

@@ -8,7 +8,6 @@ mod messages;
 mod mirrors;
 mod overview;
 mod preferences;
-mod schemas;
 mod topics;
 mod transactions;
 
@@ -21,7 +20,6 @@ pub(crate) fn routes() -> Vec<Route> {
         audit::routes(),
         messages::routes(),
         topics::routes(),
-        schemas::routes(),
         brokers::routes(),
         groups::routes(),
         mirrors::routes(),

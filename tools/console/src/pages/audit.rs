@@ -1,9 +1,5 @@
 //! The audit log, read from its topic with the user's rights.
 
-mod changes;
-
-use std::sync::Arc;
-
 use axum::http::StatusCode;
 use protocol::batch::Record;
 
@@ -11,7 +7,7 @@ use super::messages::listing::Listing;
 use super::messages::{content, search_form};
 use crate::html::form::Field;
 use crate::messages::decode::json::{self, Kind};
-use crate::messages::decode::{Decoded, Decoder};
+use crate::messages::decode::{Decoded, Schemas};
 use crate::prelude::*;
 use crate::topic::Topic;
 
@@ -19,7 +15,7 @@ const TITLE: &str = "Audit log";
 const DETAIL_BYTES_MAX: usize = 240;
 /// The names of the events in the log, with their labels.
 const EVENTS: [(&str, &str, Tone); 5] = [
-    ("change", "Change", Tone::Neutral),
+    ("change", "Change", Tone::Good),
     ("refusal", "Denied", Tone::Bad),
     ("log-in", "Failed authentication", Tone::Warning),
     ("session", "Console log-in", Tone::Neutral),
@@ -65,13 +61,13 @@ async fn show(visit: Visit) -> Outcome {
         topic: &topic,
         url: visit.url("/audit"),
         columns,
-        cells: Arc::new(cells),
+        cells,
         shows_positions: false,
     };
     listing.respond(visit.page(TITLE).actions(verify), fields).await
 }
 
-fn cells(record: &Record, _: &mut Decoder) -> Markup {
+fn cells(record: &Record, _: &mut Schemas) -> Markup {
     let line = Decoded::plain(record.value.as_deref());
     let names =
         ["event", "principal", "address", "request", "operation", "resource", "why", "errors", "asked"];
@@ -91,11 +87,9 @@ fn cells(record: &Record, _: &mut Decoder) -> Markup {
         td.nowrap { (text(&address)) }
         td { (text(&request)) }
         td.value { div {
-            @if let Some(error) = error { strong { (text(&error.unquoted().to_lowercase().replace('_', " "))) ": " } }
+            @if let Some(error) = error { strong { (text(&error.unquoted())) } " " }
             (text(&operation)) " " (text(&resource)) (text(&why))
-            @if let Some(change) = changes::describe(&request, &requested) {
-                (text(&change)) @if change.len() > DETAIL_BYTES_MAX { "…" }
-            } @else if !requested.is_empty() { (details(Decoded::plain(Some(requested.as_bytes())))) }
+            @if !requested.is_empty() { (details(Decoded::plain(Some(requested.as_bytes())))) }
             @if event.is_empty() { (details(Decoded::plain(record.value.as_deref()))) }
         } }
     }
