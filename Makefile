@@ -11,8 +11,8 @@ PREFIX ?= /usr/local
 help: ## list the targets
 	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*## /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
 
-run: build ## build, then start a node on 127.0.0.1:9092 with its data in ./weir-data
-	exec target/release/weir server
+run: build ## build, then start a node on 127.0.0.1:9092 with a schema registry, and its data in ./weir-data
+	exec target/release/weir server --dev
 
 build: deps ## build target/release/weir
 	cargo build --release --locked -p tools
@@ -98,7 +98,7 @@ kernel-tls: ## run host/tests/tls.rs in a virtual machine with kernel TLS
 	tests/kernel_tls.sh "$$(cargo test --release --locked -p host --test tls --no-run --message-format=json | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"
 
 ##@ Measure
-.PHONY: bench scale bench-transactions bench-groups bench-streams bench-tiered bench-commands bench-mirror bench-tls bench-shared bench-console
+.PHONY: bench scale bench-transactions bench-groups bench-streams bench-tiered bench-commands bench-registry bench-mirror bench-tls bench-shared bench-console
 
 bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
 	OPTIMIZE_TESTS=true COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC cargo test --release --locked --workspace --test costs -- --test-threads 1
@@ -121,6 +121,10 @@ bench-tiered: build test-deps ## measure tiered storage with MinIO: recent recor
 
 bench-commands: build test-deps ## measure `weir produce` and `weir consume` beside kcat
 	tests/bench/commands.sh
+
+bench-registry: build test-deps ## measure the schema registry with 100,000 schemas, and validation at the broker
+	tests/bench/registry.py
+	tests/bench/validation.sh
 
 bench-mirror: build ## measure the cost of mirroring a topic, beside MirrorMaker 2
 	tests/bench/mirror.sh 1000000

@@ -146,6 +146,13 @@ console:
   # requires security.certificate. disabled: no console.
   access: port-forward
 
+schemaRegistry:
+  # Serve the schema registry on port 8081 of the Service. It uses HTTPS if security.certificate is set.
+  enabled: false
+  # Creates a NetworkPolicy that admits only these peers to that port: [{podSelector: {matchLabels: {team: orders}}}].
+  # It admits all peers to the other ports of the brokers, so leave it empty if your own policies protect them.
+  allowedFrom: []
+
 monitoring:
   # Create objects for the Prometheus operator, and dashboards for Grafana's sidecar.
   serviceMonitor: false

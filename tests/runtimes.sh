@@ -7,6 +7,8 @@
 #                                        with -access behind its name a client only logs in, by each mechanism
 #                                        NAME-transactions reads commands: java, java-2.8, java-2.1, librdkafka, franz-go
 #                                        NAME-share reads commands: java, java-4.3, java-4.2, librdkafka, franz-go
+#   tests/runtimes.sh serializers LANGUAGE URL write|read   Confluent's serializers for python, go or javascript
+#   tests/runtimes.sh avro               compares pairs of schemas with Apache Avro's Java library
 #   tests/runtimes.sh kafka TOOL ARG...  runs one of Kafka's tools, e.g. kafka topics --list ...
 #   tests/runtimes.sh kafka-tools        runs many of them in one JVM, as kafka_tools/Driver.java says
 #   tests/runtimes.sh kafka-node FILE    formats the log.dirs of a server.properties if they are new, and becomes a Kafka node on it
@@ -32,6 +34,9 @@ clients=$cache/clients
 # Earlier Java clients: one from 2021, and those with share consumers.
 JAVA_CLIENT_VERSIONS=(2.8.1 4.2.0 4.3.1)
 MINIO_VERSION=2025.01.20.14.49.07
+AVRO_VERSION=1.12.2
+avro_jars=$cache/avro-$AVRO_VERSION
+serializers=$here/clients/serializers
 
 say() { echo "runtimes: $*" >&2; }
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
@@ -50,7 +55,7 @@ install_packages() {
   python3 -c 'import venv, ensurepip' 2>/dev/null || want+=(python3-venv)
   command -v curl >/dev/null || want+=(curl)
   command -v npm >/dev/null || want+=(nodejs npm)
-  { has_kafka && [ -e "$old_jars/.done" ] && has_java_clients; } || command -v mvn >/dev/null || want+=(maven)
+  { has_kafka && [ -e "$old_jars/.done" ] && [ -e "$avro_jars/.done" ] && has_java_clients; } || command -v mvn >/dev/null || want+=(maven)
   # tests/faults cuts links, fails disks and sets clocks wrong.
   command -v iptables >/dev/null || want+=(iptables)
   command -v ip >/dev/null || want+=(iproute2)
@@ -179,26 +184,58 @@ fetch_java_clients() {
   done
 }
 
-# The next three clients are installed again when their list of packages changes.
-fetch_python_clients() {
-  local list=$here/clients/python/requirements.txt
-  if ! cmp -s "$list" "$clients/python/.done"; then
-    say "fetching the clients of Python: confluent-kafka, aiokafka"
-    python3 -m venv --clear "$clients/python"
-    "$clients/python/bin/pip" -q --disable-pip-version-check install -r "$list"
-    cp "$list" "$clients/python/.done"
-  fi
+fetch_avro() {
+  [ -e "$avro_jars/.done" ] && return
+  say "fetching Apache Avro $AVRO_VERSION's jars into $avro_jars"
+  mkdir -p "$avro_jars"
+  cat > "$avro_jars/pom.xml" <<END
+<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion>
+<groupId>weir.tests</groupId><artifactId>avro</artifactId><version>1</version><dependencies>
+<dependency><groupId>org.apache.avro</groupId><artifactId>avro</artifactId><version>$AVRO_VERSION</version></dependency>
+</dependencies></project>
+END
+  mvn -q -B -f "$avro_jars/pom.xml" dependency:copy-dependencies -DoutputDirectory="$avro_jars/libs" >&2
+  touch "$avro_jars/.done"
 }
 
-fetch_javascript_client() {
-  local list=$here/clients/javascript/package.json
-  if ! cmp -s "$list" "$clients/javascript/.done"; then
-    say "fetching the client of JavaScript: kafkajs"
-    mkdir -p "$clients/javascript"
-    cp "$list" "$clients/javascript/"
-    (cd "$clients/javascript" && npm install --no-package-lock --ignore-scripts --silent --no-fund --no-audit >&2)
-    cp "$list" "$clients/javascript/.done"
-  fi
+# pip_install LIST DIRECTORY WHAT. This and the other clients are installed again when their list of packages changes.
+pip_install() {
+  cmp -s "$1" "$2/.done" && return
+  say "fetching $3"
+  python3 -m venv --clear "$2"
+  "$2/bin/pip" -q --disable-pip-version-check install -r "$1"
+  cp "$1" "$2/.done"
+}
+
+# npm_install LIST DIRECTORY WHAT
+npm_install() {
+  cmp -s "$1" "$2/.done" && return
+  say "fetching $3"
+  mkdir -p "$2"
+  cp "$1" "$2/"
+  (cd "$2" && npm install --no-package-lock --ignore-scripts --silent --no-fund --no-audit >&2)
+  cp "$1" "$2/.done"
+}
+
+fetch_python_clients() {
+  pip_install "$here/clients/python/requirements.txt" "$clients/python" "the clients of Python: confluent-kafka, aiokafka"
+  pip_install "$serializers/requirements.txt" "$clients/serializers-python" "Confluent's serializers for Python"
+}
+
+fetch_javascript_clients() {
+  npm_install "$here/clients/javascript/package.json" "$clients/javascript" "the client of JavaScript: kafkajs"
+  npm_install "$serializers/package.json" "$clients/serializers-javascript" "Confluent's serializers for JavaScript"
+}
+
+# The program runs for milliseconds, and optimizing its libraries takes a minute.
+build_go_serializers() {
+  local built=$clients/serializers-go
+  cat "$serializers"/{go.mod,serializers.go} | cmp -s - "$built/.done" && return
+  say "building Confluent's serializers for Go"
+  mkdir -p "$built"
+  PATH=$("$here/go.sh"):$PATH
+  (cd "$serializers" && CGO_ENABLED=1 go build -buildvcs=false -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o "$built/serializers" .)
+  cat "$serializers"/{go.mod,serializers.go} > "$built/.done"
 }
 
 build_go_client() {
@@ -215,8 +252,8 @@ build_go_client() {
 install_all() {
   local step failed=()
   set +e
-  for step in install_packages fetch_kafka fetch_old_kafka fetch_java_clients fetch_python_clients \
-    fetch_javascript_client build_go_client fetch_minio fetch_promtool; do
+  for step in install_packages fetch_kafka fetch_old_kafka fetch_java_clients fetch_avro fetch_python_clients \
+    fetch_javascript_clients build_go_client build_go_serializers fetch_minio fetch_promtool; do
     (set -e; "$step")
     [ $? = 0 ] || failed+=("$step")
   done
@@ -255,6 +292,16 @@ run_client() {
   esac
 }
 
+run_serializers() {
+  local installed=$clients/serializers-$1 arguments=("$serializers/schemas.json" "${@:2}")
+  case $1 in
+    python) exec "$installed/bin/python" "$serializers/serializers.py" "${arguments[@]}" ;;
+    go) exec "$installed/serializers" "${arguments[@]}" ;;
+    javascript) NODE_PATH=$installed/node_modules exec node "$serializers/serializers.js" "${arguments[@]}" ;;
+    *) say "no serializers for $1"; exit 2 ;;
+  esac
+}
+
 jvm() {
   exec java ${KAFKA_HEAP:--Xms64m -Xmx384m} ${JVM_TUNING--XX:TieredStopAtLevel=1 -XX:+UseSerialGC} -Xshare:auto \
     -Dorg.slf4j.simpleLogger.defaultLogLevel="${LOGLEVEL:-warn}" -cp "${class_path:-$jars/libs/*}" "$@"
@@ -290,6 +337,8 @@ case ${1:-} in
       librdkafka | aiokafka) [ -e "$clients/python/.done" ] ;;
       franz-go) [ -e "$clients/go/.done" ] ;;
       kafkajs) [ -e "$clients/javascript/.done" ] ;;
+      serializers-*) [ -e "$clients/$2/.done" ] ;;
+      avro) command -v javac >/dev/null && [ -e "$avro_jars/.done" ] ;;
       *) exit 2 ;;
     esac
     ;;
@@ -297,6 +346,8 @@ case ${1:-} in
   kafka-tools) jvm "$here/kafka_tools/Driver.java" ;;
   kafka-node) kafka_node "$2" ;;
   client) shift; run_client "$@" ;;
+  serializers) shift; run_serializers "$@" ;;
+  avro) class_path="$avro_jars/libs/*" jvm "$serializers/AvroOracle.java" ;;
   old-kafka)
     exec java -Xms64m -Xmx384m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dzookeeper.jmx.log4j.disable=true -Dzookeeper.admin.enableServer=false \
       -Dorg.slf4j.simpleLogger.defaultLogLevel=warn -cp "$old_jars/libs/*" "$here/tests/migration/mirror/OldKafka.java" "$2" "$3"
@@ -306,5 +357,5 @@ case ${1:-} in
   s3-curl) shift; s3_curl "$@" ;;
   java) shift; jvm "$@" ;;
   python) shift; exec "$clients/python/bin/python" "$@" ;;
-  *) sed -n '2,19p' "$0" >&2; exit 2 ;;
+  *) sed -n '2,21p' "$0" >&2; exit 2 ;;
 esac

@@ -17,6 +17,7 @@ mod compacted_log;
 mod compacted_logs;
 mod group_offsets;
 mod progress;
+mod schemas_topic;
 mod topic_dirs;
 
 use std::collections::BTreeMap;
@@ -40,6 +41,7 @@ use crate::group_coordinator::GroupCoordinator;
 use crate::replication::local_logs::LocalLogs;
 use crate::settings::config::backup_secret;
 use crate::tiering::{check_store, lineage};
+pub(crate) use schemas_topic::enable_schemas_backup;
 use topic_dirs::TopicDirs;
 
 const OFFSETS_TOPIC: &str = InternalTopic::ConsumerOffsets.name();

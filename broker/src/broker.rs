@@ -51,6 +51,7 @@ use crate::settings::config::BrokerConfig;
 use crate::share_partitions::SharePartitions;
 use crate::share_state::StateClient;
 use crate::transactions::{MarkerWriter, TransactionCoordinator, Verifier};
+use crate::validation::{SchemaSource, Validator};
 
 pub use start::check_security;
 
@@ -69,6 +70,7 @@ pub struct Broker {
     pub(crate) share_state: Arc<StateClient>,
     pub(crate) share_partitions: Arc<SharePartitions>,
     pub(crate) verifier: Verifier,
+    pub(crate) validator: Validator,
     pub(crate) marker_writer: MarkerWriter,
     pub link: Arc<ControllerLink>,
     pub metrics: Arc<Metrics>,
@@ -121,6 +123,17 @@ impl Broker {
     /// Adds the metrics of this process's controller to `/metrics`. Call it only once.
     pub fn set_quorum_source(&self, quorum: QuorumSource) {
         assert!(self.quorum.set(quorum).is_ok(), "a process has one controller");
+    }
+
+    /// Checks credentials by the rules of this broker's listeners.
+    pub fn authenticator(&self) -> security::console::Authenticator {
+        self.console_users.authenticator.clone()
+    }
+
+    /// Provides the schemas for topics with schema validation. Until then, their producers get a retriable error. Call
+    /// it only once.
+    pub fn set_schema_source(&self, source: Arc<dyn SchemaSource>) {
+        self.validator.set_source(source);
     }
 
     /// Opens an in-memory connection to the inter-broker listener. None until the broker serves clients.

@@ -64,6 +64,7 @@ impl Coded for AppendError {
             // A retry cannot succeed, so the producer gets an error that it does not retry.
             AppendError::Mirrored { .. } => ErrorCode::PolicyViolation,
             AppendError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+            AppendError::UnexpectedOffset { .. } => ErrorCode::OffsetOutOfRange,
             AppendError::Log(error) => error.code(),
             // The batch is in the log, and followers may have it. librdkafka takes KAFKA_STORAGE_ERROR to mean that the
             // batch was not written.

@@ -28,6 +28,7 @@ mod share_state;
 mod start_error;
 mod tiering;
 mod transactions;
+mod validation;
 
 pub use broker::{Broker, check_security};
 pub use cluster::controller_link::ControllerEndpoints;
@@ -41,6 +42,7 @@ pub use settings::config::{BrokerConfig, ConfigError};
 pub use settings::http_config::HttpConfig;
 pub use settings::volume_grower::{GrowthRequest, VolumeGrower};
 pub use start_error::StartError;
+pub use validation::{LoadError, SchemaSource};
 
 #[cfg(test)]
 mod tests;

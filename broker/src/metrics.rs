@@ -63,13 +63,15 @@ pub struct TopicCounters {
     pub invalid_crc: Counter,
     pub invalid_sequence: Counter,
     pub no_key: Counter,
+    pub invalid_schema: Counter,
+    pub postponed_validations: Counter,
     /// Reported only as a total over all topics, like the next field.
     pub replication_bytes_in: Counter,
     pub replication_bytes_out: Counter,
 }
 
 impl TopicCounters {
-    fn all(&self) -> [&Counter; 18] {
+    fn all(&self) -> [&Counter; 20] {
         [
             &self.messages_in,
             &self.bytes_in,
@@ -87,6 +89,8 @@ impl TopicCounters {
             &self.invalid_crc,
             &self.invalid_sequence,
             &self.no_key,
+            &self.invalid_schema,
+            &self.postponed_validations,
             &self.replication_bytes_in,
             &self.replication_bytes_out,
         ]
@@ -102,6 +106,7 @@ impl TopicCounters {
             E::BaseOffset(_) | E::Counts { .. } | E::Sequence(_) => self.invalid_sequence.inc(),
             E::Records(faults) => match faults.first().map(|record| &record.fault) {
                 Some(RecordFault::NoKey) => self.no_key.inc(),
+                Some(RecordFault::Schema(_)) => self.invalid_schema.inc(),
                 Some(RecordFault::OffsetDelta { .. }) => self.invalid_sequence.inc(),
                 _ => {}
             },

@@ -24,6 +24,7 @@ mod log_start;
 mod producer;
 mod status;
 mod topics;
+mod validation;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};

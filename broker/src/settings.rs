@@ -7,4 +7,5 @@ pub(crate) mod http_config;
 pub mod throttled_partitions;
 pub mod tiering;
 pub mod topic_settings;
+pub mod validation;
 pub(crate) mod volume_grower;

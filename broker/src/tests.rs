@@ -26,6 +26,7 @@ mod sharing;
 mod telemetry;
 mod tiered_reports;
 mod transactions;
+mod validating;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! How a service inside a node reaches the brokers: it identifies a user, and leases a client that acts for that user.
 //!
-//! **Invariant:** a service has no rights of its own. The brokers apply the user's ACLs and quotas, and write the audit
-//! log.
+//! **Invariant:** a leased client has only the rights of its user. The brokers apply that user's ACLs and quotas, and write
+//! the audit log.
 
 mod clients;
 mod gateway;

@@ -10,7 +10,9 @@ use metadata::{Endpoint, Image};
 use protocol::Str;
 use protocol::messages::EnvelopeRequest;
 use security::console::{self, Call};
-use wire::client::{ClientSecurity, Connect, ConnectionOptions, Node, NodeOptions, Relay, Target};
+use wire::client::{
+    ClientSecurity, ClusterOptions, Connect, ConnectionOptions, Node, NodeOptions, Relay, Target,
+};
 use wire::{BoxFuture, EnvelopeSender, Principal, SecurityProtocol};
 
 use crate::GatewayError;
@@ -61,6 +63,17 @@ impl Links {
                 live.filter(|it| it.security_protocol == protocol.id()).map(address).collect()
             }
         }
+    }
+
+    /// A client with the rights of this node, for the state of a service. It retries an operation for `wait`.
+    pub fn own_client(self: &Arc<Self>, image: &Image, wait: Duration) -> admin::Client {
+        let options = ClusterOptions {
+            node: self.options(None, wait),
+            retry_max: wait,
+            prefers_bootstrap: true,
+            ..Default::default()
+        };
+        admin::Client::with_options(self.host.clone(), self.bootstrap_addresses(image), options)
     }
 
     /// Whether a password is safe on its way to this broker.

@@ -13,3 +13,4 @@ external: {type: LoadBalancer, host: "b{id}.kafka.example.com", hosts: {100: 192
 tieredStorage: {url: "s3://logs/weir", endpoint: "https://minio.example.com:9000", region: eu-west-1, credentials: {secret: bucket, key: credentials}, caSecret: minio}
 serviceAccount: {annotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::123456789012:role/weir"}}
 monitoring: {serviceMonitor: true, alerts: true, dashboards: true, labels: {release: prometheus}}
+schemaRegistry: {enabled: true, allowedFrom: [{podSelector: {matchLabels: {team: orders}}}, {ipBlock: {cidr: 192.0.2.0/24}}]}

@@ -4,3 +4,4 @@ external: {type: LoadBalancer, host: "b{id}.kafka.example.com", hosts: {100: 192
 security:
   certificate: {issuer: {name: authority, kind: ClusterIssuer}, hosts: [kafka.example.com]}
   externalProtocol: SSL
+schemaRegistry: {enabled: true}

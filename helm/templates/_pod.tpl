@@ -68,6 +68,9 @@ ports:
 {{- if include "weir.isSecured" .root }}
   - {name: nodes, containerPort: 9091}
 {{- end }}
+{{- if include "weir.hasRegistry" .root }}
+  - {name: registry, containerPort: 8081}
+{{- end }}
 {{- if .root.Values.external.type }}
   - {name: external, containerPort: {{ int .root.Values.external.port }}}
 {{- end }}

@@ -15,6 +15,9 @@ spec:
     {{- if eq (include "weir.consoleAccess" .) "service" }}
     - {name: console, port: 9644, targetPort: http, appProtocol: https}
     {{- end }}
+    {{- if include "weir.hasRegistry" . }}
+    - {name: registry, port: 8081, targetPort: registry, appProtocol: {{ include "weir.registryScheme" . }}}
+    {{- end }}
 ---
 # Gives every node a DNS name. This includes nodes that are not ready, because they need the name to become ready.
 apiVersion: v1

@@ -79,7 +79,10 @@ async fn serve_broker(host: &Host, plan: Plan, controller: Option<&Arc<Controlle
             if let Some(controller) = controller {
                 broker.set_quorum_source(quorum_source(controller));
             }
-            plan.services.start_on_broker(host, &broker);
+            if let Err(why) = plan.services.start_on_broker(host, &broker).await {
+                broker.stop().await;
+                return Err(why);
+            }
             Some(broker)
         }
         None => None,

@@ -11,7 +11,7 @@ use protocol::config::{self, Configs, EndpointError, SecurityProtocol, SecurityP
 use self::controller_config::controller_config;
 use self::quorum::Quorum;
 use crate::audit::AuditSettings;
-use crate::services::Services;
+use crate::services::{Services, schema_registry};
 use crate::settings::{FirstStart, Settings};
 use crate::{Failure, former_dirs, remote_storage, state_topics};
 
@@ -119,7 +119,7 @@ impl Plan {
             None
         };
         let (http, audit) = (HttpConfig::of(&configs), AuditSettings::of(&configs)?);
-        let services = Services::of(&configs, &values)?;
+        let services = Services::of(&configs, &values, settings)?;
         let is_broker = roles.iter().any(|r| r == "broker");
         if is_broker {
             notes.extend(state_topics::advice(&configs).chain(remote_storage::advice(&configs)));
@@ -169,6 +169,11 @@ fn with_defaults(settings: &Settings, notes: &mut Vec<String>) -> BTreeMap<Strin
             state_topics::replicate_offsets_topic(&mut values, settings.has_quorum_of_kafka_image());
         notes.extend(warning);
         state_topics::follow_offsets_topic(&mut values);
+    }
+    if settings.is_dev {
+        values
+            .entry(schema_registry::ADDRESS.to_owned())
+            .or_insert_with(|| schema_registry::DEV_ADDRESS.to_owned());
     }
     settings.fill_in(&mut values, ALONE);
     values

@@ -10,26 +10,42 @@ use host::Host;
 use protocol::config::Configs;
 
 use crate::Failure;
+use crate::settings::Settings;
 
 mod access;
+pub(crate) mod schema_registry;
+mod validation;
 mod web_console;
 
 /// The configuration of each service. None if it is disabled.
 #[derive(Default)]
 pub(crate) struct Services {
     console: Option<ConsoleConfig>,
+    /// `weir server --dev` has chosen the address of the registry.
+    has_dev_registry: bool,
 }
 
 impl Services {
-    pub(crate) fn of(server: &Configs, properties: &BTreeMap<String, String>) -> Result<Services, Failure> {
-        Ok(Services { console: ConsoleConfig::of(server, properties)? })
+    pub(crate) fn of(
+        server: &Configs,
+        properties: &BTreeMap<String, String>,
+        settings: &Settings,
+    ) -> Result<Services, Failure> {
+        let has_dev_registry = settings.is_dev && !settings.values.contains_key(schema_registry::ADDRESS);
+        Ok(Services { console: ConsoleConfig::of(server, properties)?, has_dev_registry })
     }
 
     /// The broker has started, but may not serve requests yet.
-    pub(crate) fn start_on_broker(self, host: &Host, broker: &Arc<Broker>) {
-        if let Some(config) = self.console {
-            web_console::serve_on_broker(host, config, broker);
+    pub(crate) async fn start_on_broker(self, host: &Host, broker: &Arc<Broker>) -> Result<(), Failure> {
+        let registry = schema_registry::registry_of(broker, registry::Threads::Separate);
+        if let Some(registry) = &registry {
+            validation::attach(broker, registry);
+            schema_registry::serve(broker, registry, self.has_dev_registry).await?;
         }
+        if let Some(config) = self.console {
+            web_console::serve_on_broker(host, config, broker, registry);
+        }
+        Ok(())
     }
 
     /// For a controller without a broker. `port` is that of `weir.http.address`.

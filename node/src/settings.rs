@@ -54,6 +54,8 @@ pub struct Settings {
     places: BTreeMap<String, String>,
     /// No config file was given.
     pub no_file: bool,
+    /// `weir server --dev`: the services get default addresses on loopback.
+    pub is_dev: bool,
     /// Weir runs in its container image.
     is_container: bool,
     /// One message for each `KAFKA_...` variable that has no effect.

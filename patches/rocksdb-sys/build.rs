@@ -12,7 +12,7 @@ fn main() {
         "cannot compile RocksDB: it needs bash and a C++20 compiler, which `make deps` installs"
     );
     let declarations =
-        bindgen::builder().header(out.join("c.h").to_string_lossy()).allowlist_item("(?i)rocksdb_.*");
+        bindgen::builder().header(out.join("c.h").to_string_lossy()).allowlist_item("(rocksdb|ROCKSDB)_.*");
     let declarations = declarations.generate().expect("libclang reads the header");
     declarations.write_to_file(out.join("c_api.rs")).expect("the build directory is writable");
     println!("cargo::rustc-link-search=native={}", out.display());

@@ -39,7 +39,8 @@ fn has_every_name_of_kafka_4_4() {
     // Kafka's authorizer reads two settings that Kafka does not define.
     let of_authorizer = ["allow.everyone.if.no.acl.found", "super.users"];
     let is_kafkas = |name: &str| {
-        !["weir.", "cluster_"].iter().any(|own| name.starts_with(own)) && !of_authorizer.contains(&name)
+        let prefixes = ["weir.", "cluster_", "confluent.", "redpanda."];
+        !prefixes.iter().any(|own| name.starts_with(own)) && !of_authorizer.contains(&name)
     };
     let count = |definitions: &Definitions| definitions.iter().filter(|d| is_kafkas(d.name)).count();
     assert_eq!(kinds().map(|(_, definitions)| count(definitions)), [379, 38, 27, 3, 6, 1, 3]);

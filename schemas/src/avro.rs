@@ -72,6 +72,12 @@ impl Schema {
             .expect("the normalized text is nested as deeply as the stored text")
     }
 
+    /// The normalized text with the referenced types defined in it, as in the schema of a generated Java class.
+    pub fn lookup_text(&self) -> String {
+        printer::print(&self.types, self.root, &[], Form::Normalized)
+            .unwrap_or_else(|_| self.normalized_text())
+    }
+
     /// The text for `format=resolved`, which defines the referenced types. It may exceed the limit on nesting.
     pub fn resolved_text(&self) -> Result<String, SchemaError> {
         printer::print(&self.types, self.root, &[], Form::Stored)

@@ -2,6 +2,7 @@
 //!
 //! serde_json offers both only as features, which would change the output of every other crate.
 
+pub(crate) mod escape;
 mod parser;
 
 use std::fmt::{self, Display, Write};

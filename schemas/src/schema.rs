@@ -61,7 +61,8 @@ impl Schema {
     pub fn lookup_text(&self) -> String {
         match self {
             Schema::Protobuf(schema) => schema.lookup_text(),
-            _ => self.normalized_text(),
+            Schema::Avro(schema) => schema.lookup_text(),
+            Schema::Json(schema) => schema.normalized_text(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use metadata::acls::{self, Authorizer as Rules, Requester};
-use protocol::Str;
+use protocol::{ApiKey, Str};
 use wire::{Context, Operation, Resource, ResourceType};
 
 use crate::Metadata;
@@ -50,10 +50,28 @@ fn requester(context: &Context) -> Requester<'_> {
     Requester { principal: &context.principal, address: context.client_ip() }
 }
 
+/// What a broker does for its schema registry. ClusterAction is enough for it: with that permission, a node can already
+/// act as any user.
+fn is_work_of_registry(context: &Context, operation: Operation, resource: Resource<'_>) -> bool {
+    let is_topic = resource.resource_type == ResourceType::Topic && resource.name == crate::SCHEMAS_TOPIC;
+    let is_registry = context.client_id.as_deref() == Some(crate::REGISTRY_CLIENT_ID);
+    match operation {
+        Operation::Create => is_topic && !context.is_forwarded(),
+        Operation::Read | Operation::Write => is_topic && is_registry,
+        Operation::Describe => (is_topic || context.key == ApiKey::ListGroups) && is_registry,
+        _ => false,
+    }
+}
+
 impl wire::Authorizer for AclAuthorizer {
     fn allowed(&self, context: &Context, operation: Operation, resource: Resource<'_>) -> bool {
-        let reason =
-            acls::authorize(&self.metadata.acls(), &self.rules, requester(context), operation, resource);
+        let acls = self.metadata.acls();
+        let allows = |operation, resource| {
+            acls::authorize(&acls, &self.rules, requester(context), operation, resource)
+        };
+        let reason = allows(operation, resource)
+            || is_work_of_registry(context, operation, resource)
+                && allows(Operation::ClusterAction, Resource::CLUSTER);
         if !reason {
             let principal = &context.principal;
             let kind = resource.resource_type.name();

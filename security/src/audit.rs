@@ -38,6 +38,8 @@ const BATCH_MAX: usize = 256;
 const REPEATED_WITHIN: Duration = Duration::from_secs(60);
 /// The maximum number of decisions tracked to suppress repeats.
 const DECISIONS_MAX: usize = 1000;
+/// The name of the schema registry's listener, in the audit log and in the prefix `listener.name.registry.`.
+pub const REGISTRY_LISTENER: &str = "REGISTRY";
 const LINE_BEGIN: &[u8] = b"{\"sequence\":";
 /// The number of bytes at the end of the file that are searched for the last line.
 const TAIL_BYTES_MAX: u64 = 4 << 20;
@@ -111,7 +113,7 @@ enum Entry {
 }
 
 /// The event, principal, request, operation and resource of an authorizer's decision.
-type Decision = (&'static str, Principal, ApiKey, Operation, String);
+type Decision = (&'static str, Principal, &'static str, Operation, String);
 
 pub struct AuditLog {
     clock: Clock,
@@ -222,9 +224,44 @@ impl AuditLog {
         }
     }
 
+    pub(crate) fn http_authentication_failed(&self, listener: &str, address: std::net::IpAddr, why: &str) {
+        if self.events.log_ins {
+            self.log_event("log-in", address, listener, json!({ "why": why }));
+        }
+    }
+
+    /// Logs a change of the schema registry after its commit.
+    pub fn registry_change(&self, user: &Principal, address: std::net::IpAddr, request: &str, details: Json) {
+        if self.events.changes {
+            let more =
+                json!({ "principal": user.to_string(), "request": request, "asked": details, "errors": {} });
+            self.log_event("change", address, REGISTRY_LISTENER, more);
+        }
+    }
+
+    pub fn registry_refusal(
+        &self,
+        user: &Principal,
+        address: std::net::IpAddr,
+        operation: Operation,
+        mut resource: String,
+    ) {
+        resource.truncate(resource.floor_char_boundary(1100));
+        if self.events.refusals
+            && let Some(before) =
+                self.unwritten(("refusal", user.clone(), REGISTRY_LISTENER, operation, resource.clone()))
+        {
+            let more = json!({
+                "principal": user.to_string(), "request": "SchemaRegistry", "operation": operation.name(),
+                "resource": resource, "unwritten": before,
+            });
+            self.log_event("refusal", address, REGISTRY_LISTENER, more);
+        }
+    }
+
     fn log_decision(&self, event: &'static str, cx: &Context, operation: Operation, resource: Resource<'_>) {
         let of = format!("{}:{}", resource.resource_type.name(), resource.name);
-        let decision = (event, Principal::clone(&cx.principal), cx.key, operation, of.clone());
+        let decision = (event, Principal::clone(&cx.principal), cx.key.name(), operation, of.clone());
         if let Some(before) = self.unwritten(decision) {
             let more = json!({ "operation": operation.name(), "resource": of, "unwritten": before });
             self.log_request_event(event, cx, more);

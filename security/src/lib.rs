@@ -13,6 +13,7 @@ pub mod console;
 mod delegation_tokens;
 mod describe_tokens;
 mod describe_users;
+mod http_users;
 mod key_fetcher;
 mod local_configs;
 mod log_levels;
@@ -32,7 +33,9 @@ use wire::client::ClientSecurity;
 use wire::{Context, Operation, Resource};
 
 pub use acl_authorizer::rules;
-pub use audit::{AuditLog, AuditedEvents, Checked, LineFault, NumberedLine, check_line, hash};
+pub use audit::{
+    AuditLog, AuditedEvents, Checked, LineFault, NumberedLine, REGISTRY_LISTENER, check_line, hash,
+};
 pub use client_quotas::{ClientQuotas, Rate};
 pub use cluster_shares::ClusterShares;
 pub use config_access::refusal_to_describe_configs;
@@ -42,6 +45,7 @@ pub use delegation_tokens::{
 };
 pub use describe_tokens::describe_delegation_tokens;
 pub use describe_users::describe_scram_credentials;
+pub use http_users::HttpUsers;
 pub use local_configs::LocalConfigs;
 pub use log_levels::LogLevels;
 pub use node_certificates::{NodeCertificate, NodeCertificates};
@@ -68,6 +72,10 @@ pub fn denial(code: ErrorCode) -> Option<Str> {
     };
     Some(Str::from_static(message))
 }
+
+/// The topic of the schema registry, and the client id with which brokers use it.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
+pub const REGISTRY_CLIENT_ID: &str = "weir-registry";
 
 /// The client id with which brokers send requests about transactions to each other.
 pub const COORDINATOR_CLIENT_ID: &str = "weir-transactions";

@@ -10,7 +10,7 @@ use protocol::ErrorCode;
 use tracing::level_filters::LevelFilter;
 
 const ROOT: &str = "root";
-const CRATES: [&str; 15] = [
+const CRATES: [&str; 16] = [
     "admin",
     "broker",
     "cloud",
@@ -21,6 +21,7 @@ const CRATES: [&str; 15] = [
     "metadata",
     "object_store",
     "openraft",
+    "registry",
     "security",
     "storage",
     "tiered",

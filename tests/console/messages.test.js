@@ -1,6 +1,7 @@
 // Reading, searching, tailing, producing and copying messages.
 const { randomBytes } = require('node:crypto');
 const fs = require('node:fs');
+const { column, list, openRow, press, range, reaches, topics } = require('./messages_support');
 const { assert, assertAccessible, eventually, isLong, setUp, shows, sleep, test } = require('./support');
 const { follow, submit } = require('./support/forms');
 const { batch, hex, produce } = require('./support/producer');
@@ -19,33 +20,7 @@ const ODD_MESSAGES = [
 
 let registry;
 const suite = setUp(async () => ({ settings: (registry = await startRegistry()).settings }));
-
-const range = (length) => Array.from({ length }, (_, index) => index);
-const column = (page, name) => page.locator(`#rows .${name}`).allInnerTexts();
-const reaches = (page, state) => page.locator(`#progress[data-state=${state}]`).innerText();
-const press = (page, name) => page.getByRole('button', { name, exact: true }).click();
-
-async function createTopic(name, batches = [], partitions = 1) {
-  const settings = ['retention.ms=-1', 'max.message.bytes=20000000'].flatMap((setting) => ['--config', setting]);
-  const size = ['--partitions', String(partitions), '--replication-factor', '1'];
-  await suite.cluster.weir(['topic', 'create', name, ...size, ...settings]);
-  for (const records of batches) await produce(suite.cluster, name, records);
-}
-
-// Opens a listing and waits for its last step.
-function list(page, path, state = 'Finished') {
-  return eventually(async () => {
-    await page.goto(path);
-    assert.equal(await page.locator('.missing, [role=alert]').count(), 0);
-    return reaches(page, state);
-  });
-}
-
-async function consume(topic, ...options) {
-  const everything = ['--from=earliest', '--exit-at-end', '--output=json'];
-  const lines = await suite.cluster.weir(['consume', topic, ...everything, ...options]);
-  return lines.trim().split('\n').map(JSON.parse).map(({ key, value, headers }) => ({ key, value, headers }));
-}
+const { consume, createTopic } = topics(suite);
 
 test('partitions are merged newest first, and searched by text, header, JSON path and offset', async () => {
   const order = (id) => ({
@@ -66,15 +41,19 @@ test('partitions are merged newest first, and searched by text, header, JSON pat
     await reaches(page, 'Finished');
     assert.deepEqual(await ids(), range(60).reverse());
   });
-  await follow(page, /UTC$/);
+  await openRow(page, 55);
+  await follow(page, 'Open as a page');
   await page.goBack();
   await reaches(page, 'Finished');
   assert.deepEqual(await ids(), range(60).reverse());
+  assert.match(await page.locator('.opened #value').innerText(), /"id": 4,/);
   for (const [query, expected] of [
     ['text=ZÜRICH', [5]],
     ['header=trace=t42', [42]],
     ['partition=1&from=18', [48, 49]],
     ['from=1700000005000', range(10).map((index) => 50 + index)],
+    ['until=1700000000000', range(10).reverse()],
+    ['partition=1&from=8&until=10', [18, 19, 40]],
     ['text="id": 42,', [42]],
     ['path=id > 40 and id < 43', [42, 41]],
     ['path=$.items[*].price > 57', [59, 58, 57]],
@@ -83,8 +62,9 @@ test('partitions are merged newest first, and searched by text, header, JSON pat
     assert.deepEqual(await ids(), expected, query);
   }
   await assertAccessible(page, 'messages');
+  await page.getByText('Options').click();
   assert.match(await submit(page, 'Search', { 'JSON path': '$..[' }), /Invalid JSON path/);
-  for (const query of ['partition=3', 'cursor=x', 'key=hex:1', 'from=soon']) {
+  for (const query of ['partition=3', 'cursor=x', 'key=hex:1', 'from=soon', 'until=soon', 'fields=a=1', 'keyformat=x']) {
     assert.equal((await page.request.get(`/topics/orders?${query}`)).status(), 400, query);
   }
 });
@@ -99,12 +79,25 @@ test('64-bit numbers keep every digit in JSON, Avro, Protobuf and JSON Schema', 
   const shown = `{"id": ${LARGEST}}`;
   const values = [shown, shown, `{"id": ${LARGEST}, "state": "PAID"}`, shown, 'hex 00 00 00 00 09 3f'];
   assert.deepEqual(await column(page, 'value'), values);
-  assert.match((await column(page, 'format')).join(), /^JSON .*Avro #1 .*Protobuf #2 .*JSON Schema #3 .*binary/);
+  assert.match((await column(page, 'format')).join(), /^JSON .*Order .*Order .*JSON Schema .*binary/);
   await shows(page, `/topics/typed?path=id=${LARGEST}`, /does not have this schema[^]*4 found/);
   await shows(page, '/topics/typed?path=id=9223372036854775806', /0 found/);
   await shows(page, '/topics/typed/messages/0/1', new RegExp(`\\{\n  "id": ${LARGEST}\n\\}`));
   assert.match(await follow(page, 'Hex'), /00000000 {2}00 00 00 00 01 fe ff/);
   assert.equal(registry.requests.filter((path) => path.endsWith('ids/1')).length, 1);
+});
+
+test('a schema of an external registry is hidden from a user who may not describe its topic', async () => {
+  for (const topic of ['salaries', 'own']) await createTopic(topic, [batch([{ value: hex('0000000004 00') }])]);
+  await suite.cluster.addUser('owner', ['--operation', 'Read', '--topic', 'own']);
+  await shows(await suite.open(), '/topics/own', /employee_tax_id/);
+  const page = await suite.open('owner');
+  assert.doesNotMatch(await shows(page, '/topics/own/messages/0/0', /need the DESCRIBE permission/), /tax_id/);
+  for (const path of ['/schemas', '/schemas/ids/4', '/schemas/subjects/salaries-value']) {
+    assert.doesNotMatch(await (await page.request.get(path)).text(), path === '/schemas' ? /salaries/ : /tax_id/);
+  }
+  await suite.cluster.weir(['acl', 'add', '--allow-principal', 'User:owner', '--operation', 'Describe', '--topic', 'salaries']);
+  await shows(page, '/topics/own', /employee_tax_id/);
 });
 
 test('a message of 10 MB has a short preview and an identical download', async () => {
@@ -132,8 +125,8 @@ test('null, empty, binary, invalid UTF-8 and repeated headers are told apart, an
   const values = ['[null]', '[empty]', 'null', 'caf[0xE9] au lait', '[hex] 01 02 fe', `{"${MARKUP}": "a[U+202E]b"}`];
   assert.deepEqual(await texts('#rows .value'), values);
   assert.deepEqual((await texts('#rows .key')).slice(0, 4), ['[hex] 00 ff', '[empty]', MARKUP, '[null]']);
-  await follow(page, /UTC$/);
-  assert.deepEqual(await texts('td'), ['h', 'one', 'h', '[empty]', 'h', '[null]', MARKUP, '[hex] 00 01']);
+  await openRow(page, 0);
+  assert.deepEqual(await texts('.headers > *'), ['h', 'one', 'h', '[empty]', 'h', '[null]', MARKUP, '[hex] 00 01']);
   await assertAccessible(page, 'message');
   assert.match(await follow(page, 'Find this key'), /1 found/);
 });
@@ -177,11 +170,11 @@ test('02:30 when clocks change names its zone, and its link means the same momen
   const times = (page) => reaches(page, 'Finished').then(() => column(page, 'time'));
   await list(berlin, '/topics/night');
   assert.match(await submit(berlin, 'Search', { From: '2025-10-26 02:30' }), /occurs twice in Europe\/Berlin/);
-  assert.deepEqual(await times(berlin), ['2025-10-26 02:30:00 CEST', '2025-10-26 02:30:00 CET']);
+  assert.deepEqual(await times(berlin), ['2025-10-26 02:30:00.000 CEST', '2025-10-26 02:30:00.000 CET']);
   await tokyo.goto(berlin.url());
-  assert.deepEqual(await times(tokyo), ['2025-10-26 09:30:00 JST', '2025-10-26 10:30:00 JST']);
+  assert.deepEqual(await times(tokyo), ['2025-10-26 09:30:00.000 JST', '2025-10-26 10:30:00.000 JST']);
   await follow(berlin, /CET instead/);
-  assert.deepEqual(await times(berlin), ['2025-10-26 02:30:00 CET']);
+  assert.deepEqual(await times(berlin), ['2025-10-26 02:30:00.000 CET']);
   assert.match(await submit(berlin, 'Search', { From: '1h' }), /0 messages/);
   assert.match(berlin.url(), /from=\d{4}-/);
 });
@@ -200,7 +193,7 @@ test('messages of open and aborted transactions are shown only on request', asyn
   await shows(page, '/topics/pending/messages/0/1', /aborted Consumers/);
   await shows(page, '/topics/pending?uncommitted=on&text=undecided', /aborted\s+null\s+undecided/);
   await createTopic('revived');
-  assert.match(await submit(page, 'Copy selected', { 'Select all': true }), /1 message of aborted or open/);
+  assert.match(await submit(page, 'Copy to a topic', { 'Select all': true }), /1 message of aborted or open/);
   assert.match(await submit(page, 'Copy', { 'Target topic': 'revived' }), /Nothing was copied/);
   assert.match(await submit(page, 'Copy', { 'Also copy uncommitted messages': true }), /Copied 1 message/);
 });
@@ -239,7 +232,8 @@ test('seven tabs tail 50,000 messages a second, count the skipped ones, and keep
   await tabs[1].getByText('during the pause').waitFor();
   assert.equal(await first.getByText('during the pause').count(), 0);
   const kept = await column(first, 'offset');
-  await follow(first, /UTC$/);
+  await openRow(first, 0);
+  await follow(first, 'Open as a page');
   await first.goBack();
   await first.locator('#activity', { hasText: 'Stopped' }).waitFor();
   assert.deepEqual(await column(first, 'offset'), kept);
@@ -305,7 +299,7 @@ test('copies have identical keys, values and headers, and headers can be left ou
   const page = await suite.open();
   await list(page, '/topics/copies');
   await list(page, '/topics/originals');
-  await submit(page, 'Copy selected', { 'Select all': true });
+  await submit(page, 'Copy to a topic', { 'Select all': true });
   assert.match(await submit(page, 'Copy', { 'Target topic': 'absent' }), /Copied 0 of 6.*does not exist/);
   assert.match(await submit(page, 'Copy', { 'Target topic': 'copies' }), /Copied 6 messages to copies/);
   await page.goto('/topics/originals/messages/0/0');
@@ -324,7 +318,7 @@ test('dead letters return to their source partition, even if they only point to 
   await createTopic('dlq.jobs', [batch([whole, { headers: origin('__dlq.errors.') }])]);
   const page = await suite.open();
   await list(page, '/topics/dlq.jobs');
-  assert.match(await submit(page, 'Copy selected', { 'Select all': true }), /2 messages to jobs/);
+  assert.match(await submit(page, 'Copy to a topic', { 'Select all': true }), /2 messages to jobs/);
   await assertAccessible(page, 'copy');
   assert.match(await submit(page, 'Copy back'), /Copied 2 messages/);
   assert.deepEqual(await consume('jobs', '--partition=1'), [original, { ...original, value: 'whole' }, original]);

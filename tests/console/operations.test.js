@@ -27,7 +27,7 @@ test('a drain and a rebalance show their cost first, and then move the replicas'
   for (const tab of [page, stale, viewer]) await shows(tab, '/brokers/3/drain', /Data to copy\s+4\.0 MB/);
   await assertAccessible(page, 'broker-drain');
   await submit(viewer, 'Start drain');
-  await shows(viewer, '/brokers', /drain of broker 3 failed.*AUTHORIZATION_FAILED/s);
+  await shows(viewer, '/brokers', /drain of broker 3 failed.*You need the ALTER and ALTER_CONFIGS permissions on the cluster/s);
   await eventually(async () => assert.deepEqual(await replicas(), [1, 1, 1]));
 
   await submit(page, 'Start drain', { 'Limit in MB/s': '0.001' });
@@ -53,6 +53,21 @@ test('a drain and a rebalance show their cost first, and then move the replicas'
   await eventually(async () => assert.deepEqual(await replicas(), [1, 1, 1]));
   await shows(page, '/brokers/rebalance', /brokers are balanced/);
   await weir('topic delete events');
+});
+
+test('brokers show their version, their role as controller and their settings', async () => {
+  const page = await suite.open();
+  const text = await shows(page, '/brokers', /(online\s+(active|standby)\s+\d+\.\d+\.\d+[^]*){3}/);
+  const quorum = await weir('cluster quorum');
+  const [, active] = text.match(/Broker (\d)\s+\S+ CLIENTS\s+online\s+active/);
+  assert.match(quorum, new RegExp(`^${active}\\s.*leader`, 'im'));
+  assert.match(await follow(page, 'Broker 2'), new RegExp(`:${suite.cluster.nodes[1].ports.clients} CLIENTS[^]*Traffic`));
+  await assertAccessible(page, 'broker');
+  await follow(page, 'Settings');
+  await shows(page, `${page.url()}?q=node.id`, /node.id\s+2\s+Server file/);
+  await assertAccessible(page, 'broker-settings');
+  await shows(page, '/brokers/2/settings?q=ssl.key.password', /ssl.key.password\s+hidden/);
+  for (const path of ['/brokers/9', '/brokers/x/settings']) assert.equal((await page.goto(path)).status(), 404);
 });
 
 test('an open and a hanging transaction are shown with what they block, and can be aborted', async () => {

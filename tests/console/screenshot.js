@@ -20,7 +20,8 @@ async function runWorkload(cluster) {
 }
 
 async function main([path]) {
-  const [cluster, browser] = await Promise.all([Cluster.start(), Browser.launch()]);
+  const settings = ['weir.console.cluster.name=shop'];
+  const [cluster, browser] = await Promise.all([Cluster.start({ settings }), Browser.launch()]);
   try {
     const page = await browser.open(cluster.nodes[0].url, { user: 'admin', viewport: { width: 1400, height: 835 } });
     await runWorkload(cluster);

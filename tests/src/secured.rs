@@ -20,10 +20,15 @@ pub struct Secured {
 impl Secured {
     /// Starts a cluster and waits until it is ready. `settings` are further `name=value`.
     pub fn start(nodes: u32, settings: &[&str]) -> Secured {
+        Secured::start_with(nodes, &[], settings)
+    }
+
+    /// The same, with further options of `weir security init`.
+    pub fn start_with(nodes: u32, options: &[&str], settings: &[&str]) -> Secured {
         let temporary = tempfile::tempdir().expect("a temporary directory");
         let dir = temporary.path().join("security");
         let mut init = Command::new(weir_binary());
-        init.args(["security", "init"]).arg(&dir);
+        init.args(["security", "init"]).arg(&dir).args(options);
         (1..=nodes).for_each(|id| {
             init.args(["--node", &format!("{id}@127.0.0.1")]);
         });

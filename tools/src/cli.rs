@@ -17,6 +17,7 @@ mod mirror;
 mod partition;
 mod quota;
 mod restore;
+mod schema;
 pub mod security;
 mod storage;
 mod token;
@@ -41,6 +42,9 @@ pub use partition::{
 };
 pub use quota::{QuotaArgs, QuotaCommand, QuotaEntity};
 pub use restore::{BucketArgs, ClusterRestoreArgs, TopicRestoreArgs};
+pub use schema::{
+    DecodeArgs, EncodeArgs, RegistryOption, SchemaArgs, SchemaCommand, SchemaFileArgs, SchemaImportArgs,
+};
 pub use security::{SecurityArgs, SecurityCommand};
 pub use storage::{FirstControllers, StorageArgs, StorageCommand};
 pub use token::{TokenArgs, TokenCommand};
@@ -73,6 +77,8 @@ pub enum Command {
     Group(GroupArgs),
     /// List, describe and abort transactions, and find hanging ones
     Transaction(TransactionArgs),
+    /// Manage the subjects and schemas of a schema registry
+    Schema(SchemaArgs),
     /// Mirror topics and groups from another Kafka or Weir cluster, preserving offsets
     Mirror(MirrorArgs),
     /// Show and change configs of topics, brokers, groups, client metrics and mirrors
@@ -114,6 +120,9 @@ pub struct ServerArgs {
     /// Override a setting of the file and the environment; may be repeated
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub set: Vec<String>,
+    /// Also serve the schema registry on 127.0.0.1:8081. A busy port is only a warning
+    #[arg(long)]
+    pub dev: bool,
     /// Validate the configuration, including certificates and keys, and exit
     #[arg(long)]
     pub check: bool,
@@ -142,7 +151,7 @@ pub struct Target {
     )]
     pub bootstrap: Option<String>,
     /// Client properties file, as for Kafka's tools: bootstrap.servers, client.id, request.timeout.ms,
-    /// security.protocol, ssl.*, sasl.*
+    /// security.protocol, ssl.*, sasl.*, schema.registry.*
     #[arg(long, global = true, env = "WEIR_COMMAND_CONFIG", value_name = "FILE")]
     #[arg(help_heading = CONNECTION_OPTIONS)]
     pub command_config: Option<PathBuf>,
@@ -195,6 +204,8 @@ pub struct ProduceArgs {
     /// Produce this value instead of reading standard input; may be repeated
     #[arg(short, long = "value", value_name = "TEXT")]
     pub values: Vec<String>,
+    #[command(flatten)]
+    pub encoding: EncodeArgs,
 }
 
 #[derive(Debug, Args)]
@@ -226,6 +237,8 @@ pub struct ConsumeArgs {
     /// Do not show records of open and aborted transactions
     #[arg(long)]
     pub read_committed: bool,
+    #[command(flatten)]
+    pub decoding: DecodeArgs,
 }
 
 #[cfg(test)]

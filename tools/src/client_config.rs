@@ -25,6 +25,16 @@ pub fn of_file(path: &Path) -> Result<ClientConfig, String> {
 
 /// Combines the command-line options with the `--command-config` file.
 pub fn of(target: &Target) -> Result<ClientConfig, String> {
+    with_values(target).map(|(config, _)| config)
+}
+
+/// All settings of a file.
+pub(crate) fn values(path: &Path) -> Result<BTreeMap<String, String>, String> {
+    Given::read(path).map(|given| given.values)
+}
+
+/// Also returns the other settings of the file, which may be a pipe and can then be read only once.
+pub(crate) fn with_values(target: &Target) -> Result<(ClientConfig, BTreeMap<String, String>), String> {
     let file = match &target.command_config {
         Some(path) => read(path)?,
         None => File::default(),
@@ -43,7 +53,10 @@ pub fn of(target: &Target) -> Result<ClientConfig, String> {
     let timeout = requested.or(file.timeout).unwrap_or(TIMEOUT);
     let connect_timeout = timeout.min(CONNECT_TIMEOUT_MAX).min(CLIENT_CONNECT_TIMEOUT);
     let client_id = file.client_id.unwrap_or_else(|| "weir".to_owned());
-    Ok(ClientConfig { bootstrap, client_id, timeout, connect_timeout, security: file.security })
+    Ok((
+        ClientConfig { bootstrap, client_id, timeout, connect_timeout, security: file.security },
+        file.values,
+    ))
 }
 
 /// The settings used from a file. Others are ignored, because producers and consumers share such files.
@@ -53,6 +66,7 @@ struct File {
     client_id: Option<String>,
     timeout: Option<Duration>,
     security: Option<ClientSecurity>,
+    values: BTreeMap<String, String>,
 }
 
 /// The settings of a file, with line numbers for error messages. If a name occurs twice, the last value wins, as in
@@ -107,7 +121,13 @@ fn read(path: &Path) -> Result<File, String> {
     };
     let security = ClientSecurity::of(&given.values).map_err(|error| given.useless(&error))?;
     let bootstrap = given.values.remove("bootstrap.servers");
-    Ok(File { timeout, security, bootstrap, client_id: given.values.remove("client.id") })
+    Ok(File {
+        timeout,
+        security,
+        bootstrap,
+        client_id: given.values.remove("client.id"),
+        values: given.values,
+    })
 }
 
 #[cfg(test)]

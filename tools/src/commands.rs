@@ -14,6 +14,7 @@ pub mod partition;
 pub mod produce;
 pub mod quota;
 mod restore;
+pub mod schema;
 pub mod security;
 pub mod storage;
 pub mod token;

@@ -11,13 +11,14 @@ pub mod server;
 
 use std::io::Write;
 
-use admin::client::Client;
+use admin::client::{Client, ClientConfig};
 use host::Host;
 
-use crate::cli::{AuditCommand, Command, ConsumeArgs, ProduceArgs, Target};
+use crate::cli::{AuditCommand, Command, ConsumeArgs, ProduceArgs, RegistryOption, SchemaArgs, Target};
+use crate::commands::schema::connection::Settings;
 use crate::commands::{
     acl, audit, broker, cluster, completions, config, consume, controller, group, mirror, partition, produce,
-    quota, security, storage, token, topic, transaction, user,
+    quota, schema, security, storage, token, topic, transaction, user,
 };
 use crate::output::{Format, Output};
 
@@ -44,6 +45,7 @@ pub fn run(cli: cli::Cli) -> Result<(), String> {
         Command::Transaction(args) => {
             show(&args.target, |client| Box::new(transaction::run(client, args.command)))
         }
+        Command::Schema(args) => manage_schemas(args),
         Command::Mirror(args) => {
             let (target, wait_limit) = args.target.for_waiting();
             show(&target, move |client| Box::new(mirror::run(client, wait_limit, args.command)))
@@ -69,15 +71,30 @@ pub fn run(cli: cli::Cli) -> Result<(), String> {
 
 /// Only this command may auto-create a topic with its metadata request.
 fn produce_records(args: ProduceArgs) -> Result<(), String> {
-    let (config, format) = (client_config::of(&args.target)?, args.target.format);
-    let summary = block_on(move |host| Box::new(produce::run(Client::new(host, &config, true), args)))?;
+    let (config, registry) = with_registry(&args.target, &args.encoding.registry)?;
+    let format = args.target.format;
+    let summary =
+        block_on(move |host| Box::new(produce::run(Client::new(host, &config, true), registry, args)))?;
     write(format, &summary)
         .map_err(|error| format!("{error}; the records were written, so do not send them again"))
 }
 
 fn write_records(args: ConsumeArgs) -> Result<(), String> {
-    let config = client_config::of(&args.target)?;
-    block_on(move |host| Box::new(consume::run(Client::new(host, &config, false), args)))
+    let (config, registry) = with_registry(&args.target, &args.decoding.registry)?;
+    block_on(move |host| Box::new(consume::run(Client::new(host, &config, false), registry, args)))
+}
+
+/// Connects only to the registry.
+fn manage_schemas(args: SchemaArgs) -> Result<(), String> {
+    let (_, registry) = with_registry(&args.target, &args.registry)?;
+    let output = block_on(move |host| Box::new(schema::run(host, registry, args.command)))?;
+    write(args.target.format, &output)
+}
+
+fn with_registry(target: &Target, option: &RegistryOption) -> Result<(ClientConfig, Settings), String> {
+    let (config, values) = client_config::with_values(target)?;
+    let registry = Settings::new(option, &config, values);
+    Ok((config, registry))
 }
 
 /// Connects to a cluster only to verify a topic.

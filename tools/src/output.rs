@@ -41,6 +41,8 @@ pub struct Output {
     optional: usize,
     has_heads: bool,
     rows: Vec<Vec<Value>>,
+    /// Replaces the table.
+    text: Option<String>,
     pub remarks: Remarks,
 }
 
@@ -54,6 +56,7 @@ impl Output {
             optional: 0,
             has_heads: true,
             rows: Vec::new(),
+            text: None,
             remarks: Remarks::default(),
         }
     }
@@ -85,6 +88,11 @@ impl Output {
     pub fn bare(mut self) -> Output {
         self.has_heads = false;
         self
+    }
+
+    /// Shows these lines instead of a table. JSON is unchanged.
+    pub fn with_text(self, text: String) -> Output {
+        Output { text: Some(text), ..self }
     }
 
     /// Adds a row; it has one value per column.
@@ -141,6 +149,9 @@ impl Output {
     }
 
     fn write_table(&self, out: &mut dyn Write) -> std::io::Result<()> {
+        if let Some(text) = &self.text {
+            return text.lines().try_for_each(|line| writeln!(out, "{}", printable(line)));
+        }
         let facts = self.facts.iter().map(|(name, value)| vec![heading(name), text(value)]);
         write_aligned(&facts.collect::<Vec<_>>(), out)?;
         if !self.facts.is_empty() && !self.rows.is_empty() {
@@ -192,7 +203,7 @@ fn text(value: &Value) -> String {
 
 /// Escapes control characters. Clients choose names such as transactional ids, which must neither break the table nor
 /// control the terminal.
-fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let mut printed = String::with_capacity(text.len());
     for c in text.chars() {
         match c.is_control() && c != '\t' {

@@ -32,7 +32,10 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
 }
 
 fn read_settings(args: &ServerArgs) -> Result<Settings, Failure> {
-    Settings::read(args.config.as_deref(), std::env::vars(), &args.set).map_err(|e| e.to_string())
+    let mut settings =
+        Settings::read(args.config.as_deref(), std::env::vars(), &args.set).map_err(|e| e.to_string())?;
+    settings.is_dev = args.dev;
+    Ok(settings)
 }
 
 /// Prints the notes about the settings, also those that precede an error.

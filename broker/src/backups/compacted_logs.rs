@@ -7,7 +7,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use metadata::Image;
-use protocol::ids::PartitionId;
+use protocol::ids::{Offset, PartitionId};
+use tiered::backup::SCHEMAS_TOPIC;
 
 use super::compacted_log::LogCopy;
 use super::{BackupContext, MEMORY_MAX, PAUSE_MIN};
@@ -82,7 +83,7 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
         // The logs of a broker are copied together, so that one write of the progress covers them.
         let mut wait = interval
             - Duration::from_nanos((clock.now().since_start().as_nanos() % interval.as_nanos()) as u64);
-        let next = clock.now() + wait;
+        let (next, end) = (clock.now() + wait, partition.offsets().last_stable);
         match LogCopy::round(context, (partition, leader_epoch), &image, earlier).await {
             Ok((copy, coverage)) => {
                 context.copied.state().logs.insert(partition.id, (Some(coverage), clock.now()));
@@ -104,6 +105,21 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
             !Arc::ptr_eq(&next.configs, &image.configs)
                 && settings(context, partition, next).is_none_or(|backup| backup.interval != interval)
         };
-        metadata.wait_for(clock, deadline, has_changed).await;
+        // Cancellation is safe: both only wait.
+        tokio::select! {
+            biased;
+            _ = metadata.wait_for(clock, deadline, has_changed) => {}
+            () = new_schemas(context, partition, end), if *topic == *SCHEMAS_TOPIC => {}
+        }
+    }
+}
+
+/// Returns when the log has records after `end`. A schema should reach the bucket before the records that use it.
+async fn new_schemas(context: &BackupContext<'_>, partition: &Partition, end: Offset) {
+    loop {
+        context.logs.host.clock().sleep(PAUSE_MIN).await;
+        if partition.offsets().last_stable > end {
+            return;
+        }
     }
 }

@@ -40,6 +40,7 @@ use crate::share_partitions::SharePartitions;
 use crate::share_state::StateClient;
 use crate::start_error::StartError;
 use crate::transactions::{MarkerWriter, TransactionCoordinator, Transactions, Verifier};
+use crate::validation::Validator;
 
 /// The components on which the others are built.
 struct Base {
@@ -128,6 +129,7 @@ impl Broker {
             local_configs: security.local_configs(),
             lifecycle: Arc::new(Lifecycle::new(Arc::clone(&link), Arc::clone(&logs.metadata))),
             verifier: Verifier::new(&logs, Arc::clone(&transactions), to_brokers.clone()),
+            validator: Validator::new(host),
             link_security: to_brokers,
             tasks: Mutex::default(),
             quorum: Arc::default(),
@@ -267,6 +269,7 @@ fn identity(host: &Host, config: &BrokerConfig, log_dirs: &LogDirs, endpoints: V
         rack: config.rack.clone(),
         log_dirs: log_dirs.ids(),
         previous_broker_epoch: log_dirs.previous_broker_epoch(),
+        serves_registry: !config.server.string("weir.registry.address").is_empty(),
     }
 }
 

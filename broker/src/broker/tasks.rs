@@ -50,6 +50,9 @@ impl Broker {
         self.start_monitoring_tasks(certificates.clone());
         self.keep_running("mirrors", async |b| mirrors::run(&b.mirrors, b.mirror_context()).await);
         if self.replicas.remote.is_some() {
+            self.keep_running("schemas backup", async |b| {
+                backups::enable_schemas_backup(&b.logs, &b.link).await
+            });
             self.keep_running("backups", async |b| {
                 b.ready().await;
                 let store = b.replicas.remote.as_ref().expect("the store is set at the start");

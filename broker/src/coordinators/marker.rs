@@ -36,6 +36,7 @@ impl Marker {
             now_ms,
             requires_min_isr: true,
             leader_epoch: None,
+            expected_offset: None,
         }
     }
 }

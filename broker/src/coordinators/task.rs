@@ -286,6 +286,7 @@ impl<K: Kind> ShardTask<K> {
                 now_ms: time.latest_ms,
                 requires_min_isr: true,
                 leader_epoch: Some(LeaderEpoch(self.shard.leader_epoch)),
+                expected_offset: None,
             };
             match self.shard.partition.append_as_leader(request).await {
                 Ok((appended, _)) => *last_offset = appended.last_offset,
@@ -305,7 +306,9 @@ impl<K: Kind> ShardTask<K> {
         }
         match error {
             AppendError::NotEnoughReplicas { .. } => ErrorCode::CoordinatorNotAvailable,
-            AppendError::Leader(_) | AppendError::Mirrored { .. } => ErrorCode::NotCoordinator,
+            AppendError::Leader(_) | AppendError::Mirrored { .. } | AppendError::UnexpectedOffset { .. } => {
+                ErrorCode::NotCoordinator
+            }
             AppendError::Flush(_) | AppendError::Disk(_) | AppendError::Log(_) => ErrorCode::NotCoordinator,
         }
     }

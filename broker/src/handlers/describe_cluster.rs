@@ -91,6 +91,7 @@ fn add_history(
     };
     for query in &request.series_queries {
         response.sample_interval_ms = broker.history.interval.as_millis() as i32;
+        response.version = Str::from_static(env!("CARGO_PKG_VERSION"));
         response.series.extend(broker.history.series(query, may_see));
     }
     if request.include_problems {

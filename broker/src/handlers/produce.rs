@@ -3,17 +3,19 @@
 //! The ordered part of the request ends with the last append. The wait for commits (acks=all) follows it. A batch is
 //! validated outside the disk job. It is not copied: the log writes a slice of the frame.
 
+mod validation;
 mod verification;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use host::Instant;
 use metadata::Image;
 use protocol::batch::{self, BatchHeader};
-use protocol::ids::PartitionId;
+use protocol::ids::{Offset, PartitionId};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
@@ -62,7 +64,8 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, mut request: ProduceReques
     let acks = request.acks;
     merge_duplicates(&mut request);
     let image = broker.metadata.current();
-    let produce = Produce { broker: &broker, cx: &cx, image: &image, acks, timeout_ms: request.timeout_ms };
+    let (timeout_ms, received) = (request.timeout_ms, OnceLock::new());
+    let produce = Produce { broker: &broker, cx: &cx, image: &image, acks, timeout_ms, received };
     let refusal = refuse_all(&cx, &request);
     if refusal.is_none() && produce.has_null_records(&request) {
         // Kafka never responds to such a request, so the client would wait for its time-out.
@@ -208,6 +211,17 @@ fn is_transactional(records: &[u8]) -> bool {
     BatchHeader::read(records).is_ok_and(|header| header.is_transactional())
 }
 
+fn accepted(index: i32, appended: &storage::Appended) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        index,
+        error_code: ErrorCode::None.code(),
+        base_offset: appended.first_offset.0,
+        log_append_time_ms: appended.log_append_time_ms,
+        log_start_offset: appended.log_start_offset.0,
+        ..Default::default()
+    }
+}
+
 fn refused(index: i32, error: ErrorCode) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
@@ -230,6 +244,8 @@ struct Produce<'a> {
     image: &'a Image,
     acks: i16,
     timeout_ms: i32,
+    /// When schema validation began.
+    received: OnceLock<Instant>,
 }
 
 impl Produce<'_> {
@@ -281,7 +297,23 @@ impl Produce<'_> {
         }
         let settings = partition.settings(self.image, &self.broker.config.server, self.broker.config.node_id);
         let rules = settings.rules(self.cx.version, self.broker.host.clock().bounds());
-        let checked = batch::validate_for_append(&records, &rules);
+        let expected_offset = (data.expected_offset != -1).then_some(Offset(data.expected_offset));
+        let forwarder = settings.mirror.as_ref().and_then(|mirror| {
+            let may_forward = settings.copy_end != CopyEnd::Returned
+                && expected_offset.is_none()
+                && !is_transactional(&records);
+            self.broker.mirrors.producer(mirror).filter(|_| may_forward)
+        });
+        let checked = match &settings.validation {
+            // The source validates a forwarded batch. The box keeps the future of other requests small.
+            Some(validation) if forwarder.is_none() => {
+                match Box::pin(self.validate(partition, validation, &records, &rules)).await {
+                    Ok(checked) => checked,
+                    Err(refusal) => return explained(index, refusal),
+                }
+            }
+            _ => batch::validate_for_append(&records, &rules),
+        };
         let (batch, origin) = match (checked, origin) {
             (Err(error), _) if is_reported_first(&error) => return invalid(index, partition, &error),
             (_, Err(refusal)) => return explained(index, refusal.clone()),
@@ -289,11 +321,7 @@ impl Produce<'_> {
             (Err(error), _) => return invalid(index, partition, &error),
             (Ok(batch), Ok(origin)) => (batch, *origin),
         };
-        if let Some(mirror) = &settings.mirror
-            && settings.copy_end != CopyEnd::Returned
-            && !batch.header.is_transactional()
-            && let Some(producer) = self.broker.mirrors.producer(mirror)
-        {
+        if let Some(producer) = forwarder {
             let Ok(source) = producer.forward(partition, records, self.timeout_ms).await else {
                 return refused(index, ErrorCode::NotLeaderOrFollower);
             };
@@ -309,6 +337,7 @@ impl Produce<'_> {
             now_ms: rules.now_ms,
             requires_min_isr: wants_all,
             leader_epoch: None,
+            expected_offset,
         };
         let (appended, leader_epoch) = match partition.append_as_leader(request).await {
             Ok(appended) => appended,
@@ -320,14 +349,7 @@ impl Produce<'_> {
                 commit => waiting.push(PendingCommit::new(at, commit, partition, settings)),
             }
         }
-        PartitionProduceResponse {
-            index,
-            error_code: ErrorCode::None.code(),
-            base_offset: appended.first_offset.0,
-            log_append_time_ms: appended.log_append_time_ms,
-            log_start_offset: appended.log_start_offset.0,
-            ..Default::default()
-        }
+        accepted(index, &appended)
     }
 
     fn failed(&self, partition: &Partition, error: &AppendError) -> PartitionProduceResponse {
@@ -343,7 +365,7 @@ impl Produce<'_> {
         if reports_log_start {
             response.log_start_offset = partition.offsets().log_start.0;
         }
-        if matches!(error, AppendError::Mirrored { .. }) {
+        if matches!(error, AppendError::Mirrored { .. } | AppendError::UnexpectedOffset { .. }) {
             response.error_message = Some(Str::from(error.to_string()));
         }
         response

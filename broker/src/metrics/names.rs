@@ -94,6 +94,14 @@ pub(crate) const TOPIC_NO_KEY: Name = counter(
     "kafka_server_brokertopicmetrics_nokeycompactedtopicrecords_total",
     "Batches rejected by a compacted topic because a record has no key.",
 );
+pub(crate) const TOPIC_INVALID_SCHEMA: Name = counter(
+    "weir_schema_validation_rejected_total",
+    "Batches rejected because a record has an invalid schema id or payload.",
+);
+pub(crate) const TOPIC_POSTPONED_VALIDATIONS: Name = counter(
+    "weir_schema_validation_postponed_total",
+    "Batches that got a retriable error, because the broker could not validate them in time.",
+);
 pub(crate) const TOPIC_REPLICATION_BYTES_IN: Name = counter(
     "kafka_server_brokertopicmetrics_replicationbytesin_total",
     "Bytes of record batches fetched from leaders.",

@@ -6,7 +6,7 @@ use crate::metrics::{Counter, Metrics, TopicCounters};
 
 type Selector = fn(&TopicCounters) -> &Counter;
 
-const BY_TOPIC: [(&Name, Selector); 16] = [
+const BY_TOPIC: [(&Name, Selector); 18] = [
     (&names::TOPIC_MESSAGES_IN, |topic| &topic.messages_in),
     (&names::TOPIC_BYTES_IN, |topic| &topic.bytes_in),
     (&names::TOPIC_BYTES_OUT, |topic| &topic.bytes_out),
@@ -23,6 +23,8 @@ const BY_TOPIC: [(&Name, Selector); 16] = [
     (&names::TOPIC_INVALID_CRC, |topic| &topic.invalid_crc),
     (&names::TOPIC_INVALID_SEQUENCE, |topic| &topic.invalid_sequence),
     (&names::TOPIC_NO_KEY, |topic| &topic.no_key),
+    (&names::TOPIC_INVALID_SCHEMA, |topic| &topic.invalid_schema),
+    (&names::TOPIC_POSTPONED_VALIDATIONS, |topic| &topic.postponed_validations),
 ];
 
 const OF_METRICS_REPORTER: [(&Name, Selector); 7] = [

@@ -61,7 +61,11 @@ impl SourceProducer {
             topic_data: vec![TopicProduceData {
                 name: topic.clone(),
                 topic_id: leader.topic_id,
-                partition_data: vec![PartitionProduceData { index, records: Some(Records::from(records)) }],
+                partition_data: vec![PartitionProduceData {
+                    index,
+                    records: Some(Records::from(records)),
+                    ..Default::default()
+                }],
             }],
             ..Default::default()
         };

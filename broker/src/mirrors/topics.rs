@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use host::Instant;
 use metadata::mirrors::{OnDivergence, TOPIC_MIRROR, TOPIC_SOURCE_ID};
-use metadata::{ConfigResource, Image, Mirror, Topic};
+use metadata::{ConfigResource, Image, Mirror, Topic, schema_validation};
 use protocol::config;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -19,9 +19,11 @@ use protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataResponse,
 };
-use protocol::{ErrorCode, InternalTopic, Str, Uuid, bounds};
+use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic, Str, Uuid, bounds};
+use tiered::backup::SCHEMAS_TOPIC;
 
 use super::copying::{Copying, to_message};
+use super::validation::ValidationFilter;
 use crate::cluster::auto_creation;
 
 /// `ConfigResource.Type` of a topic, and `ConfigSource` of a topic-level override.
@@ -41,7 +43,7 @@ const NOT_COPIED: &[&str] = &[
 const CONFIGS_PER_REQUEST_MAX: usize = 200;
 
 /// The config overrides of a topic that the mirror copies.
-type TopicConfigs = BTreeMap<Str, Str>;
+pub(super) type TopicConfigs = BTreeMap<Str, Str>;
 /// Topics that are not copied, and why.
 type Refused = BTreeMap<Str, String>;
 
@@ -49,6 +51,7 @@ type Refused = BTreeMap<Str, String>;
 #[derive(Default)]
 pub(super) struct TopicSync {
     configs_compared: Option<Instant>,
+    validation: ValidationFilter,
 }
 
 /// The local counterpart of a source topic.
@@ -84,7 +87,7 @@ impl TopicSync {
         if copying.mirror.syncs_groups {
             create_offsets_topic(copying, image, &mut refused).await?;
         }
-        create(copying, &missing, &mut refused).await?;
+        create(copying, image, &missing, &mut self.validation, &mut refused).await?;
         extend(copying, &copies, &mut refused).await?;
         if copying.mirror.on_divergence == OnDivergence::Restart {
             delete_former(copying, image, &copies).await?;
@@ -93,7 +96,7 @@ impl TopicSync {
         let is_due = self.configs_compared.is_none_or(|at| now - at >= bounds::MIRROR_CONFIGS_INTERVAL);
         if is_due && copying.mirror.syncs_configs {
             self.configs_compared = Some(now);
-            compare_configs(copying, image, &copies, &mut refused).await?;
+            compare_configs(copying, image, &copies, &mut self.validation, &mut refused).await?;
         }
         Ok(refused)
     }
@@ -146,7 +149,9 @@ async fn request_topics(
 /// Creates empty local topics for the missing copies.
 async fn create(
     copying: &Copying,
+    image: &Image,
     missing: &[(&Str, &MetadataResponseTopic)],
+    validation: &mut ValidationFilter,
     refused: &mut Refused,
 ) -> Result<(), String> {
     let mut rest = missing;
@@ -163,11 +168,12 @@ async fn create(
         rest = later;
         let names: Vec<Str> = now.iter().map(|(name, _)| (*name).clone()).collect();
         // Never create a topic without its configs: a compacted topic would lose records to retention.
-        let configs = if copying.mirror.syncs_configs {
+        let mut configs = if copying.mirror.syncs_configs {
             configs_at_source(copying, &names, refused).await?
         } else {
-            names.iter().map(|name| (name.clone(), TopicConfigs::new())).collect()
+            names.iter().map(|name| (name.clone(), required_configs(name))).collect()
         };
+        configs.iter_mut().for_each(|(name, wanted)| validation.apply(image, name, wanted));
         let copy = |(name, topic): &(&Str, &MetadataResponseTopic)| {
             Some(copy_of(copying, topic, name, configs.get(*name)?))
         };
@@ -303,7 +309,8 @@ async fn configs_at_source(
                     .into_iter()
                     .filter(|config| config.config_source == SET_BY_TOPIC && is_copied(&config.name));
                 let set = set.filter_map(|config| Some((config.name.detached(), config.value?.detached())));
-                found.insert(topic.resource_name.detached(), set.collect());
+                let all = required_configs(&topic.resource_name).into_iter().chain(set);
+                found.insert(topic.resource_name.detached(), all.collect());
             }
             code => {
                 let why = format!(
@@ -317,10 +324,16 @@ async fn configs_at_source(
     Ok(found)
 }
 
+/// The configs of a copy unless it gets others from the source. Retention must not delete schemas.
+fn required_configs(topic: &str) -> TopicConfigs {
+    let compacted = (Str::from_static(CLEANUP_POLICY), Str::from_static("compact"));
+    (topic == SCHEMAS_TOPIC).then_some(compacted).into_iter().collect()
+}
+
 fn is_copied(name: &str) -> bool {
     let is_tiered = name.starts_with("remote.") || name.starts_with("local.retention.");
     config::topic().get(name).is_some()
-        && !name.starts_with("weir.")
+        && (!name.starts_with("weir.") || schema_validation::settings().any(|setting| setting == name))
         && !is_tiered
         && !NOT_COPIED.contains(&name)
 }
@@ -330,12 +343,14 @@ async fn compare_configs(
     copying: &Copying,
     image: &Image,
     copies: &[(&MetadataResponseTopic, &Topic)],
+    validation: &mut ValidationFilter,
     refused: &mut Refused,
 ) -> Result<(), String> {
     for some in copies.chunks(CONFIGS_PER_REQUEST_MAX) {
         let names: Vec<Str> = some.iter().map(|(_, own)| own.name.clone()).collect();
         let wanted = configs_at_source(copying, &names, refused).await?;
-        let changed = wanted.into_iter().filter_map(|(name, wanted)| {
+        let changed = wanted.into_iter().filter_map(|(name, mut wanted)| {
+            validation.apply(image, &name, &mut wanted);
             let configs = changes(image, &name, &wanted);
             let resource = AlterConfigsResource {
                 resource_type: TOPIC,

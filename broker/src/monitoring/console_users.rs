@@ -20,7 +20,7 @@ const LOCAL_SESSIONS_MAX: usize = 256;
 
 pub(crate) struct ConsoleUsers {
     host: Host,
-    authenticator: Authenticator,
+    pub(crate) authenticator: Authenticator,
     metadata: Arc<MetadataCache>,
     link: Arc<ControllerLink>,
     audit_log: Option<Arc<AuditLog>>,

@@ -22,6 +22,8 @@ pub enum AppendError {
     Mirrored { mirror: Str },
     #[error("the ISR has {in_sync} members, but min.insync.replicas requires {wanted}")]
     NotEnoughReplicas { in_sync: usize, wanted: usize },
+    #[error("the log ends at offset {}, not at the expected offset {}", .end.0, .expected.0)]
+    UnexpectedOffset { expected: Offset, end: Offset },
     #[error(transparent)]
     Log(#[from] storage::AppendError),
     #[error("the log cannot be flushed: {0}")]
@@ -37,7 +39,9 @@ impl AppendError {
             AppendError::Log(error) => error.is_failure(),
             AppendError::Flush(error) => !host::is_transient(error),
             AppendError::Leader(_) | AppendError::NotEnoughReplicas { .. } => false,
-            AppendError::Mirrored { .. } | AppendError::Disk(_) => false,
+            AppendError::Mirrored { .. } | AppendError::UnexpectedOffset { .. } | AppendError::Disk(_) => {
+                false
+            }
         }
     }
 }
@@ -53,6 +57,8 @@ pub struct AppendRequest {
     pub requires_min_isr: bool,
     /// If set, reject the batch in any other leader epoch.
     pub leader_epoch: Option<LeaderEpoch>,
+    /// If set, reject the batch unless the log ends at this offset.
+    pub expected_offset: Option<Offset>,
 }
 
 impl State {
@@ -64,6 +70,11 @@ impl State {
         let wanted = self.membership.min_isr(request.settings.min_insync_replicas);
         if request.requires_min_isr && in_sync < wanted {
             return Err(AppendError::NotEnoughReplicas { in_sync, wanted });
+        }
+        if let Some(expected) = request.expected_offset
+            && expected != log.log_end_offset()
+        {
+            return Err(AppendError::UnexpectedOffset { expected, end: log.log_end_offset() });
         }
         Ok(LeaderEpoch(self.membership.leader_epoch))
     }

@@ -3,6 +3,7 @@
 //! **Invariant:** all values come from one Image. They are recomputed when its configs change, so a change applies to
 //! the next request.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use host::TimeBounds;
@@ -16,6 +17,7 @@ use storage::{CleaningLags, LogConfig, Retention};
 
 use crate::settings::throttled_partitions::ThrottledPartitions;
 use crate::settings::tiering::{self, LogBackup, Tiering};
+use crate::settings::validation::Validation;
 
 /// When a copy of another cluster's topic ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,12 +98,14 @@ pub struct TopicSettings {
     pub copy_end: CopyEnd,
     /// `file.delete.delay.ms`
     pub file_delete_delay: Duration,
+    /// None if the topic does not validate schemas.
+    pub validation: Option<Arc<Validation>>,
     pub log: LogConfig,
 }
 
 impl TopicSettings {
     pub fn of(image: &Image, server: &Configs, node_id: i32, topic: &str) -> TopicSettings {
-        Lookup::new(image, server, node_id, topic).settings()
+        Lookup::new(image, server, node_id, topic).settings(topic)
     }
 
     /// The validation rules for a produced batch.
@@ -170,7 +174,7 @@ impl<'a> Lookup<'a> {
         self.value(name) == Value::Boolean(true)
     }
 
-    fn settings(&self) -> TopicSettings {
+    fn settings(&self, topic: &str) -> TopicSettings {
         let compression = match self.text("compression.type").as_str() {
             "uncompressed" => Some(Compression::None),
             "gzip" => Some(Compression::Gzip),
@@ -219,6 +223,7 @@ impl<'a> Lookup<'a> {
             mirror: self.mirror(),
             copy_end: CopyEnd::parse(&self.text(TOPIC_END)),
             file_delete_delay: Duration::from_millis(self.size("file.delete.delay.ms")),
+            validation: self.topic.own().and_then(|values| Validation::of(topic, values)).map(Arc::new),
             log: self.log(),
         }
     }

@@ -267,3 +267,18 @@ fn a_producer_of_old_events_expires_by_the_time_that_it_was_idle() {
         assert_eq!(send().await, 1, "nobody remembers the producer");
     });
 }
+
+#[test]
+fn a_batch_with_an_expected_offset_is_written_only_there() {
+    with_broker(&[], async |rig: Rig| {
+        rig.topic("t", &[1], &[]).await;
+        let out_of_range = (ErrorCode::OffsetOutOfRange, -1);
+        let written = |offset| (ErrorCode::None, offset);
+        for (offset, expected) in [(1, out_of_range), (0, written(0)), (0, out_of_range), (2, written(2))] {
+            let mut request = produce_request("t", 1, batch(&["a", "b"]).to_bytes());
+            request.topic_data[0].partition_data[0].expected_offset = offset;
+            let response = rig.call(9, &request).await.responses.remove(0).partition_responses.remove(0);
+            assert_eq!((code(response.error_code), response.base_offset), expected);
+        }
+    });
+}

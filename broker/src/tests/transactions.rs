@@ -74,6 +74,7 @@ async fn try_append(rig: &Rig, batch: Batch) -> ErrorCode {
         now_ms: TIME_MS,
         requires_min_isr: false,
         leader_epoch: None,
+        expected_offset: None,
     };
     partition.append_as_leader(request).await.map_or_else(|error| error.code(), |_| ErrorCode::None)
 }

@@ -53,7 +53,8 @@ impl Request {
         let mut sent = Vec::with_capacity(self.entries.len());
         for Entry { id, topic, topic_id, index, attempt } in self.entries {
             let batch = finish(attempt.content, attempt.identity, transactional_id.is_some());
-            let data = PartitionProduceData { index, records: Some(without_copy(&batch)) };
+            let data =
+                PartitionProduceData { index, records: Some(without_copy(&batch)), ..Default::default() };
             let empty = || TopicProduceData { name: topic.clone(), topic_id, partition_data: Vec::new() };
             topics.entry(topic.clone()).or_insert_with(empty).partition_data.push(data);
             sent.push((id, attempt.id, batch, (topic, index)));

@@ -20,6 +20,7 @@ mod quorum_status;
 pub mod quotas;
 pub mod record;
 pub mod resource_kinds;
+pub mod schema_validation;
 pub mod topic_name;
 mod topics;
 

@@ -7,7 +7,7 @@ use protocol::config::{self, Definition, Definitions, Mode, Type, Value};
 use protocol::messages::create_topics_response::CreatableTopicConfigs;
 use protocol::{ErrorCode, Str};
 
-use super::{Context, Refusal, group_configs, tiering_configs};
+use super::{Context, Refusal, group_configs, tiering_configs, validation_configs};
 
 /// Kafka's `ConfigSource` codes.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
@@ -125,6 +125,7 @@ pub(super) fn check(
     match resource.kind {
         ResourceType::TOPIC => {
             check_compaction_lags(context, values)?;
+            validation_configs::check(context, &resource.name, values, present)?;
             tiering_configs::check_topic(context, &resource.name, values, present)
         }
         ResourceType::BROKER => {

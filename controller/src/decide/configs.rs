@@ -15,7 +15,7 @@ use protocol::messages::{
 };
 use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic, Str, bounds, config};
 
-use super::{Context, Decision, Refusal, catalog, code_and_message};
+use super::{Context, Decision, Refusal, catalog, code_and_message, validation_configs};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_LEADER_ELECTION_ENABLE: &str = "unclean.leader.election.enable";
@@ -94,7 +94,7 @@ pub(super) fn check_creation_configs(
 /// A stored value may stay or be deleted at any level.
 fn check_weir_version(context: &Context<'_>, values: &Values, present: &Values) -> Result<(), Refusal> {
     let is_set = |name: &&str| values.get(*name).is_some_and(|value| present.get(*name) != Some(value));
-    match OF_WEIR_VERSION_2.into_iter().find(is_set) {
+    match OF_WEIR_VERSION_2.into_iter().find(is_set).or_else(|| validation_configs::added(values, present)) {
         Some(name) if !context.image.features.has_weir_formats_2() => {
             let message = format!(
                 "{name} cannot be set dynamically while the upgrade can be rolled back: first run `weir cluster \

@@ -33,6 +33,7 @@ mod tiering_configs;
 mod topics;
 mod unclean_recovery;
 mod update_features;
+mod validation_configs;
 mod voters;
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod tiering_configs;
 mod topics;
 mod unclean_recovery;
 mod upgrades;
+mod validation_configs;
 
 use host::Entropy;
 use metadata::features::{ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, WEIR_VERSION, supported};

@@ -4,20 +4,36 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use broker::{Broker, HttpConfig, HttpPort};
-use console::{Console, ConsoleConfig};
+use console::{BuiltInRegistry, Console, ConsoleConfig};
 use controller::Controller;
 use gateway::NodeAccess;
 use host::Host;
 use protocol::config::SecurityProtocol;
+use registry::Registry;
 
 use super::access;
 use crate::external;
 
 const LOG_TARGET: &str = "tools::server::web_console";
 
-pub(super) fn serve_on_broker(host: &Host, config: ConsoleConfig, broker: &Arc<Broker>) {
+pub(super) fn serve_on_broker(
+    host: &Host,
+    config: ConsoleConfig,
+    broker: &Arc<Broker>,
+    registry: Option<Arc<Registry>>,
+) {
     if let (Some(port), Some(node)) = (&broker.http, access::on_broker(broker)) {
-        serve(host, config, node, port);
+        serve(host, config, node, port, registry.map(built_in));
+    }
+}
+
+fn built_in(registry: Arc<Registry>) -> BuiltInRegistry {
+    let called = Arc::clone(&registry);
+    BuiltInRegistry {
+        call: Box::new(move |user, address, request| {
+            Box::pin(Arc::clone(&called).call(user, address, request))
+        }),
+        is_in_use: Box::new(move || registry.is_in_use()),
     }
 }
 
@@ -29,7 +45,7 @@ pub(super) fn serve_on_controller(
     port: &HttpPort,
 ) {
     match access::on_controller(host, controller, &config.server, &config.properties) {
-        Ok(node) => serve(host, config, node, port),
+        Ok(node) => serve(host, config, node, port, None),
         Err(why) => {
             tracing::warn!(
                 target: LOG_TARGET, why, "the console is disabled because this controller cannot connect to brokers"
@@ -38,14 +54,20 @@ pub(super) fn serve_on_controller(
     }
 }
 
-fn serve(host: &Host, config: ConsoleConfig, node: NodeAccess, port: &HttpPort) {
+fn serve(
+    host: &Host,
+    config: ConsoleConfig,
+    node: NodeAccess,
+    port: &HttpPort,
+    registry: Option<BuiltInRegistry>,
+) {
     let has_tls = HttpConfig::of(&config.server).is_some_and(|http| http.protocol == SecurityProtocol::Ssl);
     let address = match port.address.ip().is_unspecified() {
         true => SocketAddr::from((Ipv4Addr::LOCALHOST, port.address.port())),
         false => port.address,
     };
     let url = format!("{}://{address}{}/", if has_tls { "https" } else { "http" }, config.base_path);
-    let console = Console::start(host, config, node, external::console_client(host));
+    let console = Console::start(host, config, node, external::console_client(host), registry);
     port.serve_console(Box::new(move |peer, request| Arc::clone(&console).respond(peer, request)));
     tracing::info!(target: LOG_TARGET, "web console at {url}");
 }

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use protocol::batch::{AppendRules, Batch, batches, validate_for_append};
+use protocol::batch::{AppendRules, Batch, batches, validate_and_inspect, validate_for_append};
 
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
 
@@ -19,7 +19,9 @@ fn feed(bytes: &Bytes) {
         }
     }
     let rules = AppendRules { decompressed_bytes_max: DECOMPRESSED_BYTES_MAX, ..AppendRules::default() };
-    if let Ok(batch) = validate_for_append(bytes, &rules) {
+    let accepted = validate_for_append(bytes, &rules).ok();
+    assert_eq!(validate_and_inspect(bytes, &rules, [b"", b"a"], |_| {}).ok(), accepted);
+    if let Some(batch) = accepted {
         assert_eq!(batch.check_crc(), Ok(()));
         let records = batch.records(DECOMPRESSED_BYTES_MAX).expect("what is stored can be read");
         let read = records.map(|r| r.expect("what is stored can be read")).count();

@@ -10,13 +10,15 @@
 //!
 //! Invariant: no function here panics on any input, allocates by an unchecked length, or decompresses beyond a limit.
 //!
-//! Files: `header` (the first 61 bytes), `validate` (checks by the leader), `patch` (changes by the leader), `record`
-//! (reading), `retain` (compaction), `compression`, `build` (writing), `control` (markers and Raft records).
+//! Files: `header` (the first 61 bytes), `validate` and `inspect` (checks by the leader), `patch` (changes by the
+//! leader), `record` (reading), `retain` (compaction), `compression`, `build` (writing), `control` (markers and Raft
+//! records).
 
 mod build;
 mod compression;
 mod control;
 mod header;
+mod inspect;
 mod patch;
 mod record;
 mod retain;
@@ -33,11 +35,13 @@ pub use header::{
     Attributes, BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, MAGIC, NO_SEQUENCE, NO_TIMESTAMP,
     TimestampType, add_sequence,
 };
+pub use inspect::RecordFields;
 pub use patch::{crc_of, set_base_offset, set_leader_epoch, set_timestamps};
 pub use record::{Record, RecordHeader, RecordIter};
 pub use retain::{KeyedRecord, PlainRecords, Retained};
 pub use validate::{
-    AppendError, AppendRules, RecordError, RecordFault, check_record_sizes, validate_for_append,
+    AppendError, AppendRules, RecordError, RecordFault, check_record_sizes, validate_and_inspect,
+    validate_for_append,
 };
 
 /// An error in a batch or in its records.

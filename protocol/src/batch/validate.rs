@@ -13,8 +13,9 @@
 use bytes::Bytes;
 
 use super::compression::Decompressor;
-use super::record::walk_record;
-use super::varint::{Slice, Source, Window, failure};
+use super::inspect::{Inspection, RecordFields};
+use super::record::{Shape, walk_record};
+use super::varint::{Malformed, Slice, Source, Window, failure};
 use super::{Batch, BatchError, BatchHeader, Compression, NO_TIMESTAMP, TimestampType, batches};
 use crate::ErrorCode;
 use crate::bounds::{DECOMPRESSED_BATCH_BYTES_MAX, RECORD_ERRORS_MAX};
@@ -113,12 +114,17 @@ pub enum RecordFault {
     LogAppendTime,
     #[error("the offset delta is {found}, not {expected}")]
     OffsetDelta { expected: i32, found: i32 },
+    /// The key or value failed the schema validation of its topic, which the broker performs.
+    #[error("{0}")]
+    Schema(String),
 }
 
 impl RecordFault {
     fn code(&self) -> ErrorCode {
         match self {
-            RecordFault::NoKey | RecordFault::OffsetDelta { .. } => ErrorCode::InvalidRecord,
+            RecordFault::NoKey | RecordFault::OffsetDelta { .. } | RecordFault::Schema(_) => {
+                ErrorCode::InvalidRecord
+            }
             RecordFault::TimestampOutOfRange { .. } | RecordFault::LogAppendTime => {
                 ErrorCode::InvalidTimestamp
             }
@@ -161,6 +167,41 @@ impl AppendError {
 /// # Errors
 /// See [`AppendError`].
 pub fn validate_for_append(records: &Bytes, rules: &AppendRules) -> Result<Batch, AppendError> {
+    validate(records, rules, |batch, compression| walk(batch, compression, rules))
+}
+
+/// Like [`validate_for_append`], and passes each record to `visit` in the same pass, with its last headers of the given
+/// names. The batch can still fail after some records were visited.
+///
+/// For a compressed batch, memory holds one whole record.
+///
+/// # Errors
+/// See [`AppendError`].
+pub fn validate_and_inspect(
+    records: &Bytes,
+    rules: &AppendRules,
+    header_names: [&[u8]; 2],
+    visit: impl FnMut(&RecordFields<'_>),
+) -> Result<Batch, AppendError> {
+    let mut inspection = Inspection { header_names, visit };
+    validate(records, rules, |Batch { header, payload }, compression| {
+        let payload = &payload[..];
+        if compression == Compression::None {
+            let read = |source: &mut Slice<'_>, index| inspection.in_slice(source, payload, index);
+            return walk_records(Slice::new(payload, 0), read, header, rules, usize::MAX);
+        }
+        let bytes_max = rules.decompressed_record_bytes_max;
+        let read = |source: &mut Window<'_>, index| inspection.in_window(source, bytes_max, index);
+        walk_records(window(compression, payload, rules)?, read, header, rules, bytes_max)
+    })
+}
+
+/// `walk` validates the records and returns their largest timestamp.
+fn validate(
+    records: &Bytes,
+    rules: &AppendRules,
+    walk: impl FnOnce(&Batch, Compression) -> Result<i64, AppendError>,
+) -> Result<Batch, AppendError> {
     let mut batch = only_batch(records, rules)?;
     let header = batch.header;
     if header.base_offset != Offset::ZERO {
@@ -173,7 +214,7 @@ pub fn validate_for_append(records: &Bytes, rules: &AppendRules) -> Result<Batch
     batch.check_crc().map_err(AppendError::Corrupt)?;
     let compression = known_compression(&header)?;
     check_header(&header)?;
-    let max_timestamp = walk(&batch, compression, rules)?;
+    let max_timestamp = walk(&batch, compression)?;
 
     let max_timestamp = match rules.timestamp_type {
         TimestampType::CreateTime => max_timestamp,
@@ -226,20 +267,32 @@ fn check_header(header: &BatchHeader) -> Result<(), AppendError> {
     Ok(())
 }
 
-/// Validates the records and returns their largest timestamp.
 fn walk(batch: &Batch, compression: Compression, rules: &AppendRules) -> Result<i64, AppendError> {
-    match compression {
-        Compression::None => walk_records(Slice::new(&batch.payload, 0), &batch.header, rules, usize::MAX),
-        compression => {
-            let reader = Decompressor::new(compression, &batch.payload, rules.decompressed_bytes_max)
-                .map_err(AppendError::Malformed)?;
-            walk_records(Window::new(reader), &batch.header, rules, rules.decompressed_record_bytes_max)
-        }
+    let Batch { header, payload } = batch;
+    if compression == Compression::None {
+        return walk_records(Slice::new(payload, 0), skip_record, header, rules, usize::MAX);
     }
+    let source = window(compression, payload, rules)?;
+    walk_records(source, skip_record, header, rules, rules.decompressed_record_bytes_max)
+}
+
+#[inline(always)]
+fn skip_record<S: Source>(source: &mut S, _index: i32) -> Result<Shape, Malformed> {
+    walk_record(source, |_, _| {})
+}
+
+fn window<'a>(
+    compression: Compression,
+    payload: &'a [u8],
+    rules: &AppendRules,
+) -> Result<Window<'a>, AppendError> {
+    let reader = Decompressor::new(compression, payload, rules.decompressed_bytes_max);
+    reader.map(Window::new).map_err(AppendError::Malformed)
 }
 
 fn walk_records<S: Source>(
     mut source: S,
+    mut read: impl FnMut(&mut S, i32) -> Result<Shape, Malformed>,
     header: &BatchHeader,
     rules: &AppendRules,
     record_bytes_max: usize,
@@ -248,7 +301,7 @@ fn walk_records<S: Source>(
     let mut max_timestamp = NO_TIMESTAMP;
     let mut errors = Vec::new();
     for index in 0..header.record_count {
-        let shape = match walk_record(&mut source, |_, _| {}) {
+        let shape = match read(&mut source, index) {
             Ok(shape) => shape,
             Err(what) => return Err(AppendError::Malformed(failure(&mut source, index, what))),
         };
@@ -308,6 +361,7 @@ fn check_record_size(size: usize, max: usize) -> Result<(), BatchError> {
 }
 
 impl AppendRules {
+    #[inline]
     fn timestamp_fault(&self, timestamp: i64, append_time: bool) -> Option<RecordFault> {
         if self.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP {
             let min = self.now_ms.saturating_sub(self.timestamp_before_ms_max);

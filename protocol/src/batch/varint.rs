@@ -78,6 +78,7 @@ pub(super) trait Source {
     }
 }
 
+#[inline]
 fn zigzag(raw: u64) -> i64 {
     (raw >> 1) as i64 ^ -((raw & 1) as i64)
 }
@@ -90,6 +91,7 @@ pub(super) struct Slice<'a> {
 
 impl<'a> Slice<'a> {
     /// Starts reading at `position`.
+    #[inline]
     pub(super) fn new(bytes: &'a [u8], position: usize) -> Self {
         Slice { rest: &bytes[position..], length: bytes.len() }
     }
@@ -119,10 +121,10 @@ impl Source for Slice<'_> {
     }
 }
 
-/// A small sliding window over the output of a decompressor. Its size does not depend on the records.
+/// A small sliding window over the output of a decompressor. Only [`Window::peek`] makes it grow.
 pub(super) struct Window<'a> {
     reader: Decompressor<'a>,
-    buffer: Box<[u8]>,
+    buffer: Vec<u8>,
     /// `buffer[start..end]` has not been consumed yet.
     start: usize,
     end: usize,
@@ -133,7 +135,7 @@ pub(super) struct Window<'a> {
 
 impl<'a> Window<'a> {
     pub(super) fn new(reader: Decompressor<'a>) -> Self {
-        let buffer = vec![0; DECOMPRESS_WINDOW_BYTES].into_boxed_slice();
+        let buffer = vec![0; DECOMPRESS_WINDOW_BYTES];
         Window { reader, buffer, start: 0, end: 0, before: 0, error: None }
     }
 
@@ -143,14 +145,55 @@ impl<'a> Window<'a> {
         self.before += self.end;
         self.start = 0;
         self.end = 0;
-        match self.reader.read(&mut self.buffer) {
-            Ok(count) => self.end = count,
+        self.read_more()
+    }
+
+    /// Decompresses into the free end of the buffer. Returns false at the end of the input.
+    fn read_more(&mut self) -> Result<bool, Malformed> {
+        match self.reader.read(&mut self.buffer[self.end..]) {
+            Ok(count) => {
+                self.end += count;
+                Ok(count > 0)
+            }
             Err(error) => {
                 self.error = Some(error);
-                return Err("it cannot be decompressed");
+                Err("it cannot be decompressed")
             }
         }
-        Ok(self.end > 0)
+    }
+
+    /// The next bytes, without consuming them: at least `count`, unless the input ends earlier.
+    #[inline(always)]
+    pub(super) fn peek(&mut self, count: usize) -> Result<&[u8], Malformed> {
+        if self.end - self.start < count {
+            self.fill_to(count)?;
+        }
+        Ok(&self.buffer[self.start..self.end])
+    }
+
+    /// Consumes bytes that [`Window::peek`] has returned.
+    #[inline(always)]
+    pub(super) fn consume(&mut self, count: usize) {
+        self.start += count;
+    }
+
+    /// The buffer grows with the actual output, not with `count`, which a record only declares.
+    fn fill_to(&mut self, count: usize) -> Result<(), Malformed> {
+        self.buffer.copy_within(self.start..self.end, 0);
+        self.before += self.start;
+        self.end -= self.start;
+        self.start = 0;
+        while self.end < count {
+            if self.end == self.buffer.len() {
+                let added = self.end.min(count - self.end + DECOMPRESS_WINDOW_BYTES);
+                self.buffer.reserve_exact(added);
+                self.buffer.resize(self.end + added, 0);
+            }
+            if !self.read_more()? {
+                break;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -157,10 +157,10 @@ impl Node {
             names.map(|name| listener(name, protocol(name).unwrap_or(SecurityProtocol::Plaintext))).collect();
         let has_https = text("weir.http.security.protocol").eq_ignore_ascii_case("SSL")
             || text("weir.console.tls.enable").eq_ignore_ascii_case("true");
-        listeners.push(listener(
-            "http",
-            if has_https { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext },
-        ));
+        let of_http = |has_tls| if has_tls { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext };
+        listeners.push(listener("http", of_http(has_https)));
+        let registry_has_tls = text("weir.registry.security.protocol").eq_ignore_ascii_case("SSL");
+        listeners.push(listener("registry", of_http(registry_has_tls)));
         Node { listeners, is_broker: text("process.roles").contains("broker") }
     }
 

@@ -7,7 +7,7 @@ use proptest::option;
 use proptest::prelude::*;
 use protocol::batch::{
     AppendRules, Batch, BatchError, BatchOptions, Compression, TimestampType, batches, compress, decompress,
-    set_base_offset, set_leader_epoch, set_timestamps, validate_for_append,
+    set_base_offset, set_leader_epoch, set_timestamps, validate_and_inspect, validate_for_append,
 };
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
@@ -84,6 +84,29 @@ proptest! {
         let read = batch.records(CAP).and_then(|records| records.collect::<Result<Vec<_>, _>>());
         // An accepted batch must be readable.
         prop_assert!(accepted.is_err() || read.is_ok(), "{:?} {:?}", accepted, read);
+        let inspected = validate_and_inspect(&batch.to_bytes(), &AppendRules::default(), [b"", b"a"], |_| {});
+        prop_assert_eq!(inspected.ok(), accepted.ok());
+    }
+
+    #[test]
+    fn an_inspection_sees_every_record_whatever_its_size(
+        mut records in records(), compression in compression(), sizes in vec(0_usize..40_000, 0..4),
+    ) {
+        for ((_, (_, value, _)), size) in records.iter_mut().zip(sizes) {
+            *value = Some((0..size).map(|at| (at % 251) as u8).collect());
+        }
+        let batch = build(BatchOptions { compression, ..BatchOptions::default() }, &records);
+        let name = records[0].1.2.first().map(|header| header.0.clone()).unwrap_or_default();
+        let mut seen = Vec::new();
+        let accepted = validate_and_inspect(&batch.to_bytes(), &AppendRules::default(), [&[0; 50], &name], |record| {
+            seen.push([record.key, record.value, record.headers[1]].map(|field| field.map(<[u8]>::to_vec)));
+        });
+        prop_assert_eq!(accepted, Ok(batch));
+        let expected = records.into_iter().map(|(_, (key, value, headers))| {
+            let last = headers.into_iter().rfind(|header| header.0 == name);
+            [key, value, last.map(|header| header.1.unwrap_or_default())]
+        });
+        prop_assert_eq!(seen, expected.collect::<Vec<_>>());
     }
 
     #[test]

@@ -148,9 +148,16 @@ impl Encoder<'_> {
                 all().find(|(_, of)| of.name() == name).or_else(by_short_name).map(|(at, _)| (at, inner)),
             );
         }
-        // Floating-point branches come last, because they would round integers.
-        let is_late = |of: &Type| matches!(of.kind, Kind::Float | Kind::Double) && !context.is_default;
-        let plain = all().filter(|(_, of)| !is_late(of)).chain(all().filter(|(_, of)| is_late(of)));
+        // Branches that would round a number, or store text as bytes, come last.
+        let is_text = json.as_str().is_some_and(|text| !text.starts_with("0x"));
+        let turn = |of: &Type| match of.kind {
+            _ if context.is_default => 0,
+            Kind::Float => 2,
+            Kind::Double => 1,
+            Kind::Bytes => u8::from(is_text),
+            _ => 0,
+        };
+        let plain = (0..3).flat_map(|now| all().filter(move |(_, of)| turn(of) == now));
         let plain = plain.filter(|(_, of)| matches!(of.kind, Kind::Null) == (*json == Value::Null));
         let is_obvious = !attempts.is_empty() || plain.clone().take(2).count() == 1;
         let (start, mut first_error) = (self.out.len(), None);

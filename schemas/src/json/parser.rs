@@ -186,30 +186,11 @@ impl<'a> Parser<'a> {
     }
 
     fn escape(&mut self) -> Result<char, SyntaxError> {
-        let character = match self.rest().as_bytes().get(1) {
-            Some(b'u') => return self.unicode_escape().ok_or_else(|| self.error("invalid Unicode escape")),
-            Some(byte @ (b'"' | b'\\' | b'/')) => char::from(*byte),
-            Some(b'n') => '\n',
-            Some(b'r') => '\r',
-            Some(b't') => '\t',
-            Some(b'b') => '\u{8}',
-            Some(b'f') => '\u{c}',
-            _ => return Err(self.error("invalid escape")),
+        let Ok((Some(character), length)) = super::escape::read(self.rest().as_bytes()) else {
+            return Err(self.error("invalid escape"));
         };
-        self.offset += 2;
+        self.offset += length;
         Ok(character)
-    }
-
-    fn unicode_escape(&mut self) -> Option<char> {
-        let rest = self.rest();
-        let unit = |at: usize| {
-            let digits =
-                rest.get(at..at + 6)?.strip_prefix("\\u").filter(|digits| !digits.starts_with('+'))?;
-            u16::from_str_radix(digits, 16).ok()
-        };
-        let character = char::decode_utf16([0, 6].into_iter().map_while(unit)).next()?.ok()?;
-        self.offset += 6 * character.len_utf16();
-        Some(character)
     }
 }
 

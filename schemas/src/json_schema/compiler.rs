@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::keywords;
 use super::model::{Graph, Node, NodeId, Type, Types, excerpt};
-use super::pattern::{COMPILED_BYTES_MAX, Pattern, PatternError, Patterns};
+use super::pattern::{Pattern, PatternError, Patterns};
 use super::resources::{Draft, Location, ResourceId, Resources, address};
 use super::uri::split_fragment;
 use crate::json::Value;
@@ -164,16 +164,11 @@ impl<'a> Compiler<'a> {
         Ok(json)
     }
 
-    /// Patterns that `regex` does not support are accepted, because Confluent's registry accepts them.
+    /// Patterns that are too large, or that `regex` does not support, are accepted, because Confluent's registry accepts them.
     pub(super) fn pattern(&mut self, source: &'a str, at: &Value) -> Result<Arc<Pattern>, SchemaError> {
         let pattern = self.patterns.get(source);
-        match pattern.regex() {
-            Err(PatternError::Malformed) => self.reject(at, "is not a valid regular expression")?,
-            Err(PatternError::TooLarge) if self.is_strict() => {
-                let what = "bytes of compiled patterns";
-                return Err(SchemaError::Limit { what, limit: COMPILED_BYTES_MAX });
-            }
-            _ => {}
+        if matches!(pattern.regex(), Err(PatternError::Malformed)) {
+            self.reject(at, "is not a valid regular expression")?;
         }
         Ok(pattern)
     }

@@ -5,7 +5,7 @@
 use std::fmt::Write;
 
 use super::number::Number;
-use crate::json::SyntaxError;
+use crate::json::{SyntaxError, escape};
 use crate::limits::PAYLOAD_DEPTH_MAX;
 use crate::{PayloadError, PayloadProblem};
 
@@ -367,7 +367,7 @@ impl<'a> Parser<'a> {
                 self.push(Kind::String, true, first, self.document.unescaped.len());
                 return Ok(());
             }
-            if !self.skip(b'\\') {
+            if self.peek() != Some(b'\\') {
                 return Err(self.error("unescaped control character in a string"));
             }
             let character = self.escape()?;
@@ -377,41 +377,17 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn escape(&mut self) -> Result<char, PayloadError> {
-        let character = match self.peek() {
-            Some(b'u') => return self.unicode_escape(),
-            Some(byte @ (b'"' | b'\\' | b'/')) => char::from(byte),
-            Some(b'n') => '\n',
-            Some(b'r') => '\r',
-            Some(b't') => '\t',
-            Some(b'b') => '\u{8}',
-            Some(b'f') => '\u{c}',
-            _ => return Err(self.error("invalid escape")),
-        };
-        self.offset += 1;
-        Ok(character)
-    }
-
     /// Half of a surrogate pair is valid JSON, and JavaScript writes it. It counts as U+FFFD.
-    fn unicode_escape(&mut self) -> Result<char, PayloadError> {
-        let mut code = self.code_unit()?;
-        if (0xd800..0xdc00).contains(&code)
-            && matches!(self.rest(), [b'\\', b'u', b'd' | b'D', b'c'..=b'f' | b'C'..=b'F', ..])
-        {
-            self.offset += 1;
-            code = 0x10000 + ((code - 0xd800) << 10) + (self.code_unit()? - 0xdc00);
+    fn escape(&mut self) -> Result<char, PayloadError> {
+        match escape::read(self.rest()) {
+            Ok((character, length)) => {
+                self.offset += length;
+                Ok(character.unwrap_or(char::REPLACEMENT_CHARACTER))
+            }
+            Err(at) => {
+                self.offset += at;
+                Err(self.error("invalid escape"))
+            }
         }
-        Ok(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER))
-    }
-
-    /// Reads `u` and four digits.
-    fn code_unit(&mut self) -> Result<u32, PayloadError> {
-        self.offset += 1;
-        (0..4).try_fold(0, |unit, _| {
-            let digit = self.peek().and_then(|byte| char::from(byte).to_digit(16));
-            let digit = digit.ok_or_else(|| self.error("invalid Unicode escape"))?;
-            self.offset += 1;
-            Ok(unit << 4 | digit)
-        })
     }
 }

@@ -8,7 +8,7 @@ use regex_syntax::ast::ErrorKind;
 use regex_syntax::hir::{Hir, HirKind, Look};
 
 /// The compiled size of all patterns of a schema. It also bounds the time to compile them.
-pub(super) const COMPILED_BYTES_MAX: usize = 32 << 20;
+const COMPILED_BYTES_MAX: usize = 32 << 20;
 /// `regex` does not report a pattern's size, so the limit starts here and grows until the pattern fits.
 const COMPILED_BYTES_MIN: usize = 16 << 10;
 const NESTING_MAX: u32 = 40;

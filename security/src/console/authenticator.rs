@@ -9,6 +9,7 @@ use wire::{ListenerSecurity, LiveSecurity};
 
 use super::{Identity, LogIn, Secret, Session, SessionToken, User};
 
+#[derive(Clone)]
 pub struct Authenticator {
     pub clock: Clock,
     /// The listeners with TLS or SASL, except for the inter-broker listener.

@@ -43,6 +43,8 @@ pub use users::{BackupKey, SavedUser};
 
 /// The `deleted_ms` of a topic whose objects are being deleted. It can no longer be restored.
 pub const PURGING: i64 = 0;
+/// The topic of a schema registry. Its records precede the records of other topics that name their ids.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
 const PURGED_TOPICS_MAX: usize = 10_000;
 
 /// Values by the name of the setting.

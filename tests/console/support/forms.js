@@ -10,6 +10,12 @@ function follow(page, name) {
   return clickAndLoad(page, page.locator('main').getByRole('link', { name, exact: true }).first());
 }
 
+// Follows a link in the menu beside the heading.
+async function choose(page, name) {
+  await page.locator('.menu summary').click();
+  return clickAndLoad(page, page.locator('.menu').getByRole('link', { name, exact: true }));
+}
+
 // Fills in the form that has this button, submits it, and returns the text of the next page. A value is a text, `true`
 // for a checkbox, or a list with the option to select.
 async function submit(page, name, fields = {}) {
@@ -22,4 +28,4 @@ async function submit(page, name, fields = {}) {
   return clickAndLoad(page, button);
 }
 
-module.exports = { follow, submit };
+module.exports = { choose, follow, submit };

@@ -8,5 +8,6 @@ mod failures;
 mod group;
 mod internal_topics;
 mod saved_files;
+mod schema;
 mod storage;
 mod transaction;

@@ -8,10 +8,10 @@ use std::process::{Command, Output, Stdio};
 
 use tests::process::{Node, free_port, weir_binary};
 
-type Form = (&'static str, Vec<u8>);
+pub(crate) type Form = (&'static str, Vec<u8>);
 
 /// A clean text as editors and shells of several systems save it.
-fn saved(clean: &str) -> Vec<Form> {
+pub(crate) fn saved(clean: &str) -> Vec<Form> {
     let utf16 = |order: fn(u16) -> [u8; 2]| {
         let text = clean.replace('\n', "\r\n");
         "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(order).collect()

@@ -108,7 +108,7 @@ impl Producer {
             &[],
         );
         let records = Some(Records::from(batch.finish().to_bytes()));
-        let partition_data = vec![PartitionProduceData { index: 0, records }];
+        let partition_data = vec![PartitionProduceData { index: 0, records, ..Default::default() }];
         let request = ProduceRequest {
             transactional_id: Some(self.transactional_id.clone()),
             acks: -1,

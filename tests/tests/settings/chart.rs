@@ -22,6 +22,8 @@ const OF_THE_CHART: &[&str] = &[
     "process.roles",
     "security.inter.broker.protocol",
     "weir.http.address",
+    "weir.registry.address",
+    "weir.registry.security.protocol",
     "weir.remote.storage.credentials.file",
     "weir.remote.storage.endpoint",
     "weir.remote.storage.instance.metadata.enable",

@@ -11,6 +11,7 @@ mod group_lag;
 mod groups;
 mod hung_controller;
 mod producer;
+mod registry;
 mod replication_throttle;
 mod restore;
 mod share_and_streams;

@@ -10,22 +10,27 @@ mod readers;
 mod settings;
 
 use std::collections::BTreeSet;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 
 use protocol::{ApiKey, Uuid};
 use serde_json::json;
-use tests::process::Node;
 use tests::process::requests::send_until;
+use tests::process::{Node, free_port};
 use tests::sim::seeds;
+use tests::wait::{WAIT, ensure};
 
 use client::Client;
 use settings::Changes;
 
-const TOPICS: [(&str, &str); 4] = [
+const TOPICS: [(&str, &str); 5] = [
     ("plain", "segment.ms=50"),
     ("compacted", "segment.ms=50 cleanup.policy=compact min.cleanable.dirty.ratio=0"),
     ("tiered", "segment.ms=50 remote.storage.enable=true local.retention.ms=1 retention.ms=-1"),
     ("stamped", "message.timestamp.type=LogAppendTime"),
+    (VALIDATED, "weir.value.schema.payload.validation=true"),
 ];
+const VALIDATED: &str = "validated";
 
 /// The tests use HTTP/1.0, which the console takes for a proxy.
 const ANONYMOUS_CONSOLE: &str = "weir.console.remote.access=anonymous";
@@ -70,7 +75,10 @@ impl Run {
         let bucket = node.dir.path().join("bucket");
         std::fs::create_dir(&bucket).unwrap();
         node.add_settings([format!("weir.remote.storage.url=file://{}", bucket.display())]);
+        let registry_port = free_port();
+        node.add_settings([format!("weir.registry.address=127.0.0.1:{registry_port}")]);
         node.launch();
+        register_schema(registry_port);
         let topics =
             TOPICS.iter().map(|(name, configs)| (*name, create_topic(&node, name, configs))).collect();
         let mut run = Run { client: Client::new(node.port, seed), node, topics, panics: Vec::new() };
@@ -126,6 +134,23 @@ impl Run {
         self.panics.extend(panics_of(&mut self.node));
         assert!(self.panics.is_empty(), "{}", self.panics.join("\n"));
     }
+}
+
+/// Registers the schema with the id 1, which some values of the client have.
+fn register_schema(port: u16) {
+    let body = json!({"schemaType": "JSON", "schema": r#"{"title":"value","type":"object"}"#}).to_string();
+    let head = "Host: localhost\r\nContent-Type: application/json\r\nConnection: close";
+    let request = format!(
+        "POST /subjects/{VALIDATED}-value/versions HTTP/1.1\r\n{head}\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    WAIT.until("the schema is registered", || {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        ensure(response.starts_with("HTTP/1.1 200"), response)
+    });
 }
 
 fn create_topic(node: &Node, name: &str, configs: &str) -> Uuid {

@@ -209,7 +209,7 @@ impl Transaction {
             &[],
         );
         let records = Some(Records::from(batch.finish().to_bytes()));
-        let partition_data = vec![PartitionProduceData { index: 0, records }];
+        let partition_data = vec![PartitionProduceData { index: 0, records, ..Default::default() }];
         let produce = ProduceRequest {
             transactional_id: Some(id.clone()),
             acks: -1,

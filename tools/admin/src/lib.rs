@@ -19,6 +19,7 @@ pub mod pasted;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;
+pub mod registry;
 mod remarks;
 pub mod replica_sizes;
 pub mod topics;

@@ -1,11 +1,17 @@
-//! Creates and deletes topics, and adds partitions.
+//! Creates and deletes topics, adds partitions, and deletes records.
+
+use std::collections::BTreeMap;
 
 use protocol::Str;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::create_topics_response::CreatableTopicResult;
+use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::delete_topics_request::DeleteTopicState;
-use protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
+use protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+};
+use wire::client::NamedPartition;
 
 use crate::client::Client;
 use crate::error::check_about;
@@ -103,4 +109,40 @@ pub async fn delete(
         (name, result)
     });
     Ok(results.collect())
+}
+
+/// Deletes the records before an offset in each of these partitions. Stops at the first error.
+pub async fn delete_records(
+    client: &Client,
+    name: &Str,
+    before: &BTreeMap<i32, i64>,
+) -> Result<(), AdminError> {
+    let keys = before.keys().map(|index| (name.clone(), *index)).collect();
+    let mut failures = BTreeMap::new();
+    let by_leader = client.cluster.by_leader::<()>(keys, true, &mut failures).await;
+    failures.into_values().try_for_each(|result| result)?;
+    let partition = |(_, index): &NamedPartition| DeleteRecordsPartition {
+        partition_index: *index,
+        offset: before[index],
+        ..Default::default()
+    };
+    for (leader, led) in by_leader.into_values() {
+        let partitions = led.iter().map(partition).collect();
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic { name: name.clone(), partitions, ..Default::default() }],
+            timeout_ms: client.timeout_ms(),
+            ..Default::default()
+        };
+        let response = leader.node.call(&request).await?;
+        for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            let partition = format!("{name}-{}", result.partition_index);
+            check_about(
+                &partition,
+                &format!("cannot delete the records of {partition}"),
+                result.error_code,
+                None,
+            )?;
+        }
+    }
+    Ok(())
 }

@@ -1,5 +1,5 @@
 // Continues a search or a live tail by requesting one short step after another. The node keeps no state between the
-// steps, so stopping or closing the tab ends all work.
+// steps, so stopping or closing the tab ends all work. A click on a row opens its message inside the list.
 
 const TAIL_INTERVAL_MS = 1000;
 const TAIL_ROWS_MAX = 200;
@@ -13,19 +13,31 @@ const state = () => byId('progress').dataset.state;
 const nextUrl = () => new URL(byId('progress').dataset.next ?? '', location.href);
 const isTail = state() === 'Tailing';
 const continues = () => isTail || state() === 'Searching';
+const reason = (/** @type {unknown} */ error) => (error instanceof Error ? error.message : String(error));
 const user = document.getElementById('user')?.textContent ?? '';
 
 /** @type {AbortController | null} */
 let running = null;
 
-/** @param {AbortSignal} stop */
-async function step(stop) {
-  const signal = AbortSignal.any([stop, AbortSignal.timeout(STEP_TIME_MAX_MS)]);
-  const response = await fetch(nextUrl().pathname, { method: 'POST', body: nextUrl().searchParams, signal });
+/**
+ * @param {URL | string} url
+ * @param {RequestInit & { signal: AbortSignal }} options
+ */
+async function load(url, options) {
+  const signal = AbortSignal.any([options.signal, AbortSignal.timeout(STEP_TIME_MAX_MS)]);
+  const response = await fetch(url, { ...options, signal });
   if (response.status === 401) throw new Error('your session has ended');
   const result = new DOMParser().parseFromString(await response.text(), 'text/html');
-  stop.throwIfAborted();
+  options.signal.throwIfAborted();
   if (!response.ok) throw new Error(result.querySelector('[role=alert]')?.textContent ?? response.statusText);
+  return result;
+}
+
+/** @param {AbortSignal} signal */
+async function step(signal) {
+  const result = await load(nextUrl().pathname, { method: 'POST', body: nextUrl().searchParams, signal });
+  // New rows of a live tail could push the open message out of the list.
+  if (isTail) closeMessage();
   byId('progress').replaceWith(byId('progress', result));
   rows[isTail ? 'prepend' : 'append'](...byId('rows', result).children);
   while (isTail && rows.children.length > TAIL_ROWS_MAX) rows.lastElementChild?.remove();
@@ -59,7 +71,7 @@ async function run() {
     const result = { className: 'visually-hidden', textContent: byId('progress').innerText };
     activity.append(Object.assign(document.createElement('span'), result));
   } catch (error) {
-    if (!signal.aborted) stop(`Stopped: ${error instanceof Error ? error.message : error}`);
+    if (!signal.aborted) stop(`Stopped: ${reason(error)}`);
   }
 }
 
@@ -113,7 +125,12 @@ function showControls(message) {
 function enableSelection() {
   const all = document.getElementById('all');
   if (!(all instanceof HTMLInputElement)) return;
-  const update = () => byId('copy').toggleAttribute('disabled', !rows.querySelector(':checked'));
+  const update = () => {
+    const isEmpty = !rows.querySelector(':checked');
+    byId('copy').toggleAttribute('disabled', isEmpty);
+    // A live tail has no results other than its rows.
+    byId('download').hidden = isTail && isEmpty;
+  };
   all.hidden = false;
   listing.addEventListener('change', ({ target }) => {
     if (target === all) for (const box of rows.querySelectorAll('input')) box.checked = all.checked;
@@ -124,15 +141,90 @@ function enableSelection() {
   addEventListener('pageshow', update);
 }
 
+/** @type {AbortController | null} */
+let opening = null;
+
+/** @param {Element} row */
+const linkOf = (row) => /** @type {HTMLAnchorElement} */ (row.querySelector('.time a'));
+
+function closeMessage() {
+  opening?.abort();
+  rows.querySelector('.opened')?.remove();
+  rows.querySelector('.time [aria-expanded]')?.removeAttribute('aria-expanded');
+}
+
+/**
+ * Shows a message below its row, which keeps its place on the screen. Returns false if another click replaced it.
+ * @param {Element} row
+ */
+async function openMessage(row, href = linkOf(row).href) {
+  if (isTail) stop('Stopped');
+  opening?.abort();
+  const { signal } = (opening = new AbortController());
+  const [url, opened] = [new URL(href), Object.assign(document.createElement('tr'), { className: 'opened' })];
+  const cell = Object.assign(opened.insertCell(), { colSpan: listing.querySelectorAll('thead tr > *').length });
+  url.searchParams.set('inline', 'on');
+  try {
+    cell.append(...(await load(url, { signal })).body.children);
+    // The notes of the list have this class.
+    cell.querySelector('.missing')?.classList.remove('missing');
+  } catch (error) {
+    if (signal.aborted) return false;
+    const alert = { className: 'note bad', role: 'alert', textContent: `Cannot open the message: ${reason(error)}` };
+    cell.append(Object.assign(document.createElement('p'), alert));
+  }
+  const { top } = row.getBoundingClientRect();
+  closeMessage();
+  row.after(opened);
+  linkOf(row).ariaExpanded = 'true';
+  scrollBy(0, row.getBoundingClientRect().top - top);
+  cell.querySelector('[data-step=previous]')?.toggleAttribute('disabled', !row.previousElementSibling);
+  cell.querySelector('[data-step=next]')?.toggleAttribute('disabled', !opened.nextElementSibling && more.hidden);
+  return true;
+}
+
+/**
+ * Opens the message above or below at the same place on the screen, so that the pointer stays on the button.
+ * @param {Element} row
+ * @param {string} direction
+ */
+async function openNeighbour(row, direction) {
+  const below = () => row.nextElementSibling?.nextElementSibling;
+  if (direction === 'next' && !below()) await run();
+  const neighbour = direction === 'next' ? below() : row.previousElementSibling;
+  const top = () => rows.querySelector('.opened')?.getBoundingClientRect().top ?? 0;
+  const before = top();
+  if (!neighbour || !(await openMessage(neighbour))) return;
+  scrollBy(0, top() - before);
+  const button = /** @type {HTMLElement | null} */ (rows.querySelector(`[data-step=${direction}]:enabled`));
+  (button ?? linkOf(neighbour)).focus({ preventScroll: true });
+}
+
+/** @param {MouseEvent} event */
+function clickInRows(event) {
+  const { target } = event;
+  if (!(target instanceof Element) || event.ctrlKey || event.metaKey || event.shiftKey) return;
+  const [row, control] = [target.closest('tr'), target.closest('a, button')];
+  const owner = row?.matches('.opened') ? row.previousElementSibling : null;
+  if (owner && control instanceof HTMLElement && control.dataset.step) {
+    openNeighbour(owner, control.dataset.step);
+  } else if (owner && control instanceof HTMLAnchorElement && 'inline' in control.dataset) {
+    event.preventDefault();
+    openMessage(owner, control.href).then(() => linkOf(owner).focus({ preventScroll: true }));
+  } else if (row && !owner && !target.closest('.select')) {
+    if (control ? control !== linkOf(row) : !getSelection()?.isCollapsed) return;
+    event.preventDefault();
+    if (linkOf(row).ariaExpanded) closeMessage();
+    else openMessage(row);
+  }
+}
+
 toggle.addEventListener('click', () => (running ? stop('Stopped') : run()));
 more.addEventListener('click', (event) => {
   event.preventDefault();
   run();
 });
-rows.addEventListener('click', ({ target }) => {
-  const isPlain = target instanceof Element && !target.closest('a, .select') && getSelection()?.isCollapsed;
-  if (isPlain) target.closest('tr')?.querySelector('a')?.click();
-});
+rows.addEventListener('click', clickInRows);
 document.addEventListener('click', ({ target }) => {
   if (target instanceof Element && target.closest('a, button')) remember();
 }, { capture: true });

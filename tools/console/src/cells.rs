@@ -1,6 +1,7 @@
 //! Table columns and values that the pages of groups, transactions, mirrors and brokers share.
 
 use maud::Render;
+use protocol::access::{Operation, Resource};
 use wire::client::NamedPartition;
 
 use crate::prelude::*;
@@ -24,13 +25,20 @@ pub(crate) fn names<'a, R: 'a>(label: &'a str, name: fn(&R) -> &str) -> Column<'
     Column::new(label, move |row| widgets::name(name(row))).sorted(move |a, b| name(a).cmp(name(b)))
 }
 
+/// A link to the first tab of a topic that the user may open.
+pub(crate) fn topic_link(visit: &Visit, topic: &str) -> Markup {
+    let url = visit.url("/topics").segment(topic);
+    let may_read = visit.may(Operation::Read, Resource::topic(topic));
+    widgets::link(if may_read { url } else { url.segment("partitions") }, topic)
+}
+
 /// A table with a row for each partition. It starts with the columns for the topic and the partition number.
 pub(crate) fn partition_table<'a, T: 'a>(
     visit: &'a Visit,
     caption: &'a str,
     rows: Vec<(NamedPartition, T)>,
 ) -> Table<'a, (NamedPartition, T)> {
-    let topic = |row: &(NamedPartition, T)| widgets::link(visit.url("/topics").segment(&row.0.0), &row.0.0);
+    let topic = |row: &(NamedPartition, T)| topic_link(visit, &row.0.0);
     Table::new(visit, caption, rows)
         .column(Column::new("Topic", topic).sorted(|a, b| a.0.cmp(&b.0)))
         .column(Column::new("Partition", |row: &(NamedPartition, T)| html! { (row.0.1) }))
@@ -39,7 +47,7 @@ pub(crate) fn partition_table<'a, T: 'a>(
 /// A link to the messages of a partition from an offset.
 pub(crate) fn messages_link(visit: &Visit, (topic, index): &NamedPartition, offset: i64) -> Markup {
     let url = visit.url("/topics").segment(topic).with("partition", index).with("from", offset);
-    widgets::link(url, "Show messages")
+    html! { @if visit.may(Operation::Read, Resource::topic(topic)) { (widgets::link(url, "Show messages")) } }
 }
 
 /// The first names of a list, and the number of the others.

@@ -1,8 +1,11 @@
 //! Line charts, drawn on the server. The labels are HTML, so that they keep their size on a phone, and a table repeats
-//! the values for screen readers.
+//! the values for screen readers. `console.js` shows the values at the pointer.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
 
 use crate::prelude::*;
 
@@ -10,8 +13,16 @@ use crate::prelude::*;
 const WIDTH: f64 = 600.0;
 const HEIGHT: f64 = 200.0;
 /// Longer lines are reduced to the peaks of this many periods.
-const POINTS_MAX: usize = 150;
-const TABLE_ROWS: i64 = 8;
+const POINTS_MAX: usize = 120;
+const TABLE_ROWS: usize = 8;
+const MINUTE_MS: i64 = 60_000;
+/// The values of the parameter `range`, with their labels and lengths.
+const RANGES: [(&str, &str, i64); 4] = [
+    ("5m", "5 min", 5 * MINUTE_MS),
+    ("15m", "15 min", 15 * MINUTE_MS),
+    ("1h", "1 h", 60 * MINUTE_MS),
+    ("all", "All", i64::MAX),
+];
 /// A forecast extends the time axis by this fraction.
 const FORECAST_SHARE: f64 = 0.25;
 /// The style sheet has a colour for each.
@@ -63,6 +74,7 @@ impl Unit {
 pub(crate) struct Line {
     pub(crate) label: String,
     pub(crate) interval_ms: i64,
+    /// A missing sample is NaN.
     pub(crate) newest_first: Vec<f64>,
     /// Continues the line into the future.
     pub(crate) growth_per_hour: Option<f64>,
@@ -76,8 +88,32 @@ impl Line {
     }
 
     pub(crate) fn at(&self, age_ms: i64) -> Option<f64> {
-        self.newest_first.get(age_ms.checked_div(self.interval_ms)? as usize).copied()
+        let value = self.newest_first.get(age_ms.checked_div(self.interval_ms)? as usize);
+        value.copied().filter(|value| !value.is_nan())
     }
+
+    /// For a measure that brokers report as zero while they have no value.
+    pub(crate) fn without_zeros(mut self) -> Line {
+        self.newest_first.iter_mut().filter(|value| **value == 0.0).for_each(|value| *value = f64::NAN);
+        self
+    }
+}
+
+/// The peak of each line in one period.
+struct Point {
+    age_ms: i64,
+    values: Vec<Option<f64>>,
+}
+
+/// The newest point first.
+fn points(lines: &[Line], span_ms: i64) -> Vec<Point> {
+    let interval_ms = lines.iter().map(|line| line.interval_ms).fold(1, i64::max);
+    let ages: Vec<i64> = (0..=span_ms / interval_ms).map(|step| step * interval_ms).collect();
+    let point = |ages: &[i64]| {
+        let peak = |line: &Line| ages.iter().filter_map(|age_ms| line.at(*age_ms)).reduce(f64::max);
+        Point { age_ms: ages[0], values: lines.iter().map(peak).collect() }
+    };
+    ages.chunks(ages.len().div_ceil(POINTS_MAX)).map(point).collect()
 }
 
 struct Axes {
@@ -87,19 +123,37 @@ struct Axes {
 }
 
 impl Axes {
-    fn point(&self, age_ms: f64, value: f64) -> String {
-        let x = WIDTH * (self.past_ms - age_ms) / (self.past_ms + self.future_ms);
-        format!("{x:.0},{:.0}", HEIGHT * (1.0 - (value / self.top).clamp(0.0, 1.0)))
+    /// The horizontal position, from 0 to 1.
+    fn share(&self, age_ms: f64) -> f64 {
+        (self.past_ms - age_ms) / (self.past_ms + self.future_ms)
     }
 
-    fn path(&self, line: &Line) -> String {
-        let per_point = line.newest_first.len().div_ceil(POINTS_MAX).max(1);
-        let mut path = String::from("M");
-        for (at, values) in line.newest_first.chunks(per_point).enumerate() {
-            let age_ms = (at * per_point) as f64 * line.interval_ms as f64;
-            _ = write!(path, " {}", self.point(age_ms, peak(values)));
+    fn point(&self, age_ms: f64, value: f64) -> String {
+        format!(
+            "{:.0},{:.0}",
+            WIDTH * self.share(age_ms),
+            HEIGHT * (1.0 - (value / self.top).clamp(0.0, 1.0))
+        )
+    }
+
+    /// The paths of a line and of the area below it. Both are interrupted where samples are missing.
+    fn paths(&self, points: &[Point], line: usize) -> (String, String) {
+        let (mut path, mut area) = (String::new(), String::new());
+        for run in points.split(|point| point.values[line].is_none()).filter(|run| !run.is_empty()) {
+            let start = path.len();
+            path.push('M');
+            for point in run {
+                _ = write!(
+                    path,
+                    " {}",
+                    self.point(point.age_ms as f64, point.values[line].unwrap_or_default())
+                );
+            }
+            // This draws a single sample as a dot.
+            path.push_str("h0");
+            _ = write!(area, "{}V{HEIGHT}L{}", &path[start..], self.point(run[0].age_ms as f64, 0.0));
         }
-        path
+        (path, area)
     }
 
     fn forecast(&self, line: &Line) -> Option<String> {
@@ -109,81 +163,130 @@ impl Axes {
     }
 }
 
-fn peak<'a>(values: impl IntoIterator<Item = &'a f64>) -> f64 {
-    values.into_iter().copied().fold(0.0, f64::max)
+fn range(visit: &Visit) -> (&'static str, &'static str, i64) {
+    RANGES.into_iter().find(|(name, ..)| *name == visit.param("range")).unwrap_or(RANGES[RANGES.len() - 1])
 }
 
-pub(crate) fn render(title: &str, unit: Unit, lines: &[Line]) -> Markup {
-    let span_ms = lines.iter().map(Line::span_ms).max().unwrap_or_default();
+/// The links that select the time range of all charts of the page.
+pub(crate) fn ranges(visit: &Visit) -> Markup {
+    html! {
+        nav.row.ranges aria-label="Range of the charts" {
+            @for (name, label, _) in RANGES {
+                @let current = (name == range(visit).0).then_some("true");
+                a href=(visit.here().with("range", name)) aria-current=[current] { (label) }
+            }
+        }
+    }
+}
+
+pub(crate) fn render(visit: &Visit, title: &str, unit: Unit, lines: &[Line]) -> Markup {
+    let span_ms = lines.iter().map(Line::span_ms).max().unwrap_or_default().min(range(visit).2);
     let gaps: BTreeSet<&String> = lines.iter().flat_map(|line| &line.gaps).collect();
+    let chart = Chart { visit, unit, lines, span_ms, points: points(lines, span_ms), now_ms: visit.now_ms() };
     html! {
         figure.card.chart {
             figcaption { (title) }
             ul.legend {
                 @for (at, line) in lines.iter().enumerate() {
-                    li class={ "series-" (at + 1) } { (line.label) " " b { (value(unit, line.at(0))) } }
+                    li class={ "series-" (at + 1) } { span { (line.label) } " " b { (chart.value(line.at(0))) } }
                 }
             }
             @if span_ms == 0 {
                 p.muted { "There are no earlier samples." }
             } @else {
-                (plot(unit, lines, span_ms))
-                (table(title, unit, lines, span_ms))
+                (chart.plot())
+                (chart.table(title))
             }
             @for gap in gaps { p.muted { (gap) } }
         }
     }
 }
 
-fn plot(unit: Unit, lines: &[Line], span_ms: i64) -> Markup {
-    let has_forecast = lines.iter().any(|line| line.growth_per_hour.is_some());
-    let axes = Axes {
-        past_ms: span_ms as f64,
-        future_ms: if has_forecast { span_ms as f64 * FORECAST_SHARE } else { 0.0 },
-        top: unit.axis_top(peak(lines.iter().flat_map(|line| &line.newest_first))),
-    };
-    html! {
-        div.plot aria-hidden="true" {
-            div.y-axis { @for share in [1.0, 0.5, 0.0] { span { (unit.format(axes.top * share)) } } }
-            svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" {
-                @for share in [0.0, 0.5, 1.0] { path.rule d={ "M0," (HEIGHT * share) "H" (WIDTH) } {} }
-                @for (at, line) in lines.iter().enumerate().filter(|(_, line)| line.span_ms() > 0) {
-                    @let path = axes.path(line);
-                    g class={ "series-" (at + 1) } {
-                        @if at == 0 { path.area d={ (path) "V" (HEIGHT) "L" (axes.point(0.0, 0.0)) } {} }
-                        path d=(path) {}
-                        @if let Some(forecast) = axes.forecast(line) { path.forecast d=(forecast) {} }
+struct Chart<'a> {
+    visit: &'a Visit,
+    unit: Unit,
+    lines: &'a [Line],
+    span_ms: i64,
+    points: Vec<Point>,
+    now_ms: i64,
+}
+
+impl Chart<'_> {
+    fn plot(&self) -> Markup {
+        let has_forecast = self.lines.iter().any(|line| line.growth_per_hour.is_some());
+        let values = self.points.iter().flat_map(|point| &point.values).flatten();
+        let axes = Axes {
+            past_ms: self.span_ms as f64,
+            future_ms: if has_forecast { self.span_ms as f64 * FORECAST_SHARE } else { 0.0 },
+            top: self.unit.axis_top(values.copied().fold(0.0, f64::max)),
+        };
+        let tick = |share: f64| {
+            let age_ms = axes.past_ms - share * (axes.past_ms + axes.future_ms);
+            self.clock(age_ms as i64, self.span_ms < 10 * MINUTE_MS)
+        };
+        html! {
+            div.plot aria-hidden="true" data-points=(self.for_script(&axes)) {
+                div.y-axis { @for share in [1.0, 0.5, 0.0] { span { (self.unit.format(axes.top * share)) } } }
+                svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" {
+                    @for share in [0.0, 0.5, 1.0] { path.rule d={ "M0," (HEIGHT * share) "H" (WIDTH) } {} }
+                    @for (at, line) in self.lines.iter().enumerate() {
+                        @let (path, area) = axes.paths(&self.points, at);
+                        g class={ "series-" (at + 1) } {
+                            @if at == 0 { path.area d=(area) {} }
+                            path.line d=(path) {}
+                            @if let Some(forecast) = axes.forecast(line) { path.forecast d=(forecast) {} }
+                        }
+                    }
+                    path.cursor {}
+                }
+                div.x-axis {
+                    @for share in [0.0, 0.25, 0.5, 0.75] { span { (tick(share)) } }
+                    span { @if has_forecast { "forecast " } (tick(1.0)) }
+                }
+            }
+        }
+    }
+
+    fn for_script(&self, axes: &Axes) -> String {
+        let point = |point: &Point| {
+            let share = (axes.share(point.age_ms as f64) * 1000.0).round() / 1000.0;
+            let values = point.values.iter().map(|value| json!(self.value(*value)));
+            [json!(share), json!(self.clock(point.age_ms, true))].into_iter().chain(values).collect::<Value>()
+        };
+        self.points.iter().map(point).collect::<Value>().to_string()
+    }
+
+    fn table(&self, title: &str) -> Markup {
+        html! {
+            div.visually-hidden {
+                table {
+                    caption { (title) " over time" }
+                    tr { th { "Time" } @for line in self.lines { th { (line.label) } } }
+                    @for point in self.points.iter().step_by(self.points.len().div_ceil(TABLE_ROWS)) {
+                        tr {
+                            td { (self.clock(point.age_ms, true)) }
+                            @for value in &point.values { td { (self.value(*value)) } }
+                        }
                     }
                 }
             }
-            div.x-axis {
-                span { (age(span_ms)) }
-                span { @if has_forecast { "forecast: +" (format::duration(axes.future_ms as i64)) } @else { "now" } }
-            }
         }
     }
-}
 
-fn table(title: &str, unit: Unit, lines: &[Line], span_ms: i64) -> Markup {
-    html! {
-        div.visually-hidden {
-            table {
-                caption { (title) " over time" }
-                tr { th { "Time" } @for line in lines { th { (line.label) } } }
-                @for age_ms in (0..=TABLE_ROWS).map(|row| span_ms * row / TABLE_ROWS) {
-                    tr { td { (age(age_ms)) } @for line in lines { td { (value(unit, line.at(age_ms))) } } }
-                }
-            }
-        }
+    /// The time of day in the user's zone.
+    fn clock(&self, age_ms: i64, with_seconds: bool) -> String {
+        let pattern = match with_seconds {
+            _ if self.span_ms >= 24 * 60 * MINUTE_MS => "%m-%d %H:%M",
+            true => "%H:%M:%S",
+            false => "%H:%M",
+        };
+        let time = Timestamp::from_millisecond(self.now_ms - age_ms).unwrap_or_default();
+        time.to_zoned_datetime(self.visit.zone().clone()).strftime(pattern).to_string()
     }
-}
 
-fn age(age_ms: i64) -> String {
-    if age_ms == 0 { "now".to_owned() } else { format!("{} ago", format::duration(age_ms)) }
-}
-
-fn value(unit: Unit, value: Option<f64>) -> String {
-    value.map_or_else(|| "unknown".to_owned(), |value| unit.format(value))
+    fn value(&self, value: Option<f64>) -> String {
+        value.map_or_else(|| "no data".to_owned(), |value| self.unit.format(value))
+    }
 }
 
 #[cfg(test)]
@@ -194,8 +297,16 @@ mod tests {
     fn a_short_peak_survives_the_reduction_of_a_long_line() {
         let mut line = Line { interval_ms: 1, newest_first: vec![0.0; 1440], ..Line::default() };
         line.newest_first[723] = 8.0;
-        let path = Axes { past_ms: 1440.0, future_ms: 0.0, top: 8.0 }.path(&line);
+        let (path, _) = Axes { past_ms: 1440.0, future_ms: 0.0, top: 8.0 }.paths(&points(&[line], 1439), 0);
         assert!(path.contains(" 300,0 ") && path.matches(',').count() <= POINTS_MAX, "{path}");
+    }
+
+    #[test]
+    fn missing_samples_interrupt_a_line_and_a_range_ends_it() {
+        let line =
+            Line { interval_ms: 1, newest_first: vec![1.0, 1.0, f64::NAN, 2.0, 2.0], ..Line::default() };
+        let (path, _) = Axes { past_ms: 3.0, future_ms: 0.0, top: 2.0 }.paths(&points(&[line], 3), 0);
+        assert_eq!(path, "M 600,100 400,100h0M 0,0h0");
     }
 
     #[test]

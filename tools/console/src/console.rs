@@ -4,6 +4,7 @@
 //!   source and initiator ─► asset? ─► identify at a broker ─► log-in page, or a page with the user's client
 //! ```
 
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use axum::body::{Body, HttpBody};
@@ -37,6 +38,17 @@ pub type HttpClient =
 
 type HttpResult = Result<(StatusCode, Bytes), String>;
 
+/// The schema registry of this node.
+pub struct BuiltInRegistry {
+    pub call: RegistryCall,
+    /// Whether this node serves the registry, or the cluster has stored schemas.
+    pub is_in_use: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+/// Runs a request of the REST API with the permissions of a user at an address.
+type RegistryCall =
+    Box<dyn Fn(Principal, IpAddr, Request<Bytes>) -> BoxFuture<'static, Response<Bytes>> + Send + Sync>;
+
 pub struct Console {
     pub(crate) host: Host,
     pub(crate) config: ConsoleConfig,
@@ -44,6 +56,7 @@ pub struct Console {
     /// The node's metadata. It is not filtered by any user's permissions.
     pub(crate) image: ImageSource,
     pub(crate) http_client: HttpClient,
+    pub(crate) registry: Option<BuiltInRegistry>,
     pub(crate) gateway: Gateway,
     pub(crate) lanes: log_in::Lanes,
     /// The state of pages, by its type.
@@ -61,6 +74,7 @@ impl Console {
         config: ConsoleConfig,
         node: NodeAccess,
         http_client: HttpClient,
+        registry: Option<BuiltInRegistry>,
     ) -> Arc<Console> {
         let links = Arc::new(Links::new(host, CLIENT_ID, node.bootstrap, node.security));
         let clients = Arc::new(Clients::new(Arc::clone(&links)));
@@ -72,6 +86,7 @@ impl Console {
             cluster_id: node.cluster_id,
             image: node.image,
             http_client,
+            registry,
             gateway,
             lanes: log_in::Lanes::default(),
             shared: Mutex::default(),

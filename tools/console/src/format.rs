@@ -34,3 +34,10 @@ pub(crate) fn rate(rate: f64) -> String {
         format!("{}/s", count(rate.round() as i64))
     }
 }
+
+pub(crate) fn address(endpoint: &metadata::Endpoint) -> String {
+    match endpoint.host.contains(':') {
+        true => format!("[{}]:{}", endpoint.host, endpoint.port),
+        false => format!("{}:{}", endpoint.host, endpoint.port),
+    }
+}

@@ -70,7 +70,9 @@ impl History {
             Err(why) => return History { missing: vec![why.into()], ..History::default() },
         };
         // Other brokers take over the partitions and groups of a broker that is down, but not its past.
-        let shows_past = request.series_queries.iter().any(|query| query.name.is_some())
+        // A page that shows problems names such a broker itself.
+        let shows_past = !request.include_problems
+            && request.series_queries.iter().any(|query| query.name.is_some())
             && history.by_broker.values().any(|response| !response.series.is_empty());
         for (id, broker) in registered.inspect_err(|why| history.missing.push(why.into())).unwrap_or_default()
         {
@@ -113,8 +115,20 @@ impl History {
         let is_latency = matches!(measure, Measure::ProduceMedianMs | Measure::ProduceP99Ms);
         let combine = |one: f64, other: f64| if is_latency { one.max(other) } else { one + other };
         let interval_ms = lines.values().map(|line| line.interval_ms).fold(1, i64::max);
-        let value = |step| lines.values().filter_map(|line| line.at(step * interval_ms)).reduce(combine);
-        let newest_first = (0..).map_while(value).collect();
+        let steps = lines.values().filter(|line| !line.newest_first.is_empty()).map(Line::span_ms).max();
+        let mut has_newer_value = false;
+        let value = |step: i64| {
+            let age_ms = step * interval_ms;
+            let sample =
+                |line: &Line| line.newest_first.get((age_ms / line.interval_ms.max(1)) as usize).copied();
+            let total = lines.values().filter_map(sample).reduce(combine).unwrap_or(f64::NAN);
+            // The broker that had the topic or group then may be the one that has lost its samples.
+            let is_partial = (has_newer_value && !self.absent.is_empty())
+                || lines.values().any(|line| age_ms - line.span_ms() > START_SAMPLES_MAX * interval_ms);
+            has_newer_value |= total > 0.0;
+            if total == 0.0 && is_partial { f64::NAN } else { total }
+        };
+        let newest_first = (0..steps.map_or(0, |span_ms| span_ms / interval_ms + 1)).map(value).collect();
         let line = Line { label: label.to_owned(), interval_ms, newest_first, ..Line::default() };
         Line { gaps: self.gaps(&line, &lines), ..line }
     }
@@ -130,6 +144,11 @@ impl History {
             format!("Only the last {age} are complete. The earlier part of {brokers} is missing.")
         });
         absent.into_iter().chain(late).collect()
+    }
+
+    /// The release of Weir that a broker runs. Earlier releases do not report it.
+    pub(crate) fn version(&self, id: i32) -> Option<&str> {
+        Some(self.by_broker.get(&id)?.version.as_str()).filter(|version| !version.is_empty())
     }
 
     /// Whether the values include this broker.
@@ -182,6 +201,26 @@ mod tests {
         assert_eq!(history.line("", Measure::BytesIn, "").newest_first, [11.0, 23.0, 5.0]);
         assert_eq!(history.line("", Measure::ProduceP99Ms, "").newest_first, [10.0, 20.0, 5.0]);
         assert!(history.line("", Measure::BytesIn, "").gaps.is_empty());
+    }
+
+    #[test]
+    fn a_zero_is_missing_if_a_broker_has_lost_its_samples_of_that_time() {
+        let response = |newest_first| DescribeClusterResponse {
+            sample_interval_ms: 1,
+            series: vec![Series { measure: Measure::Lag as i8, newest_first, ..Default::default() }],
+            ..Default::default()
+        };
+        let known = |by_broker, absent| {
+            let line = History { by_broker, absent, ..History::default() }.line("", Measure::Lag, "");
+            (0..6).map(|age_ms| line.at(age_ms).is_some()).collect::<Vec<_>>()
+        };
+        let first = || (1, response(vec![0.0, 7.0, 0.0, 7.0, 0.0, 7.0]));
+        assert_eq!(known([first()].into(), vec![]), [true; 6]);
+        assert_eq!(known([first()].into(), vec![2]), [true, true, false, true, false, true]);
+        assert_eq!(
+            known([first(), (2, response(vec![0.0]))].into(), vec![]),
+            [true, true, true, true, false, true]
+        );
     }
 
     #[test]

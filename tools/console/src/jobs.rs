@@ -85,7 +85,7 @@ pub(crate) fn status(visit: &Visit, subject: &str) -> Option<Markup> {
     let lines: Vec<&String> = remarks.failures.iter().chain(&remarks.notes).collect();
     let text = html! {
         p { strong { (job.title) " " (outcome) } " at " (visit.time(*ended_ms)) "." }
-        @if !lines.is_empty() { ul { @for line in lines { li { (widgets::sentence(line)) } } } }
+        @if !lines.is_empty() { ul { @for line in lines { li { (widgets::sentence(&visit.readable(line, true))) } } } }
     };
     (visit.now_ms() - ended_ms < SHOWN_FOR_MS).then(|| widgets::note(tone, text))
 }

@@ -16,13 +16,15 @@ mod log_in;
 mod messages;
 mod page;
 mod pages;
+mod permissions;
 mod prelude;
 mod problem;
 mod route;
+mod settings;
 mod topic;
 mod url;
 mod visit;
 mod workers;
 
 pub use config::ConsoleConfig;
-pub use console::{Console, HttpClient};
+pub use console::{BuiltInRegistry, Console, HttpClient};

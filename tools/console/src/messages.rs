@@ -9,6 +9,8 @@ pub(crate) mod copy;
 pub(crate) mod cursor;
 pub(crate) mod dead_letter;
 pub(crate) mod decode;
+pub(crate) mod encode;
+pub(crate) mod export;
 pub(crate) mod filter;
 pub(crate) mod fit;
 pub(crate) mod json_path;

@@ -19,7 +19,9 @@ pub(crate) struct Page<'a> {
     title: String,
     crumbs: Vec<(String, Url)>,
     tabs: Vec<(String, Url)>,
-    actions: Option<Markup>,
+    actions: Markup,
+    menu: Vec<(&'static str, Url)>,
+    summary: Option<Url>,
     head: Markup,
     problem: Option<Problem>,
     is_refreshing: bool,
@@ -27,8 +29,18 @@ pub(crate) struct Page<'a> {
 
 impl<'a> Page<'a> {
     pub(crate) fn new(visit: &'a Visit, title: String) -> Page<'a> {
-        let (crumbs, tabs, head) = (Vec::new(), Vec::new(), Markup::default());
-        Page { visit, title, crumbs, tabs, actions: None, head, problem: None, is_refreshing: false }
+        Page {
+            visit,
+            title,
+            crumbs: Vec::new(),
+            tabs: Vec::new(),
+            actions: Markup::default(),
+            menu: Vec::new(),
+            summary: None,
+            head: Markup::default(),
+            problem: None,
+            is_refreshing: false,
+        }
     }
 
     /// Adds a link to a parent page above the heading.
@@ -44,7 +56,18 @@ impl<'a> Page<'a> {
 
     /// Buttons beside the heading.
     pub(crate) fn actions(self, actions: Markup) -> Self {
-        Page { actions: Some(actions), ..self }
+        Page { actions, ..self }
+    }
+
+    /// Adds a rare or destructive action to the menu beside the heading.
+    pub(crate) fn menu_item(mut self, label: &'static str, url: Url) -> Self {
+        self.menu.push((label, url));
+        self
+    }
+
+    /// A line beside the tabs. The browser loads it from this URL, so it does not delay the page.
+    pub(crate) fn summary(self, url: Url) -> Self {
+        Page { summary: Some(url), ..self }
     }
 
     /// The browser reloads the content periodically while the page is visible.
@@ -93,13 +116,17 @@ impl<'a> Page<'a> {
         let content = html! {
             (self.heading())
             @if let Some(notice) = &notice { div.note.good role="status" { (widgets::text(notice)) } }
-            @if let Some(problem) = &self.problem { (widgets::alert(&problem.text)) }
+            @if let Some(problem) = &self.problem { (widgets::alert(&self.visit.readable(&problem.text, self.visit.is_post()))) }
             (missing_note(self.visit))
             (body)
         };
         let frame = layout::frame(self.visit, self.is_refreshing, content);
         let status = self.problem.map_or(StatusCode::OK, |problem| problem.status);
-        let response = response::html(status, layout::document(request, &self.title, self.head, frame));
+        let title = match layout::cluster_name(self.visit) {
+            Some(name) => format!("{} · {name}", self.title),
+            None => self.title,
+        };
+        let response = response::html(status, layout::document(request, &title, self.head, frame));
         Ok(if notice.is_some() { request.without_cookie(response, Cookie::Notice) } else { response })
     }
 
@@ -110,21 +137,35 @@ impl<'a> Page<'a> {
         let current = self.tabs.iter().map(|(_, url)| url).filter(is_here).max_by_key(|url| url.query.len());
         html! {
             div.heading {
-                div {
+                div.title {
                     @if !self.crumbs.is_empty() {
                         nav.crumbs aria-label="Breadcrumb" {
                             @for (label, url) in &self.crumbs { a href=(url) { (widgets::name(label)) } }
                         }
                     }
                     h1 { (widgets::name(&self.title)) }
+                    @if self.is_refreshing {
+                        button.quiet id="updated" type="button" title="Pause or resume the updates" data-keep hidden {}
+                    }
                 }
-                @if let Some(actions) = &self.actions { div.row { (actions) } }
+                div.row {
+                    (self.actions)
+                    @if !self.menu.is_empty() {
+                        details.menu {
+                            summary.button { "More" }
+                            div { @for (label, url) in &self.menu { a href=(url) { (label) } } }
+                        }
+                    }
+                }
             }
             @if !self.tabs.is_empty() {
-                nav.tabs aria-label="Views" {
-                    @for (label, url) in &self.tabs {
-                        a href=(url) aria-current=[(current == Some(url)).then_some("page")] { (label) }
+                div.tab-bar {
+                    nav.tabs aria-label="Views" {
+                        @for (label, url) in &self.tabs {
+                            a href=(url) aria-current=[(current == Some(url)).then_some("page")] { (label) }
+                        }
                     }
+                    @if let Some(url) = &self.summary { p.muted id="summary" data-source=(url) data-keep {} }
                 }
             }
         }
@@ -140,7 +181,7 @@ pub(crate) fn missing_note(visit: &Visit) -> Markup {
                 strong { "Some information is missing" }
                 ul {
                     @for (what, why) in missing.iter().take(MISSING_SHOWN_MAX) {
-                        li { (widgets::name(what)) ": " (widgets::sentence(why)) }
+                        li { (widgets::name(what)) ": " (widgets::sentence(&visit.readable(why, false))) }
                     }
                     @if missing.len() > MISSING_SHOWN_MAX { li { (missing.len() - MISSING_SHOWN_MAX) " more" } }
                 }

@@ -8,6 +8,7 @@ mod messages;
 mod mirrors;
 mod overview;
 mod preferences;
+mod schemas;
 mod topics;
 mod transactions;
 
@@ -20,6 +21,7 @@ pub(crate) fn routes() -> Vec<Route> {
         audit::routes(),
         messages::routes(),
         topics::routes(),
+        schemas::routes(),
         brokers::routes(),
         groups::routes(),
         mirrors::routes(),

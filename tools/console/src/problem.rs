@@ -5,7 +5,11 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use gateway::GatewayError;
 use protocol::ErrorCode;
+use protocol::access::ResourceType;
 use wire::client::ClusterError;
+
+/// Kafka's error codes are below this number.
+const ERROR_CODES_END: i16 = 256;
 
 /// The result of a page.
 pub(crate) type Outcome = Result<Response, Problem>;
@@ -42,6 +46,53 @@ impl Problem {
             _ => "Request rejected",
         }
     }
+}
+
+/// Rewrites an error of the form `WHAT: CODE: MESSAGE: ADVICE` without Kafka's code and without advice for the command
+/// line. `permission` gives the sentence for a refusal. Other texts stay as they are.
+pub(crate) fn readable(text: &str, permission: impl Fn(ResourceType) -> String) -> String {
+    let found = text.match_indices(": ").find_map(|(at, _)| {
+        let after = &text[at + 2..];
+        let rest = after.trim_start_matches(|c: char| c.is_ascii_uppercase() || c == '_');
+        let name = &after[..after.len() - rest.len()];
+        if !name.contains('_') || !(rest.is_empty() || rest.starts_with([':', ';'])) {
+            return None;
+        }
+        let code = (-1..ERROR_CODES_END).map(ErrorCode::from_code).find(|code| code.name() == name)?;
+        Some((&text[..at], code, rest))
+    });
+    let Some((what, code, rest)) = found else { return text.to_owned() };
+    let why = match code {
+        ErrorCode::ClusterAuthorizationFailed => permission(ResourceType::Cluster),
+        ErrorCode::TopicAuthorizationFailed => permission(ResourceType::Topic),
+        ErrorCode::GroupAuthorizationFailed => permission(ResourceType::Group),
+        ErrorCode::TransactionalIdAuthorizationFailed => permission(ResourceType::TransactionalId),
+        _ => reason(code, rest),
+    };
+    // Any other first word may be a name.
+    let is_word =
+        ["topic ", "group ", "broker ", "cannot ", "the "].iter().any(|word| what.starts_with(word));
+    format!("{}. {why}", if is_word { capitalized(what) } else { what.to_owned() })
+}
+
+fn reason(code: ErrorCode, rest: &str) -> String {
+    let advice = admin::advice::next_step(code).unwrap_or_default();
+    let message = rest.replacen(advice, "", 1);
+    let mut sentences = vec![match message.trim_matches([':', ';', '.', ' ']) {
+        "" => code.name().to_lowercase().replace('_', " "),
+        message => message.to_owned(),
+    }];
+    let is_for_browser = |part: &&str| !part.is_empty() && !part.contains('`') && !part.contains("--");
+    sentences.extend(advice.split("; ").filter(is_for_browser).map(capitalized));
+    if !message.contains(char::is_alphanumeric) {
+        sentences[0] = capitalized(&sentences[0]);
+    }
+    sentences.join(". ") + "."
+}
+
+pub(crate) fn capitalized(text: &str) -> String {
+    let mut chars = text.chars();
+    chars.next().into_iter().flat_map(char::to_uppercase).chain(chars).collect()
 }
 
 /// For errors that exist only as text, such as those of `Remarks` and of reading messages. The text may contain the
@@ -129,6 +180,27 @@ mod tests {
         for error in of_codes.chain(of_calls.map(ClusterError::Call)).map(AdminError::from) {
             assert_eq!(Problem::from(error.clone()), Problem::from(String::from(error)));
         }
+    }
+
+    #[test]
+    fn an_error_loses_its_code_and_the_advice_for_the_command_line() {
+        let shown = |what, code, message| {
+            readable(&admin::advice::sentence(what, code, message), |kind| format!("Needs {}.", kind.name()))
+        };
+        assert_eq!(
+            shown(
+                "cannot list",
+                ErrorCode::ClusterAuthorizationFailed,
+                Some("Cluster authorization failed.")
+            ),
+            "Cannot list. Needs CLUSTER."
+        );
+        assert_eq!(
+            shown("group g", ErrorCode::NonEmptyGroup, None),
+            "Group g. Non empty group. Stop the group's members first."
+        );
+        assert_eq!(shown("t-0", ErrorCode::InvalidConfig, Some("x.y is too low.")), "t-0. x.y is too low.");
+        assert_eq!(readable("topic: MY_TOPIC", |_| String::new()), "topic: MY_TOPIC");
     }
 
     #[test]

@@ -28,7 +28,7 @@ use crate::http::cookies::Cookie;
 use crate::http::incoming::Incoming;
 use crate::http::response;
 use crate::page::Page;
-use crate::problem::{Outcome, Problem};
+use crate::problem::{self, Outcome, Problem};
 use crate::url::{self, Pairs, Url};
 
 /// Keeps the cookie that carries a notice below the 4 KiB that browsers and proxies accept.
@@ -178,6 +178,11 @@ impl Visit {
             }
             None
         }
+    }
+
+    /// An error in words for this page. `is_change` says whether the failed request was to change something.
+    pub(crate) fn readable(&self, error: &str, is_change: bool) -> String {
+        problem::readable(error, |kind| self.missing_permission(kind, is_change))
     }
 
     /// Adds a note about missing information to the page.

@@ -20,6 +20,9 @@ pub enum SecurityCommand {
         /// listeners use the next two ports
         #[arg(long = "node", value_name = "ID@HOST[:PORT]", default_value = "1@localhost")]
         nodes: Vec<String>,
+        /// Also serve the schema registry, with HTTPS on port 8081
+        #[arg(long)]
+        schema_registry: bool,
     },
     /// Issue or renew a certificate. A running node reloads its certificate without a restart
     Certificate {

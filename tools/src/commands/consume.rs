@@ -2,6 +2,7 @@
 //!
 //! Records are ordered within a partition, but not across partitions. A share group does not order them at all.
 
+mod decoder;
 mod group;
 mod printer;
 mod share;
@@ -13,12 +14,15 @@ use admin::offsets::{LATEST, Offsets};
 use protocol::{ErrorCode, Str};
 use wire::client::NamedPartition;
 
+use self::decoder::Decoder;
 use self::printer::Printer;
 use crate::cli::ConsumeArgs;
+use crate::commands::schema::connection::Settings;
 use crate::commands::topic;
 
 /// Consumes until interrupted, or until `--max` or `--exit-at-end` applies.
-pub async fn run(client: Client, args: ConsumeArgs) -> Result<(), String> {
+pub async fn run(client: Client, registry: Settings, args: ConsumeArgs) -> Result<(), String> {
+    let decoder = Decoder::new(&client.host, &registry, &args)?;
     let topic = client.topic(&args.topic).await?;
     let name = Str::from(args.topic.as_str());
     let mut partitions: Vec<_> = topic.partitions.iter().map(|p| (name.clone(), p.partition_index)).collect();
@@ -26,18 +30,19 @@ pub async fn run(client: Client, args: ConsumeArgs) -> Result<(), String> {
     // A member of a group must survive a broker restart. Otherwise the user gets connection errors immediately.
     match (&args.group, &args.share) {
         (Some(group), _) => {
-            group::run(&client.reconnecting(), &args, group, topic.topic_id, &partitions).await
+            group::run(&client.reconnecting(), &args, decoder, group, topic.topic_id, &partitions).await
         }
         (_, Some(group)) => {
-            share::run(&client.reconnecting(), &args, group, topic.topic_id, &partitions).await
+            share::run(&client.reconnecting(), &args, decoder, group, topic.topic_id, &partitions).await
         }
-        _ => without_group(&client, &args, partitions).await,
+        _ => without_group(&client, &args, decoder, partitions).await,
     }
 }
 
 async fn without_group(
     client: &Client,
     args: &ConsumeArgs,
+    decoder: Option<Decoder>,
     mut partitions: Vec<NamedPartition>,
 ) -> Result<(), String> {
     if let Some(one) = args.partition {
@@ -63,13 +68,13 @@ async fn without_group(
         consumer.assign(partition.clone(), Some(start));
         pause_at_end(&mut consumer, ends.as_ref(), &partition);
     }
-    let mut printer = Printer::new(&client.host, args, expected);
+    let mut printer = Printer::new(&client.host, args, decoder, expected);
     let mut result = Ok(());
     while printer.left() > 0 && !consumer.is_all_paused() {
         // After an error, the other partitions are still printed.
         match consumer.poll().await.map_err(to_message)? {
             Event::Records(mut records) => {
-                if let Err(error) = printer.print_all(&mut records) {
+                if let Err(error) = printer.print_all(&mut records).await {
                     consumer.pause(&records.partition);
                     result = result.and(Err(to_message(error)));
                 }

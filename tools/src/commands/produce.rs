@@ -15,10 +15,13 @@ use protocol::batch::{Compression, RecordHeader};
 use tokio::sync::mpsc;
 
 use crate::cli::ProduceArgs;
+use crate::commands::schema::connection::Settings;
 use crate::output::Output;
 use crate::progress::Progress;
+use encoder::Encoder;
 use lines::Chunk;
 
+mod encoder;
 mod lines;
 
 /// The most bytes of one read from standard input.
@@ -36,15 +39,17 @@ struct Writer {
     partitioner: Partitioner,
     separator: Option<String>,
     headers: Vec<RecordHeader>,
+    encoder: Option<Encoder>,
     turn_bytes: usize,
     /// The number of records and the ticket of the last one, by partition.
     sent: BTreeMap<i32, (u64, Ticket)>,
 }
 
 /// Produces all records and returns a summary per partition.
-pub async fn run(client: Client, args: ProduceArgs) -> Result<Output, String> {
+pub async fn run(client: Client, registry: Settings, args: ProduceArgs) -> Result<Output, String> {
     let options = options(&args)?;
     let headers = args.headers.iter().map(|h| header(h)).collect::<Result<Vec<_>, _>>()?;
+    let encoder = Box::pin(Encoder::load(&client.host, &registry, &args)).await?;
     let partitions = client.topic(&args.topic).await?.partitions;
     let partition_count = partitions.len();
     if let Some(partition) = args.partition.filter(|p| !(0..partition_count as i32).contains(p)) {
@@ -63,12 +68,14 @@ pub async fn run(client: Client, args: ProduceArgs) -> Result<Output, String> {
         partitioner: Partitioner::new(partition_count, 0),
         separator: args.key_separator,
         headers,
+        encoder,
         turn_bytes: 0,
         sent: BTreeMap::new(),
     };
     let written = writer.write_all(&client, input).await;
     let flushed = writer.producer.flush().await;
-    written.and(flushed).map_err(to_message)?;
+    // A failed batch is reported first, because an error about a line says that the earlier ones were written.
+    flushed.map_err(to_message).and(written)?;
     writer.summary().await.map_err(to_message)
 }
 
@@ -101,17 +108,13 @@ fn options(args: &ProduceArgs) -> Result<ProducerOptions, String> {
 }
 
 impl Writer {
-    async fn write_all(
-        &mut self,
-        client: &Client,
-        mut input: mpsc::Receiver<Chunk>,
-    ) -> Result<(), ClientError> {
+    async fn write_all(&mut self, client: &Client, mut input: mpsc::Receiver<Chunk>) -> Result<(), String> {
         let mut progress = progress(client);
         loop {
             // Cancellation is safe: neither call takes anything before it completes.
             let chunk = tokio::select! {
                 biased;
-                error = self.producer.failure() => return Err(error),
+                error = self.producer.failure() => return Err(to_message(error)),
                 chunk = input.recv() => chunk,
             };
             let Some(chunk) = chunk else { return Ok(()) };
@@ -131,18 +134,26 @@ impl Writer {
         }
     }
 
-    async fn write(&mut self, line: &[u8], timestamp_ms: i64) -> Result<(), ClientError> {
-        let (key, value) = split(line, self.separator.as_deref());
+    async fn write(&mut self, line: &[u8], timestamp_ms: i64) -> Result<(), String> {
+        let (mut key, mut value) = split(line, self.separator.as_deref());
+        let mut headers = self.headers.as_slice();
+        let encoded;
+        if let Some(encoder) = &mut self.encoder {
+            let Some(record) = encoder.encode((key, value), headers)? else { return Ok(()) };
+            encoded = record;
+            (key, value, headers) =
+                (encoded.key.as_deref(), encoded.value.as_slice(), encoded.headers.as_slice());
+        }
         let partition = self.fixed_partition.unwrap_or_else(|| self.partitioner.partition(key));
-        let record = NewRecord { timestamp_ms, key, value: Some(value), headers: &self.headers };
+        let record = NewRecord { timestamp_ms, key, value: Some(value), headers };
         // The broker may reject a long line. The output then ends exactly before it, in all partitions.
         let is_long = line.len() >= TURN_BYTES;
         if is_long {
-            self.producer.flush().await?;
+            self.producer.flush().await.map_err(to_message)?;
         }
-        let ticket = self.producer.send(&self.topic, partition, record).await?;
+        let ticket = self.producer.send(&self.topic, partition, record).await.map_err(to_message)?;
         if is_long {
-            self.producer.flush().await?;
+            self.producer.flush().await.map_err(to_message)?;
         }
         self.turn_bytes += line.len() + 1;
         match self.sent.get_mut(&partition) {

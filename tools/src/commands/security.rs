@@ -41,11 +41,12 @@ const CLIENTS_PORT: u16 = 9092;
 const PORTS_OF_NODE: u16 = 3;
 const PORT_MAX: u16 = u16::MAX - PORTS_OF_NODE + 1;
 const HTTP_PORT: u16 = 9644;
+const REGISTRY_PORT: u16 = 8081;
 
 /// Runs the command and returns its output.
 pub fn run(host: &Host, command: SecurityCommand) -> Result<Output, String> {
     match command {
-        SecurityCommand::Init { dir, nodes } => init(host, &dir, &nodes),
+        SecurityCommand::Init { dir, nodes, schema_registry } => init(host, &dir, &nodes, schema_registry),
         SecurityCommand::Certificate { dir, name, hosts, out } => {
             let authority = Authority::read(&dir)?;
             let out = out.unwrap_or_else(|| dir.join(format!("{name}.pem")));
@@ -206,7 +207,7 @@ fn nodes(texts: &[String]) -> Result<Vec<Node>, String> {
     Ok(nodes)
 }
 
-fn init(host: &Host, dir: &Path, named: &[String]) -> Result<Output, String> {
+fn init(host: &Host, dir: &Path, named: &[String], has_registry: bool) -> Result<Output, String> {
     let nodes = nodes(named)?;
     std::fs::create_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let dir = dir.canonicalize().map_err(|e| format!("{}: {e}", dir.display()))?;
@@ -224,7 +225,9 @@ fn init(host: &Host, dir: &Path, named: &[String]) -> Result<Output, String> {
         let (certificate, settings) =
             (dir.join(format!("node-{id}.pem")), dir.join(format!("server-{id}.properties")));
         write(&certificate, &authority.certificate(host, NODE, &hosts)?, true)?;
-        write(&settings, &server_properties(&dir, at, &nodes, &cluster_id.to_string()), false)?;
+        let mut text = server_properties(&dir, at, &nodes, &cluster_id.to_string());
+        text.extend(has_registry.then(|| registry_properties(at, &nodes)));
+        write(&settings, &text, false)?;
         files.push(settings);
     }
     write(&dir.join("admin.pem"), &authority.certificate(host, ADMIN, &[])?, true)?;
@@ -239,6 +242,10 @@ fn init(host: &Host, dir: &Path, named: &[String]) -> Result<Output, String> {
     if let Some(first) = nodes.first() {
         output
             .note(format!("each node serves the console, for example https://{}/", first.address(HTTP_PORT)));
+        if has_registry {
+            let address = first.address(REGISTRY_PORT);
+            output.note(format!("each node serves the schema registry, for example https://{address}"));
+        }
     }
     Ok(output)
 }
@@ -298,10 +305,10 @@ fn server_properties(dir: &Path, at: usize, nodes: &[Node], cluster_id: &str) ->
     text + &console_properties(at, nodes)
 }
 
-/// The HTTP port of `nodes[at]`. Nodes on one host use consecutive ports.
-fn http_port(at: usize, nodes: &[Node]) -> u16 {
+/// An HTTP port of `nodes[at]`. Nodes on one host use consecutive ports, from `first`.
+fn http_port(first: u16, at: usize, nodes: &[Node]) -> u16 {
     let before = nodes[..at].iter().filter(|other| other.host == nodes[at].host);
-    before.fold(HTTP_PORT, |port, _| port + 1)
+    before.fold(first, |port, _| port + 1)
 }
 
 fn console_properties(at: usize, nodes: &[Node]) -> String {
@@ -312,7 +319,17 @@ fn console_properties(at: usize, nodes: &[Node]) -> String {
          listener.name.http.ssl.client.auth=requested\n\
          # Metrics contain the names of topics and groups. Set weir.http.token before you remove this line.\n\
          weir.http.remote.metrics.enable=false\n",
-        http_port(at, nodes)
+        http_port(HTTP_PORT, at, nodes)
+    )
+}
+
+fn registry_properties(at: usize, nodes: &[Node]) -> String {
+    format!(
+        "\n# The schema registry uses HTTPS. Clients authenticate with a password or a certificate.\n\
+         weir.registry.address=0.0.0.0:{}\n\
+         weir.registry.security.protocol=SSL\n\
+         listener.name.registry.ssl.client.auth=requested\n",
+        http_port(REGISTRY_PORT, at, nodes)
     )
 }
 
@@ -379,7 +396,8 @@ mod tests {
         ] {
             assert!(text.lines().any(|other| other == line), "{line} is not in {text}");
         }
-        assert_eq!(http_port(2, &three), 9644);
+        assert_eq!(http_port(HTTP_PORT, 2, &three), 9644);
+        assert!(registry_properties(1, &three).contains("\nweir.registry.address=0.0.0.0:8082\n"));
     }
 
     #[test]

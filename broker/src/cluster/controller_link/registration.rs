@@ -1,5 +1,6 @@
 //! Builds the registration request for this incarnation of the broker.
 
+use metadata::schema_validation::REGISTRY_FEATURE;
 use metadata::{Endpoint, features};
 use protocol::messages::BrokerRegistrationRequest;
 use protocol::messages::broker_registration_request::{Feature, Listener};
@@ -18,6 +19,8 @@ pub struct Identity {
     pub log_dirs: Vec<Uuid>,
     /// The epoch of the previous incarnation if it shut down cleanly, or -1.
     pub previous_broker_epoch: i64,
+    /// Whether `weir.registry.address` is set.
+    pub serves_registry: bool,
 }
 
 impl Identity {
@@ -35,12 +38,14 @@ impl Identity {
             max_supported_version: *feature.supported.end(),
             ..Default::default()
         };
+        let registry = features::Feature { name: REGISTRY_FEATURE, supported: 0..=1, default_level: 0 };
+        let features = features::supported().into_iter().chain(self.serves_registry.then_some(registry));
         BrokerRegistrationRequest {
             broker_id: self.node_id,
             cluster_id: self.cluster_id.clone(),
             incarnation_id: self.incarnation_id,
             listeners: self.endpoints.iter().map(listener).collect(),
-            features: features::supported().into_iter().map(feature).collect(),
+            features: features.map(feature).collect(),
             rack: self.rack.clone(),
             is_migrating_zk_broker: false,
             log_dirs: self.log_dirs.clone(),

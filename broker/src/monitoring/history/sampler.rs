@@ -34,15 +34,10 @@ impl Sampler {
         self.lags.clear();
         add(&mut self.lags, Measure::Groups, None, lags.groups.len() as f64);
         for group in &lags.groups {
-            if let Some(lag) = group.lag() {
-                add(&mut self.lags, Measure::GroupLag, Some(&group.id), lag as f64);
-            }
-        }
-        // An unknown lag leaves a gap in the chart.
-        if let Some(total) = lags.groups.iter().map(|group| Some(group.lag()? as f64)).sum::<Option<f64>>()
-            && !lags.groups.is_empty()
-        {
-            add(&mut self.lags, Measure::Lag, None, total);
+            // An unknown lag leaves a gap in the chart.
+            let lag = group.lag().map_or(f64::NAN, |lag| lag as f64);
+            add(&mut self.lags, Measure::GroupLag, Some(&group.id), lag);
+            add(&mut self.lags, Measure::Lag, None, lag);
         }
     }
 

@@ -120,7 +120,8 @@ fn create_topics_returns_the_same_configs() {
     let (world, _) = at(3881, 3881);
     let own = metadata::configs::Values::from([(Str::from("cleanup.policy"), Str::from("compact"))]);
     // The response also has Weir's own configs.
-    let is_kafkas = |name: &str| !name.starts_with("weir.");
+    let is_kafkas =
+        |name: &str| !["weir.", "confluent.", "redpanda."].iter().any(|own| name.starts_with(own));
     let ours: Vec<String> = catalog::effective_topic_configs(&world.context(), &own)
         .into_iter()
         .filter(|c| is_kafkas(&c.name))

@@ -112,23 +112,40 @@ impl Cluster {
     ) -> Result<Option<Produced>, ClusterError> {
         let mut retry = self.retry();
         loop {
-            match self.produce_once(topic, partition, &records, acks, retry.is_again()).await {
+            let data = PartitionProduceData {
+                index: partition,
+                records: Some(records.clone()),
+                ..Default::default()
+            };
+            match self.produce_once(topic, data, acks, retry.is_again()).await {
                 Err(error) if retry.wait(&error).await => {}
                 result => return result,
             }
         }
     }
 
+    /// Sends a batch once, with acks=all. Weir appends it only if the log ends at `offset`, and otherwise returns
+    /// OFFSET_OUT_OF_RANGE. Kafka ignores the condition. With `fresh`, the client first asks for the current leader.
+    pub async fn produce_batch_at(
+        &self,
+        (topic, index): (&Str, i32),
+        offset: i64,
+        records: Records,
+        fresh: bool,
+    ) -> Result<(), ClusterError> {
+        let data = PartitionProduceData { index, records: Some(records), expected_offset: offset };
+        self.produce_once(topic, data, -1, fresh).await.map(drop)
+    }
+
     async fn produce_once(
         &self,
         topic: &Str,
-        partition: i32,
-        records: &Records,
+        data: PartitionProduceData,
         acks: i16,
         fresh: bool,
     ) -> Result<Option<Produced>, ClusterError> {
+        let partition = data.index;
         let leader = self.leader(topic, partition, fresh).await?;
-        let data = PartitionProduceData { index: partition, records: Some(records.clone()) };
         let request = ProduceRequest {
             acks,
             timeout_ms: millis(self.options().node.request_timeout),

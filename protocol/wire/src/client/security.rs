@@ -110,6 +110,21 @@ impl ClientSecurity {
         self.parts().tls
     }
 
+    /// The user and password for other protocols. A delegation token is not a password.
+    pub fn user_and_password(&self) -> Option<(String, String)> {
+        match self.parts().login? {
+            Login::Plain { user, password } | Login::Scram { user, password, is_token: false, .. } => {
+                Some((user, password))
+            }
+            _ => None,
+        }
+    }
+
+    /// The OAuth token for other protocols. It may be read from a file.
+    pub fn bearer_token(&self, now_ms: i64) -> Option<Result<String, String>> {
+        if let Login::OAuthBearer(token) = self.parts().login? { Some(token.value(now_ms)) } else { None }
+    }
+
     /// Performs the TLS handshake if TLS is configured. `address` is the `host:port` that the client connected to.
     pub(super) async fn encrypt(&self, stream: Stream, address: &Arc<str>) -> Result<Stream, CallError> {
         let Some(config) = self.parts().tls else { return Ok(stream) };

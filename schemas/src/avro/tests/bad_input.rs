@@ -58,6 +58,7 @@ fn a_long_chain_of_references_does_not_overflow_the_stack() {
     assert_eq!(Schema::incompatibilities(&long, &long, Policy::Strict)[0].kind, "SCHEMA_TOO_COMPLEX");
     assert_eq!(problem(long.check(&[0])), PayloadProblem::TooDeep);
     assert!(long.resolved_text().is_err());
+    assert_eq!(long.lookup_text(), long.normalized_text());
 }
 
 #[test]

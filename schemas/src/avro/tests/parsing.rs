@@ -46,6 +46,16 @@ fn only_the_top_level_type_of_a_reference_is_printed_as_a_name() {
 }
 
 #[test]
+fn a_schema_with_references_has_the_lookup_text_of_its_inlined_form() {
+    let address = record("Address", r#"{"name":"city","type":"string"}"#);
+    let with_reference =
+        |text: &str| Schema::parse(&with_field("\"Address\""), &references(&[text]), Origin::New).unwrap();
+    let inlined = schema(&with_field(&address)).lookup_text();
+    assert_eq!(with_reference(&address).lookup_text(), inlined);
+    assert_ne!(with_reference(&record("Address", "")).lookup_text(), inlined);
+}
+
+#[test]
 fn normalization_sorts_properties_and_aliases_and_respells_defaults() {
     for (text, normalized) in [
         (r#"{"type":"int","z":{"b":1,"a":2},"a":1}"#, r#"{"type":"int","a":1,"z":{"a":2,"b":1}}"#),

@@ -97,6 +97,10 @@ fn a_union_names_its_branch_unless_the_value_identifies_it() {
     assert_readable(r#"["int","long"]"#, "0202", r#"{"long":1}"#);
     assert_readable(r#"["double","string","long"]"#, "0402", "1");
     assert_eq!(schema(&events).encode(r#"{"Closed":{"id":1}}"#, Style::Readable).unwrap(), [2, 2]);
+    let branch = |union: &str, json: &str| schema(union).encode(json, Style::Readable).unwrap()[0] / 2;
+    assert_eq!(branch(r#"["float","double"]"#, "0.1234567890123"), 1);
+    assert_eq!(branch(r#"["bytes","string"]"#, "\"héllo\""), 1);
+    assert_eq!(branch(r#"["bytes","string"]"#, "\"0x7f\""), 0);
     assert_eq!(schema(&events).record_name(&[2, 2]), Some("bank.Closed"));
     assert_eq!(schema(&events).record_name(&[4]), None);
     assert_eq!(schema(&opened).record_name(&[]), Some("bank.Opened"));

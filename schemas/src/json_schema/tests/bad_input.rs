@@ -70,8 +70,11 @@ fn patterns_take_bounded_time_and_memory() {
     assert!(problem("{'pattern':'^(a+)+$'}", &text).to_string().contains("does not match"));
     assert_eq!(problem("{'pattern':'a[ab]{2000}c'}", &text), PayloadProblem::TooLarge);
     assert_eq!(check(&parse("{'pattern':'^[a!]{0,2000}$'}"), &text), Ok(()));
-    assert!(is_limit(&format!("{{'pattern':'(?i){}'}}", r"\\p{Any}".repeat(1000))));
-    assert!(is_limit(&format!("{{'pattern':'{}'}}", "a".repeat(1 << 20))));
+    for pattern in [format!("(?i){}", r"\\p{Any}".repeat(1000)), "a".repeat(1 << 20)] {
+        let schema = format!("{{'pattern':'{pattern}'}}");
+        assert!(parse_with(&schema, &[], Origin::New).is_ok());
+        assert!(problem(&schema, "'a'").to_string().contains("is too large"));
+    }
 }
 
 #[test]

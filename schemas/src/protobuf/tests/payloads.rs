@@ -95,6 +95,17 @@ fn message_indexes_select_the_type() {
 }
 
 #[test]
+fn a_map_has_a_message_index_only_in_the_text_of_a_descriptor() {
+    let text = proto3("message A { map<string, int32> counts = 1; message B {} }");
+    assert_eq!(text.record_name(&bytes("040000")), Some("A.B"));
+    let entry = "message CountsEntry { option map_entry = true; string key = 1; int32 value = 2; }";
+    let descriptor =
+        proto3(&format!("message A {{ repeated CountsEntry counts = 1; {entry} message B {{}} }}"));
+    assert_eq!(descriptor.record_name(&bytes("040002")), Some("A.B"));
+    assert_eq!(descriptor.encode("{}", Some("A.B")).unwrap(), bytes("040002"));
+}
+
+#[test]
 fn unknown_fields_pass_and_survive_the_readable_style() {
     let (schema, digits) = (proto3("message A {}"), "00 0801 090200000000000000 1201ab 1b08011c 2503000000");
     let json = r#"{"1":[1,{"fixed64":2}],"2":["0xab"],"3":[{"group":"0x0801"}],"4":[{"fixed32":3}]}"#;

@@ -15,8 +15,8 @@ use super::log_copies::{LogCopies, Request};
 use super::stored::Stored;
 use super::{Plan, point_offsets};
 use crate::backup::{
-    Backup, BackupKeys, ClusterState, Coverage, GroupOffsets, Progress, PurgedTopics, SavedGroup, SavedTopic,
-    has_backup, is_in_bucket, is_on,
+    Backup, BackupKeys, ClusterState, Coverage, GroupOffsets, Progress, PurgedTopics, SCHEMAS_TOPIC,
+    SavedGroup, SavedTopic, has_backup, is_in_bucket, is_on,
 };
 use crate::document::Document;
 use crate::error::RemoteError;
@@ -262,7 +262,11 @@ impl Search<'_> {
             let may_be_incomplete = self.is_ignored(topic);
             point.ignored_topics.extend(may_be_incomplete.then(|| topic.name.clone()));
             visits.extend((0..topic.partitions).map(|partition| {
-                let read_until = read_until.get(&(topic.id.as_str(), partition)).copied().unwrap_or(0);
+                let read_until = match topic.name.as_str() {
+                    // A restored record needs its schema, even if the clock of that leader is ahead.
+                    SCHEMAS_TOPIC => i64::MAX,
+                    _ => read_until.get(&(topic.id.as_str(), partition)).copied().unwrap_or(0),
+                };
                 let request = Request { read_until, may_be_incomplete, ..self.request(point.time_ms) };
                 Visit { topic, partition, request, is_later: partition >= known_partitions(topic) }
             }));

@@ -301,12 +301,16 @@ fn configs() -> Vec<Step> {
             "{at} --entity-type topics --entity-name t --alter --add-config cleanup.policy=[compact,delete],retention.ms=60000",
         ),
         at("{at} --entity-type topics --entity-name t --describe"),
-        at("{at} --entity-type topics --entity-name t --describe --all").but(&["weir."]),
+        at("{at} --entity-type topics --entity-name t --describe --all").but(&[
+            "weir.",
+            "confluent.",
+            "redpanda.",
+        ]),
         at("{at} --entity-type topics --entity-name t --alter --delete-config retention.ms"),
         at("{at} --entity-type topics --entity-name t --alter --delete-config retention.ms"),
         // Set by its synonym in hours. The value is reported without a source, as in Kafka.
         at("{at} --entity-type topics --entity-name t --describe --all")
-            .but(&["weir."])
+            .but(&["weir.", "confluent.", "redpanda."])
             .contains(&["retention.ms=18000000 sensitive=false synonyms={}"]),
         at("{at} --entity-type topics --entity-name t --alter --add-config no.such=1").refused(),
         at("{at} --entity-type topics --entity-name t --alter --add-config retention.ms=x").refused(),

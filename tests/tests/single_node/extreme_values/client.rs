@@ -12,6 +12,7 @@ use protocol::ids::{Offset, ProducerId};
 use protocol::schema::{Field, Kind, Message, Struct};
 use protocol::value::{self, Value};
 use protocol::{ApiKey, Decoder, Encoder, Uuid};
+use schemas::framing::SchemaId;
 use tests::process::requests::{frame, read_frame};
 use tests::random::Random;
 
@@ -225,7 +226,14 @@ impl Client {
         let count = 1 + self.random.below(3);
         for _ in 0..count {
             let (timestamp, key) = (self.number(&Kind::Int64, now_ms), [self.random.below(3) as u8]);
-            batch.append(timestamp, Some(&key), self.random.one_of(&[Some(&b"{}"[..]), None]), &[]);
+            let schema_id = self.number(&Kind::Int32, 1) as i32;
+            let framed = SchemaId::Number(schema_id).frame(b"{}");
+            batch.append(
+                timestamp,
+                Some(&key),
+                self.random.one_of(&[Some(&b"{}"[..]), Some(&framed[..]), None]),
+                &[],
+            );
         }
         if sequence >= 0 {
             self.set_number("Sequence", sequence + count as i64);

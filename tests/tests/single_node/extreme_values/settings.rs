@@ -1,5 +1,6 @@
-//! Gives numeric settings their smallest and largest values.
+//! Gives numeric settings their smallest and largest values, and varies those of schema validation.
 
+use metadata::schema_validation;
 use protocol::config::{self, Definition, Mode};
 use protocol::value::Value;
 use protocol::{ApiKey, Uuid};
@@ -60,6 +61,18 @@ impl Changes {
                     println!("{resource}: {}={value}", setting.name);
                     changes.0.push((kind, resource.to_owned(), setting.name));
                 }
+            }
+        }
+        for name in schema_validation::settings() {
+            let strategies = ["RecordNameStrategy", "TopicRecordNameStrategy"];
+            let value = client.random.one_of(if name.ends_with("strategy") {
+                &strategies
+            } else {
+                &["true", "false"]
+            });
+            if client.random.once_in(2) && alter(client, (TOPIC, super::VALIDATED), SET, name, value) {
+                println!("{}: {name}={value}", super::VALIDATED);
+                changes.0.push((TOPIC, super::VALIDATED.to_owned(), name));
             }
         }
         changes

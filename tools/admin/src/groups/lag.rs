@@ -113,12 +113,24 @@ pub fn explain(group: &ListedGroup) -> Option<String> {
     (!all.is_empty()).then(|| all.join("; "))
 }
 
-/// Uses the worst partition. The members are not the cause if a partition stalls at an obstacle.
-fn explain_verdict(group: &ListedGroup) -> Option<String> {
+/// The partitions that have the verdict of the group. The members are not the cause if one stalls at an obstacle.
+fn causes(group: &ListedGroup) -> impl Iterator<Item = &PartitionLag> {
     let is_explained = |lag: &PartitionLag| lag.verdict == *"stalled" && !lag.obstacle.is_empty();
-    let same = || group.lags.iter().filter(|lag| lag.verdict == group.verdict && !is_explained(lag));
-    let worst = same().max_by_key(|lag| lag.unread_for_ms)?;
-    let (name, place) = (&group.group_id, place(worst, same().count()));
+    group.lags.iter().filter(move |lag| lag.verdict == group.verdict && !is_explained(lag))
+}
+
+/// The partition that the explanation of the verdict names.
+pub fn worst_partition(group: &ListedGroup) -> Option<&PartitionLag> {
+    causes(group).max_by_key(|lag| lag.unread_for_ms)
+}
+
+fn explain_verdict(group: &ListedGroup) -> Option<String> {
+    let worst = worst_partition(group)?;
+    let (name, place) = (&group.group_id, place(worst, causes(group).count()));
+    let (members, they) = match group.members {
+        1 => ("member has".to_owned(), "it"),
+        count => (format!("{count} members have"), "they"),
+    };
     let is_share = group.protocol_type == *"share";
     let age = format_duration(worst.unread_for_ms);
     Some(match group.verdict.as_str() {
@@ -131,9 +143,8 @@ fn explain_verdict(group: &ListedGroup) -> Option<String> {
             "{name} is blocked: read_committed consumers are waiting for an open transaction on {place}"
         ),
         "stalled" => format!(
-            "{name} is stalled: its {} members have not committed progress on {place} for {}, and \
-             the oldest unread record is {age} old; check whether they can process the record at offset {}",
-            group.members,
+            "{name} is stalled: its {members} not committed progress on {place} for {}, and \
+             the oldest unread record is {age} old; check whether {they} can process the record at offset {}",
             format_duration(worst.unmoved_for_ms),
             worst.committed_offset
         ),
@@ -209,6 +220,15 @@ mod tests {
         let beyond = explain(&group("out-of-range", &[("out-of-range", 0)])).expect("something is wrong");
         assert!(beyond.contains("offset 100 of t-0, but that partition ends at 150"), "{beyond}");
         assert_eq!(explain(&group("fine", &[("fine", 10)])), None);
+    }
+
+    #[test]
+    fn one_member_is_singular() {
+        let stalled = explain(&ListedGroup { members: 1, ..group("stalled", &[("stalled", 60_000)]) });
+        assert!(
+            stalled
+                .is_some_and(|text| text.contains("its member has not") && text.contains("whether it can"))
+        );
     }
 
     #[test]

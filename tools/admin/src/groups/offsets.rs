@@ -1,9 +1,10 @@
-//! Fetches and commits the offsets of a group.
+//! Fetches, commits and deletes the offsets of a group.
 
 use std::collections::BTreeMap;
 
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
+use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::{CommittedOffset, NamedPartition};
 
@@ -28,6 +29,22 @@ pub async fn commit(
     let code = send(client, &request(name, offsets, topic_names)).await?;
     let group = format!("group {name}");
     check_about(&group, &format!("cannot commit all offsets of {group}"), code.code(), None)
+}
+
+/// Deletes the offsets in partitions of a topic to which the group is not subscribed. Returns the first error.
+pub async fn delete(client: &Client, name: &str, topic: &str, partitions: &[i32]) -> Result<(), AdminError> {
+    let partition =
+        |index: &i32| OffsetDeleteRequestPartition { partition_index: *index, ..Default::default() };
+    let partitions = partitions.iter().map(partition).collect();
+    let request = OffsetDeleteRequest {
+        group_id: Str::from(name),
+        topics: vec![OffsetDeleteRequestTopic { name: Str::from(topic), partitions, ..Default::default() }],
+        ..Default::default()
+    };
+    let response = client.cluster.call_coordinator(&request.group_id, &request, |r| r.error_code).await?;
+    let (group, what) = (format!("group {name}"), format!("cannot delete the offsets of topic {topic}"));
+    let codes = response.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
+    [response.error_code].into_iter().chain(codes).try_for_each(|code| check_about(&group, &what, code, None))
 }
 
 /// Offsets without leader epochs and metadata.

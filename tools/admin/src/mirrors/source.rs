@@ -19,6 +19,8 @@ use crate::wait_limit::{Deadline, WaitLimit};
 
 /// A mirror adds new topics and partitions within seconds.
 const ADDED_WITHIN: Duration = Duration::from_secs(30);
+/// The topic of a schema registry.
+const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Whether a mirror copies a topic of its source.
 pub fn is_wanted(mirror: &Mirror, topic: &MetadataResponseTopic) -> bool {
@@ -31,7 +33,7 @@ pub fn is_wanted(mirror: &Mirror, topic: &MetadataResponseTopic) -> bool {
 pub struct NotCopied {
     /// The mirror is expected to copy these.
     pub missing: Vec<String>,
-    /// Topics that the mirror skips because local topics have the same names.
+    /// Topics that the mirror skips because local topics have the same names, and a schema registry that it skips.
     pub clashes: Vec<String>,
     /// The mirror has reported a reason, so waiting does not help.
     is_refused: bool,
@@ -118,7 +120,8 @@ async fn not_copied(
         .collect();
     let mut here: Option<BTreeSet<Str>> = None;
     let mut found = NotCopied::default();
-    for topic in source.metadata(None).await?.topics.iter().filter(|topic| is_wanted(mirror, topic)) {
+    let there = source.metadata(None).await?.topics;
+    for topic in there.iter().filter(|topic| is_wanted(mirror, topic)) {
         let name = topic.name.clone().unwrap_or_default();
         let counts = (topic.partitions.len(), copied.get(&name).copied().unwrap_or(0));
         if counts.1 >= counts.0 || !requested.is_empty() && !requested.iter().any(|wanted| **wanted == *name)
@@ -135,7 +138,36 @@ async fn not_copied(
         };
         found.add(&name, counts, counterpart, reasons.get(name.as_str()).copied());
     }
+    found.clashes.extend(schemas_note(client, mirror, &there).await);
     Ok(found)
+}
+
+/// A note if the source has a schema registry that no mirror moves. `there` are the topics of the source.
+pub async fn schemas_note(
+    client: &Client,
+    mirror: &Mirror,
+    there: &[MetadataResponseTopic],
+) -> Option<String> {
+    let is_schemas = |topic: &MetadataResponseTopic| topic.name.as_deref() == Some(SCHEMAS_TOPIC);
+    if !there.iter().any(is_schemas) {
+        return None;
+    }
+    // The note is omitted if the user lacks the permission to describe the local topic.
+    let here = match client.metadata(None).await.ok()?.topics.iter().any(is_schemas) {
+        true => counterpart(client, &Str::from_static(SCHEMAS_TOPIC)).await.ok()?,
+        false => Counterpart::Missing,
+    };
+    match here {
+        Counterpart::Missing if !mirror.has_topic(SCHEMAS_TOPIC) => Some(format!(
+            "the schema registry of the source is not copied: add {SCHEMAS_TOPIC} to the topics of the mirror, or \
+             keep that registry for the copied records"
+        )),
+        Counterpart::Other => Some(format!(
+            "the schema registry of the source is not copied, because this cluster has its own {SCHEMAS_TOPIC}: the \
+             schema ids in copied records may name other schemas here, unless you imported that registry"
+        )),
+        _ => None,
+    }
 }
 
 async fn counterpart(client: &Client, topic: &Str) -> Result<Counterpart, AdminError> {

@@ -61,6 +61,29 @@ pub(crate) fn confirmation(name: &str) -> Markup {
     }
 }
 
+/// Checkboxes that each submit their value under the same name.
+pub(crate) fn choices(
+    visit: &Visit,
+    name: &str,
+    legend: &str,
+    values: impl Iterator<Item = String>,
+) -> Markup {
+    let selected = visit.params(name);
+    html! {
+        fieldset {
+            legend { (legend) }
+            div.row.checkboxes {
+                @for value in values {
+                    label {
+                        input type="checkbox" name=(name) value=(value) checked[selected.contains(&value.as_str())];
+                        (widgets::name(&value))
+                    }
+                }
+            }
+        }
+    }
+}
+
 /// A field that shows the submitted value, or else its default.
 pub(crate) struct Field<'a> {
     visit: &'a Visit,

@@ -1,29 +1,54 @@
 //! The parts that all pages share: the document's head, the navigation and the footer.
 
 use maud::DOCTYPE;
+use protocol::access::{Operation, Resource, ResourceType};
 use security::console::User;
 
 use crate::http::cookies::Cookie;
 use crate::http::incoming::Incoming;
 use crate::prelude::*;
 
-/// The label and path of each entry, and the prefixes of the paths that belong to it.
-const NAVIGATION: [(&str, &str, &[&str]); 8] = [
-    ("Overview", "/", &[]),
-    ("Topics", "/topics", &["/topic", "/message"]),
-    ("Groups", "/groups", &["/group"]),
-    ("Transactions", "/transactions", &["/transaction"]),
-    ("Mirrors", "/mirrors", &["/mirror"]),
-    ("Brokers", "/brokers", &["/broker"]),
-    ("Access", "/users", &["/user", "/acl", "/quota"]),
-    ("Audit", "/audit", &["/audit"]),
-];
+/// The characters of the cluster id that the header shows for a cluster without a name.
+const SHORT_ID_CHARS: usize = 8;
+
+/// The label and path of each entry that the user may open, and the prefixes of the paths that belong to it.
+fn navigation(visit: &Visit) -> impl Iterator<Item = (&'static str, &'static str, &'static [&'static str])> {
+    let sees_cluster = visit.may_on_cluster(Operation::Describe);
+    let sees_settings = visit.may_on_cluster(Operation::DescribeConfigs);
+    let sees_groups = sees_cluster || visit.may_on_any(Operation::Describe, ResourceType::Group);
+    let sees_transactions = visit.may_on_any(Operation::Describe, ResourceType::TransactionalId)
+        || visit.may_on_any(Operation::Read, ResourceType::Topic);
+    let sees_audit = match visit.settings().string("weir.audit.topic").as_str() {
+        "" => sees_settings,
+        topic => visit.may(Operation::Read, Resource::topic(topic)),
+    };
+    let access = if sees_cluster { "/users" } else { "/quotas" };
+    let entries: [(bool, &str, &str, &[&str]); 9] = [
+        (true, "Overview", "/", &["/problems"]),
+        (true, "Topics", "/topics", &["/topic", "/message"]),
+        (sees_groups, "Groups", "/groups", &["/group"]),
+        (true, "Schemas", "/schemas", &["/schema"]),
+        (sees_transactions, "Transactions", "/transactions", &["/transaction"]),
+        (sees_settings, "Mirrors", "/mirrors", &["/mirror"]),
+        (true, "Brokers", "/brokers", &["/broker"]),
+        (sees_cluster || sees_settings, "Access", access, &["/user", "/acl", "/quota"]),
+        (sees_audit, "Audit", "/audit", &["/audit"]),
+    ];
+    entries
+        .into_iter()
+        .filter_map(|(is_shown, label, path, prefixes)| is_shown.then_some((label, path, prefixes)))
+}
 
 pub(crate) fn assets() -> Vec<Route> {
     vec![
         Route::style(
             "/assets/console.css",
-            concat!(include_str!("../../assets/console.css"), include_str!("../../assets/chart.css")),
+            concat!(
+                include_str!("../../assets/console.css"),
+                include_str!("../../assets/chart.css"),
+                include_str!("../../assets/messages.css"),
+                include_str!("../../assets/schemas.css")
+            ),
         ),
         Route::script("/assets/console.js", include_str!("../../assets/console.js")),
         Route::asset("/assets/icon.svg", "image/svg+xml", include_str!("../../assets/icon.svg")),
@@ -62,21 +87,48 @@ pub(crate) fn frame(visit: &Visit, is_refreshing: bool, content: Markup) -> Mark
         header.top {
             a.skip href="#content" { "Skip to content" }
             (brand(request))
-            nav aria-label="Main" {
-                @for (label, path, prefixes) in NAVIGATION {
-                    @let is_current = request.path == path || prefixes.iter().any(|it| request.path.starts_with(it));
-                    a href=(visit.url(path)) aria-current=[is_current.then_some("true")] { (label) }
+            (cluster(visit))
+            button.unfold type="button" popovertarget="navigation" { "Menu" }
+            // Only narrow screens fold it.
+            div id="navigation" popover {
+                nav aria-label="Main" {
+                    @for (label, path, prefixes) in navigation(visit) {
+                        @let is_current = request.path == path || prefixes.iter().any(|it| request.path.starts_with(it));
+                        a href=(visit.url(path)) aria-current=[is_current.then_some("true")] { (label) }
+                    }
                 }
+                div.account { (account(visit)) }
             }
-            div.account { (account(visit)) }
         }
         main id="content" tabindex="-1" data-refresh[is_refreshing] { (content) }
         footer {
             span { "Weir " (env!("CARGO_PKG_VERSION")) ", node " (visit.settings().int("node.id")) }
             span { "Times in " (visit.zone_name()) }
             a href=(visit.url("/preferences")) { "Preferences" }
-            @if is_refreshing { button.quiet id="pause" type="button" hidden { "Pause updates" } }
             span id="stale" role="status" {}
+        }
+    }
+}
+
+pub(crate) fn cluster_name(visit: &Visit) -> Option<String> {
+    Some(visit.settings().string("weir.console.cluster.name")).filter(|name| !name.is_empty())
+}
+
+/// The name of the cluster, and an address to which its clients connect.
+fn cluster(visit: &Visit) -> Markup {
+    let (image, id) = (visit.unfiltered_image(), &visit.request().console.cluster_id);
+    let name = cluster_name(visit)
+        .unwrap_or_else(|| format!("Cluster {}", id.chars().take(SHORT_ID_CHARS).collect::<String>()));
+    let internal = visit.settings().opt_string("inter.broker.listener.name").unwrap_or_default();
+    let broker = image.cluster.brokers().min_by_key(|broker| (broker.fenced, broker.id));
+    let listener = broker
+        .and_then(|broker| broker.listeners.iter().min_by_key(|it| it.name.eq_ignore_ascii_case(&internal)));
+    html! {
+        div id="cluster" {
+            strong title={ "Cluster id " (id) } { (widgets::name(&name)) }
+            @if let Some(listener) = listener {
+                small title="The address for clients" { (widgets::name(&format::address(listener))) }
+            }
         }
     }
 }
@@ -85,7 +137,7 @@ fn brand(request: &Incoming) -> Markup {
     html! {
         a.brand href=(request.url("/")) {
             img src=(request.url("/assets/icon.svg")) alt="" width="26" height="26";
-            "Weir"
+            span { "Weir" }
         }
     }
 }

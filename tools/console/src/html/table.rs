@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use maud::{Markup, Render, html};
 
+use super::widgets::Tone;
 use super::{form, widgets};
 use crate::format;
 use crate::visit::Visit;
@@ -58,18 +59,36 @@ pub(crate) struct Table<'a, R> {
     rows: Vec<R>,
     columns: Vec<Column<'a, R>>,
     filter: Option<Text<'a, R>>,
+    tone: fn(&R) -> Tone,
 }
 
 impl<'a, R> Table<'a, R> {
     /// The rows keep their order until the user sorts them.
     pub(crate) fn new(visit: &'a Visit, caption: &'a str, rows: impl IntoIterator<Item = R>) -> Self {
-        let frame = Frame { visit, caption, prefix: "", empty: html! { "None." } };
-        Table { frame, rows: rows.into_iter().collect(), columns: Vec::new(), filter: None }
+        let frame = Frame { visit, caption, prefix: "", empty: html! { "None." }, choice: None };
+        Table {
+            frame,
+            rows: rows.into_iter().collect(),
+            columns: Vec::new(),
+            filter: None,
+            tone: |_| Tone::Neutral,
+        }
     }
 
     /// Adds a field that searches this text of each row.
     pub(crate) fn filter(self, text: impl Fn(&R) -> &str + 'a) -> Self {
         Table { filter: Some(Box::new(text)), ..self }
+    }
+
+    /// Adds a list beside the filter that sets the parameter `name`. The page applies it to the rows.
+    pub(crate) fn choice(mut self, name: &'a str, label: &'a str, values: Vec<String>) -> Self {
+        self.frame.choice = Some(Choice { name, label, values });
+        self
+    }
+
+    /// Colours the rows that need attention.
+    pub(crate) fn tone(self, tone: fn(&R) -> Tone) -> Self {
+        Table { tone, ..self }
     }
 
     pub(crate) fn column(mut self, column: Column<'a, R>) -> Self {
@@ -94,8 +113,9 @@ impl<'a, R> Table<'a, R> {
             return widgets::empty(&self.frame.empty);
         }
         let matching = self.matching();
-        let cells = |row: &R| self.columns.iter().map(|column| (column.cell)(row)).collect();
-        let rows: Vec<Vec<Markup>> = self.page_of(&matching).into_iter().map(cells).collect();
+        let cells =
+            |row: &R| ((self.tone)(row), self.columns.iter().map(|column| (column.cell)(row)).collect());
+        let rows: Vec<(Tone, Vec<Markup>)> = self.page_of(&matching).into_iter().map(cells).collect();
         let headings: Vec<Heading<'_>> = self.columns.iter().map(|column| column.heading).collect();
         self.frame.render(&headings, &rows, matching.len(), self.filter.is_some())
     }
@@ -131,6 +151,14 @@ struct Frame<'a> {
     caption: &'a str,
     prefix: &'a str,
     empty: Markup,
+    choice: Option<Choice<'a>>,
+}
+
+struct Choice<'a> {
+    name: &'a str,
+    /// The label of the empty value.
+    label: &'a str,
+    values: Vec<String>,
 }
 
 impl Frame<'_> {
@@ -156,7 +184,7 @@ impl Frame<'_> {
     fn render(
         &self,
         headings: &[Heading<'_>],
-        rows: &[Vec<Markup>],
+        rows: &[(Tone, Vec<Markup>)],
         total: usize,
         has_filter: bool,
     ) -> Markup {
@@ -169,8 +197,8 @@ impl Frame<'_> {
                             caption.visually-hidden { (self.caption) }
                             thead { tr { @for heading in headings { (self.heading(heading)) } } }
                             tbody {
-                                @for row in rows {
-                                    tr {
+                                @for (tone, row) in rows {
+                                    tr class=[(*tone > Tone::Good).then(|| tone.class())] {
                                         @for (cell, heading) in row.iter().zip(headings) {
                                             td class=[heading.is_number.then_some("num")] { (cell) }
                                         }
@@ -191,11 +219,18 @@ impl Frame<'_> {
             div.row {
                 input type="search" name=(self.name("q")) value=(self.param("q"))
                     aria-label=(label) placeholder=(label);
+                @if let Some(Choice { name, label, values }) = &self.choice {
+                    select name=(name) aria-label={ "Filter by " (name) } {
+                        option value="" { (label) }
+                        @for value in values { option selected[value == self.visit.param(name)] { (value) } }
+                    }
+                }
                 button { "Filter" }
                 span.muted.total { (format::count(total)) @if total == 1 { " row" } @else { " rows" } }
             }
         };
-        form::get(self.visit.here().without(&self.name("q")).without(&self.name("page")), fields)
+        let url = self.visit.here().without(&self.name("q")).without(&self.name("page"));
+        form::get(url.without(self.choice.as_ref().map_or("", |choice| choice.name)), fields)
     }
 
     fn heading(&self, heading: &Heading<'_>) -> Markup {

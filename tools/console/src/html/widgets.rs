@@ -97,6 +97,15 @@ pub(crate) fn badge(tone: Tone, label: impl Render) -> Markup {
     html! { span class={ "badge " (tone.class()) } { (label) } }
 }
 
+/// The state of a row. Only one that needs attention has a colour.
+pub(crate) fn state(tone: Tone, label: impl Render) -> Markup {
+    if tone > Tone::Good {
+        badge(tone, label)
+    } else {
+        html! { span.muted.nowrap { (label) } }
+    }
+}
+
 pub(crate) fn note(tone: Tone, content: impl Render) -> Markup {
     html! { div class={ "note " (tone.class()) } { (content) } }
 }

@@ -25,7 +25,7 @@ pub(crate) enum Headers {
 }
 
 /// The first selected message and the others in its batch.
-async fn first_records(
+pub(crate) async fn first_records(
     source: Source<'_>,
     partition: i32,
     selection: &Selection,

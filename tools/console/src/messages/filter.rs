@@ -5,7 +5,7 @@ mod whole;
 
 use protocol::batch::{Record, RecordHeader};
 
-use super::decode::{Decoded, Schemas, hex, split_schema_id};
+use super::decode::{Decoded, Decoder, Part, hex};
 use super::json_path::JsonPath;
 use text::Text;
 use whole::Whole;
@@ -51,29 +51,31 @@ impl Filter {
     pub(super) fn matches(
         &self,
         record: &Record,
-        schemas: &mut Schemas,
+        decoder: &mut Decoder,
         problem: &mut Option<String>,
     ) -> bool {
         let has_header = |(name, wanted): &(String, Option<Whole>)| {
-            let mut named = record.headers.iter().filter(|header| header.key == name.as_bytes());
-            // Pages show headers without a schema.
-            let is_wanted =
-                |wanted: &Whole, value| wanted.matches(value, &mut |_| Err(String::new()), &mut None);
-            named
-                .any(|header| wanted.as_ref().is_none_or(|wanted| is_wanted(wanted, header.value.as_deref())))
+            let named = record.headers.iter().filter(|header| header.key == name.as_bytes());
+            named.map(|header| header.value.as_deref()).any(|value| {
+                wanted
+                    .as_ref()
+                    .is_none_or(|wanted| wanted.matches(value, || Decoded::plain(value), &mut None))
+            })
         };
-        self.key.as_ref().is_none_or(|key| key.matches(record.key.as_deref(), schemas, problem))
+        let has_key =
+            |key: &Whole| key.matches(record.key.as_deref(), || decoder.decode(record, Part::Key), problem);
+        self.key.as_ref().is_none_or(has_key)
             && self.header.as_ref().is_none_or(has_header)
             && self.text.as_ref().is_none_or(|text| {
                 let mut headers =
                     record.headers.iter().flat_map(|header| header.value.iter().chain([&header.key]));
-                contains(record.value.as_deref(), text, schemas, problem)
+                contains(record, Part::Value, text, decoder, problem)
                     // Numeric keys often look as if they started with a schema id.
-                    || contains(record.key.as_deref(), text, schemas, &mut None)
+                    || contains(record, Part::Key, text, decoder, &mut None)
                     || headers.any(|bytes| text.occurs_in(bytes))
             })
             && self.path.as_ref().is_none_or(|path| {
-                let decoded = decode(record.value.as_deref(), schemas, problem);
+                let decoded = noted(decoder.decode(record, Part::Value), problem);
                 let json = decoded.json();
                 if json.is_none() && decoded.content.starts_with(b"{") {
                     problem.get_or_insert_with(|| {
@@ -85,15 +87,21 @@ impl Filter {
     }
 }
 
-fn contains(bytes: Option<&[u8]>, text: &Text, schemas: &mut Schemas, problem: &mut Option<String>) -> bool {
-    match bytes.and_then(split_schema_id) {
-        Some(_) => text.occurs_in(&decode(bytes, schemas, problem).content),
-        None => text.occurs_in(bytes.unwrap_or_default()),
+fn contains(
+    record: &Record,
+    part: Part,
+    text: &Text,
+    decoder: &mut Decoder,
+    problem: &mut Option<String>,
+) -> bool {
+    match decoder.convert(record, part) {
+        Some(decoded) => text.occurs_in(&noted(decoded, problem).content),
+        None => text.occurs_in(part.of(record).unwrap_or_default()),
     }
 }
 
-fn decode<'a>(bytes: Option<&'a [u8]>, schemas: &mut Schemas, problem: &mut Option<String>) -> Decoded<'a> {
-    let mut decoded = Decoded::new(bytes, schemas);
+/// Keeps the first problem of a search.
+fn noted<'a>(mut decoded: Decoded<'a>, problem: &mut Option<String>) -> Decoded<'a> {
     if problem.is_none() {
         *problem = decoded.problem.take();
     }
@@ -126,12 +134,10 @@ pub(crate) fn parse_header(text: &str) -> Result<RecordHeader, String> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use protocol::ids::Offset;
 
     use super::*;
-    use crate::messages::decode::Schema;
+    use crate::messages::decode::tests::decoder;
 
     fn record() -> Record {
         let headers = ["trace=a.b", "trace=second"].map(|text| parse_header(text).unwrap()).to_vec();
@@ -142,7 +148,7 @@ mod tests {
     #[test]
     fn all_conditions_must_match_the_decoded_message() {
         let source = r#"{"type":"record","name":"A","fields":[{"name":"n","type":"int"}]}"#;
-        let mut schemas = move |_| Schema::parse("AVRO", source, &[]).map(Arc::new);
+        let mut decoder = decoder(schemas::Format::Avro, source);
         for (fields, expected) in [
             (["äRG", "", "", ""], true),
             (["42", "Ärger", "trace=second", "n = 42"], true),
@@ -153,14 +159,15 @@ mod tests {
             (["42", "", "", "n > 42"], false),
         ] {
             let filter = Filter::parse(fields[0], fields[1], fields[2], fields[3]).unwrap();
-            assert_eq!(filter.matches(&record(), &mut schemas, &mut None), expected, "{fields:?}");
+            assert_eq!(filter.matches(&record(), &mut decoder, &mut None), expected, "{fields:?}");
         }
     }
 
     #[test]
     fn a_missing_schema_is_reported() {
         let (filter, mut problem) = (Filter::parse("42", "", "", "").unwrap(), None);
-        assert!(!filter.matches(&record(), &mut |_| Err("no answer".to_owned()), &mut problem));
+        let mut decoder = Decoder::new(Box::new(|_, _| Err("no answer".to_owned())));
+        assert!(!filter.matches(&record(), &mut decoder, &mut problem));
         assert_eq!(problem.unwrap(), "Not decoded with schema 1: no answer.");
     }
 
@@ -174,7 +181,7 @@ mod tests {
     #[test]
     fn a_key_is_found_in_the_form_that_a_page_shows() {
         let source = r#"{"type":"record","name":"A","fields":[{"name":"id","type":"int"}]}"#;
-        let mut schemas = move |_| Schema::parse("AVRO", source, &[]).map(Arc::new);
+        let mut decoder = decoder(schemas::Format::Avro, source);
         let cases: [(&str, &[u8], bool); 8] = [
             (r#"{"id": 1001}"#, b"\0\0\0\0\x01\xd2\x0f", true),
             (r#"{"id": 1001}"#, br#"{"id":1001}"#, true),
@@ -188,7 +195,7 @@ mod tests {
         for (text, key, expected) in cases {
             let record = Record { key: Some(key.to_vec().into()), ..record() };
             let filter = Filter::parse("", text, "", "").unwrap();
-            assert_eq!(filter.matches(&record, &mut schemas, &mut None), expected, "{text} {key:?}");
+            assert_eq!(filter.matches(&record, &mut decoder, &mut None), expected, "{text} {key:?}");
         }
     }
 }

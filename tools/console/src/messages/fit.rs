@@ -4,13 +4,13 @@
 //! a limited amount. For a tombstone, which fails silently, an incomplete search is a warning too.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use client::producer::partition_for_key;
 use protocol::access::Operation;
 use protocol::batch::{Record, RecordHeader};
 
-use super::cursor::Cursor;
-use super::decode::{Schemas, split_schema_id};
+use super::decode::{Decoder, Evidence, Part};
 use super::filter::{Filter, format_bytes};
 use super::read::{self, Query, Start};
 use super::scan::{Limits, Row};
@@ -24,8 +24,6 @@ const SEARCH_LIMITS: Limits = Limits { rows: 50, bytes: 16 << 20 };
 const SEARCH_STEPS_MAX: usize = 4;
 /// Longer keys are not searched.
 const KEY_BYTES_MAX: usize = 10_000;
-/// Serializers that do not prefix the value with its schema id use this header.
-const SCHEMA_HEADER: &[u8] = b"__value_schema_id";
 
 /// What the check keeps of a message.
 struct Shape {
@@ -36,14 +34,14 @@ struct Shape {
 
 impl Shape {
     fn of(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> Shape {
-        let has_header = headers.iter().any(|header| header.key == SCHEMA_HEADER);
+        let is_framed = |value| matches!(Part::Value.framed(value, headers), Some(Ok((_, Evidence::Strong))));
         Shape {
             key: key.filter(|key| key.len() <= KEY_BYTES_MAX).map(<[u8]>::to_vec),
-            is_framed: value.map(|value| has_header || split_schema_id(value).is_some()),
+            is_framed: value.map(is_framed),
         }
     }
 
-    fn of_record(record: &Record, _: &mut Schemas) -> Shape {
+    fn of_record(record: &Record, _: &mut Decoder) -> Shape {
         Shape::of(record.key.as_deref(), record.value.as_deref(), &record.headers)
     }
 }
@@ -94,16 +92,10 @@ pub(crate) async fn warnings(
 /// None if the topic cannot be read.
 async fn newest(source: Source<'_>, filter: Filter, limits: Limits, steps_max: usize) -> Option<Found> {
     source.topic.require(Operation::Read).ok()?;
-    let mut query = Query {
-        start: Start::Newest,
-        partitions: source.topic.indexes(),
-        cursor: Cursor::default(),
-        filter,
-        limits,
-    };
+    let mut query = Query { filter, ..Query::new(Start::Newest, source.topic.indexes(), limits) };
     let mut found = Found::default();
     for _ in 0..steps_max {
-        let step = read::step(source, &query, Shape::of_record).await.ok()?;
+        let step = read::step(source, &query, Arc::new(Shape::of_record)).await.ok()?;
         let is_last = step.scan.is_complete();
         found.is_all = step.scan.unread() == 0 && step.scan.failures.is_empty();
         found

@@ -27,6 +27,9 @@ const RESERVED: [char; 19] =
 const INVALID: &str = "Invalid JSON path. Examples: $.user.id = 7, $.items[*].price > 10 && $[\"a b\"] != \"x\". \
                        Put a text with special characters in quotes.";
 
+const FIELDS_MAX: usize = 8;
+const FIELDS_BYTES_MAX: usize = 1000;
+
 #[derive(Clone, Debug)]
 enum Step {
     Name(String),
@@ -78,6 +81,46 @@ impl JsonPath {
 
     pub(crate) fn matches(&self, json: &str) -> bool {
         self.0.iter().any(|all| all.iter().all(|condition| condition.matches(json)))
+    }
+}
+
+/// A path whose value a list shows in a column of its own.
+#[derive(Clone, Debug)]
+pub(crate) struct PreviewField {
+    pub(crate) label: String,
+    path: Condition,
+}
+
+impl PreviewField {
+    /// Parses paths with commas between them.
+    pub(crate) fn parse_list(text: &str) -> Result<Vec<PreviewField>, String> {
+        let invalid = "Invalid preview fields. Example: op, after.email, items[0].price";
+        if text.len() > FIELDS_BYTES_MAX {
+            return Err(format!("The preview fields can have at most {FIELDS_BYTES_MAX} bytes."));
+        }
+        let (mut fields, mut rest) = (Vec::new(), text.trim());
+        while !rest.is_empty() {
+            let (path, after) =
+                Condition::parse(rest).filter(|(path, _)| path.comparison.is_none()).ok_or(invalid)?;
+            fields.push(PreviewField { label: rest[..rest.len() - after.len()].trim_end().to_owned(), path });
+            rest =
+                if after.is_empty() { after } else { after.strip_prefix(',').ok_or(invalid)?.trim_start() };
+        }
+        if fields.len() > FIELDS_MAX {
+            return Err(format!("A list shows at most {FIELDS_MAX} preview fields."));
+        }
+        Ok(fields)
+    }
+
+    /// The first value at the path.
+    pub(crate) fn value<'a>(&self, json: &'a str) -> Option<&'a str> {
+        let position = |token: Token<'_>| token.text.as_ptr().addr() - json.as_ptr().addr();
+        let (start, mut depth) = (position(self.path.select(json).next()?), 0);
+        let last = tokens(&json[start..]).find(|token| {
+            depth += i32::from(token.kind == Kind::Open) - i32::from(token.kind == Kind::Close);
+            depth == 0
+        })?;
+        Some(&json[start..position(last) + last.text.len()])
     }
 }
 
@@ -263,6 +306,18 @@ mod tests {
             ("$[\"a]&&\"] = 'b or c'", true),
         ] {
             assert_eq!(JsonPath::parse(condition).unwrap().matches(json), expected, "{condition}");
+        }
+    }
+
+    #[test]
+    fn preview_fields_select_whole_values() {
+        let json = r#"{"op":"u","after":{"a,b":[1,{"c":2}],"n":1.50}}"#;
+        let fields = PreviewField::parse_list(r#" op , $.after["a,b"],after.n, absent"#).unwrap();
+        let values: Vec<_> = fields.iter().map(|field| field.value(json)).collect();
+        assert_eq!(values, [Some(r#""u""#), Some(r#"[1,{"c":2}]"#), Some("1.50"), None]);
+        assert_eq!(fields[0].label, "op");
+        for text in ["a = 1", "a b", ",", "a,,b", "a,b,c,d,e,f,g,h,i"] {
+            assert!(PreviewField::parse_list(text).is_err(), "{text}");
         }
     }
 

@@ -3,14 +3,17 @@
 use std::ops::Range;
 
 use admin::offsets::{EARLIEST, LATEST, MAX_TIMESTAMP};
-use futures_util::future::join4;
+use futures_util::future::join5;
+use protocol::InternalTopic;
 
 use super::cursor::Cursor;
+use super::decode::{Choice, Decoder};
 use super::filter::Filter;
 use super::registry;
 use super::scan::{Context, Direction, Limits, Scan, Summarize};
 use super::source::{ByPartition, Source, report_missing};
 use crate::prelude::*;
+use crate::topic::Topic;
 use crate::workers;
 
 /// Where reading begins in partitions that the cursor does not name.
@@ -32,12 +35,36 @@ impl Start {
     }
 }
 
+/// Where a partition ends for the reader. The message at this offset or time is included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Until {
+    Offset(i64),
+    /// Ends before the first message that is newer.
+    Time(i64),
+}
+
 pub(crate) struct Query {
     pub(crate) start: Start,
+    pub(crate) until: Option<Until>,
+    /// The formats of keys and values.
+    pub(crate) choices: [Choice; 2],
     pub(crate) partitions: Vec<i32>,
     pub(crate) cursor: Cursor,
     pub(crate) filter: Filter,
     pub(crate) limits: Limits,
+}
+
+impl Query {
+    /// All messages of these partitions, in detected formats.
+    pub(crate) fn new(start: Start, partitions: Vec<i32>, limits: Limits) -> Query {
+        let (cursor, filter) = (Cursor::default(), Filter::default());
+        Query { start, until: None, choices: [Choice::Detect; 2], partitions, cursor, filter, limits }
+    }
+}
+
+/// The result blocks while it loads schemas, so only jobs of `workers::run` may use it.
+pub(crate) fn decoder(visit: &Visit, topic: &Topic, choices: [Choice; 2]) -> Decoder {
+    Decoder { choices, internal: InternalTopic::of(&topic.name), ..Decoder::new(registry::schemas(visit)) }
 }
 
 pub(crate) struct Step<T> {
@@ -74,7 +101,7 @@ pub(crate) async fn step<T: Send + 'static>(
     }
     let (mut cursor, unread_before) = (query.cursor.clone(), scan.unread());
     cursor.0.extend(scan.positions());
-    let scan = feed(source, scan).await?;
+    let scan = feed(source, query, scan).await?;
     if query.start != Start::Tail {
         cursor.0.extend(scan.positions());
     }
@@ -92,19 +119,29 @@ pub(crate) async fn step<T: Send + 'static>(
 async fn ranges(source: Source<'_>, query: &Query) -> ByPartition<Range<i64>> {
     let all = &query.partitions[..];
     let (timed, time_ms) = if let Start::Time(time_ms) = query.start { (all, time_ms) } else { (&[][..], 0) };
-    let may_hide = source.read_committed && query.cursor.0.is_empty();
+    let (bounded, after_ms) = match query.until {
+        Some(Until::Time(time_ms)) => (all, time_ms.saturating_add(1)),
+        _ => (&[][..], 0),
+    };
+    let may_hide = source.read_committed && query.until.is_none() && query.cursor.0.is_empty();
     // The high watermarks are requested before the ends, so that new messages do not count as hidden.
-    let (watermarks, starts, ends, at_time) = join4(
+    let (watermarks, starts, ends, at_time, after) = join5(
         Source { read_committed: false, ..source }.offsets(if may_hide { all } else { &[] }, LATEST),
         source.offsets(all, EARLIEST),
         source.offsets(all, LATEST),
         source.offsets(timed, time_ms),
+        source.offsets(bounded, after_ms),
     )
     .await;
     report_open_transactions(source.visit, &watermarks, &ends);
     let range = |partition: &i32| -> Result<Range<i64>, String> {
         let start = starts[partition].clone()?;
-        let end = ends[partition].clone()?.max(start);
+        let bound = match query.until {
+            None => None,
+            Some(Until::Offset(offset)) => Some(offset.saturating_add(1)),
+            Some(Until::Time(_)) => Some(after[partition].clone()?).filter(|offset| *offset >= 0),
+        };
+        let end = ends[partition].clone()?.min(bound.unwrap_or(i64::MAX)).max(start);
         let position = match (query.cursor.0.get(partition), query.start) {
             (Some(&offset), _) | (None, Start::Offset(offset)) => offset,
             (None, Start::Newest | Start::Tail) => end,
@@ -126,7 +163,11 @@ fn report_open_transactions(visit: &Visit, watermarks: &ByPartition<i64>, ends: 
     }
 }
 
-async fn feed<T: Send + 'static>(source: Source<'_>, mut scan: Scan<T>) -> Result<Scan<T>, String> {
+async fn feed<T: Send + 'static>(
+    source: Source<'_>,
+    query: &Query,
+    mut scan: Scan<T>,
+) -> Result<Scan<T>, String> {
     if scan.is_complete() {
         return Ok(scan);
     }
@@ -134,7 +175,7 @@ async fn feed<T: Send + 'static>(source: Source<'_>, mut scan: Scan<T>) -> Resul
     let clock = source.visit.host().clock().clone();
     let began = clock.now();
     let mut context = Context {
-        schemas: registry::schemas(source.visit),
+        decoder: decoder(source.visit, source.topic, query.choices),
         elapsed: Box::new(move || clock.now() - began),
         now_ms: source.visit.now_ms(),
     };

@@ -1,85 +1,161 @@
-//! Caches the schemas of the registry that the settings name, and limits how long a page waits for them.
+//! Loads schemas from the built-in or an external registry, and limits how long a page waits for them.
+//!
+//! **Invariant:** each request loads the texts of a schema and its references with its user's permissions. The cache
+//! only saves parsing equal texts again.
 //!
 //! A lookup runs in a task of its own. If a page gives up, the next one finds the result.
 
-mod client;
+mod external;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use admin::registry::{Deleted, RegistryClient, RegistryError, Resolved, Version};
+use axum::http::{Request, Response, StatusCode};
+use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared};
-use host::Instant;
+use schemas::framing::SchemaId;
+use schemas::{Origin, Schema};
+use serde_json::json;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 
-use super::decode::{Schema, Schemas};
+use super::decode::{Evidence, Schemas};
 use crate::prelude::*;
+use crate::workers;
+use external::External;
 
 const CACHED_MAX: usize = 256;
-/// Binary data can look like any number of schema ids.
-const LOOKUPS_PER_PAGE_MAX: usize = 32;
+/// The limits of a schema together with its references.
+const SOURCE_BYTES_MAX: usize = 1 << 20;
+const REFERENCES_MAX: usize = 100;
+/// Binary data can look like any number of schema ids. Weak evidence has its own limit, so it cannot use up the other.
+const LOOKUPS_PER_PAGE_MAX: [usize; 2] = [32, 8];
+const RUNNING_LOOKUPS_MAX: usize = 256;
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
-const RETRY_AFTER: Duration = Duration::from_secs(30);
 const TIMED_OUT: &str = "the schema registry did not respond in time";
+const NO_REGISTRY: &str =
+    "this node has no schema registry; set `weir.registry.address` or `weir.console.schema.registry.url`";
 
 type Found = Result<Arc<Schema>, String>;
-type Lookup = Shared<BoxFuture<'static, Found>>;
 
-/// The lookups by schema id, with their start times.
-#[derive(Default)]
-struct Cache(Mutex<BTreeMap<u32, (Instant, Lookup)>>);
+struct Lookups {
+    running: Semaphore,
+    /// The schemas with their texts, the oldest first.
+    parsed: Mutex<VecDeque<(Resolved, Arc<Schema>)>>,
+}
+
+impl Default for Lookups {
+    fn default() -> Lookups {
+        Lookups { running: Semaphore::new(RUNNING_LOOKUPS_MAX), parsed: Mutex::default() }
+    }
+}
+
+/// The registry with the user's permissions, or None if there is none. An external registry can only be read.
+pub(crate) fn of(visit: &Visit) -> Option<RegistryClient> {
+    client(visit, false)
+}
+
+fn client(visit: &Visit, uses_cache: bool) -> Option<RegistryClient> {
+    if !visit.settings().string(external::URL).is_empty() {
+        let external = External { visit: visit.clone(), uses_cache };
+        return Some(RegistryClient::local(move |request| external.clone().send(request).map(to_response)));
+    }
+    let console = Arc::clone(&visit.request().console);
+    let (user, address) = (visit.user().clone(), visit.address());
+    console.registry.as_ref().filter(|registry| (registry.is_in_use)())?;
+    Some(RegistryClient::local(move |request: Request<Bytes>| {
+        (console.registry.as_ref().expect("it was checked above").call)(user.clone(), address, request)
+    }))
+}
+
+fn to_response(reply: Result<(StatusCode, Bytes), String>) -> Response<Bytes> {
+    let failure = |why| (StatusCode::BAD_GATEWAY, json!({ "message": why }).to_string().into());
+    let (status, body) = reply.unwrap_or_else(failure);
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response
+}
 
 /// The schemas for one request. The result blocks, so only jobs of `workers::run` may call it.
 pub(crate) fn schemas(visit: &Visit) -> Box<Schemas> {
-    if visit.settings().string(client::URL).is_empty() {
-        return Box::new(|_| Err(format!("`{}` is not set", client::URL)));
-    }
-    let (visit, cache, runtime) = (visit.clone(), visit.shared::<Cache>(), Handle::current());
-    let mut lookups_left = LOOKUPS_PER_PAGE_MAX;
-    Box::new(move |id| {
-        let lookup =
-            cache.lookup(&visit, id, &mut lookups_left).ok_or("the messages name too many schemas")?;
-        match (lookup.peek().cloned(), visit.time_left()) {
-            (Some(found), _) => found,
-            (None, Duration::ZERO) => Err(TIMED_OUT.to_owned()),
-            (None, limit) => {
-                runtime.block_on(visit.host().clock().timeout(limit, lookup)).map_err(|_| TIMED_OUT)?
-            }
+    let (visit, runtime) = (visit.clone(), Handle::current());
+    let (mut lookups_left, mut wait_left) = (LOOKUPS_PER_PAGE_MAX, visit.request().wait());
+    let mut known = BTreeMap::<SchemaId, Found>::new();
+    Box::new(move |id, evidence: Evidence| {
+        if let Some(found) = known.get(&id) {
+            return found.clone();
         }
+        let left = &mut lookups_left[evidence as usize];
+        *left = left.checked_sub(1).ok_or("the messages name too many schemas")?;
+        let clock = visit.host().clock();
+        let began = clock.now();
+        let found = runtime.block_on(async { clock.timeout(wait_left, load(&visit, id)).await });
+        wait_left = wait_left.saturating_sub(clock.now() - began);
+        known.entry(id).or_insert(found.unwrap_or_else(|_| Err(TIMED_OUT.to_owned()))).clone()
     })
 }
 
-impl Cache {
-    fn lookup(&self, visit: &Visit, id: u32, lookups_left: &mut usize) -> Option<Lookup> {
-        let now = visit.host().clock().now();
-        let has_failed = |lookup: &Lookup| lookup.peek().is_some_and(Result::is_err);
-        let mut cache = self.0.lock().expect("no code that holds this lock panics");
-        if let Some((began, lookup)) = cache.get(&id)
-            && !(has_failed(lookup) && now.saturating_since(*began) > RETRY_AFTER)
-        {
-            return Some(lookup.clone());
+/// The lookup starts immediately, and continues if the future is dropped.
+pub(crate) fn load(visit: &Visit, id: SchemaId) -> impl Future<Output = Found> + use<> {
+    let (host, visit) = (visit.host(), visit.clone());
+    let lookup = async move {
+        let lookups = visit.shared::<Lookups>();
+        let _permit = lookups.running.try_acquire().map_err(|_| TIMED_OUT)?;
+        let found = visit.host().clock().timeout(LOOKUP_TIME_MAX, lookups.load(&visit, id)).await;
+        found.map_err(|_| TIMED_OUT)?
+    };
+    let lookup = lookup.boxed().shared();
+    host.spawn_isolated("schema lookup", lookup.clone());
+    lookup
+}
+
+/// The id, the number and the schema of the newest version of a subject. None if there is no such subject.
+pub(crate) async fn latest(
+    visit: &Visit,
+    subject: &str,
+) -> Result<Option<(SchemaId, i32, Arc<Schema>)>, String> {
+    let Some(registry) = of(visit) else { return Ok(None) };
+    let found = match registry.version(subject, Version::Latest, Deleted::Hidden).await {
+        Err(error) if error.is_not_found() => return Ok(None),
+        found => found.map_err(explain)?,
+    };
+    let id = SchemaId::Number(found.id);
+    Ok(Some((id, found.version, load(visit, id).await?)))
+}
+
+impl Lookups {
+    async fn load(&self, visit: &Visit, id: SchemaId) -> Found {
+        let loaded = client(visit, true).ok_or(NO_REGISTRY)?.load(id, None).await.map_err(explain)?;
+        let Resolved { definition, references } = &loaded;
+        let size_bytes = definition.text.len() + references.iter().map(|it| it.text.len()).sum::<usize>();
+        if references.len() > REFERENCES_MAX || size_bytes > SOURCE_BYTES_MAX {
+            return Err("the schema is too large".to_owned());
         }
-        *lookups_left = lookups_left.checked_sub(1)?;
-        if cache.len() >= CACHED_MAX {
-            // Running lookups stay, so that their number is limited too. Failed ones go first.
-            let ended = cache.iter().filter(|(_, (_, lookup))| lookup.peek().is_some());
-            let oldest = *ended.min_by_key(|(_, (began, lookup))| (!has_failed(lookup), *began))?.0;
-            cache.remove(&oldest);
+        let lock = || self.parsed.lock().expect("no code that holds this lock panics");
+        let is_same = |other: &Resolved| other.definition == *definition && other.references == *references;
+        if let Some((_, schema)) = lock().iter().find(|(other, _)| is_same(other)) {
+            return Ok(Arc::clone(schema));
         }
-        let lookup = start(visit, id);
-        cache.insert(id, (now, lookup.clone()));
-        Some(lookup)
+        let (schema, loaded) =
+            workers::run_urgent(visit, move || (loaded.parse(Origin::Stored), loaded)).await?;
+        let (schema, mut parsed) = (Arc::new(schema.map_err(|error| error.to_string())?), lock());
+        if parsed.len() >= CACHED_MAX {
+            parsed.pop_front();
+        }
+        parsed.push_back((loaded, Arc::clone(&schema)));
+        Ok(schema)
     }
 }
 
-fn start(visit: &Visit, id: u32) -> Lookup {
-    let (host, visit) = (visit.host(), visit.clone());
-    let load = async move {
-        let loaded = visit.host().clock().timeout(LOOKUP_TIME_MAX, client::load(&visit, id)).await;
-        loaded.map_err(|_| TIMED_OUT.to_owned())?.map(Arc::new)
-    };
-    let lookup = load.boxed().shared();
-    host.spawn_isolated("schema lookup", lookup.clone());
-    lookup
+fn explain(error: RegistryError) -> String {
+    match error {
+        _ if error.is_not_found() => "the registry does not have this schema".to_owned(),
+        _ if error.is_denied() => {
+            "you need the DESCRIBE permission on a topic that uses this schema".to_owned()
+        }
+        RegistryError::Rejected { message, .. } => message,
+        _ => error.to_string(),
+    }
 }

@@ -13,11 +13,12 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::batch::{Batch, Record};
 
-use super::decode::Schemas;
+use super::decode::Decoder;
 use super::filter::Filter;
 use super::source::{Chunk, Uncommitted, Window};
 use lane::Lane;
@@ -46,7 +47,7 @@ pub(crate) struct Limits {
 }
 
 /// Reduces a message to what a page shows. The result must not keep the batch in memory.
-pub(crate) type Summarize<T> = fn(&Record, &mut Schemas) -> T;
+pub(crate) type Summarize<T> = Arc<dyn Fn(&Record, &mut Decoder) -> T + Send + Sync>;
 
 pub(crate) struct Row<T> {
     pub(crate) partition: i32,
@@ -59,7 +60,7 @@ pub(crate) struct Row<T> {
 
 /// What a scan needs from the node.
 pub(super) struct Context {
-    pub(super) schemas: Box<Schemas>,
+    pub(super) decoder: Decoder,
     /// The time since the scan began.
     pub(super) elapsed: Box<dyn Fn() -> Duration + Send>,
     pub(super) now_ms: i64,
@@ -246,7 +247,7 @@ impl<T> Scan<T> {
             if !self.has_room_for(rank) {
                 return self.lane(partition).resume_at(offset);
             }
-            let summary = (self.summarize)(&record, &mut *context.schemas);
+            let summary = (self.summarize)(&record, &mut context.decoder);
             let index = self.rows.partition_point(|row| row.rank <= rank);
             self.rows.insert(
                 index,
@@ -293,7 +294,7 @@ impl<T> Scan<T> {
             if self.direction == Direction::OldestFirst || last_timestamp.is_none() {
                 last_timestamp = Some(time_ms);
             }
-            if self.filter.matches(&record, &mut *context.schemas, &mut self.decode_problem) {
+            if self.filter.matches(&record, &mut context.decoder, &mut self.decode_problem) {
                 match self.direction {
                     Direction::OldestFirst if matches.len() > self.limits.rows => break,
                     Direction::OldestFirst => matches.push_back((record, time_ms)),

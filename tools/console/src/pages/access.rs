@@ -6,7 +6,6 @@ mod quotas;
 mod users;
 
 use protocol::access::Operation;
-use protocol::messages::DescribeClusterRequest;
 
 use crate::page::Page;
 use crate::prelude::*;
@@ -33,20 +32,19 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 fn tabbed_page(visit: &Visit) -> Page<'_> {
-    let tabs =
-        [("Users", "/users"), ("ACLs", "/acls"), ("Check permissions", "/acls/check"), ("Quotas", "/quotas")];
-    tabs.into_iter().fold(visit.page("Access"), |page, (label, path)| page.tab(label, visit.url(path)))
+    let sees_cluster = visit.may_on_cluster(Operation::Describe);
+    let sees_settings = visit.may_on_cluster(Operation::DescribeConfigs);
+    let tabs = [
+        (sees_cluster, "Users", "/users"),
+        (sees_cluster, "ACLs", "/acls"),
+        (sees_cluster && sees_settings, "Check permissions", "/acls/check"),
+        (sees_settings, "Quotas", "/quotas"),
+    ];
+    let shown = tabs.into_iter().filter(|(is_shown, ..)| *is_shown);
+    shown.fold(visit.page("Access"), |page, (_, label, path)| page.tab(label, visit.url(path)))
 }
 
 /// Keeps the tabs, because each needs another permission.
 fn failed_page(visit: &Visit, why: impl Into<Problem>) -> Outcome {
     tabbed_page(visit).problem(Some(why.into())).body(Markup::default())
-}
-
-/// Whether the user may perform an operation on the cluster. It selects the buttons to show.
-async fn cluster_allows(visit: &Visit, operation: Operation) -> bool {
-    let request =
-        DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-    let response = visit.client().call(&request).await;
-    response.is_ok_and(|response| response.cluster_authorized_operations & (1 << operation.code()) != 0)
 }

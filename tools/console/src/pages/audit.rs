@@ -1,5 +1,9 @@
 //! The audit log, read from its topic with the user's rights.
 
+mod changes;
+
+use std::sync::Arc;
+
 use axum::http::StatusCode;
 use protocol::batch::Record;
 
@@ -7,7 +11,7 @@ use super::messages::listing::Listing;
 use super::messages::{content, search_form};
 use crate::html::form::Field;
 use crate::messages::decode::json::{self, Kind};
-use crate::messages::decode::{Decoded, Schemas};
+use crate::messages::decode::{Decoded, Decoder};
 use crate::prelude::*;
 use crate::topic::Topic;
 
@@ -15,7 +19,7 @@ const TITLE: &str = "Audit log";
 const DETAIL_BYTES_MAX: usize = 240;
 /// The names of the events in the log, with their labels.
 const EVENTS: [(&str, &str, Tone); 5] = [
-    ("change", "Change", Tone::Good),
+    ("change", "Change", Tone::Neutral),
     ("refusal", "Denied", Tone::Bad),
     ("log-in", "Failed authentication", Tone::Warning),
     ("session", "Console log-in", Tone::Neutral),
@@ -61,13 +65,13 @@ async fn show(visit: Visit) -> Outcome {
         topic: &topic,
         url: visit.url("/audit"),
         columns,
-        cells,
+        cells: Arc::new(cells),
         shows_positions: false,
     };
     listing.respond(visit.page(TITLE).actions(verify), fields).await
 }
 
-fn cells(record: &Record, _: &mut Schemas) -> Markup {
+fn cells(record: &Record, _: &mut Decoder) -> Markup {
     let line = Decoded::plain(record.value.as_deref());
     let names =
         ["event", "principal", "address", "request", "operation", "resource", "why", "errors", "asked"];
@@ -87,9 +91,11 @@ fn cells(record: &Record, _: &mut Schemas) -> Markup {
         td.nowrap { (text(&address)) }
         td { (text(&request)) }
         td.value { div {
-            @if let Some(error) = error { strong { (text(&error.unquoted())) } " " }
+            @if let Some(error) = error { strong { (text(&error.unquoted().to_lowercase().replace('_', " "))) ": " } }
             (text(&operation)) " " (text(&resource)) (text(&why))
-            @if !requested.is_empty() { (details(Decoded::plain(Some(requested.as_bytes())))) }
+            @if let Some(change) = changes::describe(&request, &requested) {
+                (text(&change)) @if change.len() > DETAIL_BYTES_MAX { "…" }
+            } @else if !requested.is_empty() { (details(Decoded::plain(Some(requested.as_bytes())))) }
             @if event.is_empty() { (details(Decoded::plain(record.value.as_deref()))) }
         } }
     }

@@ -1,5 +1,6 @@
 //! The brokers with their replicas and disks, and the moves of replicas that are running.
 
+mod detail;
 mod execute;
 mod moves;
 mod plan;
@@ -8,12 +9,15 @@ use std::collections::BTreeMap;
 
 use admin::client::check_code;
 use admin::cluster_state::{self, BrokerState, ClusterState, Share};
-use admin::{balance, log_dirs};
+use admin::{AdminError, balance, log_dirs, quorum};
 use metadata::Endpoint;
+use protocol::access::Operation;
+use protocol::history::Measure;
 use protocol::messages::DescribeLogDirsRequest;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-use crate::cells::{numbers, some_of};
+use crate::cells::{numbers, optional, some_of};
+use crate::history::{History, Query};
 use crate::jobs;
 use crate::prelude::*;
 
@@ -28,9 +32,72 @@ struct Row {
     share: Option<Share>,
     /// Empty if they are unknown.
     dirs: Vec<DescribeLogDirsResult>,
+    /// Whether the broker did not respond to the request for its directories.
+    is_silent: bool,
+    version: Option<String>,
+}
+
+/// The voters of the metadata quorum.
+struct Controllers {
+    active: i32,
+    voters: Vec<i32>,
+}
+
+impl Controllers {
+    /// None if they are unknown, or the user may not see them.
+    async fn read(visit: &Visit) -> Option<Controllers> {
+        let read = async {
+            let response = visit.client().call(&quorum::request()).await?;
+            let log = quorum::metadata_log(&response)?;
+            let voters = log.current_voters.iter().map(|voter| voter.replica_id).collect();
+            Ok::<_, AdminError>(Controllers { active: log.leader_id, voters })
+        };
+        if visit.may_on_cluster(Operation::Describe) { visit.part("Controllers", read).await } else { None }
+    }
+
+    fn role(&self, id: i32) -> Markup {
+        match self.voters.contains(&id) {
+            true if id == self.active => html! { strong { "active" } },
+            true => html! { "standby" },
+            false => html! { span.muted { "no" } },
+        }
+    }
+
+    /// Names the controllers that have no row, because they are not brokers.
+    fn others(&self, rows: &[Row]) -> Markup {
+        let others: Vec<i32> =
+            self.voters.iter().copied().filter(|id| rows.iter().all(|row| row.id != *id)).collect();
+        html! {
+            @if !others.is_empty() {
+                p {
+                    "Controllers without a broker: "
+                    @for (at, id) in others.iter().enumerate() {
+                        @if at > 0 { ", " } "node " (id) " (" (self.role(*id)) ")"
+                    }
+                }
+            }
+        }
+    }
 }
 
 impl Row {
+    fn state(&self) -> (Tone, &'static str) {
+        match self {
+            _ if self.broker.is_fenced => (Tone::Bad, "offline"),
+            _ if self.is_silent => (Tone::Warning, "no response"),
+            _ if self.is_cordoned() => (Tone::Warning, "cordoned"),
+            _ => (Tone::Good, "online"),
+        }
+    }
+
+    fn addresses(&self) -> Markup {
+        html! {
+            @for (listener, address) in &self.addresses {
+                div { small { (widgets::name(address)) " " span.muted { (widgets::name(listener)) } } }
+            }
+        }
+    }
+
     fn is_cordoned(&self) -> bool {
         !self.dirs.is_empty() && self.dirs.iter().all(|dir| dir.is_cordoned)
     }
@@ -41,6 +108,8 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/brokers", list),
         Route::get("/brokers/rebalance", plan::show),
         Route::post("/brokers/rebalance", execute::start).with_large_form(),
+        Route::get("/brokers/{broker}", detail::show),
+        Route::get("/brokers/{broker}/settings", detail::settings),
         Route::get("/brokers/{broker}/drain", plan::show),
         Route::post("/brokers/{broker}/drain", execute::start).with_large_form(),
         Route::post("/brokers/{broker}/uncordon", uncordon),
@@ -48,50 +117,78 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
+/// What the list and the page of one broker show.
+struct Brokers {
+    rows: Vec<Row>,
+    state: Option<ClusterState>,
+    controllers: Option<Controllers>,
+    history: History,
+}
+
+impl Brokers {
+    /// Brokers report their version with the response to any of `queries`.
+    async fn read(visit: &Visit, queries: &[Query]) -> Result<Brokers, Problem> {
+        let client = visit.client();
+        let brokers = cluster_state::brokers(client).await?;
+        let sees_disks = visit.may_on_cluster(Operation::Describe);
+        let (state, dirs, controllers, history) = tokio::join!(
+            visit.part("Replicas", ClusterState::without_configs(client)),
+            async { if sees_disks { visit.part("Disks", disks(visit)).await } else { None } },
+            Controllers::read(visit),
+            History::read(client, queries),
+        );
+        let (has_dirs, mut dirs) = (dirs.is_some(), dirs.unwrap_or_default());
+        let image = visit.unfiltered_image();
+        let row = |(id, broker): (i32, BrokerState)| {
+            let share = state.as_ref().map(|state| cluster_state::share(state, id));
+            let listeners = image.cluster.broker(id).map_or(&[][..], |registered| &registered.listeners);
+            let (addresses, dirs) =
+                (client_addresses(listeners, &broker), dirs.remove(&id).unwrap_or_default());
+            let version = history.version(id).map(str::to_owned);
+            Row { id, broker, addresses, share, is_silent: has_dirs && dirs.is_empty(), dirs, version }
+        };
+        Ok(Brokers { rows: brokers.into_iter().map(row).collect(), state, controllers, history })
+    }
+
+    fn is_refreshed(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| state.partitions.len() <= REFRESHED_PARTITIONS_MAX)
+    }
+}
+
 async fn list(visit: Visit) -> Outcome {
-    let client = visit.client();
-    let brokers = cluster_state::brokers(client).await?;
-    let (state, dirs, running) = tokio::join!(
-        visit.part("Replicas", ClusterState::without_configs(client)),
-        visit.part("Disks", disks(&visit)),
-        visit.part("Moves", cluster_state::reassignments(client)),
-    );
-    let progress = match state.as_ref().zip(running).filter(|(_, running)| !running.is_empty()) {
+    // Plans need the disks, so a user who may not see them gets no buttons.
+    let may_plan = visit.may_on_cluster(Operation::Describe);
+    let running = async {
+        if may_plan { visit.part("Moves", cluster_state::reassignments(visit.client())).await } else { None }
+    };
+    let queries = [Query::latest(Measure::Leaders)];
+    let (brokers, running) = tokio::join!(Brokers::read(&visit, &queries), running);
+    let brokers = brokers?;
+    let progress = match brokers.state.as_ref().zip(running).filter(|(_, running)| !running.is_empty()) {
         Some((state, running)) => moves::progress(&visit, state, running).await,
         None => Markup::default(),
     };
-    // Plans need the disks, so a user who may not see them gets no buttons.
-    let (may_plan, mut dirs) = (dirs.is_some(), dirs.unwrap_or_default());
-    let image = visit.unfiltered_image();
-    let row = |(id, broker): (i32, BrokerState)| {
-        let share = state.as_ref().map(|state| cluster_state::share(state, id));
-        let listeners = image.cluster.broker(id).map_or(&[][..], |registered| &registered.listeners);
-        let addresses = client_addresses(listeners, &broker);
-        Row { id, broker, addresses, share, dirs: dirs.remove(&id).unwrap_or_default() }
-    };
-    let table = table(&visit, brokers.into_iter().map(row).collect(), may_plan);
+    let is_refreshed = brokers.is_refreshed();
+    let others = brokers.controllers.as_ref().map(|controllers| controllers.others(&brokers.rows));
+    let table = table(&visit, brokers.rows, brokers.controllers.as_ref(), may_plan);
     let mut page = visit.page("Brokers");
     if may_plan {
         page =
             page.actions(html! { a.button.primary href=(visit.url("/brokers/rebalance")) { "Rebalance…" } });
     }
     let job = jobs::status(&visit, execute::SUBJECT);
-    if job.is_some() || state.is_some_and(|state| state.partitions.len() <= REFRESHED_PARTITIONS_MAX) {
+    if job.is_some() || is_refreshed {
         page = page.refreshing();
     }
-    page.body(html! { (job.unwrap_or_default()) (table) (progress) })
+    page.body(html! { (job.unwrap_or_default()) (table) (others.unwrap_or_default()) (progress) })
 }
 
 /// The console uses the inter-broker listener, so `broker` has that address. Clients use it only if there is no other.
 fn client_addresses(listeners: &[Endpoint], broker: &BrokerState) -> Vec<(String, String)> {
     let is_internal = |it: &Endpoint| *it.host == *broker.host && i32::from(it.port) == broker.port;
     let has_others = !listeners.iter().all(is_internal);
-    let address = |it: &Endpoint| match it.host.contains(':') {
-        true => format!("[{}]:{}", it.host, it.port),
-        false => format!("{}:{}", it.host, it.port),
-    };
     let shown = listeners.iter().filter(|it| !has_others || !is_internal(it));
-    shown.map(|it| (it.name.to_string(), address(it))).collect()
+    shown.map(|it| (it.name.to_string(), format::address(it))).collect()
 }
 
 /// The log directories by broker, without their partitions.
@@ -107,24 +204,16 @@ async fn disks(visit: &Visit) -> Result<BTreeMap<i32, Vec<DescribeLogDirsResult>
     Ok(dirs)
 }
 
-fn table(visit: &Visit, rows: Vec<Row>, may_plan: bool) -> Markup {
+fn table(visit: &Visit, rows: Vec<Row>, controllers: Option<&Controllers>, may_plan: bool) -> Markup {
     let name = |row: &Row| {
-        html! {
-            strong { "Broker " (row.id) }
-            @for (listener, address) in &row.addresses {
-                div { small { (widgets::name(address)) " " span.muted { (widgets::name(listener)) } } }
-            }
-        }
-    };
-    let state = |row: &Row| match row {
-        _ if row.broker.is_fenced => widgets::badge(Tone::Bad, "offline"),
-        _ if may_plan && row.dirs.is_empty() => widgets::badge(Tone::Warning, "no response"),
-        _ if row.is_cordoned() => widgets::badge(Tone::Warning, "cordoned"),
-        _ => widgets::badge(Tone::Good, "online"),
+        html! { a href=(visit.url("/brokers").segment(row.id)) { "Broker " (row.id) } (row.addresses()) }
     };
     let table = Table::new(visit, "Brokers", rows)
+        .tone(|row| row.state().0)
         .column(Column::new("Broker", name).sorted(|a, b| a.id.cmp(&b.id)))
-        .column(Column::new("State", state))
+        .column(Column::new("State", |row: &Row| widgets::state(row.state().0, row.state().1)))
+        .column(Column::new("Controller", |row: &Row| optional(controllers.map(|all| all.role(row.id)))))
+        .column(Column::new("Version", |row: &Row| optional(row.version.as_deref().map(widgets::name))))
         .column(Column::new("Rack", |row: &Row| some_of(&row.broker.rack)))
         .column(numbers("Leaders", format::count, |row: &Row| Some(row.share.as_ref()?.leaders as i64)))
         .column(numbers("Replicas", format::count, |row: &Row| Some(row.share.as_ref()?.replicas as i64)))
@@ -147,8 +236,8 @@ fn disk(dir: &DescribeLogDirsResult) -> Markup {
             div.nowrap {
                 (widgets::meter("Disk usage", used, dir.total_bytes))
                 " " (format::bytes(used)) " of " (format::bytes(dir.total_bytes))
-                @if dir.full_in_ms >= 0 { ", full in " (format::duration(dir.full_in_ms)) }
             }
+            @if dir.full_in_ms >= 0 { div { "Full in " (format::duration(dir.full_in_ms)) } }
         }
         div { small { (widgets::name(&dir.log_dir)) @if state != "online" { " " strong { (state) } } } }
     }

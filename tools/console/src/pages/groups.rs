@@ -11,9 +11,15 @@ mod topology;
 
 use admin::groups::GroupType;
 use admin::groups::describe::{self, Described};
+use protocol::access::{Operation, Resource};
 
 use crate::page::Page;
 use crate::prelude::*;
+pub(super) use list::of_topic;
+
+/// From the best to the worst, as coordinators rank them.
+const VERDICTS: [&str; 8] =
+    ["fine", "unknown", "slow", "blocked", "stalled", "stopped", "out-of-range", "losing-data"];
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -26,6 +32,8 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/groups/reset", reset::apply).with_large_form(),
         Route::get("/groups/delete", delete::show),
         Route::post("/groups/delete", delete::apply),
+        Route::get("/groups/delete-offsets", delete::offsets),
+        Route::post("/groups/delete-offsets", delete::offsets),
         Route::style(drawing::STYLE, include_str!("../../assets/topology.css")),
     ]
 }
@@ -44,15 +52,27 @@ fn page<'a>(visit: &'a Visit, group: &Described) -> Page<'a> {
     let view = |view| url(visit, view, &group.name);
     let page = visit.page(&group.name).crumb("Groups", visit.url("/groups"));
     let page = page.tab("Lag", view("show")).tab("Members", view("members"));
-    let page = match group.kind {
+    let mut page = match group.kind {
         GroupType::Streams => page.tab("Topology", view("topology")),
         GroupType::Share => page.tab("In flight", view("in-flight")),
         GroupType::Classic | GroupType::Consumer => page,
     };
-    page.tab("Reset offsets", view("reset")).tab("Delete", view("delete")).actions(html! {
+    if may(visit, Operation::Read, &group.name) {
+        page = page.tab("Reset offsets", view("reset"));
+    }
+    if may(visit, Operation::Delete, &group.name) {
+        page = page
+            .menu_item("Delete offsets of a topic", view("delete-offsets"))
+            .menu_item("Delete", view("delete"));
+    }
+    page.actions(html! {
         (widgets::badge(Tone::Neutral, format!("{} group", group.kind.name())))
-        (widgets::badge(if group.state == "Stable" { Tone::Good } else { Tone::Neutral }, &group.state))
+        (widgets::badge(Tone::Neutral, &group.state))
     })
+}
+
+fn may(visit: &Visit, operation: Operation, group: &str) -> bool {
+    visit.may(operation, Resource::group(group))
 }
 
 /// Replaces the form for a change that only a group without members allows.
@@ -64,7 +84,7 @@ fn active_note(visit: &Visit, group: &Described, change: &str) -> Markup {
     widgets::note(Tone::Warning, text)
 }
 
-fn tone(verdict: &str) -> Tone {
+pub(super) fn tone(verdict: &str) -> Tone {
     match verdict {
         "" => Tone::Neutral,
         admin::groups::lag::FINE => Tone::Good,
@@ -77,6 +97,6 @@ fn verdict_badge(verdict: &str) -> Markup {
     if verdict.is_empty() {
         widgets::unknown()
     } else {
-        widgets::badge(tone(verdict), verdict.replace('-', " "))
+        widgets::state(tone(verdict), verdict.replace('-', " "))
     }
 }

@@ -4,6 +4,7 @@ mod advice;
 mod findings;
 
 use protocol::history::{Measure, ProblemKind};
+use protocol::messages::describe_cluster_response::Problem as Report;
 
 use crate::chart::{self, Line, Unit};
 use crate::history::{History, Query};
@@ -23,7 +24,7 @@ const COUNTED: [Measure; 4] =
 const FORECAST_HOURS_MAX: f64 = 365.0 * 24.0;
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/", show)]
+    vec![Route::get("/", show), Route::get("/problems", problems)]
 }
 
 async fn show(visit: Visit) -> Outcome {
@@ -41,7 +42,13 @@ async fn show(visit: Visit) -> Outcome {
     // Brokers omit their own series for users who may not describe the cluster.
     let sees_cluster = !history.lines_by_broker(Measure::BytesIn, "").is_empty();
     let is_complete = history.missing.is_empty() && quorum.is_some();
-    let found = findings::collect(&visit, &history, &quorum.unwrap_or_default());
+    let evidence = findings::Evidence {
+        history: &history,
+        down: brokers.iter().flatten().filter(|(_, broker)| broker.is_fenced).map(|(id, _)| *id).collect(),
+        absent_voters: quorum.unwrap_or_default(),
+        empty_groups: findings::empty_groups(&visit, &history).await,
+    };
+    let found = findings::collect(&visit, &evidence);
     let brokers =
         brokers.map(|all| format!("{} of {}", all.values().filter(|b| !b.is_fenced).count(), all.len()));
     let total = |measure| history.latest(measure).values().fold(0.0, |sum, value| sum + value);
@@ -56,30 +63,50 @@ async fn show(visit: Visit) -> Outcome {
                 (widgets::stat("Messages", Unit::RecordsPerSecond.format(total(Measure::RecordsIn)), "produced"))
             }
         }
-        @for finding in &found { (finding.render(&visit)) }
+        @for finding in &found { (finding.render()) }
         @if sees_cluster {
-            (charts(&history))
+            (charts(&visit, &history))
         } @else if history.missing.is_empty() {
-            (widgets::empty("The charts and the state of the nodes need the right DESCRIBE on the cluster."))
+            (widgets::empty("The charts and the state of the nodes need the DESCRIBE permission on the cluster."))
         }
     };
     visit.page("Overview").refreshing().body(body)
 }
 
-fn charts(history: &History) -> Markup {
+/// Everything that has one kind of problem.
+async fn problems(visit: Visit) -> Outcome {
+    let kind = visit.parsed("kind")?.and_then(ProblemKind::from_code);
+    let kind = kind.ok_or_else(|| Problem::not_found("There is no such kind of problem."))?;
+    let history = History::read(visit.client(), &[Query::Problems]).await;
+    history.missing.iter().for_each(|why| visit.missing("Problems", why));
+    let name = Column::new("Name", |report: &&Report| findings::subject(&visit, kind, report));
+    let since = Column::new("Since", |report: &&Report| findings::since(&visit, report.age_ms));
+    let table = Table::new(&visit, "Problems", history.problems().remove(&kind).unwrap_or_default())
+        .filter(|report| &report.name)
+        .empty("Nothing has this problem now.")
+        .column(name.sorted(|a, b| a.name.cmp(&b.name)))
+        .column(Column::new("Details", |report: &&Report| findings::detail(report)))
+        .column(since.sorted(|a, b| b.age_ms.cmp(&a.age_ms)))
+        .render();
+    visit.page(advice::advice(kind).title).crumb("Overview", visit.url("/")).refreshing().body(table)
+}
+
+fn charts(visit: &Visit, history: &History) -> Markup {
     let line = |label, measure| history.line(label, measure, "");
     let traffic = [line("Produced", Measure::BytesIn), line("Consumed", Measure::BytesOut)];
     let latency = [line("Median", Measure::ProduceMedianMs), line("99th percentile", Measure::ProduceP99Ms)];
+    let latency = latency.map(Line::without_zeros);
     let mut lag = line("Unread messages of all groups", Measure::Lag);
     if history.problems().contains_key(&ProblemKind::NoLeader) {
         lag.gaps.push("The lag in partitions without a leader is missing.".to_owned());
     }
     html! {
+        (chart::ranges(visit))
         div.charts {
-            (chart::render("Traffic", Unit::BytesPerSecond, &traffic))
-            (chart::render("Produce latency of the slowest broker", Unit::Milliseconds, &latency))
-            (chart::render("Consumer lag", Unit::Records, &[lag]))
-            (chart::render("Usage of the fullest disks", Unit::Percent, &fullest_disks(history)))
+            (chart::render(visit, "Traffic", Unit::BytesPerSecond, &traffic))
+            (chart::render(visit, "Produce latency of the slowest broker", Unit::Milliseconds, &latency))
+            (chart::render(visit, "Consumer lag", Unit::Records, &[lag]))
+            (chart::render(visit, "Usage of the fullest disks", Unit::Percent, &fullest_disks(history)))
         }
     }
 }
@@ -98,8 +125,7 @@ fn fullest_disks(history: &History) -> Vec<Line> {
             line.label += &format!(" (full in {})", format::duration((hours * 3_600_000.0) as i64));
         }
         // A broker has no usage before it first measures its volumes.
-        line.newest_first.retain(|percent| *percent > 0.0);
-        Line { growth_per_hour: Some(growth), ..line }
+        Line { growth_per_hour: Some(growth), ..line.without_zeros() }
     };
     lines.into_iter().map(with_forecast).collect()
 }

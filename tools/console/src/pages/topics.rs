@@ -1,9 +1,11 @@
 //! The pages of topics, and the heading that they share.
 
 mod changes;
+mod empty;
 mod list;
 mod partitions;
 mod settings;
+mod summary;
 
 use protocol::access::Operation;
 use protocol::messages::metadata_response::MetadataResponsePartition;
@@ -19,6 +21,10 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/topic/new", changes::create),
         Route::post("/topic/new", changes::create),
         Route::get("/topics/{topic}/partitions", partitions::show),
+        Route::get("/topics/{topic}/consumers", consumers),
+        Route::get("/topics/{topic}/summary", summary::show),
+        Route::get("/topics/{topic}/empty", empty::page),
+        Route::post("/topics/{topic}/empty", empty::page).with_large_form(),
         Route::get("/topics/{topic}/add-partitions", changes::add_partitions),
         Route::post("/topics/{topic}/add-partitions", changes::add_partitions),
         Route::get("/topics/{topic}/settings", settings::show),
@@ -32,17 +38,35 @@ pub(crate) fn routes() -> Vec<Route> {
 /// A page with the tabs of a topic, and buttons for the changes that the user may make.
 pub(super) fn tabbed_page<'a>(visit: &'a Visit, topic: &Topic) -> Page<'a> {
     let url = |page| topic.url(visit).segment(page);
-    let actions = html! {
-        @if !topic.is_internal {
-            @if topic.allows(Operation::Delete) { (widgets::button(url("delete"), "Delete")) }
-            @if topic.allows(Operation::Alter) { (widgets::button(url("add-partitions"), "Add partitions")) }
-            @if topic.allows(Operation::Write) { (widgets::button(url("produce"), "Produce a message")) }
+    let may_change = |operation| !topic.is_internal && topic.allows(operation);
+    let mut page = visit.page(&topic.name).crumb("Topics", visit.url("/topics")).summary(url("summary"));
+    if may_change(Operation::Write) {
+        // Phones show only the first word.
+        let label = html! { span { "Produce" span.optional { " a message" } } };
+        page = page.actions(widgets::button(url("produce"), label));
+    }
+    for (operation, label, path) in [
+        (Operation::Alter, "Add partitions", "add-partitions"),
+        (Operation::Delete, "Empty", "empty"),
+        (Operation::Delete, "Delete", "delete"),
+    ] {
+        if may_change(operation) {
+            page = page.menu_item(label, url(path));
         }
-    };
-    let page = visit.page(&topic.name).crumb("Topics", visit.url("/topics")).actions(actions);
-    page.tab("Messages", topic.url(visit))
-        .tab("Partitions", url("partitions"))
-        .tab("Settings", url("settings"))
+    }
+    let tabs = [
+        (Operation::Read, "Messages", topic.url(visit)),
+        (Operation::Describe, "Consumers", url("consumers")),
+        (Operation::Describe, "Partitions", url("partitions")),
+        (Operation::DescribeConfigs, "Settings", url("settings")),
+    ];
+    let allowed = tabs.into_iter().filter(|(operation, ..)| topic.allows(*operation));
+    allowed.fold(page, |page, (_, label, url)| page.tab(label, url))
+}
+
+async fn consumers(visit: Visit) -> Outcome {
+    let topic = Topic::of_page(&visit).await?;
+    super::groups::of_topic(&visit, tabbed_page(&visit, &topic), &topic.name).await
 }
 
 pub(super) fn sub_page<'a>(visit: &'a Visit, topic: &Topic, title: &str) -> Page<'a> {
@@ -66,11 +90,20 @@ impl Health {
         }
     }
 
-    fn badge(self) -> Markup {
+    fn tone(self) -> Tone {
         match self {
-            Health::Offline => widgets::badge(Tone::Bad, "No leader"),
-            Health::UnderReplicated => widgets::badge(Tone::Warning, "Under-replicated"),
-            Health::InSync => widgets::badge(Tone::Good, "In sync"),
+            Health::Offline => Tone::Bad,
+            Health::UnderReplicated => Tone::Warning,
+            Health::InSync => Tone::Good,
         }
+    }
+
+    fn badge(self) -> Markup {
+        let label = match self {
+            Health::Offline => "No leader",
+            Health::UnderReplicated => "Under-replicated",
+            Health::InSync => "In sync",
+        };
+        widgets::state(self.tone(), label)
     }
 }

@@ -14,6 +14,7 @@ use host::Instant;
 use protocol::{Str, Uuid};
 use wire::client::NamedPartition;
 
+use super::decoder::Decoder;
 use super::printer::Printer;
 use super::{connections, explain, follow_end, offsets_at, options, pause_at_end, recreated};
 use crate::cli::ConsumeArgs;
@@ -40,6 +41,7 @@ struct GroupPrinter<'a> {
 pub(super) async fn run(
     client: &Client,
     args: &ConsumeArgs,
+    decoder: Option<Decoder>,
     group: &str,
     topic_id: Uuid,
     partitions: &[NamedPartition],
@@ -57,7 +59,7 @@ pub(super) async fn run(
         args,
         group,
         topic_id,
-        printer: Printer::until_signal(&client.host, args),
+        printer: Printer::until_signal(&client.host, args, decoder),
         consumer: Consumer::subscribe(connections(client), options(args), group, &topics),
         ends,
         uncommitted: Offsets::new(),
@@ -104,11 +106,11 @@ impl GroupPrinter<'_> {
     /// Prints in small chunks, so that a slow pipe does not delay heartbeats, commits and rebalances.
     async fn print(&mut self, mut records: PartitionRecords) -> Result<(), String> {
         loop {
-            let has_more = self.printer.print_chunk(&mut records);
+            let has_more = self.printer.print_chunk(&mut records).await;
             if self.printer.is_closed() {
                 return Ok(());
             }
-            let next = records.next_offset();
+            let next = self.printer.undecoded_offset().unwrap_or_else(|| records.next_offset());
             self.uncommitted.insert(records.partition.clone(), next);
             if !has_more.map_err(to_message)? {
                 pause_at_end(&mut self.consumer, self.ends.as_ref(), &records.partition);

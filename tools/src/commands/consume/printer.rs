@@ -10,7 +10,9 @@ use ::client::ClientError;
 use ::client::consumer::PartitionRecords;
 use host::{Clock, Host, Instant};
 use protocol::batch::Record;
+use schemas::framing::SchemaId;
 
+use super::decoder::{Decoded, Decoder};
 use crate::cli::ConsumeArgs;
 use crate::output::Format;
 use crate::progress::Progress;
@@ -30,6 +32,9 @@ pub(super) struct Printer<'a> {
     chunk_bytes: usize,
     left: u64,
     write_error: Option<std::io::Error>,
+    decoder: Option<Decoder>,
+    /// The offset of the record that could not be decoded, and the reason.
+    undecoded: Option<(i64, String)>,
     is_interrupted: Arc<AtomicBool>,
     paused_at: Instant,
     pub(super) progress: Progress,
@@ -37,7 +42,12 @@ pub(super) struct Printer<'a> {
 
 impl<'a> Printer<'a> {
     /// `expected` is the number of records up to the end offsets, if the command stops there.
-    pub(super) fn new(host: &Host, args: &'a ConsumeArgs, expected: Option<u64>) -> Printer<'a> {
+    pub(super) fn new(
+        host: &Host,
+        args: &'a ConsumeArgs,
+        decoder: Option<Decoder>,
+        expected: Option<u64>,
+    ) -> Printer<'a> {
         let clock = host.clock();
         Printer {
             args,
@@ -46,6 +56,8 @@ impl<'a> Printer<'a> {
             chunk_bytes: CHUNK_BYTES,
             left: args.max.unwrap_or(u64::MAX),
             write_error: None,
+            decoder,
+            undecoded: None,
             is_interrupted: Arc::default(),
             paused_at: clock.now(),
             progress: Progress::beside_stdout(clock, "records", args.max.into_iter().chain(expected).min()),
@@ -53,8 +65,8 @@ impl<'a> Printer<'a> {
     }
 
     /// A printer that stops at SIGINT or SIGTERM, so that the command can store its progress and leave its group.
-    pub(super) fn until_signal(host: &Host, args: &'a ConsumeArgs) -> Printer<'a> {
-        let mut printer = Printer::new(host, args, None);
+    pub(super) fn until_signal(host: &Host, args: &'a ConsumeArgs, decoder: Option<Decoder>) -> Printer<'a> {
+        let mut printer = Printer::new(host, args, decoder, None);
         printer.chunk_bytes = MEMBER_CHUNK_BYTES;
         let is_interrupted = Arc::clone(&printer.is_interrupted);
         drop(host.spawn("signal", async move {
@@ -63,9 +75,10 @@ impl<'a> Printer<'a> {
         printer
     }
 
-    /// How many more records may be printed. It is 0 after `--max` records, a signal or a failed write.
+    /// How many more records may be printed. It is 0 after `--max` records, a signal or a failure.
     pub(super) fn left(&self) -> u64 {
-        if self.is_closed() || self.is_interrupted.load(Ordering::Relaxed) { 0 } else { self.left }
+        let has_failed = self.is_closed() || self.undecoded.is_some();
+        if has_failed || self.is_interrupted.load(Ordering::Relaxed) { 0 } else { self.left }
     }
 
     /// Whether a write has failed. The records of its chunk count as not printed.
@@ -74,7 +87,17 @@ impl<'a> Printer<'a> {
     }
 
     pub(super) fn check_output(&self) -> Result<(), String> {
-        crate::output::check_write(self.write_error.as_ref())
+        crate::output::check_write(self.write_error.as_ref())?;
+        self.undecoded.as_ref().map_or(Ok(()), |(_, reason)| Err(reason.clone()))
+    }
+
+    pub(super) fn decodes(&self) -> bool {
+        self.decoder.is_some()
+    }
+
+    /// The printer has taken this record, but has not printed it.
+    pub(super) fn undecoded_offset(&self) -> Option<i64> {
+        self.undecoded.as_ref().map(|(offset, _)| *offset)
     }
 
     /// Writes one chunk, and returns the number of its records. Takes no record that it does not try to write.
@@ -86,19 +109,49 @@ impl<'a> Printer<'a> {
         self.chunk.clear();
         let mut count = 0;
         for record in records.take(usize::try_from(self.left()).unwrap_or(usize::MAX)) {
-            let record: &Record = record.borrow();
-            if self.args.target.format == Format::Table {
-                self.chunk.extend_from_slice(record.value.as_deref().unwrap_or_default());
-            } else {
-                write_json(&mut self.chunk, &self.args.topic, partition, record)
-                    .expect("a Vec accepts all bytes");
-            }
-            self.chunk.push(b'\n');
+            self.add(partition, record.borrow(), &Decoded::default());
             count += 1;
             if self.chunk.len() >= self.chunk_bytes {
                 break;
             }
         }
+        self.write_chunk(count)
+    }
+
+    /// Like `print_some`, but may wait for the registry. It stops at a record that cannot be decoded.
+    pub(super) async fn print_decoded(
+        &mut self,
+        partition: i32,
+        next: &mut (dyn FnMut() -> Option<Record> + Send),
+    ) -> usize {
+        self.chunk.clear();
+        let mut count = 0;
+        while (count as u64) < self.left() && self.chunk.len() < self.chunk_bytes {
+            let (Some(decoder), Some(record)) = (&mut self.decoder, next()) else { break };
+            match decoder.decode(partition, &record).await {
+                Ok(decoded) => {
+                    self.add(partition, &record, &decoded);
+                    count += 1;
+                }
+                Err(reason) => self.undecoded = Some((record.offset.0, reason)),
+            }
+        }
+        self.write_chunk(count)
+    }
+
+    #[inline]
+    fn add(&mut self, partition: i32, record: &Record, decoded: &Decoded) {
+        if self.args.target.format == Format::Table {
+            let json = decoded.value.as_ref().map(|(_, json)| json.as_bytes());
+            self.chunk.extend_from_slice(json.or(record.value.as_deref()).unwrap_or_default());
+        } else {
+            write_json(&mut self.chunk, &self.args.topic, partition, record, decoded)
+                .expect("a Vec accepts all bytes");
+        }
+        self.chunk.push(b'\n');
+    }
+
+    fn write_chunk(&mut self, count: usize) -> usize {
         let mut out = std::io::stdout().lock();
         if let Err(error) = out.write_all(&self.chunk).and_then(|()| out.flush()) {
             self.write_error.get_or_insert(error);
@@ -110,16 +163,19 @@ impl<'a> Printer<'a> {
     }
 
     /// Returns whether another chunk may follow. The records before a damaged one are printed.
-    pub(super) fn print_chunk(&mut self, records: &mut PartitionRecords) -> Result<bool, ClientError> {
+    pub(super) async fn print_chunk(&mut self, records: &mut PartitionRecords) -> Result<bool, ClientError> {
         let mut failure = None;
         let partition = records.partition.1;
-        let count =
-            self.print_some(partition, records.map_while(|next| next.map_err(|e| failure = Some(e)).ok()));
+        let mut next = || records.next()?.map_err(|e| failure = Some(e)).ok();
+        let count = match self.decodes() {
+            true => self.print_decoded(partition, &mut next).await,
+            false => self.print_some(partition, std::iter::from_fn(next)),
+        };
         failure.map_or(Ok(count > 0), Err)
     }
 
-    pub(super) fn print_all(&mut self, records: &mut PartitionRecords) -> Result<(), ClientError> {
-        while self.print_chunk(records)? {}
+    pub(super) async fn print_all(&mut self, records: &mut PartitionRecords) -> Result<(), ClientError> {
+        while self.print_chunk(records).await? {}
         Ok(())
     }
 
@@ -135,7 +191,13 @@ impl<'a> Printer<'a> {
 }
 
 /// Writes the fields in alphabetical order.
-fn write_json(out: &mut Vec<u8>, topic: &str, partition: i32, record: &Record) -> std::io::Result<()> {
+fn write_json(
+    out: &mut Vec<u8>,
+    topic: &str,
+    partition: i32,
+    record: &Record,
+    decoded: &Decoded,
+) -> std::io::Result<()> {
     out.extend_from_slice(b"{\"headers\":[");
     for (index, header) in record.headers.iter().enumerate() {
         out.extend_from_slice(if index == 0 { b"[" } else { b",[" });
@@ -145,14 +207,29 @@ fn write_json(out: &mut Vec<u8>, topic: &str, partition: i32, record: &Record) -
         out.push(b']');
     }
     out.extend_from_slice(b"],\"key\":");
-    write_text(out, record.key.as_deref())?;
+    write_part(out, "key", record.key.as_deref(), decoded.key.as_ref())?;
     let Record { offset, timestamp, .. } = record;
     write!(out, ",\"offset\":{},\"partition\":{partition},\"timestamp\":{timestamp},\"topic\":", offset.0)?;
     serde_json::to_writer(&mut *out, topic)?;
     out.extend_from_slice(b",\"value\":");
-    write_text(out, record.value.as_deref())?;
+    write_part(out, "value", record.value.as_deref(), decoded.value.as_ref())?;
     out.push(b'}');
     Ok(())
+}
+
+/// Decoded data is followed by the id of its schema, which distinguishes it from other data.
+#[inline]
+fn write_part(
+    out: &mut Vec<u8>,
+    name: &str,
+    bytes: Option<&[u8]>,
+    decoded: Option<&(SchemaId, String)>,
+) -> std::io::Result<()> {
+    match decoded {
+        None => write_text(out, bytes),
+        Some((SchemaId::Number(id), json)) => write!(out, "{json},\"{name}_schema_id\":{id}"),
+        Some((SchemaId::Guid(guid), json)) => write!(out, "{json},\"{name}_schema_id\":\"{guid}\""),
+    }
 }
 
 /// Valid UTF-8 becomes a string. Other bytes become an object with base64, so that the two cannot be confused.
@@ -187,7 +264,7 @@ mod tests {
             ],
         };
         let mut line = Vec::new();
-        write_json(&mut line, "t", 2, &record).unwrap();
+        write_json(&mut line, "t", 2, &record, &Decoded::default()).unwrap();
         let expected = json!({
             "topic": "t", "partition": 2, "offset": 5, "timestamp": -1, "key": null, "value": "a \"ü\"\n",
             "headers": [["h", null], [{"base64": "/w=="}, ""]],

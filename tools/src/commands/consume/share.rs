@@ -10,6 +10,7 @@ use admin::offsets::{self, LATEST, Offsets};
 use protocol::{Str, Uuid};
 use wire::client::NamedPartition;
 
+use super::decoder::Decoder;
 use super::printer::Printer;
 use super::{connections, offsets_at, recreated};
 use crate::cli::ConsumeArgs;
@@ -29,6 +30,7 @@ struct SharePrinter<'a> {
 pub(super) async fn run(
     client: &Client,
     args: &ConsumeArgs,
+    decoder: Option<Decoder>,
     group: &str,
     topic_id: Uuid,
     partitions: &[NamedPartition],
@@ -39,7 +41,7 @@ pub(super) async fn run(
         set_missing_starts(client, args, &group, partitions).await?;
     }
     let ends = if args.exit_at_end { Some(offsets::at(client, partitions, LATEST).await?) } else { None };
-    let printer = Printer::until_signal(&client.host, args);
+    let printer = Printer::until_signal(&client.host, args, decoder);
     let consumer = ShareConsumer::subscribe(connections(client), &group, &[Str::from(args.topic.as_str())]);
     let mut command = SharePrinter { client, args, group, topic_id, consumer, printer };
     let consumed = command.consume(ends.as_ref()).await;
@@ -98,8 +100,13 @@ impl SharePrinter<'_> {
         for AcquiredRecords { partition, records } in acquired {
             let mut rest = &records[..];
             while !rest.is_empty() && self.printer.left() > 0 {
-                let written =
-                    self.printer.print_some(partition.1, rest.iter().map(|acquired| &acquired.record));
+                let written = if self.printer.decodes() {
+                    let mut unread = rest.iter();
+                    let mut next = || unread.next().map(|acquired| acquired.record.clone());
+                    self.printer.print_decoded(partition.1, &mut next).await
+                } else {
+                    self.printer.print_some(partition.1, rest.iter().map(|acquired| &acquired.record))
+                };
                 for acquired in &rest[..written] {
                     self.consumer.acknowledge(partition, acquired.record.offset.0, Acknowledgement::Accept);
                 }

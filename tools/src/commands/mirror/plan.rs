@@ -6,8 +6,8 @@ use admin::client::{Client, check_code, to_message};
 use admin::groups::{self, Listed};
 use admin::mirrors::{Known, known, source, transactions};
 use admin::offsets::EARLIEST;
-use metadata::Mirror;
 use metadata::acls::all_entries;
+use metadata::{Mirror, schema_validation};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{
@@ -72,6 +72,9 @@ pub(super) async fn run(client: &Client, args: MirrorCreateArgs) -> Result<Outpu
             "MirrorMaker 2 heartbeat topics would be copied; use --exclude to skip them: {}",
             heartbeats.join(", ")
         ));
+    }
+    if let Some(note) = source::schemas_note(client, &mirror, &there).await {
+        output.note(note);
     }
     if let Some(note) = transactional_producers(client, &source).await {
         output.note(note);
@@ -237,11 +240,14 @@ async fn configs_left_out(source: &Client, topics: &[&MetadataResponseTopic]) ->
     let request =
         DescribeConfigsRequest { resources: topics.iter().map(resource).collect(), ..Default::default() };
     let mut left_out: BTreeMap<Str, BTreeSet<Str>> = BTreeMap::new();
+    let mut validated = Vec::new();
     for topic in source.call(&request).await?.results {
         if ErrorCode::from_code(topic.error_code) != ErrorCode::None {
             continue;
         }
         let set = topic.configs.iter().filter(|config| config.config_source == SET_BY_TOPIC);
+        let is_on = |name: &str| set.clone().any(|c| c.name == *name && c.value.as_deref() == Some("true"));
+        validated.extend(schema_validation::switches().any(is_on).then(|| topic.resource_name.detached()));
         for config in set.filter(|c| config::topic().get(&c.name).is_none() || c.name.starts_with("remote."))
         {
             left_out.entry(config.name.detached()).or_default().insert(topic.resource_name.detached());
@@ -254,7 +260,14 @@ async fn configs_left_out(source: &Client, topics: &[&MetadataResponseTopic]) ->
             topics.first().map_or("", |t| t.as_str())
         )
     };
-    Ok(left_out.into_iter().map(note).collect())
+    let validation = validated.first().map(|first| {
+        format!(
+            "{} topics validate schemas, e.g. {first}; their copies get these settings only if a broker in this \
+             cluster has weir.registry.address",
+            validated.len()
+        )
+    });
+    Ok(left_out.into_iter().map(note).chain(validation).collect())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Compares a whole key or header value with what the user has typed, or has pasted from a page.
 
 use super::{HEX_PREFIX, parse_bytes};
-use crate::messages::decode::{Decoded, Schemas, hex, json};
+use crate::messages::decode::{Decoded, hex, json};
 
 /// The label that lists show before binary data.
 const HEX_LABEL: &str = "hex ";
@@ -32,15 +32,15 @@ impl Whole {
     }
 
     /// Sets `problem` if the bytes had to be compared without their schema.
-    pub(super) fn matches(
+    pub(super) fn matches<'a>(
         &self,
         bytes: Option<&[u8]>,
-        schemas: &mut Schemas,
+        decode: impl FnOnce() -> Decoded<'a>,
         problem: &mut Option<String>,
     ) -> bool {
         self.encodings.iter().any(|encoding| Some(encoding.as_slice()) == bytes)
             || self.json.as_ref().is_some_and(|wanted| {
-                let mut decoded = Decoded::new(bytes, schemas);
+                let mut decoded = decode();
                 if problem.is_none() && self.is_structured() {
                     *problem = decoded.problem.take();
                 }

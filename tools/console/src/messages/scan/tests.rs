@@ -39,7 +39,7 @@ fn fetch(log: &Log, window: Window, is_first: bool) -> Chunk {
 }
 
 fn start(logs: &[Log], direction: Direction, key: &str, limits: Limits) -> Scan<()> {
-    let mut scan = Scan::new(direction, Filter::parse("", key, "", "").unwrap(), limits, |_, _| ());
+    let mut scan = Scan::new(direction, Filter::parse("", key, "", "").unwrap(), limits, Arc::new(|_, _| ()));
     for (partition, log) in (0..).zip(logs) {
         scan.add(partition, 0..log.last().map_or(0, |batch| batch.header.next_offset().0));
     }
@@ -49,7 +49,7 @@ fn start(logs: &[Log], direction: Direction, key: &str, limits: Limits) -> Scan<
 /// Returns the number of rounds.
 fn run(scan: &mut Scan<()>, logs: &[Log], elapsed: Duration) -> usize {
     let mut context = Context {
-        schemas: Box::new(|_| Err(String::new())),
+        decoder: Decoder::new(Box::new(|_, _| Err(String::new()))),
         elapsed: Box::new(move || elapsed),
         now_ms: NOW_MS,
     };

@@ -5,7 +5,7 @@ use admin::pasted;
 use metadata::acls::{Acl, WILDCARD};
 use protocol::access::{Operation, PatternType, Permission, Resource, ResourceType};
 
-use super::{cluster_allows, failed_page, tabbed_page};
+use super::{failed_page, tabbed_page};
 use crate::html::form::Field;
 use crate::prelude::*;
 
@@ -21,7 +21,7 @@ pub(super) async fn list(visit: Visit) -> Outcome {
         }
         Err(why) => return failed_page(&visit, why),
     };
-    let may_alter = cluster_allows(&visit, Operation::Alter).await;
+    let may_alter = visit.may_on_cluster(Operation::Alter);
     let mut table = Table::new(&visit, "ACLs", entries.into_iter().map(|acl| (acls::in_short(&acl), acl)))
         .filter(|(text, _)| text)
         .empty("There are no ACLs.")

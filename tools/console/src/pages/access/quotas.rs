@@ -6,7 +6,7 @@ use protocol::access::Operation;
 use protocol::messages::alter_client_quotas_request::EntityData;
 use protocol::messages::describe_client_quotas_response::{EntryData, ValueData};
 
-use super::{cluster_allows, failed_page, tabbed_page};
+use super::{failed_page, tabbed_page};
 use crate::html::form::Field;
 use crate::prelude::*;
 
@@ -35,7 +35,7 @@ pub(super) async fn list(visit: Visit) -> Outcome {
         Ok(entries) => entries,
         Err(why) => return failed_page(&visit, why),
     };
-    let may_alter = cluster_allows(&visit, Operation::AlterConfigs).await;
+    let may_alter = visit.may_on_cluster(Operation::AlterConfigs);
     let mut table = Table::new(&visit, "Quotas", entries.into_iter().flat_map(rows))
         .filter(|row| &row.label)
         .empty("There are no quotas.")

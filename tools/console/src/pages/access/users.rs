@@ -6,7 +6,7 @@ use admin::{acls, pasted, users};
 use protocol::access::Operation;
 use protocol::scram::ScramMechanism;
 
-use super::{cluster_allows, failed_page, tabbed_page};
+use super::{failed_page, tabbed_page};
 use crate::html::form::Field;
 use crate::page::Page;
 use crate::prelude::*;
@@ -25,7 +25,7 @@ pub(super) async fn list(visit: Visit) -> Outcome {
         Ok(accounts) => accounts,
         Err(why) => return failed_page(&visit, why),
     };
-    let may_alter = cluster_allows(&visit, Operation::Alter).await;
+    let may_alter = visit.may_on_cluster(Operation::Alter);
     let authentication = |(_, account): &Row| {
         html! {
             @for mechanism in &account.mechanisms { (widgets::badge(Tone::Neutral, mechanism)) " " }

@@ -28,7 +28,7 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     let title = leaving.map_or_else(|| "Rebalance".to_owned(), |id| format!("Drain broker {id}"));
     visit.page(title).crumb("Brokers", visit.url("/brokers")).body(match proposal {
         Ok(proposal) => content(&visit, &cluster, &proposal, leaving.is_some()),
-        Err(why) => widgets::alert(why.full_message()),
+        Err(why) => widgets::alert(&visit.readable(why.full_message(), false)),
     })
 }
 

@@ -7,15 +7,17 @@ use admin::groups::GroupType;
 use admin::groups::describe::Described;
 use admin::groups::lag::{self, Total};
 use admin::groups::positions::{self, Position, Positions};
+use protocol::access::{Operation, Resource};
 use protocol::history::Measure;
 use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
 use wire::client::NamedPartition;
 
 use super::{page, requested, tone, verdict_badge};
-use crate::cells::{numbers, optional, partition_table, some_of};
+use crate::cells::{messages_link, numbers, optional, partition_table, some_of};
 use crate::chart::{self, Unit};
 use crate::history::{History, Query};
 use crate::prelude::*;
+use crate::topic::message_url;
 
 /// The coordinator reports no lag for a partition without an offset.
 type Row<'a> = (NamedPartition, (Position<'a>, Option<&'a PartitionLag>));
@@ -35,14 +37,30 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     let line = history.line("Unread messages", Measure::GroupLag, &group.name);
     page(&visit, &group).refreshing().body(html! {
         @if let Some(cause) = lag::explain(&report) {
-            (widgets::note(tone(&report.verdict), widgets::sentence(&cause)))
+            (widgets::note(tone(&report.verdict), with_link(&visit, &report, &cause)))
         }
         (totals(&group, &report))
-        (chart::render("Lag", Unit::Records, &[line]))
+        (chart::ranges(&visit))
+        (chart::render(&visit, "Lag", Unit::Records, &[line]))
         @if let Some(positions) = positions {
             (widgets::section("Partitions", partitions(&visit, &group, positions, &report.lags)))
         }
     })
+}
+
+/// Links the record at which a group stalls. The offset can be that of a transaction marker, so the list is linked too.
+fn with_link(visit: &Visit, report: &ListedGroup, cause: &str) -> Markup {
+    let worst =
+        lag::worst_partition(report).filter(|it| visit.may(Operation::Read, Resource::topic(&it.topic)));
+    let Some(worst) = worst else { return widgets::sentence(cause) };
+    let (index, offset) = (worst.partition_index, worst.committed_offset);
+    let record = format!("the record at offset {offset}");
+    let Some((before, after)) = cause.rsplit_once(&record) else { return widgets::sentence(cause) };
+    html! {
+        (widgets::sentence(before))
+        a href=(message_url(visit, &worst.topic, index, offset)) { (record) }
+        (widgets::sentence(after)) ". " (messages_link(visit, &(worst.topic.clone(), index), offset))
+    }
 }
 
 fn totals(group: &Described, report: &ListedGroup) -> Markup {
@@ -82,13 +100,15 @@ fn partitions<'a>(
     let offset = if group.kind == GroupType::Share { "Start offset" } else { "Committed offset" };
     let verdict = |(_, (position, lag)): &Row<'a>| match (lag, position.current) {
         (Some(lag), _) => verdict_badge(&lag.verdict),
-        (None, None) => widgets::badge(Tone::Neutral, "no offset yet"),
+        (None, None) => widgets::state(Tone::Neutral, "no offset yet"),
         (None, Some(_)) => widgets::unknown(),
     };
     let readers =
         |(_, (position, _)): &Row<'a>| some_of(position.members.iter().map(|member| &member.client_id));
     partition_table(visit, "Partitions", rows.collect())
         .filter(|((topic, _), _)| topic.as_str())
+        .tone(|(_, (_, lag))| lag.map_or(Tone::Neutral, |lag| tone(&lag.verdict)))
+        .column(numbers("Lag", format::count, |(_, (_, lag)): &Row<'a>| lag.and_then(lag::records)))
         .column(Column::new("Verdict", verdict))
         .column(numbers(offset, format::count, |(_, (position, lag)): &Row<'a>| {
             lag.map(|lag| lag.committed_offset).filter(|offset| *offset >= 0).or(position.current)
@@ -96,7 +116,6 @@ fn partitions<'a>(
         .column(numbers("End offset", format::count, |(_, (_, lag)): &Row<'a>| {
             lag.map(|lag| lag.end_offset).filter(|end| *end >= 0)
         }))
-        .column(numbers("Lag", format::count, |(_, (_, lag)): &Row<'a>| lag.and_then(lag::records)))
         .column(numbers("Oldest unread", format::duration, |(_, (_, lag)): &Row<'a>| {
             lag.map(|lag| lag.unread_for_ms).filter(|ms| *ms >= 0)
         }))

@@ -3,14 +3,14 @@
 //! The form of the preview carries the new offsets, so the result equals the preview even if messages arrive meanwhile.
 //! It also carries the old offsets, and is rejected if the group has left them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use admin::groups::GroupType;
 use admin::groups::describe::Described;
 use admin::groups::positions;
 use admin::groups::reset::{self, Move, Moves, Place};
 use admin::offsets::{self, EARLIEST, LATEST};
-use admin::{Remarks, moment};
+use admin::{Remarks, moment, pasted};
 use protocol::Str;
 use wire::client::NamedPartition;
 
@@ -23,6 +23,8 @@ type Row = (NamedPartition, Move);
 /// The old and the new offset of each partition.
 type Previewed = BTreeMap<NamedPartition, (Option<i64>, i64)>;
 
+/// The form offers the partitions below this number.
+const OFFERED_PARTITIONS_MAX: i32 = 1000;
 const PLACES: [(&str, &str); 6] = [
     ("earliest", "The earliest message"),
     ("latest", "The end"),
@@ -39,18 +41,63 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     }
     let preview =
         if visit.param("to").is_empty() { Ok(Markup::default()) } else { preview(&visit, &group).await };
+    let choices = choices(&visit, &group).await;
     let fields = html! {
         div.row {
             (form::Field::new(&visit, "to", "Reset to").select(&PLACES))
             (form::Field::new(&visit, "value", "Value").hint(format!("Times are in {}.", visit.zone_name())).text())
-            (form::Field::new(&visit, "topics", "Topics").hint("Empty for all. Example: `orders bills:0,2`").text())
-            (form::submit("Preview"))
         }
+        (choices)
+        (form::submit("Preview"))
     };
     page(&visit, &group).error(preview.as_ref().err().map(String::as_str)).body(html! {
         div.card { (form::get(url(&visit, "reset", &group.name).with("tz", visit.zone_name()), fields)) }
         (preview.unwrap_or_default())
     })
+}
+
+/// The topics and partitions in which the group has offsets.
+async fn choices(visit: &Visit, group: &Described) -> Markup {
+    let mut remarks = Remarks::default();
+    let all =
+        visit.part("Topics", positions::read(visit.client(), group, &mut remarks)).await.unwrap_or_default();
+    let topics: BTreeSet<&str> =
+        all.keys().map(|(topic, _)| topic.as_str()).chain(visit.params("topics")).collect();
+    let last = all.keys().map(|(_, index)| *index).max().unwrap_or(0).min(OFFERED_PARTITIONS_MAX - 1);
+    let topics = topics.into_iter().filter(|topic| !topic.is_empty()).map(str::to_owned);
+    html! {
+        @if !all.is_empty() { (form::choices(visit, "topics", "Topics (all, if none is selected)", topics)) }
+        details open[all.is_empty() || !visit.param("other").is_empty() || !visit.param("partitions").is_empty()] {
+            summary { "Single partitions, or another topic" }
+            div.stack {
+                (form::choices(visit, "partitions", "Partitions", (0..=last).map(|index| index.to_string())))
+                (form::Field::new(visit, "other", "Another topic").hint("One in which the group has no offsets yet").text())
+            }
+        }
+    }
+}
+
+/// The selected topics, as `orders` or `orders:0,2`. Empty for all.
+async fn selection(visit: &Visit) -> Result<Vec<String>, String> {
+    let names = visit.params("topics").into_iter().chain([pasted::name(visit.param("other"))]);
+    let names: Vec<String> = names.flat_map(str::split_whitespace).map(str::to_owned).collect();
+    let wanted: BTreeSet<&str> = visit.params("partitions").into_iter().collect();
+    match (wanted.is_empty(), names.is_empty()) {
+        (true, _) => return Ok(names),
+        (false, true) => return Err("Select the topics of these partitions.".to_owned()),
+        (false, false) => {}
+    }
+    let mut selection = Vec::new();
+    for topic in visit.client().topics(&names).await? {
+        let name = topic.name.unwrap_or_default();
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index.to_string());
+        let indexes: Vec<String> = indexes.filter(|index| wanted.contains(index.as_str())).collect();
+        if indexes.is_empty() {
+            return Err(format!("Topic {name} has none of the selected partitions."));
+        }
+        selection.push(format!("{name}:{}", indexes.join(",")));
+    }
+    Ok(selection)
 }
 
 fn place(visit: &Visit) -> Result<Place, String> {
@@ -68,13 +115,13 @@ fn place(visit: &Visit) -> Result<Place, String> {
 }
 
 async fn preview(visit: &Visit, group: &Described) -> Result<Markup, String> {
-    let topics: Vec<String> = visit.param("topics").split_whitespace().map(str::to_owned).collect();
+    let topics = selection(visit).await?;
     let place = place(visit)?;
     let Some(moves) = visit.part("Preview", reset::plan(visit.client(), group, &topics, place)).await else {
         return Ok(Markup::default());
     };
     if moves.is_empty() {
-        return Err("This group has no offsets yet. Enter the topics to reset.".to_owned());
+        return Err("This group has no offsets yet. Enter a topic to reset.".to_owned());
     }
     let sum = |of: fn(&Move) -> i64| format::count(moves.values().map(of).fold(0, i64::saturating_add));
     let changed = moves.values().filter(|moved| moved.current != Some(moved.new)).count();

@@ -1,12 +1,34 @@
 //! Renders keys, values and headers. Labels such as "null" have a frame, so that no content can look like them.
 
+use jiff::Timestamp;
+use maud::{PreEscaped, Render};
+
 use crate::messages::decode::json::{self, Kind, Token};
 use crate::messages::decode::{Decoded, Format, hex};
 use crate::messages::source::Uncommitted;
 use crate::prelude::*;
 
-pub(super) fn description(decoded: &Decoded<'_>) -> String {
-    format!("{} · {}", decoded.format, format::bytes(decoded.size_bytes))
+const FOLD_BUTTON: &str =
+    r#"<button class="fold" type="button" aria-expanded="true" aria-label="Members"></button>"#;
+
+/// The format and the size. The name of a registered type links to its schema.
+pub(super) fn description(visit: &Visit, decoded: &Decoded<'_>, is_long: bool) -> Markup {
+    let name = decoded.type_name.as_deref().map(|name| match decoded.format {
+        Format::Registered(schemas::Format::Json, _) => name,
+        _ if is_long => name,
+        _ => name.rsplit('.').next().unwrap_or(name),
+    });
+    html! {
+        span.description {
+            @if let Format::Registered(format, id) = decoded.format {
+                a href=(visit.url("/schemas/ids").segment(id)) title={ (format) ", schema " (id) } {
+                    @if let Some(name) = name { (widgets::name(name)) } @else { (format) }
+                }
+                @if is_long { " · " @if name.is_some() { (format) ", " } "schema " (id) }
+            } @else if let Some(name) = name { (name) } @else { (decoded.format) }
+            " · " (format::bytes(decoded.size_bytes))
+        }
+    }
 }
 
 /// For a table cell.
@@ -20,7 +42,7 @@ pub(crate) fn inline(decoded: &Decoded<'_>) -> Markup {
                 }
             } @else if decoded.format == Format::Binary {
                 span.control { "hex" } (format!(" {:#}", hex::Digits(&decoded.content)))
-            } @else if decoded.size_bytes == 0 {
+            } @else if decoded.content.is_empty() {
                 span.control { (decoded.format.to_string()) }
             } @else {
                 (text(&decoded.content))
@@ -37,7 +59,7 @@ pub(super) fn block(label: &str, decoded: &Decoded<'_>) -> Markup {
             // Without an element, browsers would drop a leading line break.
             code {
                 @if let Some(json) = decoded.json() {
-                    @for (space, token) in json::indented(json) { (space) (highlighted(token)) }
+                    (tree(json))
                 } @else if decoded.format == Format::Binary {
                     (hex::dump(&decoded.content))
                 } @else {
@@ -46,6 +68,29 @@ pub(super) fn block(label: &str, decoded: &Decoded<'_>) -> Markup {
             }
         }
     }
+}
+
+/// Indented JSON in which each object and array has a button that folds it. The text may be truncated.
+fn tree(json: &str) -> Markup {
+    let (mut out, mut depth, mut tokens) = (String::new(), 0, json::indented(json).peekable());
+    while let Some((space, token)) = tokens.next() {
+        out.push_str(&space);
+        match token.kind {
+            Kind::Open => match tokens.next_if(|(_, next)| next.kind == Kind::Close) {
+                Some((_, close)) => out.extend([token.text, close.text]),
+                None => {
+                    out.extend([FOLD_BUTTON, token.text, "<span class=\"members\">"]);
+                    depth += 1;
+                }
+            },
+            Kind::Close if depth > 0 => {
+                out.extend(["</span>", token.text]);
+                depth -= 1;
+            }
+            _ => highlighted(token).render_to(&mut out),
+        }
+    }
+    PreEscaped(out + &"</span>".repeat(depth))
 }
 
 fn text(bytes: &[u8]) -> Markup {
@@ -75,10 +120,12 @@ pub(super) fn uncommitted(state: Uncommitted) -> Markup {
     }
 }
 
+/// Like `Visit::time`, with milliseconds.
 pub(super) fn time(visit: &Visit, timestamp: i64) -> Markup {
     if timestamp == protocol::batch::NO_TIMESTAMP {
-        html! { "No timestamp" }
-    } else {
-        visit.time(timestamp)
+        return html! { "No timestamp" };
     }
+    let Ok(time) = Timestamp::from_millisecond(timestamp) else { return visit.time(timestamp) };
+    let local = time.to_zoned_datetime(visit.zone().clone()).strftime("%Y-%m-%d %H:%M:%S%.3f %Z").to_string();
+    html! { time datetime=(time) title=(time) { (local) } }
 }

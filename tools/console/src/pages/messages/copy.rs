@@ -15,7 +15,7 @@ const CONSENT: &str = "Also copy uncommitted messages";
 
 pub(super) async fn page(visit: Visit) -> Outcome {
     let topic = Topic::of_page(&visit).await?;
-    let (source, mut selection) = (Source::uncommitted(&visit, &topic), selection(&visit)?);
+    let (source, mut selection) = (Source::uncommitted(&visit, &topic), selection(&visit, SELECTED_MAX)?);
     let mut page = sub_page(&visit, &topic, "Copy messages");
     let survey = Box::pin(survey(source, selection.clone())).await.unwrap_or_else(|problem| {
         visit.missing("The selected messages", problem.text);
@@ -89,14 +89,14 @@ fn headers_field(visit: &Visit, default: &str) -> Markup {
     Field::new(visit, "headers", "Headers").value(default).select(&options)
 }
 
-fn selection(visit: &Visit) -> Result<Selection, Problem> {
+pub(super) fn selection(visit: &Visit, count_max: usize) -> Result<Selection, Problem> {
     let position = |text: &str| {
         let (partition, offset) = text.split_once('-')?;
         partition.parse().ok().zip(offset.parse().ok())
     };
-    let given = Some(visit.params("message")).filter(|given| (1..=SELECTED_MAX).contains(&given.len()));
+    let given = Some(visit.params("message")).filter(|given| (1..=count_max).contains(&given.len()));
     let selection = given.and_then(|given| given.into_iter().map(position).collect());
-    selection.ok_or_else(|| Problem::invalid(format!("Select 1 to {SELECTED_MAX} messages.")))
+    selection.ok_or_else(|| Problem::invalid(format!("Select 1 to {count_max} messages.")))
 }
 
 /// None sends dead letters back to their source.

@@ -1,22 +1,33 @@
-//! One message with its key, value and headers, and the download of their original bytes.
+//! One message with its key, value and headers, as a page or inside the list, and its downloads.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol::access::Operation;
 use protocol::batch::Record;
 
-use super::{STYLE, content};
+use super::{CONTROLS_SCRIPT, content, search_form};
+use crate::messages::HEADERS_MAX;
 use crate::messages::dead_letter::Origin;
-use crate::messages::decode::{Decoded, Format, Schemas, big_endian};
+use crate::messages::decode::{Choice, Decoded, Decoder, Format, Part, big_endian, json};
+use crate::messages::export::Layout;
 use crate::messages::filter::format_bytes;
+use crate::messages::read::{self, Query, Start};
+use crate::messages::scan::Limits;
 use crate::messages::source::{Selected, Source, Uncommitted};
-use crate::messages::{HEADERS_MAX, registry};
 use crate::pages::topics::sub_page;
 use crate::prelude::*;
 use crate::topic::{Topic, message_url};
 use crate::{page, workers};
 
 const SHOWN_BYTES_MAX: usize = 32_000;
+/// On request. The markup can be 35 times as large.
+const MORE_BYTES_MAX: usize = 500_000;
 /// A longer key does not fit into a link.
 const LINKED_KEY_BYTES_MAX: usize = 1000;
-const VIEWS: [(&str, &str, Format); 2] = [("text", "Text", Format::Text), ("hex", "Hex", Format::Binary)];
+/// Indenting multiplies the size of deeply nested JSON, so larger documents are downloaded as they are.
+const INDENTED_BYTES_MAX: usize = 100_000;
+const VIEWS: [(&str, &str); 3] = [("", "Decoded"), ("text", "Text"), ("hex", "Hex")];
 
 /// The message that the path names.
 struct Detail {
@@ -25,103 +36,201 @@ struct Detail {
     partition: i32,
     record: Record,
     uncommitted: Option<Uncommitted>,
+    /// Applies to the key, the value and the headers.
+    view: Choice,
 }
 
 pub(super) async fn show(visit: Visit) -> Outcome {
+    if !visit.param("step").is_empty() {
+        return Box::pin(neighbour(&visit)).await;
+    }
     let _permit = workers::reserve_reader(&visit).await?;
-    let (detail, mut schemas) = (Detail::load(&visit).await?, registry::schemas(&visit));
-    workers::run(&visit, move || detail.page(&mut *schemas)).await?
+    let (detail, mut decoder) = Detail::load(&visit).await?;
+    workers::run(&visit, move || detail.page(&mut decoder)).await?
+}
+
+/// Redirects to the next or the previous message of the partition. Offsets can have gaps.
+async fn neighbour(visit: &Visit) -> Outcome {
+    let topic = Topic::of_page(visit).await?;
+    topic.require(Operation::Read)?;
+    let partition = topic.parse_partition(visit.param("partition"))?;
+    let (offset, is_next) = (visit.parsed::<i64>("offset")?.unwrap_or(0), visit.param("step") == "next");
+    let (start, position) =
+        if is_next { (Start::Offset(0), offset.saturating_add(1)) } else { (Start::Newest, offset) };
+    let mut query = Query::new(start, vec![partition], Limits { rows: 1, bytes: u64::MAX });
+    query.cursor.0.insert(partition, position);
+    let scan = read::step(Source::uncommitted(visit, &topic), &query, Arc::new(|_, _| ())).await?.scan;
+    let url = |offset| Url {
+        path: message_url(visit, &topic.name, partition, offset).path,
+        ..visit.here().without("step")
+    };
+    let side = if is_next { "later" } else { "earlier" };
+    match scan.rows.first() {
+        Some(row) => visit.redirect(url(row.offset)),
+        None if scan.unread() == 0 && visit.missing_parts().is_empty() => {
+            visit.done(url(offset), format!("Partition {partition} has no {side} message."))
+        }
+        None => Err(Problem::unavailable(format!("The {side} messages could not be read."))),
+    }
 }
 
 pub(super) async fn download(visit: Visit) -> Outcome {
     let load = async {
-        let record = Detail::load(&visit).await?.record;
-        let header = |index: &str| record.headers.get(index.parse::<usize>().ok()?)?.value.clone();
-        let bytes = match visit.param("part") {
-            "key" => record.key.clone(),
-            "value" => record.value.clone(),
-            part => part.strip_prefix("header-").and_then(header),
-        };
+        let (detail, mut decoder) = Detail::load(&visit).await?;
+        let bytes = workers::run(&visit, move || detail.file(&mut decoder)).await?;
         bytes.ok_or_else(|| Problem::not_found("This part of the message is null or does not exist."))
     };
     let name = ["topic", "partition", "offset", "part"].map(|name| visit.param(name)).join("-");
-    page::download(&(name + ".bin"), workers::download(&visit, Box::pin(load)).await?)
+    let name = if name.ends_with(".json") { name } else { name + ".bin" };
+    page::download(&name, workers::download(&visit, Box::pin(load)).await?)
 }
 
 impl Detail {
-    async fn load(visit: &Visit) -> Result<Detail, Problem> {
+    async fn load(visit: &Visit) -> Result<(Detail, Decoder), Problem> {
         let topic = Topic::of_page(visit).await?;
         let partition = topic.parse_partition(visit.param("partition"))?;
         let offset = visit.parsed("offset")?.unwrap_or(-1);
+        let view = Choice::parse(visit.param("view"))?;
+        let choices = if view == Choice::Detect { search_form::choices(visit)? } else { [view; 2] };
         let Selected { mut records, uncommitted } =
             Source::uncommitted(visit, &topic).records(partition, &[offset]).await?;
-        Ok(Detail { visit: visit.clone(), topic, partition, record: records.remove(0), uncommitted })
+        let (decoder, record) = (read::decoder(visit, &topic, choices), records.remove(0));
+        Ok((Detail { visit: visit.clone(), topic, partition, record, uncommitted, view }, decoder))
     }
 
-    fn url(&self) -> Url {
-        message_url(&self.visit, &self.topic.name, self.partition, self.record.offset.0)
-    }
-
-    fn page(&self, schemas: &mut Schemas) -> Outcome {
-        let Detail { visit, topic, partition, record, uncommitted } = self;
-        let (offset, in_partition) = (record.offset.0, topic.url(visit).with("partition", partition));
-        let actions = html! {
-            @if let Some(key) = record.key.as_ref().filter(|key| key.len() <= LINKED_KEY_BYTES_MAX) {
-                (widgets::button(in_partition.clone().with("key", format_bytes(key)), "Find this key"))
+    /// The original bytes of a part, or JSON.
+    fn file(&self, decoder: &mut Decoder) -> Option<Bytes> {
+        let record = &self.record;
+        let readable = |json: &str| match json.len() > INDENTED_BYTES_MAX {
+            true => Bytes::from(json.to_owned()),
+            false => json::indented(json)
+                .map(|(space, token)| space + &token.readable())
+                .collect::<String>()
+                .into(),
+        };
+        match self.visit.param("part") {
+            "key" => record.key.clone(),
+            "value" => record.value.clone(),
+            "key.json" => decoder.decode(record, Part::Key).json().map(readable),
+            "value.json" => decoder.decode(record, Part::Value).json().map(readable),
+            "message.json" => {
+                let content = Layout::JsonLines.content(record, decoder);
+                Some(readable(&Layout::JsonLines.line(
+                    self.partition,
+                    record.offset.0,
+                    self.uncommitted,
+                    &content,
+                )))
             }
-            (widgets::button(in_partition.with("from", offset), "Read from here"))
-            a.button.primary href=(topic.url(visit).segment("copy").with("message", format!("{partition}-{offset}"))) {
-                "Copy to a topic"
+            part => record.headers.get(part.strip_prefix("header-")?.parse::<usize>().ok()?)?.value.clone(),
+        }
+    }
+
+    fn url(&self, view: &str) -> Url {
+        let url = message_url(&self.visit, &self.topic.name, self.partition, self.record.offset.0);
+        let url = search_form::with_formats(&self.visit, url);
+        if view.is_empty() { url } else { url.with("view", view) }
+    }
+
+    fn here(&self) -> Url {
+        self.url(self.visit.param("view"))
+    }
+
+    fn page(&self, decoder: &mut Decoder) -> Outcome {
+        let Detail { visit, topic, record, .. } = self;
+        // The values have priority if the number of schemas is limited.
+        let (value, key) = (self.part(Part::Value, decoder), self.part(Part::Key, decoder));
+        let is_inline = !visit.param("inline").is_empty();
+        let body = html! {
+            div.message {
+                (self.toolbar(is_inline))
+                @if let Some(state) = self.uncommitted { p { (content::uncommitted(state)) " " (explanation(state)) } }
+                div.parts { (value) div.stack { (key) (self.headers()) (self.facts()) } }
             }
         };
+        if is_inline {
+            return page::fragment(html! { (page::missing_note(visit)) (body) });
+        }
+        sub_page(visit, topic, &format!("Message {}", record.offset)).script(CONTROLS_SCRIPT).body(body)
+    }
+
+    fn toolbar(&self, is_inline: bool) -> Markup {
+        let Detail { visit, topic, partition, record, .. } = self;
+        let in_partition = search_form::with_formats(visit, topic.url(visit)).with("partition", partition);
+        let with_message =
+            |page| topic.url(visit).segment(page).with("message", format!("{partition}-{}", record.offset));
+        html! {
+            div.row.actions {
+                @for (step, label) in [("previous", "Previous"), ("next", "Next")] {
+                    @if is_inline { button type="button" data-step=(step) { (label) } }
+                    @else { (widgets::button(self.here().with("step", step), label)) }
+                }
+                div.notations role="group" aria-label="Format" {
+                    @for (view, label) in VIEWS {
+                        a href=(self.url(view)) data-inline aria-current=[(view == visit.param("view")).then_some("true")] {
+                            (label)
+                        }
+                    }
+                }
+                button type="button" data-copy=(self.here().segment("message.json")) { "Copy as JSON" }
+                @if let Some(key) = record.key.as_ref().filter(|key| key.len() <= LINKED_KEY_BYTES_MAX) {
+                    (widgets::button(in_partition.clone().with("key", format_bytes(key)), "Find this key"))
+                }
+                (widgets::button(in_partition.with("from", record.offset), "Read from here"))
+                @if !topic.is_internal && topic.allows(Operation::Write) {
+                    (widgets::button(with_message("produce"), "Edit and produce again"))
+                }
+                (widgets::button(with_message("copy"), "Copy to a topic"))
+                @if is_inline { (widgets::button(self.here(), "Open as a page")) }
+            }
+        }
+    }
+
+    fn facts(&self) -> Markup {
+        let Detail { visit, record, .. } = self;
         let mut facts = vec![
-            ("Partition", html! { (partition) }),
-            ("Offset", html! { (offset) }),
+            ("Partition", html! { (self.partition) }),
+            ("Offset", html! { (record.offset.0) }),
             ("Time", content::time(visit, record.timestamp)),
             ("Timestamp", html! { (record.timestamp) }),
         ];
         facts.extend(Origin::of(record).map(|origin| ("Dead letter from", origin_link(visit, &origin))));
-        let page =
-            sub_page(visit, topic, &format!("Message {offset}")).style(STYLE).tab("Decoded", self.url());
-        let page =
-            VIEWS.iter().fold(page, |page, (view, label, _)| page.tab(label, self.url().with("view", view)));
-        page.actions(actions).body(html! {
-            @if let Some(state) = *uncommitted {
-                p { (content::uncommitted(state)) " " (explanation(state)) }
-            }
-            (widgets::facts(facts))
-            (self.part("Key", record.key.as_deref(), schemas))
-            (self.part("Value", record.value.as_deref(), schemas))
-            (widgets::section("Headers", self.headers()))
-        })
+        widgets::facts(facts)
     }
 
-    /// The bytes in the format of the selected tab. None if the format is to be detected.
-    fn in_view<'a>(&self, bytes: Option<&'a [u8]>) -> Option<Decoded<'a>> {
-        let (.., format) = VIEWS.into_iter().find(|(view, ..)| *view == self.visit.param("view"))?;
-        (!bytes?.is_empty()).then(|| Decoded { format, ..Decoded::plain(bytes) })
-    }
-
-    fn part(&self, label: &str, bytes: Option<&[u8]>, schemas: &mut Schemas) -> Markup {
-        let decoded =
-            self.in_view(bytes).unwrap_or_else(|| Decoded::new(bytes, schemas)).truncated(SHOWN_BYTES_MAX);
-        let (name, number) = (label.to_lowercase(), big_endian(&decoded.content));
+    fn part(&self, part: Part, decoder: &mut Decoder) -> Markup {
+        let bytes_max = if self.visit.param("more").is_empty() { SHOWN_BYTES_MAX } else { MORE_BYTES_MAX };
+        let decoded = decoder.decode(&self.record, part).truncated(bytes_max);
+        let (name, label) = (part.name(), if part == Part::Key { "Key" } else { "Value" });
+        let json_url = decoded.json().map(|_| self.here().segment(format!("{name}.json")));
+        let is_converted = json_url.is_some() && decoded.format != Format::Json;
         html! {
             section.card.stack id=(name) {
                 div.row {
                     h2 { (label) }
-                    @if decoded.size_bytes == 0 { (content::inline(&decoded)) } @else {
-                        span.muted { (content::description(&decoded)) }
-                        a.download href=(self.url().segment(&name)) { "Download " (name) }
+                    @if decoded.content.is_empty() { (content::inline(&decoded)) } @else {
+                        span.muted { (content::description(&self.visit, &decoded, true)) }
+                        span.download {
+                            @if let Some(url) = &json_url {
+                                button.quiet type="button" data-copy=(url) { "Copy " (name) }
+                            }
+                            a href=(self.url("").segment(name)) { "Download " (name) }
+                        }
                     }
                 }
                 @if decoded.is_truncated {
                     p.note.warning {
-                        "Only the first " (format::bytes(SHOWN_BYTES_MAX)) " are shown. The download is complete."
+                        "Only the first " (format::bytes(bytes_max)) " are shown. Downloads are complete. "
+                        @if bytes_max < MORE_BYTES_MAX {
+                            a href=(self.here().with("more", "on")) data-inline { "Show up to " (format::bytes(MORE_BYTES_MAX)) } " "
+                        }
+                        @if let Some(url) = json_url.as_ref().filter(|_| is_converted) {
+                            a href=(url) { "Download the decoded " (name) }
+                        }
                     }
                 }
-                @if decoded.size_bytes > 0 { (content::block(label, &decoded)) }
-                @if let (Format::Binary, Some(number)) = (decoded.format, number) {
+                @if !decoded.content.is_empty() { (content::block(label, &decoded)) }
+                @if let (Format::Binary, Some(number)) = (decoded.format, big_endian(&decoded.content)) {
                     p.muted { "As a big-endian integer: " (number) }
                 }
                 @if let Some(problem) = &decoded.problem { p.muted { (widgets::sentence(problem)) } }
@@ -135,23 +244,30 @@ impl Detail {
             self.visit.missing("Headers", format!("only the first {HEADERS_MAX} are shown"));
         }
         let bytes_max = SHOWN_BYTES_MAX / headers.len().clamp(4, 100);
-        let name =
-            |index: &usize| content::inline(&Decoded::plain(Some(&headers[*index].key)).truncated(bytes_max));
-        let value = |index: &usize| {
-            let bytes = headers[*index].value.as_deref();
-            let decoded = self.in_view(bytes).unwrap_or_else(|| Decoded::plain(bytes)).truncated(bytes_max);
-            html! {
-                (content::inline(&decoded))
-                @if decoded.is_truncated {
-                    " " (widgets::button(self.url().segment(format!("header-{index}")), "Download"))
+        let value = |bytes: Option<&[u8]>| {
+            let in_view =
+                bytes.filter(|bytes| !bytes.is_empty()).and_then(|bytes| self.view.apply(bytes).ok());
+            in_view.unwrap_or_else(|| Decoded::plain(bytes)).truncated(bytes_max)
+        };
+        html! {
+            section.card.stack id="headers" {
+                div.row { h2 { "Headers" } @if headers.is_empty() { span.muted { "none" } } }
+                @if !headers.is_empty() {
+                    dl.headers {
+                        @for (index, header) in headers.iter().take(HEADERS_MAX).enumerate() {
+                            @let decoded = value(header.value.as_deref());
+                            dt { (content::inline(&Decoded::plain(Some(&header.key)).truncated(bytes_max))) }
+                            dd {
+                                (content::inline(&decoded))
+                                @if decoded.is_truncated {
+                                    " " a href=(self.url("").segment(format!("header-{index}"))) { "Download" }
+                                }
+                            }
+                        }
+                    }
                 }
             }
-        };
-        Table::new(&self.visit, "Headers", 0..headers.len().min(HEADERS_MAX))
-            .column(Column::new("Name", name))
-            .column(Column::new("Value", value))
-            .empty("This message has no headers.")
-            .render()
+        }
     }
 }
 

@@ -3,13 +3,15 @@
 //! GET returns the page with the first step. The script then requests further steps with POST, because the cursor of a
 //! topic with many partitions is too long for a URL.
 
+use std::sync::Arc;
+
 use admin::offsets::LATEST;
 use protocol::access::Operation;
 
 use super::progress::Progress;
-use super::{SCRIPT, STYLE, search_form, start};
+use super::{CONTROLS_SCRIPT, LIST_SCRIPT, export, search_form, start};
 use crate::cells::some_of;
-use crate::messages::read::{self, Query, Start};
+use crate::messages::read::{self, Query, Start, Until};
 use crate::messages::scan::{Row, Summarize};
 use crate::messages::source::Source;
 use crate::page::{self, Page};
@@ -39,8 +41,10 @@ impl Listing<'_> {
         } else {
             self.url.clone().with("tz", visit.zone_name())
         };
-        let (page, form) =
-            (page.style(STYLE), html! { div.card id="search" role="search" { (form::get(target, fields)) } });
+        let (page, form) = (
+            page.script(CONTROLS_SCRIPT),
+            html! { div id="search" role="search" { (form::get(target, fields)) } },
+        );
         let query = match search_form::query(visit, topic) {
             Ok(query) => query,
             Err(why) => return page.error(Some(&why)).body(form),
@@ -50,11 +54,16 @@ impl Listing<'_> {
         {
             return visit.redirect(self.url_from(time_ms));
         }
+        if let Some(Until::Time(time_ms)) = query.until
+            && !start::is_exact(visit.param("until"))
+        {
+            return visit.redirect(self.search_url().with("until", start::exact(time_ms, visit.zone())));
+        }
         let source = Source { visit, topic, read_committed: visit.param("uncommitted").is_empty() };
         if let Some(time_ms) = pasted_timestamp(source, &query).await {
             return visit.redirect(self.url_from(time_ms));
         }
-        let step = read::step(source, &query, self.cells).await?;
+        let step = read::step(source, &query, Arc::clone(&self.cells)).await?;
         let progress = Progress::after(visit, self.search_url(), &query, &step);
         let rows = html! { tbody id="rows" { @for row in &step.scan.rows { (self.row(row)) } } };
         if visit.is_post() {
@@ -62,7 +71,8 @@ impl Listing<'_> {
                 html! { (page::missing_note(visit)) (progress.summary()) table { (rows) } },
             );
         }
-        page.script(SCRIPT).body(html! { (form) (self.notes(&query)) (self.table(&query, &progress, rows)) })
+        page.script(LIST_SCRIPT)
+            .body(html! { (form) (self.notes(&query)) (self.table(&query, &progress, rows)) })
     }
 
     fn search_url(&self) -> Url {
@@ -112,8 +122,9 @@ impl Listing<'_> {
                             Start::Offset(_) => { "Oldest first" }
                             Start::Time(time_ms) => { "Oldest first, from " (self.visit.time(time_ms)) }
                         }
+                        @if let Some(Until::Time(time_ms)) = query.until { ", until " (self.visit.time(time_ms)) }
                     }
-                    @if self.shows_positions { button id="copy" { "Copy selected" } }
+                    @if self.shows_positions { (self.actions()) }
                 }
                 div.scroll tabindex="0" role="group" aria-label="Messages" {
                     table {
@@ -124,7 +135,7 @@ impl Listing<'_> {
                                 th.num scope="col" { "Offset" }
                             }
                             th scope="col" { "Time" }
-                            @for column in self.columns { th scope="col" { (column) } }
+                            @for column in self.columns { th scope="col" { (widgets::text(column)) } }
                         } }
                         (rows)
                     }
@@ -135,9 +146,27 @@ impl Listing<'_> {
         }
     }
 
+    fn actions(&self) -> Markup {
+        let export = search_form::with_search(self.visit, self.topic.url(self.visit).segment("export"));
+        html! {
+            details.picker id="download" {
+                summary.button { "Download" }
+                div.panel {
+                    button formaction=(export.clone().with("as", "jsonl")) { "JSON lines" }
+                    button formaction=(export.with("as", "csv")) { "CSV" }
+                    small { "The selected messages, or else the first " (format::count(export::MESSAGES_MAX)) " results" }
+                }
+            }
+            button id="copy" { "Copy to a topic" }
+        }
+    }
+
     fn row(&self, row: &Row<Markup>) -> Markup {
         let Row { partition, offset, timestamp, .. } = *row;
-        let url = message_url(self.visit, &self.topic.name, partition, offset);
+        let url = search_form::with_formats(
+            self.visit,
+            message_url(self.visit, &self.topic.name, partition, offset),
+        );
         html! {
             tr {
                 @if self.shows_positions {

@@ -1,11 +1,11 @@
-//! Parses the field "From": `oldest`, an offset, a duration before now, or a time.
+//! Parses the fields "From" and "Until": `oldest`, an offset, a duration before now, or a time.
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
 use crate::format;
-use crate::messages::read::Start;
+use crate::messages::read::{Start, Until};
 
 /// A smaller number is not read as a time in milliseconds. This one is in 1973.
 pub(super) const TIMESTAMP_MS_MIN: i64 = 100_000_000_000;
@@ -24,6 +24,14 @@ pub(super) fn parse(text: &str, zone: &TimeZone, now_ms: i64) -> Result<Start, S
     };
     // Negative times have special meanings in ListOffsets.
     Ok(Start::Time(time_ms.max(0)))
+}
+
+pub(super) fn parse_until(text: &str, zone: &TimeZone, now_ms: i64) -> Result<Option<Until>, String> {
+    Ok(match parse(text, zone, now_ms)? {
+        Start::Newest | Start::Tail => None,
+        Start::Time(time_ms) | Start::Offset(time_ms @ TIMESTAMP_MS_MIN..) => Some(Until::Time(time_ms)),
+        Start::Offset(offset) => Some(Until::Offset(offset)),
+    })
 }
 
 /// Parses digits, which may be in groups of three as pages show them.
@@ -97,6 +105,8 @@ mod tests {
             ("2026-10-25 02:30", first),
             ("2026-10-25 02:30:00 CET", second),
             ("2026-10-25 01:30:00 UTC", second),
+            ("2026-10-25 02:30:00.007 CET", second + 7),
+            ("2026-10-25T02:30", first),
             ("2026-10-25T02:30:00+01:00", second),
             ("2026-10-25 04:30:00 +03", second),
             ("2026-10-24 22:30:00 -03", second),

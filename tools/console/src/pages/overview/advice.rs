@@ -6,6 +6,7 @@ use protocol::history::ProblemKind;
 pub(super) struct Advice {
     pub(super) title: &'static str,
     pub(super) remedy: &'static str,
+    /// `NAME` stands for the first topic, group or mirror. Empty if no command helps.
     pub(super) command: &'static str,
     /// The label and path of the page that helps.
     pub(super) button: Option<(&'static str, &'static str)>,
@@ -39,9 +40,8 @@ const NO_CONTROLLER: Advice = Advice {
 
 const NO_LEADER: Advice = Advice {
     title: "Partitions have no leader",
-    remedy: "Start a broker that has an in-sync replica. If none can be recovered, this command elects \
-             another replica, which can lose records:",
-    command: "weir partition elect unclean TOPIC:PARTITION",
+    remedy: "Start a broker that has an in-sync replica.",
+    command: "",
     button: None,
 };
 
@@ -62,15 +62,15 @@ const LOG_DIR_OFFLINE: Advice = Advice {
 const LOG_DIR_FULL: Advice = Advice {
     title: "Disks are full and reject writes",
     remedy: "Expand the volume, shorten the retention of large topics, or delete records.",
-    command: "weir config set topic TOPIC retention.ms=3600000 --dry-run",
+    command: "weir cluster log-dirs",
     button: Some(("Show the largest topics", "/topics?sort=-size")),
 };
 
 const BROKER_OFFLINE: Advice = Advice {
-    title: "Brokers are offline",
-    remedy: "Start the broker. If it will not return, move its replicas to the others.",
-    command: "weir broker drain ID",
-    button: Some(("Drain a broker", "/brokers")),
+    title: "Nodes are down",
+    remedy: "Start the node. If it will not return, move its replicas to the other brokers.",
+    command: "weir broker drain NAME",
+    button: None,
 };
 
 const UNDER_REPLICATED: Advice = Advice {
@@ -106,15 +106,14 @@ const TRANSACTION_BLOCKS: Advice = Advice {
     title: "Open transactions block readers",
     remedy: "Consumers with read_committed wait until the transaction ends. Abort it if its producer will \
              not return.",
-    command: "weir transaction abort TRANSACTIONAL_ID",
+    command: "weir transaction find-hanging --all --topic=NAME",
     button: Some(("Show transactions", "/transactions")),
 };
 
 const GROUP_BEHIND: Advice = Advice {
     title: "Groups do not keep up",
-    remedy: "The page of a group shows the cause. Start or add consumers, or delete a group that is no \
-             longer used.",
-    command: "weir group lag NAME --why",
+    remedy: "The page of a group shows the cause. Fix or add consumers.",
+    command: "weir group lag --why NAME",
     button: None,
 };
 
@@ -122,7 +121,7 @@ const TIERING_FAILS: Advice = Advice {
     title: "Tiered storage fails",
     remedy: "Fix the cause that the error names. Brokers retry, and keep segments on their disks until they \
              are copied. Older records may be unreadable until then.",
-    command: "weir topic describe TOPIC",
+    command: "weir topic describe NAME",
     button: None,
 };
 
@@ -132,3 +131,32 @@ pub(super) const ABSENT_VOTERS: Advice = Advice {
     command: "weir cluster quorum",
     button: None,
 };
+
+pub(super) const IDLE_GROUPS: Advice = Advice {
+    title: "Groups without members have unread messages",
+    remedy: "Start the consumers of a group, or delete the group if it is no longer used.",
+    command: "",
+    button: None,
+};
+
+/// Replaces `NAME` in a command, so that a shell passes the name as one argument.
+pub(super) fn filled_in(command: &str, name: &str) -> String {
+    let is_plain =
+        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._:-/,@".contains(c));
+    let word = if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) };
+    let looks_like_option = name.starts_with('-') && command.contains(" NAME");
+    command.replacen("NAME", &if looks_like_option { format!("-- {word}") } else { word }, 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_stays_one_argument() {
+        assert_eq!(filled_in("lag NAME", "a.b"), "lag a.b");
+        assert_eq!(filled_in("lag NAME", "a'; $(b)"), r"lag 'a'\''; $(b)'");
+        assert_eq!(filled_in("lag NAME", "--all"), "lag -- --all");
+        assert_eq!(filled_in("find --topic=NAME", "-t"), "find --topic=-t");
+    }
+}

@@ -1,26 +1,44 @@
 //! Explains each problem of the cluster: what it affects, since when, and how to fix it.
+//!
+//! A node that is down is one finding, which contains the problems that it causes.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use admin::Client;
-use protocol::ErrorCode;
+use admin::groups::Listing;
+use metadata::{Image, Partition};
+use protocol::access::Operation;
 use protocol::history::{ProblemKind, Scope};
+use protocol::messages::ListGroupsRequest;
 use protocol::messages::describe_cluster_response::Problem as Report;
+use protocol::{ErrorCode, Str};
 
-use super::advice::{ABSENT_VOTERS, Advice, advice};
+use super::advice::{ABSENT_VOTERS, Advice, IDLE_GROUPS, advice, filled_in};
 use crate::history::History;
+use crate::pages::groups;
 use crate::prelude::*;
 
 /// The number of affected topics, groups or nodes that a finding names.
 const SUBJECTS_MAX: usize = 5;
 /// A voter that has not caught up for this time is absent.
 const VOTER_LATE_MS: i64 = 10_000;
+/// The verdict of a group without members that has unread messages.
+const STOPPED: &str = "stopped";
+
+/// What the page has read about the cluster.
+pub(super) struct Evidence<'a> {
+    pub(super) history: &'a History,
+    /// The brokers that are down.
+    pub(super) down: Vec<i32>,
+    pub(super) absent_voters: Vec<(i32, Option<i64>)>,
+    pub(super) empty_groups: BTreeSet<Str>,
+}
 
 pub(super) struct Finding {
-    advice: Advice,
-    /// Clients are already affected.
-    is_urgent: bool,
-    age_ms: Option<i64>,
-    subjects: Vec<Markup>,
-    omitted: usize,
+    /// Neutral findings do not count for the health. Bad ones already affect clients.
+    tone: Tone,
+    content: Markup,
 }
 
 /// The voters that do not follow the active controller, each with its last contact if there was one.
@@ -32,78 +50,234 @@ pub(super) async fn absent_voters(client: &Client) -> Result<Vec<(i32, Option<i6
     let voters = &admin::quorum::metadata_log(&response)?.current_voters;
     // The leader reports its own clock for itself.
     let now_ms = voters.iter().map(|voter| voter.last_caught_up_timestamp).max().unwrap_or_default();
-    let all = voters.iter().map(|voter| (voter.replica_id, voter.last_caught_up_timestamp));
+    // A silent voter counts as caught up until the log grows.
+    let all =
+        voters.iter().map(|it| (it.replica_id, it.last_caught_up_timestamp.min(it.last_fetch_timestamp)));
     let late = all.filter(|(_, at_ms)| now_ms - at_ms > VOTER_LATE_MS);
     Ok(late.map(|(id, at_ms)| (id, (at_ms >= 0).then_some(now_ms - at_ms))).collect())
 }
 
-pub(super) fn collect(
-    visit: &Visit,
-    history: &History,
-    absent_voters: &[(i32, Option<i64>)],
-) -> Vec<Finding> {
-    let finding = |(kind, reports): (ProblemKind, Vec<&Report>)| Finding {
-        advice: advice(kind),
-        is_urgent: kind <= ProblemKind::LogDirFull,
-        age_ms: reports.first().map(|oldest| oldest.age_ms),
-        subjects: reports.iter().take(SUBJECTS_MAX).map(|report| subject(visit, kind, report)).collect(),
-        omitted: reports.len().saturating_sub(SUBJECTS_MAX),
-    };
-    let mut found: Vec<Finding> = history.problems().into_iter().map(finding).collect();
-    if !absent_voters.is_empty() {
-        found.push(Finding {
-            advice: ABSENT_VOTERS,
-            is_urgent: false,
-            age_ms: absent_voters.iter().filter_map(|(_, age_ms)| *age_ms).max(),
-            subjects: absent_voters.iter().map(|(id, _)| html! { "Controller " (id) }).collect(),
-            omitted: 0,
-        });
+/// The groups without members, if the verdicts of the problems leave that open.
+pub(super) async fn empty_groups(visit: &Visit, history: &History) -> BTreeSet<Str> {
+    let behind = history.problems().remove(&ProblemKind::GroupBehind).unwrap_or_default();
+    if behind.iter().all(|report| report.detail == STOPPED) {
+        return BTreeSet::new();
     }
+    let request = ListGroupsRequest { states_filter: vec![Str::from_static("Empty")], ..Default::default() };
+    let listing = visit.part("Groups", Listing::read(visit.client(), &request)).await.unwrap_or_default();
+    listing.groups.into_iter().map(|(_, group)| group.group_id).collect()
+}
+
+pub(super) fn collect(visit: &Visit, evidence: &Evidence<'_>) -> Vec<Finding> {
+    let (image, mut problems) = (visit.unfiltered_image(), evidence.history.problems());
+    let offline = problems.remove(&ProblemKind::BrokerOffline).unwrap_or_default();
+    let (mut found, mut effects, mut idle) = (Vec::new(), Vec::new(), Vec::new());
+    for (kind, mut reports) in problems {
+        let caused: Vec<&Report> =
+            reports.extract_if(.., |report| is_caused_by(&evidence.down, &image, kind, report)).collect();
+        if !caused.is_empty() {
+            effects.push((kind, caused));
+        }
+        if kind == ProblemKind::GroupBehind {
+            reports.sort_by_key(|report| Reverse(groups::tone(&report.detail)));
+            let is_idle = |it: &mut &Report| it.detail == STOPPED || evidence.empty_groups.contains(&it.name);
+            idle = reports.extract_if(.., is_idle).collect();
+        }
+        if let Some(age_ms) = reports.iter().map(|report| report.age_ms).max() {
+            let advice = advice(kind);
+            let content = html! { (header(visit, advice.title, Some(age_ms))) (details(visit, &advice, kind, &reports)) };
+            found.push(Finding { tone: tone(kind), content });
+        }
+    }
+    if !evidence.down.is_empty() {
+        found.insert(0, nodes_down(visit, evidence, offline.first().map(|oldest| oldest.age_ms), &effects));
+    }
+    found.extend(other_voters(visit, evidence));
+    found.extend((!idle.is_empty()).then(|| idle_groups(visit, &idle)));
     found
 }
 
-pub(super) fn verdict(found: &[Finding], is_complete: bool) -> Markup {
-    match found {
-        [] if is_complete => widgets::badge(Tone::Good, "Healthy"),
-        [] => widgets::badge(Tone::Warning, "Partly unknown"),
-        _ if found.iter().any(|finding| finding.is_urgent) => widgets::badge(Tone::Bad, "Failing"),
-        _ => widgets::badge(Tone::Warning, "Needs attention"),
+fn tone(kind: ProblemKind) -> Tone {
+    if kind <= ProblemKind::LogDirFull { Tone::Bad } else { Tone::Warning }
+}
+
+/// The partitions with a problem. The broker has reported it, so the user may describe their topic.
+fn affected<'a>(image: &'a Image, kind: ProblemKind, topic: &str) -> Vec<(i32, &'a Partition)> {
+    let has_problem = |partition: &Partition| match kind {
+        ProblemKind::NoLeader => !partition.has_leader(),
+        ProblemKind::UnderMinIsr | ProblemKind::UnderReplicated => {
+            partition.has_leader() && partition.isr.len() + partition.adding.len() < partition.replicas.len()
+        }
+        _ => false,
+    };
+    let all = image.topics.by_name(topic).into_iter().flat_map(|topic| topic.partitions.iter());
+    all.filter(|(_, partition)| has_problem(partition))
+        .map(|(index, partition)| (*index, &**partition))
+        .collect()
+}
+
+fn is_caused_by(down: &[i32], image: &Image, kind: ProblemKind, report: &Report) -> bool {
+    let partitions = if down.is_empty() { Vec::new() } else { affected(image, kind, &report.name) };
+    !partitions.is_empty() && partitions.iter().all(|(_, it)| it.replicas.iter().any(|id| down.contains(id)))
+}
+
+fn nodes_down(
+    visit: &Visit,
+    evidence: &Evidence<'_>,
+    age_ms: Option<i64>,
+    effects: &[(ProblemKind, Vec<&Report>)],
+) -> Finding {
+    let ids: Vec<String> = evidence.down.iter().map(i32::to_string).collect();
+    let title = match &ids[..] {
+        [others @ .., last] if !others.is_empty() => {
+            format!("Nodes {} and {last} are down", others.join(", "))
+        }
+        _ => format!("Node {} is down", ids.concat()),
+    };
+    let Advice { remedy, command, .. } = advice(ProblemKind::BrokerOffline);
+    let voters = evidence.absent_voters.iter().filter(|(id, _)| evidence.down.contains(id)).count();
+    let content = html! {
+        (header(visit, &title, age_ms))
+        @for (kind, reports) in effects {
+            @let advice = advice(*kind);
+            details {
+                summary { (advice.title) ": " (format::counted(reports.len(), "topic")) }
+                (subjects(visit, *kind, reports))
+                @if *kind == ProblemKind::NoLeader { (unclean_election(visit, reports)) }
+            }
+        }
+        @if voters > 0 { p { "The quorum lacks " (format::counted(voters, "controller")) ", and needs a majority." } }
+        p { (remedy) }
+        @if visit.may_on_cluster(Operation::Alter) {
+            @for id in ids.iter().take(SUBJECTS_MAX) {
+                div.row {
+                    (widgets::command(filled_in(command, id)))
+                    (widgets::button(visit.url("/brokers").segment(id).segment("drain"), format!("Drain broker {id}")))
+                }
+            }
+        }
+    };
+    Finding { tone: effects.iter().map(|(kind, _)| tone(*kind)).fold(Tone::Warning, Tone::max), content }
+}
+
+/// Offers the election only for partitions that have a running replica to elect.
+fn unclean_election(visit: &Visit, reports: &[&Report]) -> Markup {
+    let image = visit.unfiltered_image();
+    let first = reports.iter().find_map(|report| {
+        let partitions = affected(&image, ProblemKind::NoLeader, &report.name).into_iter();
+        let mut electable =
+            partitions.filter(|(_, it)| it.replicas.iter().any(|id| image.cluster.is_active(*id)));
+        electable.next().map(|(index, _)| format!("{}:{index}", report.name))
+    });
+    html! {
+        @if let Some(partition) = first {
+            p { "If no in-sync replica can be recovered, this command elects another one, which can lose messages:" }
+            (widgets::command(filled_in("weir partition elect unclean NAME", &partition)))
+        } @else {
+            p { "No running broker has a replica of these partitions." }
+        }
     }
 }
 
-fn subject(visit: &Visit, kind: ProblemKind, report: &Report) -> Markup {
+/// The absent controllers that `nodes_down` does not cover.
+fn other_voters(visit: &Visit, evidence: &Evidence<'_>) -> Option<Finding> {
+    let voters: Vec<_> =
+        evidence.absent_voters.iter().filter(|(id, _)| !evidence.down.contains(id)).collect();
+    let content = html! {
+        (header(visit, ABSENT_VOTERS.title, voters.iter().filter_map(|(_, age_ms)| *age_ms).max()))
+        ul { @for (id, _) in &voters { li { "Controller " (id) } } }
+        (remedy(visit, &ABSENT_VOTERS, ""))
+    };
+    (!voters.is_empty()).then_some(Finding { tone: Tone::Warning, content })
+}
+
+fn idle_groups(visit: &Visit, reports: &[&Report]) -> Finding {
+    let losing = reports.iter().filter(|report| report.detail == "losing-data").count();
+    let content = html! {
+        details {
+            summary {
+                (IDLE_GROUPS.title) ": " (format::count(reports.len()))
+                @if losing > 0 { ", of which " (format::count(losing)) " losing data" }
+            }
+            (details(visit, &IDLE_GROUPS, ProblemKind::GroupBehind, reports))
+        }
+    };
+    Finding { tone: Tone::Neutral, content }
+}
+
+pub(super) fn verdict(found: &[Finding], is_complete: bool) -> Markup {
+    match found.iter().map(|finding| finding.tone).max() {
+        Some(Tone::Bad) => widgets::badge(Tone::Bad, "Failing"),
+        Some(Tone::Warning) => widgets::badge(Tone::Warning, "Needs attention"),
+        _ if is_complete => widgets::badge(Tone::Good, "Healthy"),
+        _ => widgets::badge(Tone::Warning, "Partly unknown"),
+    }
+}
+
+fn header(visit: &Visit, title: &str, age_ms: Option<i64>) -> Markup {
+    html! { header { h2 { (title) } @if let Some(age_ms) = age_ms { span { "Since " (since(visit, age_ms)) } } } }
+}
+
+pub(super) fn since(visit: &Visit, age_ms: i64) -> Markup {
+    html! { (visit.time(visit.now_ms() - age_ms)) " (" (format::duration(age_ms)) ")" }
+}
+
+fn details(visit: &Visit, advice: &Advice, kind: ProblemKind, reports: &[&Report]) -> Markup {
+    html! {
+        (subjects(visit, kind, reports))
+        (remedy(visit, advice, reports.first().map_or("", |report| report.name.as_str())))
+        @if kind == ProblemKind::NoLeader { (unclean_election(visit, reports)) }
+    }
+}
+
+fn subjects(visit: &Visit, kind: ProblemKind, reports: &[&Report]) -> Markup {
+    let all = visit.url("/problems").with("kind", kind as i8);
+    html! {
+        ul {
+            @for report in reports.iter().take(SUBJECTS_MAX) {
+                li { (subject(visit, kind, report)) @if !report.detail.is_empty() { ": " (detail(report)) } }
+            }
+            @if reports.len() > SUBJECTS_MAX {
+                li { a href=(all) { (format::count(reports.len() - SUBJECTS_MAX)) " more" } }
+            }
+        }
+    }
+}
+
+pub(super) fn subject(visit: &Visit, kind: ProblemKind, report: &Report) -> Markup {
     let name = report.name.as_str();
     html! {
         @if matches!(kind, ProblemKind::BrokerOffline | ProblemKind::NoController) { "Broker " }
         @match kind.scope() {
-            Scope::Topic => (widgets::link(visit.url("/topics").segment(name), name)),
+            Scope::Topic => (widgets::link(visit.url("/topics").segment(name).segment("partitions"), name)),
             Scope::Group => (widgets::link(visit.url("/groups/show").with("id", name), name)),
             Scope::Cluster => (widgets::name(name)),
         }
-        @if !report.detail.is_empty() { ": " (widgets::name(&report.detail)) }
+    }
+}
+
+pub(super) fn detail(report: &Report) -> Markup {
+    match report.detail.as_str() {
+        "" => Markup::default(),
+        "1 of 1 partitions" => html! { "its only partition" },
+        detail => widgets::name(detail),
+    }
+}
+
+fn remedy(visit: &Visit, advice: &Advice, name: &str) -> Markup {
+    html! {
+        p { (advice.remedy) }
+        @if !advice.command.is_empty() {
+            div.row {
+                (widgets::command(filled_in(advice.command, name)))
+                @if let Some((label, path)) = advice.button { (widgets::button(visit.url(path), label)) }
+            }
+        }
     }
 }
 
 impl Finding {
-    pub(super) fn render(&self, visit: &Visit) -> Markup {
-        let Advice { title, remedy, command, button } = self.advice;
-        let body = html! {
-            section.finding {
-                h2 { (title) }
-                @if let Some(age_ms) = self.age_ms {
-                    p { "Since " (visit.time(visit.now_ms() - age_ms)) " (" (format::duration(age_ms)) ")" }
-                }
-                ul {
-                    @for subject in &self.subjects { li { (subject) } }
-                    @if self.omitted > 0 { li { (format::count(self.omitted)) " more" } }
-                }
-                p { (remedy) }
-                div.row {
-                    (widgets::command(command))
-                    @if let Some((label, path)) = button { (widgets::button(visit.url(path), label)) }
-                }
-            }
-        };
-        widgets::note(if self.is_urgent { Tone::Bad } else { Tone::Warning }, body)
+    pub(super) fn render(&self) -> Markup {
+        widgets::note(self.tone, html! { section.finding { (self.content) } })
     }
 }

@@ -5,20 +5,29 @@ use admin::{pasted, topics};
 use super::sub_page;
 use crate::html::form::Field;
 use crate::prelude::*;
+use crate::settings::controls;
 use crate::topic::Topic;
 
 pub(super) async fn create(visit: Visit) -> Outcome {
     let field = |name, label| Field::new(&visit, name, label);
     let default = "Leave it blank for the cluster's default.";
+    let policies = [&[("", "The cluster's default")][..], &controls::CLEANUP_POLICIES].concat();
     let fields = html! {
         (field("name", "Name").hint("Letters, digits, dots, hyphens and underscores").required().text())
         (field("partitions", "Partitions").hint(default).number())
         (field("replicas", "Replication factor").hint(default).number())
-        (field("settings", "Settings").hint("One per line, such as `cleanup.policy=compact`").area())
+        div.field {
+            (controls::fields(&visit, "retention.ms", "Retention", ""))
+            small { "How long the topic keeps messages. " (default) }
+        }
+        (field("cleanup", "Cleanup").select(&policies))
+        (field("settings", "Other settings").hint("One per line, such as `retention.bytes=10 GB`").area())
         (form::submit("Create topic"))
     };
     let submit = async {
-        let (name, settings) = (pasted::name(visit.param("name")), parse_settings(visit.param("settings"))?);
+        let (name, settings) = (pasted::name(visit.param("name")), settings(&visit)?);
+        let settings: Vec<(&str, &str)> =
+            settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let (partitions, replicas) = (visit.parsed("partitions")?, visit.parsed("replicas")?);
         topics::create(visit.client(), name, partitions.unwrap_or(-1), replicas.unwrap_or(-1), &settings)
             .await?;
@@ -27,11 +36,31 @@ pub(super) async fn create(visit: Visit) -> Outcome {
     visit.page("Create a topic").crumb("Topics", visit.url("/topics")).form(fields, submit).await
 }
 
-fn parse_settings(text: &str) -> Result<Vec<(&str, &str)>, String> {
-    let lines = text.lines().filter(|line| !line.trim().is_empty());
-    lines
-        .map(|line| line.split_once('=').ok_or_else(|| format!("Expected name=value, not {line:?}.")))
-        .collect()
+fn settings(visit: &Visit) -> Result<Vec<(&str, String)>, Problem> {
+    let mut settings = vec![
+        ("retention.ms", controls::submitted(visit, "retention.ms")?),
+        ("cleanup.policy", visit.param("cleanup").to_owned()),
+    ];
+    settings.retain(|(_, value)| !value.is_empty());
+    if visit.param("cleanup") == "compact"
+        && settings.iter().any(|(name, ms)| *name == "retention.ms" && ms != "-1")
+    {
+        return Err(Problem::invalid("A retention applies only if the cleanup also deletes old messages."));
+    }
+    let of_fields = settings.len();
+    for line in visit.param("settings").lines().filter(|line| !line.trim().is_empty()) {
+        let (name, value) = line
+            .split_once('=')
+            .ok_or_else(|| Problem::invalid(format!("Expected name=value, not {line:?}.")))?;
+        let name = name.trim();
+        if settings[..of_fields].iter().any(|(other, _)| *other == name) {
+            return Err(Problem::invalid(format!(
+                "Remove {name} from the other settings, because a field sets it."
+            )));
+        }
+        settings.push((name, controls::parse(name, value.trim(), "").map_err(Problem::invalid)?));
+    }
+    Ok(settings)
 }
 
 pub(super) async fn add_partitions(visit: Visit) -> Outcome {

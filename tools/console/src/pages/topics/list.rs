@@ -1,15 +1,15 @@
 //! The list of topics with their sizes and rates.
 
-use std::collections::BTreeSet;
-
 use futures_util::future::join;
 use protocol::Str;
+use protocol::access::{Operation, Resource, ResourceType};
 use protocol::history::Measure;
 use protocol::messages::MetadataRequest;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use tokio::runtime::Handle;
 
-use super::Health;
+use super::{Health, summary};
+use crate::cells::topic_link;
 use crate::chart::Unit;
 use crate::history::{History, Query};
 use crate::prelude::*;
@@ -22,14 +22,18 @@ const FIGURES: [(&str, Measure, Unit); 4] = [
     ("Bytes out", Measure::TopicBytesOut, Unit::BytesPerSecond),
 ];
 
+/// Counting needs two offsets of each partition, so a longer list shows no numbers of messages.
+const COUNTED_PARTITIONS_MAX: usize = 10_000;
+
 struct Row {
     name: Str,
     is_internal: bool,
     partitions: usize,
     replicas: usize,
     health: Health,
-    /// With -1 for a partition without a leader.
-    leaders: BTreeSet<i32>,
+    /// Each partition with its leader, or with -1.
+    leaders: Vec<(i32, i32)>,
+    count: summary::Count,
     /// Whether the figures leave out partitions.
     is_partial: bool,
     figures: [f64; FIGURES.len()],
@@ -40,17 +44,50 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     // Decoding the metadata of 100,000 partitions would delay the clients of a runtime thread.
     let (owned, runtime) = (visit.clone(), Handle::current());
     let rows = workers::run_urgent(&visit, move || runtime.block_on(rows(&owned)));
-    let (rows, history) = join(rows, History::read(visit.client(), &queries)).await;
+    let counted = async { Ok::<_, Problem>(with_counts(&visit, rows.await??).await) };
+    let (rows, history) = join(counted, History::read(visit.client(), &queries)).await;
     for why in &history.missing {
         visit.missing("Sizes and rates", why);
     }
-    let (rows, owned) = (rows??, visit.clone());
+    let ((rows, is_counted), owned) = (rows?, visit.clone());
     if rows.iter().any(|row| row.health == Health::Offline) {
         visit.missing("Sizes", "partitions without a leader are not counted");
     }
     let table = workers::run_urgent(&visit, move || table(&owned, rows, &history)).await?;
-    let create = html! { a.button.primary href=(visit.url("/topic/new")) { "Create topic" } };
-    visit.page("Topics").actions(create).body(table)
+    let may_create =
+        visit.may_on_cluster(Operation::Create) || visit.may_on_any(Operation::Create, ResourceType::Topic);
+    let create =
+        html! { @if may_create { a.button.primary href=(visit.url("/topic/new")) { "Create topic" } } };
+    visit.page("Topics").actions(create).body(html! {
+        (table)
+        @if !is_counted {
+            p.muted {
+                "Messages are counted if the topics that match the filter have at most "
+                (format::counted(COUNTED_PARTITIONS_MAX, "partition")) "."
+            }
+        }
+    })
+}
+
+/// Counts the messages of the rows that match the filter. Returns false if they have too many partitions.
+async fn with_counts(visit: &Visit, mut rows: Vec<Row>) -> (Vec<Row>, bool) {
+    let wanted = visit.param("q").trim().to_lowercase();
+    let partitions: Vec<_> = rows
+        .iter()
+        .filter(|row| row.name.to_lowercase().contains(&wanted))
+        .flat_map(|row| row.leaders.iter().map(|(index, leader)| (*leader, (row.name.clone(), *index))))
+        .take(COUNTED_PARTITIONS_MAX + 1)
+        .collect();
+    if partitions.len() > COUNTED_PARTITIONS_MAX {
+        return (rows, false);
+    }
+    // Loads the addresses of the leaders.
+    visit.part("Numbers of messages", visit.client().metadata(Some(&[]))).await;
+    let counts = summary::count(visit, partitions).await;
+    for row in &mut rows {
+        row.count = counts.get(&row.name).copied().unwrap_or_default();
+    }
+    (rows, true)
 }
 
 async fn rows(visit: &Visit) -> Result<Vec<Row>, Problem> {
@@ -62,7 +99,8 @@ async fn rows(visit: &Visit) -> Result<Vec<Row>, Problem> {
         partitions: topic.partitions.len(),
         replicas: topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or(0),
         health: topic.partitions.iter().map(Health::of).min().unwrap_or(Health::Offline),
-        leaders: topic.partitions.iter().map(|partition| partition.leader_id).collect(),
+        leaders: topic.partitions.iter().map(|it| (it.partition_index, it.leader_id)).collect(),
+        count: summary::Count::default(),
         is_partial: false,
         figures: Default::default(),
     };
@@ -83,12 +121,14 @@ fn table(visit: &Visit, mut rows: Vec<Row>, history: &History) -> Markup {
     let latest = FIGURES.map(|(_, measure, _)| history.latest(measure));
     for row in &mut rows {
         row.figures = latest.each_ref().map(|values| values.get(&row.name).copied().unwrap_or(0.0));
-        row.is_partial = !row.leaders.iter().all(|leader| history.has_broker(*leader));
+        row.is_partial = !row.leaders.iter().all(|(_, leader)| history.has_broker(*leader));
     }
     let url = |row: &Row| visit.url("/topics").segment(&row.name);
+    let messages =
+        |row: &Row| figure(row.count.messages as f64, Unit::Records, row.count.partitions < row.partitions);
     let name = |row: &Row| {
         html! {
-            (widgets::link(url(row), &row.name))
+            (topic_link(visit, &row.name))
             @if row.is_internal { " " (widgets::badge(Tone::Neutral, "internal")) }
         }
     };
@@ -100,6 +140,7 @@ fn table(visit: &Visit, mut rows: Vec<Row>, history: &History) -> Markup {
     };
     let mut table = Table::new(visit, "Topics", rows)
         .filter(|row| &row.name)
+        .tone(|row| row.health.tone())
         .empty("There are no topics that you may see.")
         .column(Column::new("Name", name).sorted(|a, b| a.name.cmp(&b.name)))
         .column(Column::new("State", |row: &Row| row.health.badge()).sorted(|a, b| a.health.cmp(&b.health)))
@@ -107,7 +148,8 @@ fn table(visit: &Visit, mut rows: Vec<Row>, history: &History) -> Markup {
         .column(
             Column::number("Replicas", |row: &Row| html! { (row.replicas) })
                 .sorted(|a, b| a.replicas.cmp(&b.replicas)),
-        );
+        )
+        .column(Column::number("Messages", messages).sorted(|a, b| a.count.messages.cmp(&b.count.messages)));
     for (index, (label, _, unit)) in FIGURES.into_iter().enumerate() {
         let cell = move |row: &Row| figure(row.figures[index], unit, row.is_partial);
         table = table.column(
@@ -116,7 +158,9 @@ fn table(visit: &Visit, mut rows: Vec<Row>, history: &History) -> Markup {
     }
     let settings = |row: &Row| {
         html! {
-            a href=(url(row).segment("settings")) aria-label={ "Settings of " (row.name.as_str()) } { "Settings" }
+            @if visit.may(Operation::DescribeConfigs, Resource::topic(&row.name)) {
+                a href=(url(row).segment("settings")) aria-label={ "Settings of " (row.name.as_str()) } { "Settings" }
+            }
         }
     };
     table.column(Column::number("More", settings)).render()

@@ -6,6 +6,7 @@ use admin::cluster_state::log_dirs_with;
 use admin::offsets::{EARLIEST, LATEST};
 use admin::replica_sizes::{ReplicaSize, Tier, replicas_in};
 use futures_util::future::{join_all, join4};
+use protocol::access::Operation;
 use protocol::history::Measure;
 use protocol::messages::metadata_response::MetadataResponsePartition;
 use wire::client::NamedPartition;
@@ -61,13 +62,14 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     let traffic = [line("In", Measure::TopicBytesIn), line("Out", Measure::TopicBytesOut)];
     tabbed_page(&visit, &topic).refreshing().body(html! {
         (tiers(&sizes, indexes.len()))
+        (chart::ranges(&visit))
         div.charts {
-            (chart::render("Traffic", Unit::BytesPerSecond, &traffic))
-            (chart::render("Messages", Unit::RecordsPerSecond, &[line("In", Measure::TopicRecordsIn)]))
+            (chart::render(&visit, "Traffic", Unit::BytesPerSecond, &traffic))
+            (chart::render(&visit, "Messages", Unit::RecordsPerSecond, &[line("In", Measure::TopicRecordsIn)]))
         }
         (table(&visit, &topic, rows.collect()))
         @if sizes.is_empty() {
-            p.muted { "The sizes are unknown. They need a leader, and the right DESCRIBE on the cluster." }
+            p.muted { "The sizes are unknown. They need a leader, and the DESCRIBE permission on the cluster." }
         }
         p.muted { "Topic id " code { (topic.id.to_string()) } }
     })
@@ -120,11 +122,20 @@ fn tiers(sizes: &BTreeMap<i32, ReplicaSize>, partition_count: usize) -> Markup {
 fn table<'a>(visit: &'a Visit, topic: &'a Topic, rows: Vec<Row<'a>>) -> Markup {
     let link = |row: &Row<'a>| {
         let index = row.partition.partition_index;
-        widgets::link(topic.url(visit).with("partition", index), &index.to_string())
+        match topic.allows(Operation::Read) {
+            true => widgets::link(topic.url(visit).with("partition", index), &index.to_string()),
+            false => html! { (index) },
+        }
+    };
+    let empty = |row: &Row<'a>| {
+        let index = row.partition.partition_index;
+        let url = topic.url(visit).segment("empty").with("partition", index);
+        html! { a href=(url) aria-label={ "Empty partition " (index) } { "Empty…" } }
     };
     let health = |row: &Row<'a>| Health::of(row.partition);
     let is_tiered = rows.iter().any(|row| row.tier().is_some());
-    let table = Table::new(visit, "Partitions", rows)
+    let mut table = Table::new(visit, "Partitions", rows)
+        .tone(|row| Health::of(row.partition).tone())
         .column(Column::new("Partition", link))
         .column(
             Column::new("State", move |row: &Row<'a>| health(row).badge())
@@ -141,15 +152,21 @@ fn table<'a>(visit: &'a Visit, topic: &'a Topic, rows: Vec<Row<'a>>) -> Markup {
         .column(numbers("Size", format::bytes, |row: &Row<'a>| {
             Some(row.size.filter(|size| size.is_known())?.total_bytes() as i64)
         }));
-    if !is_tiered {
-        return table.render();
+    if is_tiered {
+        table = table
+            .column(numbers("On disk", format::bytes, |row: &Row<'a>| Some(row.size?.local_bytes as i64)))
+            .column(numbers("In store", format::bytes, |row: &Row<'a>| {
+                Some(row.tier()?.remote_bytes? as i64)
+            }))
+            .column(numbers("Not copied", format::bytes, |row: &Row<'a>| {
+                Some(row.tier()?.uncopied_bytes as i64)
+            }))
+            .column(numbers("Local start", format::count, |row: &Row<'a>| Some(row.tier()?.local_start)));
     }
-    table
-        .column(numbers("On disk", format::bytes, |row: &Row<'a>| Some(row.size?.local_bytes as i64)))
-        .column(numbers("In store", format::bytes, |row: &Row<'a>| Some(row.tier()?.remote_bytes? as i64)))
-        .column(numbers("Not copied", format::bytes, |row: &Row<'a>| Some(row.tier()?.uncopied_bytes as i64)))
-        .column(numbers("Local start", format::count, |row: &Row<'a>| Some(row.tier()?.local_start)))
-        .render()
+    if !topic.is_internal && topic.allows(Operation::Delete) {
+        table = table.column(Column::number("Actions", empty));
+    }
+    table.render()
 }
 
 fn replicas(partition: &MetadataResponsePartition) -> Markup {

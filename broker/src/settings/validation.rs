@@ -1,0 +1,50 @@
+//! The schema validation of a topic, in parsed form.
+
+use metadata::configs::Values;
+use metadata::schema_validation::{KEY, Rule, Strategy, VALUE};
+
+/// What the broker checks in the records of a topic. At least one part is set.
+#[derive(Debug)]
+pub struct Validation {
+    pub(crate) topic: String,
+    pub(crate) key: Option<Part>,
+    pub(crate) value: Option<Part>,
+}
+
+/// The check of keys, or that of values.
+#[derive(Debug)]
+pub(crate) struct Part {
+    /// `key` or `value`
+    pub(crate) name: &'static str,
+    pub(crate) checks_payload: bool,
+    pub(crate) subject: Subject,
+}
+
+#[derive(Debug)]
+pub(crate) enum Subject {
+    Fixed(String),
+    /// The name of the record type follows this text.
+    Prefix(String),
+}
+
+impl Validation {
+    /// None if the topic validates nothing.
+    pub(crate) fn of(topic: &str, values: &Values) -> Option<Validation> {
+        let part = |name, rule: Rule| Part {
+            name,
+            checks_payload: rule.checks_payload,
+            subject: match rule.strategy {
+                Strategy::Topic => Subject::Fixed(format!("{topic}-{name}")),
+                Strategy::Record => Subject::Prefix(String::new()),
+                Strategy::TopicRecord => Subject::Prefix(format!("{topic}-")),
+            },
+        };
+        let key = KEY.rule(values).map(|rule| part("key", rule));
+        let value = VALUE.rule(values).map(|rule| part("value", rule));
+        (key.is_some() || value.is_some()).then(|| Validation { topic: topic.to_owned(), key, value })
+    }
+
+    pub(crate) fn checks_payload(&self) -> bool {
+        self.key.iter().chain(&self.value).any(|part| part.checks_payload)
+    }
+}

@@ -1,0 +1,221 @@
+//! Validates produced records against the schema registry.
+//!
+//! ```text
+//!   pass: the usual validation of the batch, and each record against the schemas in memory
+//!     no doubts        -> append, or reject
+//!     unknown ids      -> catch up with the registry -> append, or reject
+//!     unparsed schemas -> load them                  -> another pass
+//! ```
+//! **Invariant:** an id is rejected as unknown only after a catch-up that began after its request arrived. A batch that
+//! waits for the registry holds no thread and no decompressed records.
+
+mod findings;
+mod pass;
+mod source;
+mod workers;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use host::{Disk, Host, Instant, WarningLimiter};
+use protocol::batch::{AppendError, AppendRules, Batch, BatchError};
+use tokio::sync::Mutex;
+
+use self::findings::{Doubt, Findings};
+use self::pass::{Loaded, Pass};
+pub use self::source::{LoadError, SchemaSource};
+use self::workers::Workers;
+use crate::settings::validation::Validation;
+
+/// Limits all validation of one request.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
+/// Five pipelined requests get their responses within the 30 s that clients wait by default.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(4);
+/// Limits the load that unknown ids put on the leader of `_schemas`.
+const CATCH_UP_INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// A pass holds one record of a compressed batch in memory. A larger `max.message.bytes` raises this limit.
+const RECORD_BYTES_MAX: usize = 32 << 20;
+/// With a subject that depends on the schema, the second pass can find that the subject is not in memory yet.
+const PASSES_MAX: usize = 3;
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Why a batch is not appended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ValidationError {
+    #[error(transparent)]
+    Batch(#[from] AppendError),
+    #[error("a record decompresses to {size} bytes, but a topic with schema validation allows at most {max}")]
+    RecordTooLarge { size: usize, max: usize },
+    #[error("cannot validate the records, because the schema registry is not available: {0}")]
+    Unavailable(String),
+    #[error("cannot validate the records in time; the broker is busy, or the batch is too expensive")]
+    TimedOut,
+}
+
+/// A batch of a produce request.
+#[derive(Clone)]
+pub(crate) struct Produced {
+    pub(crate) validation: Arc<Validation>,
+    pub(crate) records: Bytes,
+    pub(crate) rules: AppendRules,
+    /// A time after the request arrived. It is the same for all its batches, which therefore share a catch-up.
+    pub(crate) received: Instant,
+}
+
+#[derive(Default)]
+struct CatchUps {
+    next_start: Option<Instant>,
+    /// When the latest finished catch-up started, and its result.
+    finished: Option<(Instant, Result<(), String>)>,
+}
+
+pub(crate) struct Validator {
+    host: Host,
+    source: OnceLock<Arc<dyn SchemaSource>>,
+    catch_ups: Mutex<CatchUps>,
+    workers: Workers,
+    warnings: WarningLimiter,
+}
+
+impl Validator {
+    pub(crate) fn new(host: &Host) -> Validator {
+        Validator {
+            host: host.clone(),
+            source: OnceLock::new(),
+            catch_ups: Mutex::default(),
+            workers: Workers::new(host),
+            warnings: WarningLimiter::new(host.clock(), 1, WARNING_INTERVAL),
+        }
+    }
+
+    /// Most clients do not show the message of a retriable error.
+    pub(crate) fn warn(&self, topic: &str, error: &ValidationError) {
+        if let Some(suppressed) = self.warnings.admit() {
+            tracing::warn!(topic, suppressed, "producers must retry: {error}");
+        }
+    }
+
+    pub(crate) fn set_source(&self, source: Arc<dyn SchemaSource>) {
+        assert!(self.source.set(source).is_ok(), "a node has one registry");
+    }
+
+    /// Like `batch::validate_for_append`, for a topic with schema validation. `disk` is that of the partition.
+    pub(crate) async fn validate(
+        &self,
+        mut produced: Produced,
+        disk: Disk,
+    ) -> Result<Batch, ValidationError> {
+        let source =
+            self.source.get().ok_or_else(|| ValidationError::Unavailable("it is starting".into()))?;
+        let own_limit = RECORD_BYTES_MAX.max(produced.rules.batch_bytes_max);
+        produced.rules.decompressed_record_bytes_max =
+            own_limit.min(produced.rules.decompressed_record_bytes_max);
+        let mut loaded = Vec::new();
+        for _ in 0..PASSES_MAX {
+            let (batch, mut findings) = match self.pass(source, &produced, &loaded, &disk).await? {
+                Err(AppendError::Malformed(BatchError::RecordTooLarge { size, max })) if max == own_limit => {
+                    return Err(ValidationError::RecordTooLarge { size, max });
+                }
+                result => result?,
+            };
+            if !findings.doubts.is_empty() {
+                Box::pin(self.resolve(&**source, &mut findings, &mut loaded, produced.received)).await?;
+            }
+            let errors = findings.errors();
+            if !errors.is_empty() {
+                return Err(AppendError::Records(errors).into());
+            }
+            if findings.is_complete() {
+                return Ok(batch);
+            }
+        }
+        // The registry's cache keeps what was loaded, so the client's retry gets further.
+        Err(ValidationError::TimedOut)
+    }
+
+    /// The work of a payload check depends on the schema, so it runs on another thread.
+    async fn pass(
+        &self,
+        source: &Arc<dyn SchemaSource>,
+        produced: &Produced,
+        loaded: &[Loaded],
+        disk: &Disk,
+    ) -> Result<Result<(Batch, Findings), AppendError>, ValidationError> {
+        let (clock, deadline) = (self.host.clock(), produced.received + REQUEST_TIME_MAX);
+        if !produced.validation.checks_payload() {
+            let pass = Pass { source: &**source, loaded, clock, deadline };
+            return Ok(pass.run(&produced.validation, &produced.records, &produced.rules));
+        }
+        if clock.now() >= deadline {
+            return Err(ValidationError::TimedOut);
+        }
+        let (source, own, loaded, clock) =
+            (Arc::clone(source), produced.clone(), loaded.to_vec(), clock.clone());
+        let job = move || {
+            let pass = Pass { source: &*source, loaded: &loaded, clock: &clock, deadline };
+            pass.run(&own.validation, &own.records, &own.rules)
+        };
+        let running = self.workers.run(&produced.validation.topic, disk, deadline, job);
+        Box::pin(running).await.ok_or(ValidationError::TimedOut)
+    }
+
+    /// Sets the fault of each doubt that has one. If none has, loads the schemas for the next pass.
+    async fn resolve(
+        &self,
+        source: &dyn SchemaSource,
+        findings: &mut Findings,
+        loaded: &mut Vec<Loaded>,
+        received: Instant,
+    ) -> Result<(), ValidationError> {
+        let clock = self.host.clock();
+        let is_unknown = |doubt: &Doubt| !source.has(doubt.subject.as_deref(), doubt.id);
+        if findings.doubts.iter().any(is_unknown) {
+            let result =
+                clock.timeout_at(received + CATCH_UP_TIME_MAX, self.catch_up(source, received)).await;
+            let result = result.unwrap_or_else(|_| Err("reading the topic _schemas timed out".to_owned()));
+            result.map_err(ValidationError::Unavailable)?;
+        }
+        for doubt in findings.doubts.iter_mut().filter(|doubt| is_unknown(doubt)) {
+            let place = doubt.subject.as_ref().map(|subject| format!(" under the subject {subject}"));
+            doubt.fault = Some(format!("schema {} is not registered{}", doubt.id, place.unwrap_or_default()));
+        }
+        if findings.doubts.iter().any(|doubt| doubt.fault.is_some()) {
+            return Ok(());
+        }
+        for doubt in findings.doubts.iter_mut().filter(|doubt| doubt.needs_schema) {
+            let (subject, id) = (doubt.subject.clone(), doubt.id);
+            let result =
+                clock.timeout_at(received + REQUEST_TIME_MAX, source.load(subject.as_deref(), id)).await;
+            match result.map_err(|_| ValidationError::TimedOut)? {
+                Ok(schema) => loaded.push(Loaded { subject, id, schema }),
+                Err(LoadError::Temporary(why)) => return Err(ValidationError::Unavailable(why)),
+                Err(LoadError::Invalid(why)) => {
+                    doubt.fault = Some(format!("schema {id} cannot be used: {why}"))
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the result of a catch-up that started after `received`. One serves all requests that waited for it.
+    ///
+    /// Cancellation is safe: the next waiting request starts another one.
+    async fn catch_up(&self, source: &dyn SchemaSource, received: Instant) -> Result<(), String> {
+        let clock = self.host.clock();
+        let mut catch_ups = self.catch_ups.lock().await;
+        if let Some((started, result)) = &catch_ups.finished
+            && *started > received
+        {
+            return result.clone();
+        }
+        if let Some(start) = catch_ups.next_start.filter(|start| *start > clock.now()) {
+            clock.sleep_until(start).await;
+        }
+        let started = clock.now();
+        catch_ups.next_start = Some(started + CATCH_UP_INTERVAL_MIN);
+        let result = source.catch_up().await;
+        catch_ups.finished = Some((started, result.clone()));
+        result
+    }
+}

@@ -1,0 +1,132 @@
+//! Reads subjects and their versions. Lists leave out the subjects that the user may not read.
+
+use std::sync::Arc;
+
+use super::reply::SchemaJson;
+use super::request::parse_version;
+use super::{Call, Outcome, Reply};
+use crate::catalog::{Catalog, Version, Wanted};
+use crate::{RegistryError, subject};
+
+/// The readable subjects that `subjectPrefix` selects. Without it, a list of subjects covers all contexts.
+fn selected<'a>(
+    call: &'a Call,
+    catalog: &'a Catalog,
+    default: &str,
+) -> impl Iterator<Item = (&'a Arc<str>, &'a [Version])> + use<'a> {
+    let default = if call.request.context.is_empty() { default } else { "" };
+    let prefix = call.request.subject(call.request.parameter("subjectPrefix").unwrap_or(default));
+    catalog
+        .subjects()
+        .filter(move |(name, _)| subject::has_prefix(name, &prefix) && call.permissions.may_read(name))
+}
+
+pub(super) async fn subjects(call: &Call) -> Outcome {
+    call.scan(|call, catalog| {
+        let is_selected = call.request.deleted_filter();
+        let subjects = selected(call, catalog, ":*:")
+            .filter(|(_, versions)| is_selected(versions.iter().all(|it| it.is_deleted)));
+        Ok(Reply::json(&call.request.page(subjects.map(|(name, _)| name))?))
+    })
+    .await
+}
+
+pub(super) async fn schemas(call: &Call) -> Outcome {
+    let versions = call.scan(|call, catalog| {
+        let (is_selected, rule_type) =
+            (&call.request.deleted_filter(), call.request.parameter("ruleType").filter(|it| !it.is_empty()));
+        let only_latest = call.request.flag("latestOnly");
+        let versions = selected(call, catalog, "").flat_map(|(name, versions)| {
+            let latest =
+                versions.iter().rposition(|version| is_selected(version.is_deleted)).filter(|_| only_latest);
+            versions[latest.unwrap_or(0)..]
+                .iter()
+                .filter(|version| is_selected(version.is_deleted))
+                .map(move |version| (name, version))
+        });
+        let has_rule = |(_, version): &(_, &Version)| {
+            let rules = version.schema.content.extras().rule_set.as_ref();
+            rule_type.is_none_or(|wanted| rules.is_some_and(|rules| rules.has_rule_of_type(wanted)))
+        };
+        call.request
+            .page(versions.filter(has_rule).map(|(name, version)| (Arc::clone(name), version.clone())))
+    });
+    Ok(Reply::list_of_versions(versions.await?))
+}
+
+pub(super) async fn versions(call: &Call, name: &str) -> Outcome {
+    let numbers = call.read(|catalog| {
+        let subject = call.readable_subject(catalog, name)?;
+        let (is_selected, is_negative) =
+            (call.request.deleted_filter(), call.request.flag("deletedAsNegative"));
+        catalog.version(&subject, Wanted::Latest, is_selected(true) || is_negative)?;
+        let versions = catalog
+            .versions(&subject)
+            .iter()
+            .filter(|it| is_selected(it.is_deleted) || is_negative && it.is_deleted);
+        call.request.page(
+            versions
+                .map(|it| if is_negative && it.is_deleted { it.number.saturating_neg() } else { it.number }),
+        )
+    });
+    Ok(Reply::json(&numbers.await?))
+}
+
+pub(super) async fn version(call: &Call, name: &str, version: &str, only_text: bool) -> Outcome {
+    let (wanted, with_deleted) = (parse_version(version)?, call.request.flag("deleted"));
+    let found = call.read(|catalog| {
+        let subject = call.readable_subject(catalog, name)?;
+        let find = |subject: &str| {
+            catalog.version(subject, wanted, with_deleted).map(|it| (subject.to_owned(), it.clone()))
+        };
+        // A subject that exists is never replaced by one from another context.
+        let elsewhere = || {
+            catalog
+                .search_path(&subject)
+                .filter(|_| catalog.versions(&subject).is_empty())
+                .find_map(|it| find(&it).ok())
+        };
+        find(&subject).or_else(|error| elsewhere().ok_or(error))
+    });
+    let (subject, version) = found.await?;
+    call.reply_with_schema(&version.schema, SchemaJson::of_version(&subject, &version), only_text).await
+}
+
+/// The ids of the schemas that have a reference to a version.
+pub(super) async fn referrers(call: &Call, name: &str, version: &str) -> Outcome {
+    let (wanted, name) = (parse_version(version)?, name.to_owned());
+    call.scan(move |call, catalog| {
+        let (subject, is_selected) = (call.readable_subject(catalog, &name)?, call.request.deleted_filter());
+        let number = catalog.version(&subject, wanted, true)?.number;
+        let referrers = catalog
+            .referrers(&subject, number)
+            .filter(|(name, it)| is_selected(it.is_deleted) && call.permissions.may_read(name));
+        let mut ids: Vec<i32> = referrers.map(|(_, version)| version.schema.id).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        Ok(Reply::json(&call.request.page(ids)?))
+    })
+    .await
+}
+
+/// The newest version whose metadata has the given properties.
+pub(super) async fn with_metadata(call: &Call, name: &str) -> Outcome {
+    let request = &call.request;
+    let wanted: Vec<(&str, &str)> = request.parameters("key").zip(request.parameters("value")).collect();
+    let found = call.read(|catalog| {
+        let (subject, with_deleted) = (call.readable_subject(catalog, name)?, request.flag("deleted"));
+        catalog.version(&subject, Wanted::Latest, with_deleted)?;
+        let has_properties = |version: &&Version| {
+            let metadata = version.schema.content.extras().metadata.as_ref();
+            metadata.is_some_and(|it| {
+                wanted.iter().all(|(key, value)| it.properties.get(*key).is_some_and(|it| it == value))
+            })
+        };
+        let mut versions =
+            catalog.versions(&subject).iter().filter(|version| with_deleted || !version.is_deleted);
+        let version = versions.rfind(has_properties).ok_or_else(RegistryError::no_match)?.clone();
+        Ok((subject, version))
+    });
+    let (subject, version) = found.await?;
+    call.reply_with_schema(&version.schema, SchemaJson::of_version(&subject, &version), false).await
+}

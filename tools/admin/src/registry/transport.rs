@@ -1,0 +1,245 @@
+//! Sends a request to a registry, over HTTP or to a function, and turns the response into JSON or an error.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use host::Host;
+use http_body_util::Full;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use hyper::{Method, Request, Response, Uri};
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+use wire::client::{ClientSecurity, ServiceTrust};
+
+use super::{RegistryClient, RegistryError};
+
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// The registry's message can contain a whole schema.
+const MESSAGE_BYTES_MAX: usize = 16 << 10;
+const IDLE_CONNECTIONS_MAX: usize = 16;
+/// Shorter than the time after which servers close an idle connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+
+#[derive(Clone, PartialEq, Eq)]
+pub enum Credentials {
+    /// `user:password`
+    Basic(String),
+    Bearer(String),
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(if matches!(self, Credentials::Basic(_)) { "Basic" } else { "Bearer" })
+    }
+}
+
+impl Credentials {
+    fn header(&self) -> Result<HeaderValue, RegistryError> {
+        let text = match self {
+            Credentials::Basic(user_info) => format!("Basic {}", STANDARD.encode(user_info)),
+            Credentials::Bearer(token) => format!("Bearer {token}"),
+        };
+        let invalid = |_| RegistryError::InvalidRequest("the token contains invalid characters".to_owned());
+        let mut header = HeaderValue::try_from(text).map_err(invalid)?;
+        header.set_sensitive(true);
+        Ok(header)
+    }
+}
+
+/// `http[s]://[user:password@]host[:port][/path]`. `Display` omits the credentials.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RegistryUrl {
+    base: String,
+    host: String,
+    credentials: Option<Credentials>,
+}
+
+impl RegistryUrl {
+    /// The error does not repeat the text, which may contain a password.
+    pub fn parse(text: &str) -> Result<RegistryUrl, RegistryError> {
+        let invalid = || {
+            let expected = "expected http://HOST:PORT or https://HOST:PORT, with an optional path";
+            RegistryError::InvalidRequest(format!("invalid URL of a schema registry; {expected}"))
+        };
+        let (scheme, rest) = text.trim().split_once("://").ok_or_else(invalid)?;
+        let (user_info, rest) = rest.rsplit_once('@').map_or((None, rest), |(user, rest)| (Some(user), rest));
+        let scheme = scheme.to_ascii_lowercase();
+        let base = format!("{scheme}://{}", rest.trim_end_matches('/'));
+        let uri: Uri = base.parse().map_err(|_| invalid())?;
+        let host = uri.host().filter(|host| !host.is_empty()).ok_or_else(invalid)?;
+        let has_valid_port =
+            uri.port_u16().is_some() || uri.authority().is_some_and(|all| all.as_str() == host);
+        let is_ambiguous = rest.contains(['?', '#', ',']) || user_info.is_some_and(|user| user.contains('/'));
+        if !matches!(scheme.as_str(), "http" | "https") || !has_valid_port || is_ambiguous {
+            return Err(invalid());
+        }
+        let decoded = |text| Credentials::Basic(percent_decode_str(text).decode_utf8_lossy().into_owned());
+        let host = host.trim_matches(['[', ']']).to_ascii_lowercase();
+        Ok(RegistryUrl { base, host, credentials: user_info.map(decoded) })
+    }
+
+    pub fn is_tls(&self) -> bool {
+        self.base.starts_with("https:")
+    }
+
+    pub fn is_loopback(&self) -> bool {
+        self.host == "localhost" || self.host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
+    }
+
+    /// The user and password in front of the host.
+    pub fn credentials(&self) -> Option<&Credentials> {
+        self.credentials.as_ref()
+    }
+}
+
+impl fmt::Display for RegistryUrl {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.base)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct HttpOptions {
+    /// Credentials in the URL have precedence.
+    pub credentials: Option<Credentials>,
+    /// The certificates to trust. The default are those of the system.
+    pub ca_file: Option<String>,
+    /// Its TLS configuration replaces `ca_file`, for example to send a client certificate. Its log-in is not used.
+    pub security: Option<ClientSecurity>,
+    /// For each request.
+    pub timeout: Duration,
+    pub response_bytes_max: usize,
+}
+
+impl Default for HttpOptions {
+    fn default() -> HttpOptions {
+        let (timeout, response_bytes_max) = (Duration::from_secs(10), 64 << 20);
+        HttpOptions { credentials: None, ca_file: None, security: None, timeout, response_bytes_max }
+    }
+}
+
+type Function = dyn Fn(Request<Bytes>) -> BoxFuture<'static, Response<Bytes>> + Send + Sync;
+
+pub(super) enum Transport {
+    Http(Box<Http>),
+    Function(Box<Function>),
+}
+
+pub(super) struct Http {
+    host: Host,
+    client: web::Client,
+    url: RegistryUrl,
+    authorization: Option<HeaderValue>,
+    timeout: Duration,
+    response_bytes_max: usize,
+}
+
+impl RegistryClient {
+    /// Opens no connection. For `https` without `options.security`, it blocks while it reads certificates.
+    pub fn http(
+        host: &Host,
+        url: &RegistryUrl,
+        options: &HttpOptions,
+    ) -> Result<RegistryClient, RegistryError> {
+        let mut tls = options.security.as_ref().and_then(ClientSecurity::tls);
+        if tls.is_none() && url.is_tls() {
+            let file = options.ca_file.as_deref();
+            let trust = ServiceTrust { file, with_system: file.is_none(), takes_weak: false };
+            tls = Some(trust.client_config().map_err(RegistryError::InvalidRequest)?);
+        }
+        let pool = web::ClientOptions {
+            tls,
+            idle_connections_max: IDLE_CONNECTIONS_MAX,
+            idle_timeout: IDLE_TIMEOUT,
+            ..web::ClientOptions::default()
+        };
+        let http = Http {
+            host: host.clone(),
+            client: web::Client::new(host, pool),
+            url: url.clone(),
+            authorization: url
+                .credentials()
+                .or(options.credentials.as_ref())
+                .map(Credentials::header)
+                .transpose()?,
+            timeout: options.timeout,
+            response_bytes_max: options.response_bytes_max,
+        };
+        Ok(RegistryClient { transport: Arc::new(Transport::Http(Box::new(http))) })
+    }
+
+    /// A registry in this process. Requests have only a path and a query, no credentials and no time-out.
+    pub fn local<F>(call: impl Fn(Request<Bytes>) -> F + Send + Sync + 'static) -> RegistryClient
+    where
+        F: Future<Output = Response<Bytes>> + Send + 'static,
+    {
+        let function: Box<Function> = Box::new(move |request| call(request).boxed());
+        RegistryClient { transport: Arc::new(Transport::Function(function)) }
+    }
+
+    /// None for a registry in this process.
+    pub fn url(&self) -> Option<&RegistryUrl> {
+        if let Transport::Http(http) = &*self.transport { Some(&http.url) } else { None }
+    }
+}
+
+impl Transport {
+    pub(super) async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Value, RegistryError> {
+        let base = if let Transport::Http(http) = self { http.url.base.as_str() } else { "" };
+        let mut request = Request::builder().method(method).uri(format!("{base}{path}"));
+        request = request.header(ACCEPT, format!("{MEDIA_TYPE}, application/json"));
+        if body.is_some() {
+            request = request.header(CONTENT_TYPE, MEDIA_TYPE);
+        }
+        let request = request.body(body.map(|json| Bytes::from(json.to_string())).unwrap_or_default());
+        let request =
+            request.map_err(|_| RegistryError::InvalidRequest("the subject is too long".to_owned()))?;
+        let response = match self {
+            Transport::Http(http) => http.send(request).boxed().await?,
+            Transport::Function(call) => call(request).await,
+        };
+        to_json(&response)
+    }
+}
+
+impl Http {
+    async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, RegistryError> {
+        request.headers_mut().extend(self.authorization.clone().map(|value| (AUTHORIZATION, value)));
+        let fetch = self.client.fetch(request.map(Full::new), self.response_bytes_max);
+        match self.host.clock().timeout(self.timeout, fetch).await {
+            Ok(Ok(response)) => Ok(response),
+            Ok(Err(web::FetchError::TooLarge)) => Err(RegistryError::InvalidResponse("it is too large")),
+            Ok(Err(error)) => {
+                Err(RegistryError::Unreachable { url: self.url.to_string(), reason: error.to_string() })
+            }
+            Err(_) => Err(RegistryError::TimedOut(self.timeout)),
+        }
+    }
+}
+
+fn to_json(response: &Response<Bytes>) -> Result<Value, RegistryError> {
+    let (status, json) = (response.status(), serde_json::from_slice::<Value>(response.body()));
+    if status.is_success() {
+        let json = if response.body().is_empty() { Ok(Value::Null) } else { json };
+        return json.map_err(|_| RegistryError::InvalidResponse("it is not JSON; check the URL"));
+    }
+    let json = json.unwrap_or_default();
+    let message = json["message"].as_str().or(status.canonical_reason()).unwrap_or("Unknown status");
+    Err(RegistryError::Rejected {
+        status: status.as_u16(),
+        code: json["error_code"].as_i64().unwrap_or(status.as_u16().into()),
+        message: message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned(),
+    })
+}

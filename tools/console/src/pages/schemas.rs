@@ -1,0 +1,84 @@
+//! The subjects and schemas of the registry. The registry applies the user's permissions to each request.
+
+mod changes;
+mod list;
+mod subject;
+mod text;
+
+use admin::registry::{RegistryClient, RegistryError};
+use axum::http::StatusCode;
+
+use crate::page::Page;
+use crate::prelude::*;
+
+const EXTERNAL_URL: &str = "weir.console.schema.registry.url";
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/schemas", list::show),
+        Route::get("/schemas/ids", subject::by_id),
+        Route::get("/schemas/ids/{id}", subject::by_id),
+        Route::get("/schemas/subjects/{subject}", subject::show),
+        Route::get("/schemas/subjects/{subject}/differences", subject::differences),
+        Route::get("/schemas/register", changes::register),
+        Route::post("/schemas/register", changes::register).with_large_form(),
+        Route::get("/schemas/subjects/{subject}/register", changes::register),
+        Route::post("/schemas/subjects/{subject}/register", changes::register).with_large_form(),
+        Route::get("/schemas/compatibility", changes::global_level),
+        Route::post("/schemas/compatibility", changes::global_level),
+        Route::get("/schemas/subjects/{subject}/compatibility", changes::subject_level),
+        Route::post("/schemas/subjects/{subject}/compatibility", changes::subject_level),
+        Route::get("/schemas/subjects/{subject}/delete", changes::delete),
+        Route::post("/schemas/subjects/{subject}/delete", changes::delete),
+    ]
+}
+
+fn registry(visit: &Visit) -> Result<RegistryClient, Problem> {
+    crate::messages::registry::of(visit).ok_or_else(|| {
+        Problem::not_found("This cluster has no schema registry. Set `weir.registry.address` to start one.")
+    })
+}
+
+/// The console only reads an external registry.
+fn is_external(visit: &Visit) -> bool {
+    !visit.settings().string(EXTERNAL_URL).is_empty()
+}
+
+fn page(visit: &Visit, title: impl std::fmt::Display) -> Page<'_> {
+    visit.page(title).crumb("Schemas", visit.url("/schemas"))
+}
+
+fn subject_url(visit: &Visit, subject: &str) -> Url {
+    visit.url("/schemas/subjects").segment(subject)
+}
+
+/// A numeric id is unique only within the context of its subject.
+fn id_url(visit: &Visit, id: i32, subject: &str) -> Url {
+    match admin::registry::context_prefix(subject) {
+        "" => visit.url("/schemas/ids").segment(id),
+        context => visit.url("/schemas/ids").segment(id).with("context", context),
+    }
+}
+
+fn version_link(visit: &Visit, subject: &str, version: i32) -> Markup {
+    let url = subject_url(visit, subject).with("version", version);
+    html! { (widgets::link(url, subject)) " " span.muted.nowrap { "version " (version) } }
+}
+
+fn describe(error: RegistryError) -> String {
+    Problem::from(error).text
+}
+
+impl From<RegistryError> for Problem {
+    fn from(error: RegistryError) -> Problem {
+        let status = match error.status() {
+            Some(401 | 403) => StatusCode::FORBIDDEN,
+            Some(404) => StatusCode::NOT_FOUND,
+            _ if error.is_transient() => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        let text =
+            if let RegistryError::Rejected { message, .. } = error { message } else { error.to_string() };
+        Problem { status, text }
+    }
+}

@@ -1,0 +1,171 @@
+//! `weir schema import`: reads both registries, plans what is missing, and writes it in the mode IMPORT.
+//!
+//! The command keeps no state of its own. Each run compares the registries again, so it resumes an interrupted one.
+
+mod modes;
+mod plan;
+mod snapshot;
+
+use admin::registry::{RegistryError, Version, codes};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use host::Host;
+
+use super::CONCURRENCY;
+use super::connection::Registry;
+use crate::output::{Output, printable};
+use crate::progress::Progress;
+use plan::Plan;
+use snapshot::{Entry, Snapshot};
+
+const CONFLICTS_SHOWN_MAX: usize = 100;
+
+pub(super) async fn run(
+    host: &Host,
+    source: &Registry,
+    target: &Registry,
+    dry_run: bool,
+) -> Result<Output, String> {
+    let from = Snapshot::read(host, &source.client, "subjects of the source read").await;
+    let from = from.map_err(|error| format!("cannot read the source: {}", source.explain(&error)))?;
+    let unreadable = |error| format!("cannot read the target: {}", target.explain(&error));
+    let to = Snapshot::read(host, &target.client, "subjects of the target read").await.map_err(unreadable)?;
+    let mut plan = Plan::new(&from, &to);
+    let locked =
+        modes::locked_subjects(&target.client, plan.changed_subjects(&to)).await.map_err(unreadable)?;
+    plan.conflicts.extend(locked);
+    let mut output = summary(&from, &plan, dry_run);
+    if dry_run || !plan.conflicts.is_empty() {
+        return Ok(output);
+    }
+    let write = async {
+        modes::start(&target.client, plan.changed_contexts())
+            .await
+            .map_err(|error| format!("cannot set the mode IMPORT: {}", target.explain(&error)))?;
+        apply(host, target, &plan).await
+    };
+    // Cancellation is safe: the next run finds out what was written.
+    let written = tokio::select! {
+        biased;
+        Ok(_) = host::real::until_stopped() => Err("the import was interrupted".to_owned()),
+        written = Box::pin(write) => written,
+    };
+    let restored = modes::restore(&target.client, &from.contexts).await;
+    let restored = restored.map_err(|error| format!("cannot restore the mode: {}", target.explain(&error)));
+    let failures: Vec<&str> =
+        [written.as_ref().err(), restored.as_ref().err()].into_iter().flatten().map(String::as_str).collect();
+    if !failures.is_empty() {
+        return Err(format!("{}\nweir: run the command again to resume", failures.join("\nweir: ")));
+    }
+    written?.into_iter().for_each(|note| output.note(note));
+    Ok(output)
+}
+
+fn summary(source: &Snapshot, plan: &Plan, dry_run: bool) -> Output {
+    let facts = vec![
+        ("source_subjects", source.subjects.len().into()),
+        ("source_versions", source.versions.len().into()),
+        ("new_versions", plan.waves.iter().map(Vec::len).sum::<usize>().into()),
+        ("soft_deletions", plan.deletions.len().into()),
+        ("changed_configs", plan.configs.len().into()),
+        ("applied", (!dry_run && plan.conflicts.is_empty()).into()),
+    ];
+    let mut output = Output::about("conflicts", facts, &["subject", "version", "conflict"]);
+    for conflict in plan.conflicts.iter().take(CONFLICTS_SHOWN_MAX) {
+        output.row(vec![
+            conflict.subject.as_str().into(),
+            conflict.version.into(),
+            conflict.reason.as_str().into(),
+        ]);
+    }
+    plan.notes.iter().for_each(|note| output.note(printable(note)));
+    match plan.conflicts.len() {
+        0 => {}
+        1 => output.failure("nothing was imported, because of 1 conflict"),
+        count => output.failure(format!("nothing was imported, because of {count} conflicts")),
+    }
+    output
+}
+
+/// Returns notes. Deletions follow all versions, because a registry refuses a reference to a deleted one. Configs come
+/// last, because their default metadata and rules must not enter the imported versions.
+async fn apply(host: &Host, target: &Registry, plan: &Plan<'_>) -> Result<Vec<String>, String> {
+    let total = plan.waves.iter().map(Vec::len).sum::<usize>() + plan.deletions.len() + plan.configs.len();
+    let mut progress = Progress::new(host.clock(), "changes written", Some(total as u64));
+    for wave in &plan.waves {
+        let requests: Vec<_> =
+            wave.chunk_by(is_same_subject).map(|versions| import_all(target, versions)).collect();
+        concurrently(requests, &mut |count| progress.add(count)).await?;
+    }
+    let mut notes = Vec::new();
+    for entry in &plan.deletions {
+        let found = &entry.found;
+        match target.client.delete_version(&found.subject, Version::Number(found.version), false).await {
+            Err(error) if error.code() == Some(codes::REFERENCED) => {
+                notes.push(format!(
+                    "{} was not soft-deleted, because another schema refers to it",
+                    entry.name()
+                ));
+            }
+            deleted => drop(deleted.map_err(|error| failed(target, "soft-delete", entry, &error))?),
+        }
+        progress.add(1);
+    }
+    for (scope, config) in &plan.configs {
+        let subject = Some(*scope).filter(|scope| !scope.is_empty());
+        target.client.set_config(subject, config).await.map_err(|error| {
+            format!(
+                "cannot copy the config of {}: {}",
+                printable(subject.unwrap_or("the registry")),
+                target.explain(&error)
+            )
+        })?;
+        progress.add(1);
+    }
+    Ok(notes)
+}
+
+fn is_same_subject(a: &&Entry, b: &&Entry) -> bool {
+    a.found.subject == b.found.subject
+}
+
+/// Returns the number of versions.
+async fn import_all(target: &Registry, versions: &[&Entry]) -> Result<u64, String> {
+    for entry in versions {
+        let id = target
+            .client
+            .import(&entry.found)
+            .await
+            .map_err(|error| failed(target, "import", entry, &error))?;
+        if id != entry.found.id {
+            return Err(format!(
+                "the target gave {} the id {id} instead of {}",
+                entry.name(),
+                entry.found.id
+            ));
+        }
+    }
+    Ok(versions.len() as u64)
+}
+
+fn failed(target: &Registry, action: &str, entry: &Entry, error: &RegistryError) -> String {
+    format!("cannot {action} {}: {}", entry.name(), target.explain(error))
+}
+
+/// Passes each result to `finished`. After an error it starts no further request, and waits for the running ones.
+async fn concurrently<T, E>(
+    requests: Vec<impl Future<Output = Result<T, E>>>,
+    finished: &mut (dyn FnMut(T) + Send),
+) -> Result<(), E> {
+    let (mut waiting, mut failure) = (requests.into_iter(), None);
+    let mut running: FuturesUnordered<_> = waiting.by_ref().take(CONCURRENCY).collect();
+    while let Some(result) = running.next().await {
+        match result {
+            Ok(value) => finished(value),
+            Err(error) => failure = failure.or(Some(error)),
+        }
+        if failure.is_none() {
+            running.extend(waiting.next());
+        }
+    }
+    failure.map_or(Ok(()), Err)
+}
