@@ -66,6 +66,9 @@ impl Call {
                 let clusters = json!({"kafka-cluster": self.registry.context.cluster_id, "schema-registry-cluster": "weir"});
                 Ok(Reply::json(&json!({"scope": {"path": [], "clusters": clusters}, "id": ""})))
             }
+            ["v1", "metadata", "version"] => {
+                Ok(Reply::json(&json!({"version": env!("CARGO_PKG_VERSION"), "commitId": "unknown"})))
+            }
             ["schemas", "ids", id] => schema_reads::by_id(self, id, false).await,
             ["schemas", "ids", id, "schema"] => schema_reads::by_id(self, id, true).await,
             ["schemas", "guids", guid] => schema_reads::by_guid(self, guid).await,

@@ -210,6 +210,12 @@ impl Catalog {
         }
     }
 
+    /// The names that stand for another subject.
+    pub(crate) fn aliases(&self) -> impl Iterator<Item = &String> {
+        let has_alias = |config: &Config| config.alias.as_deref().is_some_and(|alias| !alias.is_empty());
+        self.configs.iter().filter(move |(_, config)| has_alias(config)).map(|(name, _)| name)
+    }
+
     pub(crate) fn own_mode(&self, scope: &str) -> Option<Mode> {
         self.modes.get(scope).copied()
     }

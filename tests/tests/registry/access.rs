@@ -76,6 +76,10 @@ fn subjects_follow_the_acls_of_their_topics() {
     ] {
         assert!((400..500).contains(&hidden.status) && !hidden.text.contains("long"), "{hidden}");
     }
+    operator.put("/config/salaries-old", &json!({"alias": "orders-value"})).ok();
+    operator.put("/config/:.c:orders-key", &json!({"alias": ":.:salaries-value"})).ok();
+    let listed = reader.get("/schemas?aliases=true&subjectPrefix=:*:");
+    assert!(listed.text.contains("orders-value") && !listed.text.contains("salaries"), "{listed}");
     assert_eq!(stranger.get("/associations/resources/-/orders").ok(), json!([]));
 }
 

@@ -290,3 +290,34 @@ fn paging_lists_each_entry_once() {
         assert_eq!(paged, list("limit=-1"), "{path}");
     }
 }
+
+#[test]
+fn aliases_a_null_mode_quoted_booleans_and_the_version_are_served() {
+    let (_node, api) = support::start(&[]);
+    assert_eq!(api.get("/v1/metadata/version").ok()["version"], env!("CARGO_PKG_VERSION"));
+    let config = api.put("/config/new", &json!({"normalize": "true", "compatibilityGroup": "true"})).ok();
+    assert_eq!(config, json!({"normalize": true, "compatibilityGroup": "true"}));
+    api.put("/config/new", &json!({"normalize": "yes"})).error(400);
+    api.put("/config/new", &json!({"validateFields": "true"})).error(42205);
+
+    api.put("/mode/new", &json!({"mode": "READONLY"})).ok();
+    api.put("/mode/new", &json!({})).error(42204);
+    for _ in 0..2 {
+        assert_eq!(api.put("/mode/new", &json!({"mode": null})).ok(), json!({"mode": null}));
+        api.get("/mode/new").error(40409);
+    }
+
+    api.register("new", "AVRO", &documented(1));
+    api.register("other", "AVRO", &documented(2));
+    for alias in ["old", "older", ":.c:old"] {
+        api.put(&format!("/config/{alias}"), &json!({"alias": ":.:new"})).ok();
+    }
+    let listed = |query: &str| -> Value {
+        let schemas = api.get(&format!("/schemas?{query}")).ok();
+        schemas.as_array().unwrap().iter().map(|it| json!([it["subject"], it["aliases"]])).collect()
+    };
+    assert_eq!(listed(""), json!([["new", null], ["other", null]]));
+    assert_eq!(listed("aliases=true"), json!([["new", ["old", "older"]], ["other", null]]));
+    assert_eq!(listed("aliases=true&subjectPrefix=olde"), json!([["new", ["older"]]]));
+    assert_eq!(listed("aliases=true&subjectPrefix=:.c:"), json!([["new", [":.c:old"]]]));
+}

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use wire::Operation;
 
 use super::reply::SchemaJson;
@@ -150,7 +149,7 @@ fn deletable_subject(call: &Call, name: &str) -> Result<String, RegistryError> {
 }
 
 pub(super) async fn update_config(call: &Call, name: &str) -> Outcome {
-    let (scope, update) = (configurable_scope(call, name)?, call.request.settings::<Map<String, Value>>()?);
+    let (scope, update) = (configurable_scope(call, name)?, call.request.config()?);
     let requested = json!({"subject": scope, "config": update.keys().collect::<Vec<_>>(), "compatibility": update.get("compatibility")});
     let decide = move |catalog: &Catalog| scopes::update_config(catalog, &scope, &update);
     let mut fields = commit(call, ("UpdateSchemaConfig", requested), decide).await?.to_map();
@@ -178,15 +177,22 @@ fn configurable_scope(call: &Call, name: &str) -> Result<String, RegistryError> 
     subject::check_scope(&scope).map(|()| scope)
 }
 
+/// The mode `null` removes the scope's own mode.
 pub(super) async fn set_mode(call: &Call, name: &str) -> Outcome {
-    #[derive(Deserialize)]
-    struct ModeBody {
-        mode: Option<String>,
-    }
     call.permissions.check_cluster(Operation::Alter)?;
     let (scope, is_forced) = (call.request.subject(name), call.request.flag("force"));
     subject::check_scope(&scope)?;
-    let mode = call.request.settings::<ModeBody>()?.mode.as_deref().and_then(Mode::from_name);
+    let name = call.request.settings()?.remove("mode");
+    if name == Some(Value::Null) {
+        let requested = json!({"subject": scope, "recursive": false});
+        let decide = move |catalog: &Catalog| match catalog.own_mode(&scope) {
+            Some(_) => scopes::delete_mode(catalog, &scope, false).map(|(changes, _)| (changes, ())),
+            None => Ok((Vec::new(), ())),
+        };
+        commit(call, ("DeleteSchemaMode", requested), decide).await?;
+        return Ok(Reply::json(&json!({"mode": null})));
+    }
+    let mode = name.as_ref().and_then(Value::as_str).and_then(Mode::from_name);
     let invalid = "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.";
     let mode = mode.ok_or_else(|| RegistryError::new(42204, invalid))?;
     let requested = json!({"subject": scope, "mode": mode.name(), "force": is_forced});

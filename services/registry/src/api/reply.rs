@@ -1,5 +1,6 @@
 //! The status, the headers and the JSON of a response.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::header::{ACCEPT, CONTENT_TYPE, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
@@ -47,7 +48,10 @@ impl Reply {
         Reply { status: 200, body: Body::Whole(text.into()) }
     }
 
-    pub(super) fn list_of_versions(versions: Vec<(Arc<str>, Version)>) -> Reply {
+    pub(super) fn list_of_versions(
+        versions: Vec<(Arc<str>, Version)>,
+        aliases: BTreeMap<String, Vec<String>>,
+    ) -> Reply {
         let mut items = versions.into_iter().enumerate();
         let next_chunk = move || {
             let mut chunk = Vec::new();
@@ -55,7 +59,9 @@ impl Reply {
                 && let Some((at, (subject, version))) = items.next()
             {
                 chunk.extend((at > 0).then_some(b','));
-                chunk.extend(to_json(&SchemaJson::of_version(&subject, &version)).as_bytes());
+                let mut json = SchemaJson::of_version(&subject, &version);
+                json.aliases = aliases.get(&*subject);
+                chunk.extend(to_json(&json).as_bytes());
             }
             (!chunk.is_empty()).then(|| chunk.into())
         };
@@ -108,6 +114,8 @@ pub(super) struct SchemaJson<'a> {
     pub(super) max_id: Option<i32>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     deleted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    aliases: Option<&'a Vec<String>>,
 }
 
 impl<'a> SchemaJson<'a> {
@@ -121,6 +129,7 @@ impl<'a> SchemaJson<'a> {
             fields: content.fields(),
             max_id: None,
             deleted: false,
+            aliases: None,
         }
     }
 

@@ -7,8 +7,8 @@ use percent_encoding::percent_decode_str;
 use schemas::Format;
 use schemas::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
+use serde_json::{Map, Value};
 
 use crate::catalog::Wanted;
 use crate::content::{Extras, Reference};
@@ -115,7 +115,7 @@ impl Request {
     }
 
     /// The body of a request for a config or a mode.
-    pub(super) fn settings<T: DeserializeOwned>(&self) -> Result<T, RegistryError> {
+    pub(super) fn settings(&self) -> Result<Map<String, Value>, RegistryError> {
         if self.body.len() > SETTINGS_BYTES_MAX {
             return Err(RegistryError::new(
                 413,
@@ -123,6 +123,18 @@ impl Request {
             ));
         }
         self.json()
+    }
+
+    /// Like `settings`, but also reads booleans in quotes.
+    pub(super) fn config(&self) -> Result<Map<String, Value>, RegistryError> {
+        let mut config = self.settings()?;
+        for name in ["normalize", "validateFields", "validateNewSchemas", "validateRules"] {
+            let text = config.get(name).and_then(Value::as_str);
+            if let Some(flag) = text.and_then(|text| text.to_ascii_lowercase().parse::<bool>().ok()) {
+                config.insert(name.to_owned(), flag.into());
+            }
+        }
+        Ok(config)
     }
 
     fn json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, RegistryError> {

@@ -1,5 +1,6 @@
 //! Reads subjects and their versions. Lists leave out the subjects that the user may not read.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::reply::SchemaJson;
@@ -8,35 +9,45 @@ use super::{Call, Outcome, Reply};
 use crate::catalog::{Catalog, Version, Wanted};
 use crate::{RegistryError, subject};
 
-/// The readable subjects that `subjectPrefix` selects. Without it, a list of subjects covers all contexts.
-fn selected<'a>(
-    call: &'a Call,
-    catalog: &'a Catalog,
-    default: &str,
-) -> impl Iterator<Item = (&'a Arc<str>, &'a [Version])> + use<'a> {
+/// Whether `subjectPrefix` selects a name that the user may read. Without it, a list of subjects covers all contexts.
+fn selector<'a>(call: &'a Call, default: &str) -> impl Fn(&str) -> bool + use<'a> {
     let default = if call.request.context.is_empty() { default } else { "" };
     let prefix = call.request.subject(call.request.parameter("subjectPrefix").unwrap_or(default));
-    catalog
-        .subjects()
-        .filter(move |(name, _)| subject::has_prefix(name, &prefix) && call.permissions.may_read(name))
+    move |name| subject::has_prefix(name, &prefix) && call.permissions.may_read(name)
+}
+
+/// The selected aliases by the subject for which they stand, if the request asks for them.
+fn selected_aliases(call: &Call, catalog: &Catalog) -> BTreeMap<String, Vec<String>> {
+    let (is_selected, mut aliases) = (selector(call, ""), BTreeMap::<_, Vec<_>>::new());
+    if call.request.flag("aliases") {
+        for alias in catalog.aliases().filter(|alias| is_selected(alias)) {
+            aliases.entry(catalog.resolve_alias(alias.clone())).or_default().push(alias.clone());
+        }
+    }
+    aliases.retain(|subject, _| call.permissions.may_read(subject));
+    aliases
 }
 
 pub(super) async fn subjects(call: &Call) -> Outcome {
     call.scan(|call, catalog| {
-        let is_selected = call.request.deleted_filter();
-        let subjects = selected(call, catalog, ":*:")
-            .filter(|(_, versions)| is_selected(versions.iter().all(|it| it.is_deleted)));
+        let (has_prefix, is_selected) = (selector(call, ":*:"), call.request.deleted_filter());
+        let subjects = catalog.subjects().filter(|(name, versions)| {
+            has_prefix(name) && is_selected(versions.iter().all(|it| it.is_deleted))
+        });
         Ok(Reply::json(&call.request.page(subjects.map(|(name, _)| name))?))
     })
     .await
 }
 
 pub(super) async fn schemas(call: &Call) -> Outcome {
-    let versions = call.scan(|call, catalog| {
+    call.scan(|call, catalog| {
         let (is_selected, rule_type) =
             (&call.request.deleted_filter(), call.request.parameter("ruleType").filter(|it| !it.is_empty()));
         let only_latest = call.request.flag("latestOnly");
-        let versions = selected(call, catalog, "").flat_map(|(name, versions)| {
+        let (has_prefix, aliases) = (selector(call, ""), selected_aliases(call, catalog));
+        let subjects =
+            catalog.subjects().filter(|(name, _)| has_prefix(name) || aliases.contains_key(&***name));
+        let versions = subjects.flat_map(|(name, versions)| {
             let latest =
                 versions.iter().rposition(|version| is_selected(version.is_deleted)).filter(|_| only_latest);
             versions[latest.unwrap_or(0)..]
@@ -48,10 +59,12 @@ pub(super) async fn schemas(call: &Call) -> Outcome {
             let rules = version.schema.content.extras().rule_set.as_ref();
             rule_type.is_none_or(|wanted| rules.is_some_and(|rules| rules.has_rule_of_type(wanted)))
         };
-        call.request
-            .page(versions.filter(has_rule).map(|(name, version)| (Arc::clone(name), version.clone())))
-    });
-    Ok(Reply::list_of_versions(versions.await?))
+        let page = call
+            .request
+            .page(versions.filter(has_rule).map(|(name, version)| (Arc::clone(name), version.clone())))?;
+        Ok(Reply::list_of_versions(page, aliases))
+    })
+    .await
 }
 
 pub(super) async fn versions(call: &Call, name: &str) -> Outcome {
