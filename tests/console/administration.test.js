@@ -21,7 +21,8 @@ test('a topic is created, shown with its size and replicas, grown, and deleted a
   const fields = { Name: 'new', Partitions: '2', 'Replication factor': '9', Retention: '1', Cleanup: ['compact'] };
   assert.match(await submit(page, 'Create topic', fields), /retention applies only if/);
   const more = { Cleanup: ['delete'], 'Other settings': 'retention.bytes=2 GB' };
-  assert.match(await submit(page, 'Create topic', more), /Topic new was not created/);
+  const refusal = /Topic new was not created. The replication factor 9 needs 9 brokers, but only 3 can take new/;
+  assert.match(await submit(page, 'Create topic', more), refusal);
   await assertAccessible(page, 'topic-create');
   assert.match(await submit(page, 'Create topic', { 'Replication factor': '3' }), /Created topic new/);
   await prints(['config', 'describe', 'topic', 'new'], /cleanup.policy\s+delete[^]*bytes\s+2000000000[^]*ms\s+86400000/);
@@ -33,7 +34,7 @@ test('a topic is created, shown with its size and replicas, grown, and deleted a
   await assertAccessible(page, 'partitions');
 
   await choose(page, 'Add partitions');
-  assert.match(await submit(page, 'Add partitions', { 'New number of partitions': '1' }), /was not altered/);
+  assert.match(await submit(page, 'Add partitions', { 'New number of partitions': '1' }), /altered.*has 2 partitions;/);
   await submit(page, 'Add partitions', { 'New number of partitions': '4' });
   await choose(page, 'Delete');
   assert.match(await submit(page, 'Delete topic', { 'Type new to confirm': 'public' }), /Nothing was changed/);

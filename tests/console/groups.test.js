@@ -51,6 +51,11 @@ test('a reset sets the offsets of its preview, although messages have arrived si
   await page.goto('/groups/reset?id=replay');
   assert.match(await preview('offset', 'many'), /not a whole number/);
   assert.match(await preview('time', '2001-02-03 04:05'), /2001-02-03 04:05:00 UTC.*Read again\s+80\s/s);
+  await preview('latest', '');
+  await page.getByLabel('Choose a time').click();
+  await page.getByLabel('Date and time').fill('2002-03-04T05:06');
+  await assertAccessible(page, 'group-reset-picker');
+  assert.match(await submit(page, 'Preview'), /2002-03-04 05:06:00 UTC.*Read again\s+80\s/s);
   assert.match(await preview('shift', '-15'), /Read again\s+30\s.*Skipped\s+0\s/s);
   assert.match(await follow(page, 'Show messages'), /\b25\b/);
   await page.goBack();

@@ -32,6 +32,10 @@ test('an empty registry says so, and the form registers only compatible schemas'
   await choose(page, 'Change compatibility');
   assert.match(await submit(page, 'Save', { 'Compatibility level': ['FULL'] }), /Saved/);
   assert.equal((await callRegistry('GET', '/config/bills-value')).compatibilityLevel, 'FULL');
+  await callRegistry('PUT', '/config/bills-value', { normalize: true });
+  await choose(page, 'Change compatibility');
+  await submit(page, 'Save', { 'Compatibility level': [''] });
+  assert.deepEqual(await callRegistry('GET', '/config/bills-value'), { normalize: true, compatibilityLevel: 'BACKWARD' });
 });
 
 test('a subject shows its versions, differences, references and topic', async () => {

@@ -1,4 +1,4 @@
-// The controls of a message and of the search form: folding, copying, presets and the date picker.
+// The controls of a message, the search form and the offset reset: folding, copying, presets and the date picker.
 
 const FEEDBACK_MS = 2000;
 
@@ -62,6 +62,8 @@ document.addEventListener('click', ({ target }) => {
 document.addEventListener('input', ({ target }) => {
   if (target instanceof HTMLInputElement && target.type === 'datetime-local') {
     fieldOf(target).value = target.value.replace('T', ' ');
+    const option = target.dataset.selects && target.form?.querySelector(`option[value="${target.dataset.selects}"]`);
+    if (option instanceof HTMLOptionElement) option.selected = true;
   }
 });
 document.addEventListener('keydown', ({ key }) => {

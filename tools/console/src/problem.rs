@@ -8,6 +8,8 @@ use protocol::ErrorCode;
 use protocol::access::ResourceType;
 use wire::client::ClusterError;
 
+use crate::format;
+
 /// Kafka's error codes are below this number.
 const ERROR_CODES_END: i16 = 256;
 
@@ -78,6 +80,7 @@ pub(crate) fn readable(text: &str, permission: impl Fn(ResourceType) -> String) 
 fn reason(code: ErrorCode, rest: &str) -> String {
     let advice = admin::advice::next_step(code).unwrap_or_default();
     let message = rest.replacen(advice, "", 1);
+    let message = too_few_brokers(&message).unwrap_or_else(|| with_plurals(&message));
     let mut sentences = vec![match message.trim_matches([':', ';', '.', ' ']) {
         "" => code.name().to_lowercase().replace('_', " "),
         message => message.to_owned(),
@@ -88,6 +91,26 @@ fn reason(code: ErrorCode, rest: &str) -> String {
         sentences[0] = capitalized(&sentences[0]);
     }
     sentences.join(". ") + "."
+}
+
+/// Replaces Kafka's message for a replication factor that is too high.
+fn too_few_brokers(message: &str) -> Option<String> {
+    let number_after = |words: &str| message.split_once(words)?.1.split(' ').next()?.parse::<i32>().ok();
+    let factor = number_after("Unable to replicate the partition ")?;
+    let (needed, usable) = (format::counted(factor, "broker"), number_after("because only "));
+    let usable = usable.map_or_else(|| "none".to_owned(), |count| format!("only {count}"));
+    Some(format!("The replication factor {factor} needs {needed}, but {usable} can take new partitions"))
+}
+
+/// Turns `1 partition(s)` into `1 partition`, and `2 partition(s)` into `2 partitions`.
+fn with_plurals(message: &str) -> String {
+    let mut parts = message.split("(s)");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let ending = if text.rsplit(' ').nth(1) == Some("1") { "" } else { "s" };
+        text.extend([ending, part]);
+    }
+    text
 }
 
 pub(crate) fn capitalized(text: &str) -> String {

@@ -24,7 +24,7 @@ use listing::Listing;
 pub(super) use start::parse_time;
 
 const LIST_SCRIPT: &str = "/assets/messages.js";
-const CONTROLS_SCRIPT: &str = "/assets/messages.controls.js";
+pub(super) const CONTROLS_SCRIPT: &str = "/assets/messages.controls.js";
 
 const KEY_PREVIEW_BYTES: usize = 60;
 const VALUE_PREVIEW_BYTES: usize = 240;

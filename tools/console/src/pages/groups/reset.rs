@@ -16,7 +16,7 @@ use wire::client::NamedPartition;
 
 use super::{active_note, page, requested, url};
 use crate::cells::{messages_link, numbers, partition_table};
-use crate::pages::messages::parse_time;
+use crate::pages::messages::{CONTROLS_SCRIPT, parse_time};
 use crate::prelude::*;
 
 type Row = (NamedPartition, Move);
@@ -45,15 +45,36 @@ pub(super) async fn show(visit: Visit) -> Outcome {
     let fields = html! {
         div.row {
             (form::Field::new(&visit, "to", "Reset to").select(&PLACES))
-            (form::Field::new(&visit, "value", "Value").hint(format!("Times are in {}.", visit.zone_name())).text())
+            (value_field(&visit))
         }
         (choices)
         (form::submit("Preview"))
     };
-    page(&visit, &group).error(preview.as_ref().err().map(String::as_str)).body(html! {
-        div.card { (form::get(url(&visit, "reset", &group.name).with("tz", visit.zone_name()), fields)) }
-        (preview.unwrap_or_default())
-    })
+    page(&visit, &group).script(CONTROLS_SCRIPT).error(preview.as_ref().err().map(String::as_str)).body(
+        html! {
+            div.card { (form::get(url(&visit, "reset", &group.name).with("tz", visit.zone_name()), fields)) }
+            (preview.unwrap_or_default())
+        },
+    )
+}
+
+/// The date picker fills this field, and selects a time as the target.
+fn value_field(visit: &Visit) -> Markup {
+    let hint = format!("Times are in {}.", visit.zone_name());
+    html! {
+        div.field {
+            label for="value" { span { "Value" } }
+            div.combination {
+                input id="value" name="value" value=(visit.param("value")) autocomplete="off" autocapitalize="off"
+                    spellcheck="false" aria-description=(hint);
+                details.picker {
+                    summary aria-label="Choose a time" {}
+                    div.panel { label { "Date and time" input type="datetime-local" step="1" data-selects="time"; } }
+                }
+            }
+            small { (hint) }
+        }
+    }
 }
 
 /// The topics and partitions in which the group has offsets.

@@ -184,7 +184,7 @@ async fn level_form(visit: &Visit, page: Page<'_>, subject: Option<&str>) -> Out
             None if subject.is_none() || !visit.param("level").is_empty() => {
                 return Err(Problem::invalid("Select a level."));
             }
-            None if is_own => registry.delete_config(subject).await?,
+            None if is_own => registry.reset_level(subject).await?,
             None => {}
         }
         let url = subject.map_or_else(|| visit.url("/schemas"), |subject| subject_url(visit, subject));
