@@ -174,6 +174,36 @@ fn references_levels_and_modes_are_shown_and_apply() {
 }
 
 #[test]
+fn a_referenced_subject_may_contain_an_at_sign() {
+    let weir = Registry::start(&[]);
+    weir.register("pay@eu-value", "protobuf", STATE);
+    for (subject, version) in [("a", ""), ("b", "@1"), ("c", "@latest")] {
+        weir.register(&format!("{subject} --reference state.proto=pay@eu-value{version}"), "protobuf", ORDER);
+        assert_eq!(weir.json(&format!("schema show {subject}"))["references"][0]["subject"], "pay@eu-value");
+    }
+    assert_eq!(weir.run("schema register d d.proto --reference state.proto=pay@0", "").code, 2);
+}
+
+#[test]
+fn commands_try_each_url_of_a_list() {
+    let weir = Registry::start(&[]);
+    let [down, also_down] = [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
+    let list = format!("--registry {down},{},{also_down}", weir.url());
+    for schema in [USER.to_owned(), user_with(AGE)] {
+        weir.register(&format!("u {list}"), "avro", &schema);
+    }
+    assert_eq!(weir.json(&format!("schema delete u --version 2 {list}"))[0]["version"], 2);
+    weir.fails(&format!("schema show other {list}"), "", "40401");
+    let failed = weir.fails(&format!("schema list --registry {down},{also_down}"), "", &format!("{down}: "));
+    assert!(failed.err.contains(&format!("nor at {also_down}: ")), "{failed:?}");
+
+    // A deletion that may have arrived is not sent again.
+    let (broken, _) = import::proxy(weir.port, "DELETE ");
+    weir.fails(&format!("schema delete u --registry {broken},{}", weir.url()), "", "cannot reach");
+    assert_eq!(weir.out("schema list"), "u\n");
+}
+
+#[test]
 fn a_schema_file_gives_the_same_id_in_every_form_or_a_clear_error() {
     let weir = Registry::start(&[]);
     for (file, clean) in [

@@ -1,6 +1,6 @@
 //! A client of Confluent's REST API for schema registries. It works with the built-in registry and with others.
 //!
-//! The client caches nothing and repeats no request.
+//! The client caches nothing. It repeats a request only at another server of the registry, and never a deletion.
 
 pub mod diff;
 mod error;
@@ -8,6 +8,7 @@ mod model;
 mod references;
 mod transport;
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -30,6 +31,8 @@ use model::{integer, list, text};
 use transport::Transport;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+/// The most that Confluent's registry returns by default.
+const PAGE_SCHEMAS_MAX: usize = 1000;
 
 /// Clones share their connections. Where a function takes an optional subject, None selects the global setting.
 #[derive(Clone)]
@@ -90,11 +93,67 @@ impl RegistryClient {
         subject: &str,
         deleted: Deleted,
     ) -> Result<Vec<SubjectVersion>, RegistryError> {
-        let path =
-            with_query("/schemas".to_owned(), &[("subjectPrefix", Some(subject)), deleted.parameter()]);
-        let mut versions = list(&self.get(path).await?, |json| SubjectVersion::from_json(subject, json))?;
-        versions.retain(|version| version.subject == subject);
+        let mut versions = Vec::new();
+        self.each_schema(&[("subjectPrefix", Some(subject)), deleted.parameter()], &mut |json| {
+            let version = SubjectVersion::from_json(subject, json)?;
+            versions.extend(Some(version).filter(|version| version.subject == subject));
+            Ok(())
+        })
+        .await?;
         Ok(versions)
+    }
+
+    /// The names in all contexts that stand for a subject with versions.
+    pub async fn aliases(&self) -> Result<BTreeSet<String>, RegistryError> {
+        let mut aliases = BTreeSet::new();
+        let (latest, deleted) = (flag("latestOnly", true), Deleted::Included.parameter());
+        let parameters = [("subjectPrefix", Some(":*:")), flag("aliases", true), latest, deleted];
+        self.each_schema(&parameters, &mut |json| {
+            if !json["aliases"].is_null() {
+                aliases.extend(list(&json["aliases"], text)?);
+            }
+            Ok(())
+        })
+        .await?;
+        Ok(aliases)
+    }
+
+    /// Reads all pages of `/schemas`.
+    async fn each_schema(
+        &self,
+        parameters: &[(&str, Option<&str>)],
+        visit: &mut (dyn FnMut(&Value) -> Result<(), RegistryError> + Send),
+    ) -> Result<(), RegistryError> {
+        let path = with_query("/schemas".to_owned(), parameters);
+        let (mut offset, mut limit, mut previous) = (0, PAGE_SCHEMAS_MAX, None);
+        loop {
+            let page = match self.get(format!("{path}&offset={offset}&limit={limit}")).await {
+                // The page may be too large.
+                Err(RegistryError::InvalidResponse(_)) if limit > 1 => {
+                    limit /= 10;
+                    continue;
+                }
+                page => page?,
+            };
+            // Some registries ignore the offset.
+            if page.get(0).is_none_or(|first| Some(first) == previous.as_ref()) {
+                return Ok(());
+            }
+            for json in page.as_array().into_iter().flatten() {
+                visit(json)?;
+                offset += 1;
+            }
+            previous = page.get(0).cloned();
+        }
+    }
+
+    /// The highest id that the context of this version has ever used, if the registry reports it.
+    pub async fn max_id(&self, version: &SubjectVersion) -> Result<Option<i32>, RegistryError> {
+        let context = Some(context_prefix(&version.subject)).filter(|prefix| !prefix.is_empty());
+        let parameters = [("subject", context), flag("fetchMaxId", true)];
+        let found =
+            optional(self.get(with_query(format!("/schemas/ids/{}", version.id), &parameters)).await)?;
+        Ok(found.and_then(|json| integer(&json["maxId"]).ok()))
     }
 
     pub async fn version(

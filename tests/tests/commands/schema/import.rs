@@ -5,6 +5,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
+use tests::wait::WAIT;
 
 use super::{AGE, ORDER, Registry, STATE, USER, user_with};
 
@@ -42,7 +43,7 @@ fn state(weir: &Registry) -> Vec<Value> {
 }
 
 /// Forwards requests to a port, and records them. From the request `last` on, it closes all connections.
-fn proxy(port: u16, last: &'static str) -> (String, Arc<Mutex<String>>) {
+pub(super) fn proxy(port: u16, last: &'static str) -> (String, Arc<Mutex<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (url, requests) =
         (format!("http://{}", listener.local_addr().unwrap()), Arc::<Mutex<String>>::default());
@@ -139,4 +140,74 @@ fn a_subject_with_an_alias_keeps_its_own_versions() {
     target.out(&format!("schema import {}", source.url()));
     assert_eq!(target.call("GET /schemas", &Value::Null), source.call("GET /schemas", &Value::Null));
     assert_eq!(target.call("GET /schemas/ids/2", &Value::Null)["schema"], "\"long\"");
+}
+
+#[test]
+fn aliases_and_modes_are_copied_and_do_not_block_the_next_run() {
+    let (source, target) = (Registry::start(&[]), Registry::start(&[]));
+    let import = format!("schema import {}", source.url());
+    for subject in ["locked", "plain", ":.c:s"] {
+        source.register(subject, "avro", USER);
+    }
+    source.call("PUT /config/old", &json!({"alias": "plain", "normalize": true}));
+    source.call("PUT /config/:.empty:old", &json!({"alias": ":.:plain"}));
+    for arguments in ["locked --set READONLY", ":.c: --set READONLY_OVERRIDE", "--set READONLY"] {
+        source.out(&format!("schema mode {arguments}"));
+    }
+    let imported = target.run(&import, "");
+    assert!(
+        imported.code == 0 && imported.err.contains("global mode READONLY was not copied"),
+        "{imported:?}"
+    );
+    let assert_copied = || {
+        for path in
+            ["/config/old", "/subjects/:.empty:old/versions/1", "/mode/locked", "/mode/:.c:", "/schemas"]
+        {
+            let [from, to] = [&source, &target].map(|it| it.call(&format!("GET {path}"), &Value::Null));
+            assert_eq!(from, to, "{path}");
+        }
+        let plain = json!({"subject": "plain", "mode": "READWRITE", "inherited": true});
+        assert_eq!(target.json("schema mode plain")[0], plain);
+    };
+    assert_copied();
+    let again = target.json(&import);
+    assert_eq!([&again["changed_configs"], &again["changed_modes"], &again["reserved_ids"]], [0, 0, 0]);
+
+    source.out("schema mode locked --set READWRITE");
+    source.register("locked", "avro", &user_with(AGE));
+    let refused = target.fails(&import, "", "because of 1 conflict");
+    assert!(refused.out.contains("it has the mode READONLY in the target"), "{refused:?}");
+    source.out("schema mode locked --set READONLY");
+    assert_eq!(target.json(&import)["new_versions"], 1);
+    assert_copied();
+
+    target.register("own", "avro", "\"int\"");
+    source.out("schema mode --set READWRITE");
+    source.call("PUT /config/own", &json!({"alias": "plain"}));
+    assert!(target.fails(&import, "", "1 conflict").out.contains("it is an alias in the source"));
+}
+
+#[test]
+fn permanently_deleted_ids_stay_unused_also_after_an_interruption() {
+    let (source, mut target) = (Registry::start(&[]), Registry::start(&[]));
+    for context in ["", ":.c:"] {
+        source.register(&format!("{context}s"), "avro", USER);
+        source.register(&format!("{context}gone"), "avro", "\"int\"");
+        source.out(&format!("schema delete {context}gone --permanent"));
+    }
+    let import = format!("schema import {}", source.url());
+    assert_eq!(target.json(&format!("{import} --dry-run"))["reserved_ids"], 2);
+    let (broken, _) = proxy(target.port, "permanent=true");
+    target.fails(&format!("{import} --registry {broken}"), "", "cannot reserve the ids");
+    target.out(&import);
+    assert_eq!(target.out("schema list --deleted"), source.out("schema list --deleted"));
+    assert_eq!(target.json(&import)["reserved_ids"], 0);
+
+    target.node.kill();
+    target.node.launch();
+    WAIT.until("the registry responds", || target.run("schema list", "").code == 0);
+    target.fails("schema show --id 2", "", "40403");
+    for subject in ["new", ":.c:new"] {
+        assert_eq!(target.register(subject, "avro", "\"long\"")["id"], 3, "{subject}");
+    }
 }

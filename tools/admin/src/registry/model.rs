@@ -51,7 +51,7 @@ impl std::str::FromStr for Version {
     }
 }
 
-/// `SUBJECT[@VERSION]`. A subject that contains `@` needs a version after it.
+/// `SUBJECT[@VERSION]`. Only digits or `latest` after the last `@` are a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionName {
     pub subject: String,
@@ -60,7 +60,9 @@ pub struct VersionName {
 
 impl VersionName {
     pub fn parse(text: &str) -> Result<VersionName, &'static str> {
-        let (subject, version) = text.rsplit_once('@').unwrap_or((text, "latest"));
+        let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+        let parts = text.rsplit_once('@').filter(|(_, version)| *version == "latest" || is_number(version));
+        let (subject, version) = parts.unwrap_or((text, "latest"));
         Ok(VersionName { subject: subject.to_owned(), version: version.parse()? })
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base64::Engine;
@@ -128,7 +129,8 @@ impl Default for HttpOptions {
 type Function = dyn Fn(Request<Bytes>) -> BoxFuture<'static, Response<Bytes>> + Send + Sync;
 
 pub(super) enum Transport {
-    Http(Box<Http>),
+    /// The servers of one registry, and the index of the one that responded last.
+    Http(Vec<Http>, AtomicUsize),
     Function(Box<Function>),
 }
 
@@ -142,12 +144,94 @@ pub(super) struct Http {
 }
 
 impl RegistryClient {
-    /// Opens no connection. For `https` without `options.security`, it blocks while it reads certificates.
+    /// `servers` belong to one registry. Opens no connection. For `https` without `HttpOptions::security`, it blocks
+    /// while it reads certificates.
     pub fn http(
         host: &Host,
-        url: &RegistryUrl,
-        options: &HttpOptions,
+        servers: &[(RegistryUrl, HttpOptions)],
     ) -> Result<RegistryClient, RegistryError> {
+        let servers = servers.iter().map(|(url, options)| Http::new(host, url, options));
+        let transport = Transport::Http(servers.collect::<Result<_, _>>()?, AtomicUsize::new(0));
+        Ok(RegistryClient { transport: Arc::new(transport) })
+    }
+
+    /// A registry in this process. Requests have only a path and a query, no credentials and no time-out.
+    pub fn local<F>(call: impl Fn(Request<Bytes>) -> F + Send + Sync + 'static) -> RegistryClient
+    where
+        F: Future<Output = Response<Bytes>> + Send + 'static,
+    {
+        let function: Box<Function> = Box::new(move |request| call(request).boxed());
+        RegistryClient { transport: Arc::new(Transport::Function(function)) }
+    }
+}
+
+impl Transport {
+    pub(super) async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Value, RegistryError> {
+        let body = body.map(|json| Bytes::from(json.to_string())).unwrap_or_default();
+        match self {
+            Transport::Function(call) => to_json(&call(request(method, path, body)?).await),
+            // A repeated deletion fails, or deletes another `latest` version. A read selects its only server.
+            Transport::Http(servers, current) if method == Method::DELETE && servers.len() > 1 => {
+                match call_any(servers, current, Method::GET, "/config", Bytes::new()).boxed().await {
+                    Err(error) if error.is_transient() => Err(error),
+                    _ => servers[current.load(Ordering::Relaxed)].call(method, path, body).boxed().await,
+                }
+            }
+            Transport::Http(servers, current) => call_any(servers, current, method, path, body).boxed().await,
+        }
+    }
+}
+
+/// Tries each server once, starting with `current`, until one gives a result that is not a transient error.
+async fn call_any(
+    servers: &[Http],
+    current: &AtomicUsize,
+    method: Method,
+    path: &str,
+    body: Bytes,
+) -> Result<Value, RegistryError> {
+    let first = current.load(Ordering::Relaxed);
+    let mut failure = RegistryError::InvalidRequest("the schema registry has no URL".to_owned());
+    for index in (first..servers.len()).chain(0..first) {
+        match servers[index].call(method.clone(), path, body.clone()).await {
+            Err(error) if error.is_transient() => failure = combined(failure, error),
+            result => {
+                current.store(index, Ordering::Relaxed);
+                return result;
+            }
+        }
+    }
+    Err(failure)
+}
+
+/// Prefers a response to a missing one, and names all servers that cannot be reached.
+fn combined(earlier: RegistryError, later: RegistryError) -> RegistryError {
+    use RegistryError::{Rejected, Unreachable};
+    match (earlier, later) {
+        (Unreachable { url, reason }, Unreachable { url: next, reason: why }) => {
+            Unreachable { url, reason: format!("{reason}; nor at {next}: {why}") }
+        }
+        (response @ Rejected { .. }, _) => response,
+        (_, later) => later,
+    }
+}
+
+fn request(method: Method, url: &str, body: Bytes) -> Result<Request<Bytes>, RegistryError> {
+    let mut request = Request::builder().method(method).uri(url);
+    request = request.header(ACCEPT, format!("{MEDIA_TYPE}, application/json"));
+    if !body.is_empty() {
+        request = request.header(CONTENT_TYPE, MEDIA_TYPE);
+    }
+    request.body(body).map_err(|_| RegistryError::InvalidRequest("the subject is too long".to_owned()))
+}
+
+impl Http {
+    fn new(host: &Host, url: &RegistryUrl, options: &HttpOptions) -> Result<Http, RegistryError> {
         let mut tls = options.security.as_ref().and_then(ClientSecurity::tls);
         if tls.is_none() && url.is_tls() {
             let file = options.ca_file.as_deref();
@@ -160,66 +244,23 @@ impl RegistryClient {
             idle_timeout: IDLE_TIMEOUT,
             ..web::ClientOptions::default()
         };
-        let http = Http {
+        let credentials = url.credentials().or(options.credentials.as_ref());
+        Ok(Http {
             host: host.clone(),
             client: web::Client::new(host, pool),
             url: url.clone(),
-            authorization: url
-                .credentials()
-                .or(options.credentials.as_ref())
-                .map(Credentials::header)
-                .transpose()?,
+            authorization: credentials.map(Credentials::header).transpose()?,
             timeout: options.timeout,
             response_bytes_max: options.response_bytes_max,
-        };
-        Ok(RegistryClient { transport: Arc::new(Transport::Http(Box::new(http))) })
+        })
     }
 
-    /// A registry in this process. Requests have only a path and a query, no credentials and no time-out.
-    pub fn local<F>(call: impl Fn(Request<Bytes>) -> F + Send + Sync + 'static) -> RegistryClient
-    where
-        F: Future<Output = Response<Bytes>> + Send + 'static,
-    {
-        let function: Box<Function> = Box::new(move |request| call(request).boxed());
-        RegistryClient { transport: Arc::new(Transport::Function(function)) }
-    }
-
-    /// None for a registry in this process.
-    pub fn url(&self) -> Option<&RegistryUrl> {
-        if let Transport::Http(http) = &*self.transport { Some(&http.url) } else { None }
-    }
-}
-
-impl Transport {
-    pub(super) async fn call(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<Value>,
-    ) -> Result<Value, RegistryError> {
-        let base = if let Transport::Http(http) = self { http.url.base.as_str() } else { "" };
-        let mut request = Request::builder().method(method).uri(format!("{base}{path}"));
-        request = request.header(ACCEPT, format!("{MEDIA_TYPE}, application/json"));
-        if body.is_some() {
-            request = request.header(CONTENT_TYPE, MEDIA_TYPE);
-        }
-        let request = request.body(body.map(|json| Bytes::from(json.to_string())).unwrap_or_default());
-        let request =
-            request.map_err(|_| RegistryError::InvalidRequest("the subject is too long".to_owned()))?;
-        let response = match self {
-            Transport::Http(http) => http.send(request).boxed().await?,
-            Transport::Function(call) => call(request).await,
-        };
-        to_json(&response)
-    }
-}
-
-impl Http {
-    async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, RegistryError> {
+    async fn call(&self, method: Method, path: &str, body: Bytes) -> Result<Value, RegistryError> {
+        let mut request = request(method, &format!("{}{path}", self.url), body)?;
         request.headers_mut().extend(self.authorization.clone().map(|value| (AUTHORIZATION, value)));
         let fetch = self.client.fetch(request.map(Full::new), self.response_bytes_max);
         match self.host.clock().timeout(self.timeout, fetch).await {
-            Ok(Ok(response)) => Ok(response),
+            Ok(Ok(response)) => to_json(&response),
             Ok(Err(web::FetchError::TooLarge)) => Err(RegistryError::InvalidResponse("it is too large")),
             Ok(Err(error)) => {
                 Err(RegistryError::Unreachable { url: self.url.to_string(), reason: error.to_string() })

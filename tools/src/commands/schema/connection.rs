@@ -52,11 +52,19 @@ impl Settings {
 
     pub(crate) fn connect(&self, host: &Host) -> Result<Registry, String> {
         let configured = self.url.as_deref().or(self.values.get("schema.registry.url").map(String::as_str));
-        let url = first_url(configured.unwrap_or(DEFAULT_URL)).map_err(|error| error.to_string())?;
-        let (credentials, log_in_advice) = self.credentials(&url, host.clock().wall_ms())?;
-        let security = if url.is_tls() { self.tls()? } else { None };
-        let options = HttpOptions { credentials, security, timeout: self.timeout, ..HttpOptions::default() };
-        let client = RegistryClient::http(host, &url, &options).map_err(|error| error.to_string())?;
+        let (mut servers, mut log_in_advice) = (Vec::new(), String::new());
+        for url in urls(configured.unwrap_or(DEFAULT_URL)).map_err(|error| error.to_string())? {
+            let (credentials, advice) = self.credentials(&url, host.clock().wall_ms())?;
+            if log_in_advice.is_empty() || credentials.is_none() {
+                log_in_advice = advice;
+            }
+            let security = if url.is_tls() { self.tls()? } else { None };
+            servers.push((
+                url,
+                HttpOptions { credentials, security, timeout: self.timeout, ..HttpOptions::default() },
+            ));
+        }
+        let client = RegistryClient::http(host, &servers).map_err(|error| error.to_string())?;
         Ok(Registry { client, log_in_advice, is_default: configured.is_none() })
     }
 
@@ -105,10 +113,17 @@ impl Settings {
 }
 
 /// Clients accept a list of URLs. A password may contain a comma too.
-fn first_url(list: &str) -> Result<RegistryUrl, RegistryError> {
-    let is_separator = |at: &usize| list[at + 1..].trim_start().starts_with("http");
-    let end = list.match_indices(',').map(|(at, _)| at).find(is_separator);
-    RegistryUrl::parse(&list[..end.unwrap_or(list.len())])
+fn urls(list: &str) -> Result<Vec<RegistryUrl>, RegistryError> {
+    let is_separator = |at: &usize| {
+        let next = list[at + 1..].trim_start().to_ascii_lowercase();
+        next.starts_with("http://") || next.starts_with("https://")
+    };
+    let (mut urls, mut start) = (Vec::new(), 0);
+    for end in list.match_indices(',').map(|(at, _)| at).filter(is_separator).chain([list.len()]) {
+        urls.push(RegistryUrl::parse(list[start..end].trim_end().trim_end_matches(','))?);
+        start = end + 1;
+    }
+    Ok(urls)
 }
 
 impl Registry {
@@ -147,7 +162,7 @@ mod tests {
     }
 
     fn sent(settings: &Settings, url: &str) -> Option<Credentials> {
-        settings.credentials(&first_url(url).unwrap(), 0).unwrap().0
+        settings.credentials(&urls(url).unwrap()[0], 0).unwrap().0
     }
 
     #[test]

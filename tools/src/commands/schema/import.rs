@@ -6,18 +6,20 @@ mod modes;
 mod plan;
 mod snapshot;
 
-use admin::registry::{RegistryError, Version, codes};
+use admin::registry::{Definition, RegistryClient, RegistryError, SubjectVersion, Version, codes};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use host::Host;
+use schemas::Format;
 
 use super::CONCURRENCY;
 use super::connection::Registry;
 use crate::output::{Output, printable};
 use crate::progress::Progress;
 use plan::Plan;
-use snapshot::{Entry, Snapshot};
+use snapshot::{Entry, PLACEHOLDER, Snapshot};
 
 const CONFLICTS_SHOWN_MAX: usize = 100;
+const PLACEHOLDER_SCHEMA: &str = r#"{"type":"record","name":"WeirImportPlaceholder","fields":[]}"#;
 
 pub(super) async fn run(
     host: &Host,
@@ -25,14 +27,11 @@ pub(super) async fn run(
     target: &Registry,
     dry_run: bool,
 ) -> Result<Output, String> {
-    let from = Snapshot::read(host, &source.client, "subjects of the source read").await;
+    let from = Snapshot::read(host, &source.client, None).await;
     let from = from.map_err(|error| format!("cannot read the source: {}", source.explain(&error)))?;
     let unreadable = |error| format!("cannot read the target: {}", target.explain(&error));
-    let to = Snapshot::read(host, &target.client, "subjects of the target read").await.map_err(unreadable)?;
-    let mut plan = Plan::new(&from, &to);
-    let locked =
-        modes::locked_subjects(&target.client, plan.changed_subjects(&to)).await.map_err(unreadable)?;
-    plan.conflicts.extend(locked);
+    let to = Snapshot::read(host, &target.client, Some(&from)).await.map_err(unreadable)?;
+    let plan = Plan::new(&from, &to);
     let mut output = summary(&from, &plan, dry_run);
     if dry_run || !plan.conflicts.is_empty() {
         return Ok(output);
@@ -41,6 +40,7 @@ pub(super) async fn run(
         modes::start(&target.client, plan.changed_contexts())
             .await
             .map_err(|error| format!("cannot set the mode IMPORT: {}", target.explain(&error)))?;
+        prepare(target, &plan).await?;
         apply(host, target, &plan).await
     };
     // Cancellation is safe: the next run finds out what was written.
@@ -51,6 +51,10 @@ pub(super) async fn run(
     };
     let restored = modes::restore(&target.client, &from.contexts).await;
     let restored = restored.map_err(|error| format!("cannot restore the mode: {}", target.explain(&error)));
+    let restored = match restored {
+        Ok(()) if written.is_ok() => copy_modes(target, &plan).await,
+        other => other,
+    };
     let failures: Vec<&str> =
         [written.as_ref().err(), restored.as_ref().err()].into_iter().flatten().map(String::as_str).collect();
     if !failures.is_empty() {
@@ -67,6 +71,8 @@ fn summary(source: &Snapshot, plan: &Plan, dry_run: bool) -> Output {
         ("new_versions", plan.waves.iter().map(Vec::len).sum::<usize>().into()),
         ("soft_deletions", plan.deletions.len().into()),
         ("changed_configs", plan.configs.len().into()),
+        ("changed_modes", plan.modes.iter().filter(|it| !plan.unlocked.contains(it.0)).count().into()),
+        ("reserved_ids", plan.reserved_ids.len().into()),
         ("applied", (!dry_run && plan.conflicts.is_empty()).into()),
     ];
     let mut output = Output::about("conflicts", facts, &["subject", "version", "conflict"]);
@@ -84,6 +90,50 @@ fn summary(source: &Snapshot, plan: &Plan, dry_run: bool) -> Output {
         count => output.failure(format!("nothing was imported, because of {count} conflicts")),
     }
     output
+}
+
+/// Removes what would block the versions, and reserves ids.
+async fn prepare(target: &Registry, plan: &Plan<'_>) -> Result<(), String> {
+    let client = &target.client;
+    for subject in &plan.unlocked {
+        client.delete_mode(subject).await.map_err(|error| {
+            format!("cannot remove the mode of {}: {}", printable(subject), target.explain(&error))
+        })?;
+    }
+    let failed =
+        |error| format!("cannot reserve the ids of permanently deleted schemas: {}", target.explain(&error));
+    for context in &plan.with_placeholder {
+        remove_placeholder(client, context).await.map_err(failed)?;
+    }
+    // The API has no request for this, but a registry remembers the highest id of a permanently deleted schema.
+    for (context, id) in &plan.reserved_ids {
+        let definition = Definition::new(Format::Avro, PLACEHOLDER_SCHEMA.to_owned());
+        let subject = format!("{context}{PLACEHOLDER}");
+        client
+            .import(&SubjectVersion { subject, version: 1, id: *id, guid: None, definition })
+            .await
+            .map_err(failed)?;
+        remove_placeholder(client, context).await.map_err(failed)?;
+    }
+    Ok(())
+}
+
+async fn remove_placeholder(client: &RegistryClient, context: &str) -> Result<(), RegistryError> {
+    let subject = format!("{context}{PLACEHOLDER}");
+    match client.delete_subject(&subject, false).await {
+        Err(error) if !error.is_soft_deleted() => Err(error),
+        _ => client.delete_subject(&subject, true).await.map(drop),
+    }
+}
+
+/// This is the last step, because the contexts are in the mode IMPORT until then.
+async fn copy_modes(target: &Registry, plan: &Plan<'_>) -> Result<(), String> {
+    for (scope, mode) in &plan.modes {
+        target.client.set_mode(Some(scope), mode, false).await.map_err(|error| {
+            format!("cannot copy the mode of {}: {}", printable(scope), target.explain(&error))
+        })?;
+    }
+    Ok(())
 }
 
 /// Returns notes. Deletions follow all versions, because a registry refuses a reference to a deleted one. Configs come

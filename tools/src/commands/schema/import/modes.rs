@@ -7,29 +7,11 @@ use std::collections::BTreeSet;
 
 use admin::registry::{RegistryClient, RegistryError};
 
-use super::plan::Conflict;
-
 const MARKER: &str = "__weir_import";
-const IMPORT: &str = "IMPORT";
+pub(super) const IMPORT: &str = "IMPORT";
 
 fn scope(context: &str) -> Option<&str> {
     Some(context).filter(|context| !context.is_empty())
-}
-
-/// A subject's own mode has precedence over that of its context.
-pub(super) async fn locked_subjects(
-    client: &RegistryClient,
-    subjects: BTreeSet<&str>,
-) -> Result<Vec<Conflict>, RegistryError> {
-    let mut conflicts = Vec::new();
-    for subject in subjects {
-        if let Some(mode) = client.own_mode(Some(subject)).await?.filter(|mode| mode != IMPORT) {
-            let reason =
-                format!("it has the mode {mode} in the target; remove that with `weir schema mode --reset`");
-            conflicts.push(Conflict { subject: subject.to_owned(), version: None, reason });
-        }
-    }
-    Ok(conflicts)
 }
 
 pub(super) async fn start(client: &RegistryClient, contexts: BTreeSet<&str>) -> Result<(), RegistryError> {

@@ -7,7 +7,8 @@ use schemas::json::{self, Comments};
 use schemas::{Guid, GuidReference};
 use serde_json::Value;
 
-use super::snapshot::{Entry, GLOBAL_CONTEXT, Snapshot};
+use super::modes::IMPORT;
+use super::snapshot::{Entry, GLOBAL_CONTEXT, Snapshot, has_alias};
 
 type Key = (String, i32);
 
@@ -25,6 +26,14 @@ pub(super) struct Plan<'a> {
     pub(super) deletions: Vec<&'a Entry>,
     /// By subject or context.
     pub(super) configs: Vec<(&'a str, &'a Value)>,
+    /// By subject or context.
+    pub(super) modes: Vec<(&'a str, &'a str)>,
+    /// The subjects that lose their mode while they change. `modes` gives it back.
+    pub(super) unlocked: BTreeSet<&'a str>,
+    /// By context, the highest id of the source, if its schema is permanently deleted.
+    pub(super) reserved_ids: Vec<(&'a str, i32)>,
+    /// The contexts from which a placeholder must be removed.
+    pub(super) with_placeholder: Vec<&'a str>,
     pub(super) conflicts: Vec<Conflict>,
     pub(super) notes: Vec<String>,
 }
@@ -65,7 +74,13 @@ impl<'a> Plan<'a> {
             plan.waves.push(missing);
         }
         plan.deletions.reverse();
-        plan.add_configs(source, target);
+        let shared = target.subjects.difference(&source.subjects).map(|it| context_prefix(it)).collect();
+        plan.add_configs(source, target, &shared);
+        plan.add_modes(source, target, &shared);
+        plan.add_reserved_ids(source, target);
+        for what in &source.unavailable {
+            plan.notes.push(format!("{what} were not copied, because the source does not report them"));
+        }
         plan
     }
 
@@ -100,9 +115,7 @@ impl<'a> Plan<'a> {
     }
 
     /// The config of a context is copied only if it changes nothing for the target's other subjects.
-    fn add_configs(&mut self, source: &'a Snapshot, target: &Snapshot) {
-        let shared: BTreeSet<&str> =
-            target.subjects.difference(&source.subjects).map(|it| context_prefix(it)).collect();
+    fn add_configs(&mut self, source: &'a Snapshot, target: &Snapshot, shared: &BTreeSet<&str>) {
         for (scope, config) in &source.configs {
             let mut members = config.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
             if members.all(|(name, value)| target.configs.get(scope).is_some_and(|own| own[name] == *value)) {
@@ -119,10 +132,72 @@ impl<'a> Plan<'a> {
                 self.notes.push(format!(
                     "{name} was not copied, because it would apply to other subjects too: {config}"
                 ));
+            } else if has_alias(config) && target.subjects.contains(scope) && !source.subjects.contains(scope)
+            {
+                self.subject_conflict(
+                    scope,
+                    "it is an alias in the source, and has versions in the target".to_owned(),
+                );
             } else {
                 self.configs.push((scope, config));
             }
         }
+    }
+
+    /// The global mode is not copied, because operators make the source read-only for a migration.
+    fn add_modes(&mut self, source: &'a Snapshot, target: &Snapshot, shared: &BTreeSet<&str>) {
+        let changed: BTreeSet<&str> =
+            self.changed_scopes().filter(|scope| !unqualified(scope).is_empty()).collect();
+        // A subject's own mode has precedence over the mode IMPORT of its context.
+        for subject in changed {
+            match target.modes.get(subject).filter(|mode| *mode != IMPORT) {
+                Some(mode) if source.modes.get(subject) == Some(mode) => _ = self.unlocked.insert(subject),
+                Some(mode) => self.subject_conflict(
+                    subject,
+                    format!(
+                        "it has the mode {mode} in the target; remove that with `weir schema mode --reset`"
+                    ),
+                ),
+                None => {}
+            }
+        }
+        for (scope, mode) in &source.modes {
+            let is_context = unqualified(scope).is_empty();
+            let wider =
+                source.modes.get(context_prefix(scope)).filter(|_| !is_context).or(source.modes.get(""));
+            // Some registries report the inherited mode as the subject's own.
+            let may_be_inherited =
+                wider == Some(mode) && (mode == "READWRITE" || source.mode_of_any_subject.is_some());
+            let is_missing = !may_be_inherited && target.modes.get(scope) != Some(mode);
+            if !is_missing && !self.unlocked.contains(scope.as_str()) {
+                continue;
+            }
+            if scope.is_empty() {
+                self.notes.push(format!("the global mode {mode} was not copied"));
+            } else if !["READWRITE", "READONLY", "READONLY_OVERRIDE"].contains(&mode.as_str()) {
+                self.notes.push(format!("the mode {mode} of {scope} was not copied"));
+            } else if is_context && shared.contains(scope.as_str()) {
+                self.notes.push(format!(
+                    "the mode {mode} of {scope} was not copied, because it would apply to other subjects too"
+                ));
+            } else {
+                self.modes.push((scope, mode));
+            }
+        }
+    }
+
+    fn add_reserved_ids(&mut self, source: &'a Snapshot, target: &Snapshot) {
+        for (context, version) in source.highest_versions() {
+            let used = target.max_ids.get(context).map_or(version.id, |id| version.id.max(*id));
+            self.reserved_ids
+                .extend(source.max_ids.get(context).filter(|id| **id > used).map(|id| (context, *id)));
+        }
+        let contexts = source.contexts.iter().filter(|context| target.with_placeholder.contains(*context));
+        self.with_placeholder = contexts.map(String::as_str).collect();
+    }
+
+    fn subject_conflict(&mut self, subject: &str, reason: String) {
+        self.conflicts.push(Conflict { subject: subject.to_owned(), version: None, reason });
     }
 
     fn conflict(&mut self, entry: &Entry, reason: String) {
@@ -135,13 +210,10 @@ impl<'a> Plan<'a> {
         entries.map(|entry| entry.found.subject.as_str()).chain(self.configs.iter().map(|(scope, _)| *scope))
     }
 
-    /// The subjects that the target already has and that the plan changes.
-    pub(super) fn changed_subjects(&self, target: &Snapshot) -> BTreeSet<&'a str> {
-        self.changed_scopes().filter(|scope| target.subjects.contains(*scope)).collect()
-    }
-
     pub(super) fn changed_contexts(&self) -> BTreeSet<&'a str> {
-        self.changed_scopes().map(context_prefix).filter(|context| *context != GLOBAL_CONTEXT).collect()
+        let contexts = self.changed_scopes().map(context_prefix).filter(|context| *context != GLOBAL_CONTEXT);
+        let reserving = self.reserved_ids.iter().map(|(context, _)| *context);
+        contexts.chain(reserving).chain(self.with_placeholder.iter().copied()).collect()
     }
 }
 
