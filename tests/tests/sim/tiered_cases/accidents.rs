@@ -179,6 +179,8 @@ impl Run {
             }
         };
         self.with_disks(backups.into_iter().map(|(id, files)| (id, restore(files))).collect(), true).await;
+        // The restored controller may give a used epoch to another leader.
+        self.case.admin.client.promises().leaders.clear();
         self.write(1, 60).await;
         self.case.cluster.store.end_outages();
         self.case.sleep(5).await;
