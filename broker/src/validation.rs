@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Disk, Host, Instant, WarningLimiter};
-use protocol::batch::{AppendError, AppendRules, Batch, BatchError};
+use protocol::batch::{AppendError, AppendRules, Batch, BatchError, BatchHeader, Compression};
 use tokio::sync::Mutex;
 
 use self::findings::{Doubt, Findings};
@@ -36,6 +36,8 @@ const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(4);
 const CATCH_UP_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// A pass holds one record of a compressed batch in memory. A larger `max.message.bytes` raises this limit.
 const RECORD_BYTES_MAX: usize = 32 << 20;
+/// Up to this size, the hand-over to a thread costs more than a check of Avro or Protobuf payloads.
+const INLINE_BYTES_MAX: usize = 32 << 10;
 /// With a subject that depends on the schema, the second pass can find that the subject is not in memory yet.
 const PASSES_MAX: usize = 3;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -100,6 +102,26 @@ impl Validator {
         assert!(self.source.set(source).is_ok(), "a node has one registry");
     }
 
+    /// Returns the batch if it is valid, and neither the registry nor a thread is needed to see that. This is the usual
+    /// case. Otherwise `validate` decides.
+    pub(crate) fn accept_now(
+        &self,
+        validation: &Validation,
+        records: &Bytes,
+        rules: &AppendRules,
+    ) -> Option<Batch> {
+        let is_small = || {
+            let compression = BatchHeader::read(records).and_then(|header| header.compression());
+            records.len() <= INLINE_BYTES_MAX && matches!(compression, Ok(Compression::None))
+        };
+        if validation.checks_payload() && !is_small() {
+            return None;
+        }
+        let pass = Pass { source: &**self.source.get()?, loaded: &[], deadline: None };
+        let (batch, findings) = pass.run(validation, records, &limited(rules).0).ok()?;
+        findings.is_clean().then_some(batch)
+    }
+
     /// Like `batch::validate_for_append`, for a topic with schema validation. `disk` is that of the partition.
     pub(crate) async fn validate(
         &self,
@@ -108,9 +130,8 @@ impl Validator {
     ) -> Result<Batch, ValidationError> {
         let source =
             self.source.get().ok_or_else(|| ValidationError::Unavailable("it is starting".into()))?;
-        let own_limit = RECORD_BYTES_MAX.max(produced.rules.batch_bytes_max);
-        produced.rules.decompressed_record_bytes_max =
-            own_limit.min(produced.rules.decompressed_record_bytes_max);
+        let (rules, own_limit) = limited(&produced.rules);
+        produced.rules = rules;
         let mut loaded = Vec::new();
         for _ in 0..PASSES_MAX {
             let (batch, mut findings) = match self.pass(source, &produced, &loaded, &disk).await? {
@@ -144,7 +165,7 @@ impl Validator {
     ) -> Result<Result<(Batch, Findings), AppendError>, ValidationError> {
         let (clock, deadline) = (self.host.clock(), produced.received + REQUEST_TIME_MAX);
         if !produced.validation.checks_payload() {
-            let pass = Pass { source: &**source, loaded, clock, deadline };
+            let pass = Pass { source: &**source, loaded, deadline: None };
             return Ok(pass.run(&produced.validation, &produced.records, &produced.rules));
         }
         if clock.now() >= deadline {
@@ -153,7 +174,7 @@ impl Validator {
         let (source, own, loaded, clock) =
             (Arc::clone(source), produced.clone(), loaded.to_vec(), clock.clone());
         let job = move || {
-            let pass = Pass { source: &*source, loaded: &loaded, clock: &clock, deadline };
+            let pass = Pass { source: &*source, loaded: &loaded, deadline: Some((&clock, deadline)) };
             pass.run(&own.validation, &own.records, &own.rules)
         };
         let running = self.workers.run(&produced.validation.topic, disk, deadline, job);
@@ -218,4 +239,11 @@ impl Validator {
         catch_ups.finished = Some((started, result.clone()));
         result
     }
+}
+
+/// The rules with validation's own limit for a decompressed record, and that limit.
+fn limited(rules: &AppendRules) -> (AppendRules, usize) {
+    let own_limit = RECORD_BYTES_MAX.max(rules.batch_bytes_max);
+    let decompressed_record_bytes_max = own_limit.min(rules.decompressed_record_bytes_max);
+    (AppendRules { decompressed_record_bytes_max, ..*rules }, own_limit)
 }

@@ -304,15 +304,16 @@ impl Produce<'_> {
                 && !is_transactional(&records);
             self.broker.mirrors.producer(mirror).filter(|_| may_forward)
         });
-        let checked = match &settings.validation {
-            // The source validates a forwarded batch. The box keeps the future of other requests small.
-            Some(validation) if forwarder.is_none() => {
-                match Box::pin(self.validate(partition, validation, &records, &rules)).await {
-                    Ok(checked) => checked,
-                    Err(refusal) => return explained(index, refusal),
-                }
-            }
-            _ => batch::validate_for_append(&records, &rules),
+        // The source validates a forwarded batch. The box keeps the future of other requests small.
+        let validation = settings.validation.as_ref().filter(|_| forwarder.is_none());
+        let checked = match validation.map(|it| (it, self.broker.validator.accept_now(it, &records, &rules)))
+        {
+            None => batch::validate_for_append(&records, &rules),
+            Some((_, Some(batch))) => Ok(batch),
+            Some((it, None)) => match Box::pin(self.validate(partition, it, &records, &rules)).await {
+                Ok(checked) => checked,
+                Err(refusal) => return explained(index, refusal),
+            },
         };
         let (batch, origin) = match (checked, origin) {
             (Err(error), _) if is_reported_first(&error) => return invalid(index, partition, &error),

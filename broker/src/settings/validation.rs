@@ -1,5 +1,7 @@
 //! The schema validation of a topic, in parsed form.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use metadata::configs::Values;
 use metadata::schema_validation::{KEY, Rule, Strategy, VALUE};
 
@@ -18,6 +20,25 @@ pub(crate) struct Part {
     pub(crate) name: &'static str,
     pub(crate) checks_payload: bool,
     pub(crate) subject: Subject,
+    pub(crate) last_id: LastId,
+}
+
+/// The id that the subject was last seen to have. It saves the look-up until the registry changes.
+#[derive(Debug, Default)]
+pub(crate) struct LastId(AtomicU64);
+
+impl LastId {
+    pub(crate) fn get(&self, revision: u64) -> Option<i32> {
+        let both = self.0.load(Ordering::Relaxed);
+        (both >> 32 == revision + 1).then_some(both as i32)
+    }
+
+    /// `revision` must have been read before the look-up.
+    pub(crate) fn set(&self, revision: u64, id: i32) {
+        if revision < u32::MAX.into() {
+            self.0.store((revision + 1) << 32 | u64::from(id.cast_unsigned()), Ordering::Relaxed);
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -33,6 +54,7 @@ impl Validation {
         let part = |name, rule: Rule| Part {
             name,
             checks_payload: rule.checks_payload,
+            last_id: LastId::default(),
             subject: match rule.strategy {
                 Strategy::Topic => Subject::Fixed(format!("{topic}-{name}")),
                 Strategy::Record => Subject::Prefix(String::new()),

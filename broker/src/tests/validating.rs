@@ -58,6 +58,10 @@ impl Registry {
 }
 
 impl SchemaSource for Registry {
+    fn revision(&self) -> u64 {
+        self.state().read as u64
+    }
+
     fn has(&self, subject: Option<&str>, id: SchemaId) -> bool {
         self.find(subject, id).is_some()
     }

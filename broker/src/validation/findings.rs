@@ -75,6 +75,11 @@ impl Findings {
         }
     }
 
+    /// Whether every record was checked and is valid.
+    pub(super) fn is_clean(&self) -> bool {
+        !self.is_cut_short && self.records.is_empty()
+    }
+
     /// Whether every record was checked, provided that all doubted ids are registered.
     pub(super) fn is_complete(&self) -> bool {
         !self.is_cut_short && !self.doubts.iter().any(|doubt| doubt.needs_schema)

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use host::{Clock, Instant};
 use protocol::batch::{self, AppendError, AppendRules, Batch};
-use schemas::Schema;
 use schemas::framing::{Framed, KEY_HEADER, SchemaId, VALUE_HEADER};
+use schemas::{Format, Schema};
 
 use super::findings::Findings;
 use super::source::SchemaSource;
@@ -31,9 +31,9 @@ pub(super) struct Loaded {
 pub(super) struct Pass<'a> {
     pub(super) source: &'a dyn SchemaSource,
     pub(super) loaded: &'a [Loaded],
-    pub(super) clock: &'a Clock,
-    /// Payloads are not checked after this time.
-    pub(super) deadline: Instant,
+    /// Payloads are not checked after this time. Without one, the pass ends at the first JSON Schema, whose check can
+    /// take much longer than reading the payload.
+    pub(super) deadline: Option<(&'a Clock, Instant)>,
 }
 
 impl Pass<'_> {
@@ -44,9 +44,10 @@ impl Pass<'_> {
         records: &Bytes,
         rules: &AppendRules,
     ) -> Result<(Batch, Findings), AppendError> {
+        let revision = self.source.revision();
         let mut progress = Progress { pass: self, findings: Findings::default(), checked_bytes: 0 };
-        let mut keys = validation.key.as_ref().map(PartState::new);
-        let mut values = validation.value.as_ref().map(PartState::new);
+        let mut keys = validation.key.as_ref().map(|part| PartState::new(part, revision));
+        let mut values = validation.value.as_ref().map(|part| PartState::new(part, revision));
         let batch = batch::validate_and_inspect(records, rules, HEADERS, |record| {
             progress.visit(&mut keys, record.index, record.key, record.headers[0]);
             progress.visit(&mut values, record.index, record.value, record.headers[1]);
@@ -58,6 +59,8 @@ impl Pass<'_> {
 /// What a pass has learned about keys, or about values.
 struct PartState<'a> {
     part: &'a Part,
+    /// That of the registry when the pass began.
+    revision: u64,
     /// The latest id that needs no further check, as it appears in front of the data and in a header.
     accepted_prefix: Option<[u8; 5]>,
     accepted_header: Option<[u8; 17]>,
@@ -74,8 +77,10 @@ struct Known {
 }
 
 impl<'a> PartState<'a> {
-    fn new(part: &'a Part) -> PartState<'a> {
-        PartState { part, accepted_prefix: None, accepted_header: None, known: Vec::new() }
+    fn new(part: &'a Part, revision: u64) -> PartState<'a> {
+        let accepted_prefix =
+            part.last_id.get(revision).map(i32::to_be_bytes).map(|[a, b, c, d]| [0, a, b, c, d]);
+        PartState { part, revision, accepted_prefix, accepted_header: None, known: Vec::new() }
     }
 
     /// This comparison is the whole check for most records.
@@ -89,7 +94,10 @@ impl<'a> PartState<'a> {
 
     fn accept(&mut self, id: SchemaId, data: &[u8], header: Option<&[u8]>) {
         match (id, header) {
-            (SchemaId::Number(_), None) => self.accepted_prefix = data.first_chunk().copied(),
+            (SchemaId::Number(id), None) => {
+                self.part.last_id.set(self.revision, id);
+                self.accepted_prefix = data.first_chunk().copied();
+            }
             (SchemaId::Guid(_), Some(header)) => self.accepted_header = header.first_chunk().copied(),
             _ => {}
         }
@@ -154,7 +162,9 @@ impl Progress<'_> {
                 *record_name = Some(name.to_owned());
             }
         }
-        if part.checks_payload {
+        if part.checks_payload && self.pass.deadline.is_none() && schema.format() == Format::Json {
+            self.findings.is_cut_short = true;
+        } else if part.checks_payload {
             self.count(payload.len());
             schema.check(&payload).map_err(|error| format!("it does not match schema {id}: {error}"))?;
         }
@@ -195,7 +205,7 @@ impl Progress<'_> {
         self.checked_bytes += payload_bytes + PAYLOAD_BYTES_MIN;
         if self.checked_bytes >= BYTES_PER_CLOCK_READ {
             self.checked_bytes = 0;
-            self.findings.is_cut_short |= self.pass.clock.now() >= self.pass.deadline;
+            self.findings.is_cut_short |= self.pass.deadline.is_some_and(|(clock, end)| clock.now() >= end);
         }
     }
 }

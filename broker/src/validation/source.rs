@@ -8,6 +8,9 @@ use wire::BoxFuture;
 
 /// This node's copy of the registry. Soft-deleted versions count. A subject of None means any subject.
 pub trait SchemaSource: Send + Sync {
+    /// Changes whenever a result of `has` may have changed.
+    fn revision(&self) -> u64;
+
     /// Whether the id is registered under the subject. It reads only memory.
     fn has(&self, subject: Option<&str>, id: SchemaId) -> bool;
 

@@ -24,6 +24,10 @@ impl Source {
 }
 
 impl SchemaSource for Source {
+    fn revision(&self) -> u64 {
+        self.0.revision()
+    }
+
     fn has(&self, subject: Option<&str>, id: SchemaId) -> bool {
         self.find(subject, id).is_some()
     }

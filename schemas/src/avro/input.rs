@@ -51,8 +51,16 @@ impl<'a> Input<'a> {
         self.zigzag::<64>()
     }
 
-    #[inline]
+    /// Most lengths, counts and branches have one byte.
+    #[inline(always)]
     fn zigzag<const BITS: usize>(&mut self) -> Result<i64, PayloadError> {
+        let [first @ 0..0x80, rest @ ..] = self.rest else { return self.long_zigzag::<BITS>() };
+        self.rest = rest;
+        Ok(i64::from(first >> 1) ^ -i64::from(first & 1))
+    }
+
+    #[inline]
+    fn long_zigzag<const BITS: usize>(&mut self) -> Result<i64, PayloadError> {
         let mut value = 0;
         for (at, byte) in self.rest.iter().enumerate() {
             if at == BITS / 7 && byte >> (BITS % 7) != 0 {
@@ -83,7 +91,7 @@ impl<'a> Input<'a> {
     }
 
     /// Faster than `string` for short ASCII text.
-    #[inline]
+    #[inline(always)]
     pub(super) fn string_bytes(&mut self) -> Result<&'a [u8], PayloadError> {
         let bytes = self.bytes()?;
         if bytes.is_ascii() || str::from_utf8(bytes).is_ok() { Ok(bytes) } else { Err(not_utf8()) }
