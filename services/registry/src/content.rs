@@ -132,5 +132,8 @@ impl StoredSchema {
 }
 
 pub(crate) fn to_json(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("all keys are strings")
+    // Most schemas fit, which saves copying the text as it grows.
+    let mut json = Vec::with_capacity(1000);
+    serde_json::to_writer(&mut json, value).expect("all keys are strings");
+    String::from_utf8(json).expect("JSON is UTF-8")
 }

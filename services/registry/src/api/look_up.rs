@@ -17,6 +17,8 @@ use crate::{RegistryError, subject};
 
 /// A larger body is read on a worker.
 const INLINE_BODY_BYTES_MAX: usize = 64 << 10;
+/// Older versions of a subject are compared on a worker.
+const INLINE_VERSIONS_MAX: usize = 64;
 
 impl Call {
     /// The schema in the body. The user must be able to read its references, because errors quote them.
@@ -77,12 +79,13 @@ fn find_exact(
     let subject = catalog.resolve_alias(call.request.subject(name));
     let is_quick = submission.text.len() <= INLINE_BODY_BYTES_MAX && call.permissions.may_read(&subject);
     let is_plain = is_quick && !submission.normalize && catalog.config(&subject).normalize != Some(true);
-    let content =
-        is_plain.then(|| Content::new(submission.format, &submission.text, submission.extras.clone()));
-    let schema = content.and_then(|content| catalog.with_content(subject::split(&subject).0, &content));
-    let version = schema
-        .and_then(|schema| catalog.version_with(&subject, schema))
-        .filter(|version| !version.is_deleted);
+    let is_same = |content: &Content| {
+        (content.format, &*content.text, content.extras())
+            == (submission.format, &*submission.text, &submission.extras)
+    };
+    let mut newest =
+        catalog.versions(&subject).iter().rev().take(if is_plain { INLINE_VERSIONS_MAX } else { 0 });
+    let version = newest.find(|version| !version.is_deleted && is_same(&version.schema.content));
     Ok((subject, version.ok_or_else(RegistryError::no_match)?.clone()))
 }
 
