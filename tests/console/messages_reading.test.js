@@ -137,9 +137,21 @@ test('types are named and linked, and dates, money, maps and deleted references 
   await list(page, '/topics/readable?from=oldest');
   assert.deepEqual(await column(page, 'value'), cases.map(([, , shown]) => shown));
   assert.deepEqual(await texts(page, '.format a'), ['Event', 'Closed', 'Payment', 'Tagged', 'Order', 'User', 'Row', 'Due']);
-  assert.equal(await page.getByRole('link', { name: 'Closed' }).getAttribute('href'), `/schemas/ids/${ids[1]}`);
+  const link = await page.getByRole('link', { name: 'Closed' }).getAttribute('href');
+  assert.equal(link, `/schemas/ids/${ids[1]}?context=readable-value`);
   await assertAccessible(page, 'messages-with-schemas');
   assert.match(await list(page, '/topics/readable?path=labels.env=prod'), /1 found/);
+});
+
+test('an id is looked up in the context that has the subject of the topic', async () => {
+  await register('visits-value', record('Visit', { page: 'int' }));
+  assert.equal(await register(':.two:pay-value', record('Pay', { cents: 'int' })), 1);
+  await createTopic('pay', [values([framed(1, '12')])]);
+  const page = await suite.open();
+  await list(page, '/topics/pay');
+  assert.deepEqual(await column(page, 'value'), ['{"cents": 9}']);
+  await page.goto(await page.locator('.format a').getAttribute('href'));
+  assert.match(await page.locator('main').innerText(), /cents[^]*:\.two:pay-value/);
 });
 
 test('integer keys, ids in headers, large values and internal topics are decoded, or a format is selected', async () => {

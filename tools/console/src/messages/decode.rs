@@ -31,7 +31,7 @@ pub(crate) enum Evidence {
 }
 
 /// Finds a schema by its id, or explains why it is not available.
-pub(crate) type Schemas = dyn FnMut(SchemaId, Evidence) -> Result<Arc<Schema>, String> + Send;
+pub(crate) type Schemas = dyn FnMut(Part, SchemaId, Evidence) -> Result<Arc<Schema>, String> + Send;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
@@ -139,7 +139,7 @@ impl Decoder {
         let problem = match part.framed(bytes, &record.headers) {
             None => None,
             Some(Err(error)) => Some(format!("Not decoded: {error}.")),
-            Some(Ok((framed, evidence))) => match self.with_schema(bytes, framed, evidence) {
+            Some(Ok((framed, evidence))) => match self.with_schema(part, bytes, framed, evidence) {
                 Ok(decoded) => return Some(decoded),
                 Err(_) if evidence == Evidence::Weak && matches!(framed.id, SchemaId::Guid(_)) => None,
                 Err(why) => Some(format!("Not decoded with schema {}: {why}.", framed.id)),
@@ -155,11 +155,12 @@ impl Decoder {
 
     fn with_schema(
         &mut self,
+        part: Part,
         bytes: &[u8],
         framed: Framed<'_>,
         evidence: Evidence,
     ) -> Result<Decoded<'static>, String> {
-        let schema = (self.schemas)(framed.id, evidence)?;
+        let schema = (self.schemas)(part, framed.id, evidence)?;
         let payload = framed.payload(schema.format());
         let name =
             schema.record_name(&payload).map(|name| &name[..name.floor_char_boundary(TYPE_NAME_BYTES_MAX)]);

@@ -65,6 +65,12 @@ impl Encoding {
         // Browsers change these characters in a form.
         let survives = !content.contains(['\r', '\0']);
         match (decoded.format, part) {
+            // Without its white space, it would be another key.
+            (Format::Registered(schemas::Format::Json, _), Part::Key)
+                if !bytes.ends_with(&decoded.content) =>
+            {
+                (Encoding::Text, format_bytes(bytes))
+            }
             (Format::Registered(format, id), _) => {
                 let name = decoded.type_name.clone().filter(|_| format == schemas::Format::Protobuf);
                 let indented = || json::indented(&content).map(|(space, token)| space + token.text).collect();
@@ -141,6 +147,16 @@ mod tests {
     use crate::messages::decode::tests::{decoder, record};
 
     #[test]
+    fn a_key_with_json_schema_keeps_its_white_space() {
+        let mut decoder = decoder(schemas::Format::Json, "{}");
+        let stored = record(Part::Key, "0000000001 7b2261223a20317d", None);
+        let bytes = Part::Key.of(&stored).unwrap();
+        let (encoding, text) = Encoding::of_stored(Part::Key, bytes, &decoder.decode(&stored, Part::Key));
+        let schema = |id| (decoder.schemas)(Part::Key, id, Evidence::Strong);
+        assert_eq!(encoding.encode(Part::Key, &text, &mut [], schema), Ok(Some(bytes.to_vec())));
+    }
+
+    #[test]
     fn an_unchanged_message_gets_its_bytes_again() {
         let text = "syntax = 'proto3'; message A {} message B { message C { string c = 1; } }";
         let mut decoder = decoder(schemas::Format::Protobuf, text);
@@ -162,8 +178,8 @@ mod tests {
                 let (bytes, mut headers) = (part.of(&stored).unwrap(), stored.headers.clone());
                 let (encoding, text) = Encoding::of_stored(part, bytes, &decoder.decode(&stored, part));
                 assert_eq!(Encoding::parse(&encoding.to_string()).as_ref(), Ok(&encoding));
-                let again =
-                    encoding.encode(part, &text, &mut headers, |id| (decoder.schemas)(id, Evidence::Strong));
+                let again = encoding
+                    .encode(part, &text, &mut headers, |id| (decoder.schemas)(part, id, Evidence::Strong));
                 assert_eq!(
                     (again, &headers),
                     (Ok(Some(bytes.to_vec())), &stored.headers),

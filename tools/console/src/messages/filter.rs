@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn a_missing_schema_is_reported() {
         let (filter, mut problem) = (Filter::parse("42", "", "", "").unwrap(), None);
-        let mut decoder = Decoder::new(Box::new(|_, _| Err("no answer".to_owned())));
+        let mut decoder = Decoder::new(Box::new(|_, _, _| Err("no answer".to_owned())));
         assert!(!filter.matches(&record(), &mut decoder, &mut problem));
         assert_eq!(problem.unwrap(), "Not decoded with schema 1: no answer.");
     }

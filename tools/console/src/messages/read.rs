@@ -64,7 +64,11 @@ impl Query {
 
 /// The result blocks while it loads schemas, so only jobs of `workers::run` may use it.
 pub(crate) fn decoder(visit: &Visit, topic: &Topic, choices: [Choice; 2]) -> Decoder {
-    Decoder { choices, internal: InternalTopic::of(&topic.name), ..Decoder::new(registry::schemas(visit)) }
+    Decoder {
+        choices,
+        internal: InternalTopic::of(&topic.name),
+        ..Decoder::new(registry::schemas(visit, &topic.name))
+    }
 }
 
 pub(crate) struct Step<T> {

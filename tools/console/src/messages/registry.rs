@@ -21,7 +21,7 @@ use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::decode::{Evidence, Schemas};
+use super::decode::{Evidence, Part, Schemas};
 use crate::prelude::*;
 use crate::workers;
 use external::External;
@@ -79,11 +79,13 @@ fn to_response(reply: Result<(StatusCode, Bytes), String>) -> Response<Bytes> {
 }
 
 /// The schemas for one request. The result blocks, so only jobs of `workers::run` may call it.
-pub(crate) fn schemas(visit: &Visit) -> Box<Schemas> {
+pub(crate) fn schemas(visit: &Visit, topic: &str) -> Box<Schemas> {
+    let subjects = Part::BOTH.map(|part| format!("{topic}-{}", part.name()));
     let (visit, runtime) = (visit.clone(), Handle::current());
     let (mut lookups_left, mut wait_left) = (LOOKUPS_PER_PAGE_MAX, visit.request().wait());
-    let mut known = BTreeMap::<SchemaId, Found>::new();
-    Box::new(move |id, evidence: Evidence| {
+    let mut known = Part::BOTH.map(|_| BTreeMap::<SchemaId, Found>::new());
+    Box::new(move |part: Part, id, evidence: Evidence| {
+        let (known, subject) = (&mut known[part as usize], &subjects[part as usize]);
         if let Some(found) = known.get(&id) {
             return found.clone();
         }
@@ -91,19 +93,20 @@ pub(crate) fn schemas(visit: &Visit) -> Box<Schemas> {
         *left = left.checked_sub(1).ok_or("the messages name too many schemas")?;
         let clock = visit.host().clock();
         let began = clock.now();
-        let found = runtime.block_on(async { clock.timeout(wait_left, load(&visit, id)).await });
+        let found = runtime.block_on(async { clock.timeout(wait_left, load(&visit, id, subject)).await });
         wait_left = wait_left.saturating_sub(clock.now() - began);
         known.entry(id).or_insert(found.unwrap_or_else(|_| Err(TIMED_OUT.to_owned()))).clone()
     })
 }
 
-/// The lookup starts immediately, and continues if the future is dropped.
-pub(crate) fn load(visit: &Visit, id: SchemaId) -> impl Future<Output = Found> + use<> {
-    let (host, visit) = (visit.host(), visit.clone());
+/// The lookup starts immediately, and continues if the future is dropped. Each context of a registry has its own ids,
+/// and `subject` selects the context.
+pub(crate) fn load(visit: &Visit, id: SchemaId, subject: &str) -> impl Future<Output = Found> + use<> {
+    let (host, visit, subject) = (visit.host(), visit.clone(), subject.to_owned());
     let lookup = async move {
         let lookups = visit.shared::<Lookups>();
         let _permit = lookups.running.try_acquire().map_err(|_| TIMED_OUT)?;
-        let found = visit.host().clock().timeout(LOOKUP_TIME_MAX, lookups.load(&visit, id)).await;
+        let found = visit.host().clock().timeout(LOOKUP_TIME_MAX, lookups.load(&visit, id, &subject)).await;
         found.map_err(|_| TIMED_OUT)?
     };
     let lookup = lookup.boxed().shared();
@@ -122,12 +125,13 @@ pub(crate) async fn latest(
         found => found.map_err(explain)?,
     };
     let id = SchemaId::Number(found.id);
-    Ok(Some((id, found.version, load(visit, id).await?)))
+    Ok(Some((id, found.version, load(visit, id, subject).await?)))
 }
 
 impl Lookups {
-    async fn load(&self, visit: &Visit, id: SchemaId) -> Found {
-        let loaded = client(visit, true).ok_or(NO_REGISTRY)?.load(id, None).await.map_err(explain)?;
+    async fn load(&self, visit: &Visit, id: SchemaId, subject: &str) -> Found {
+        let loaded =
+            client(visit, true).ok_or(NO_REGISTRY)?.load(id, Some(subject)).await.map_err(explain)?;
         let Resolved { definition, references } = &loaded;
         let size_bytes = definition.text.len() + references.iter().map(|it| it.text.len()).sum::<usize>();
         if references.len() > REFERENCES_MAX || size_bytes > SOURCE_BYTES_MAX {

@@ -84,7 +84,7 @@ fn cells(visit: &Visit, fields: &[PreviewField], record: &Record, decoder: &mut 
             td.value colspan=[(fields.len() > 1).then_some(fields.len())] { div { (content::inline(&value)) } }
         }
         td.format.muted {
-            @if !value.content.is_empty() { (content::description(visit, &value, false)) }
+            @if !value.content.is_empty() { (content::description(visit, Part::Value, &value, false)) }
             @if let Some(problem) = &value.problem { div title=(problem) { "not decoded" } }
             @if record.headers.len() > HEADERS_MAX { div { "over " (format::counted(HEADERS_MAX, "header")) } }
             @else if !record.headers.is_empty() { div { (format::counted(record.headers.len(), "header")) } }

@@ -40,7 +40,7 @@ fn with_references(format: schemas::Format, text: &str, references: &[(&str, &st
     let reference = |(name, text): &(&str, &str)| Reference { name: (*name).into(), text: (*text).into() };
     let references = Vec::from_iter(references.iter().map(reference));
     let schema = Arc::new(Schema::parse(format, text, &references, Origin::Stored).unwrap());
-    Decoder::new(Box::new(move |id, _| match id {
+    Decoder::new(Box::new(move |_, id, _| match id {
         SchemaId::Number(2..) => Err("unknown".to_owned()),
         _ => Ok(Arc::clone(&schema)),
     }))

@@ -62,7 +62,15 @@ impl External {
         let subjects = match segments[..] {
             ["subjects" | "config" | "mode", subject, ..] => vec![subject.to_owned()],
             ["schemas", "ids", id, ..] => {
-                self.subjects_of_id(id, url::value(&url::pairs(query.as_bytes()), "subject")).await?
+                let pairs = url::pairs(query.as_bytes());
+                let subject = url::value(&pairs, "subject");
+                match self.subjects_of_id(id, subject).await? {
+                    // A registry may find nothing under a subject, and yet ignore it when it returns the schema.
+                    subjects if subjects.is_empty() && !subject.is_empty() => {
+                        self.subjects_of_id(id, "").await?
+                    }
+                    subjects => subjects,
+                }
             }
             ["schemas", "guids", guid, ..] => self.subjects_of_guid(guid).await?,
             _ => Vec::new(),

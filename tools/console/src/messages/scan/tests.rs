@@ -49,7 +49,7 @@ fn start(logs: &[Log], direction: Direction, key: &str, limits: Limits) -> Scan<
 /// Returns the number of rounds.
 fn run(scan: &mut Scan<()>, logs: &[Log], elapsed: Duration) -> usize {
     let mut context = Context {
-        decoder: Decoder::new(Box::new(|_, _| Err(String::new()))),
+        decoder: Decoder::new(Box::new(|_, _, _| Err(String::new()))),
         elapsed: Box::new(move || elapsed),
         now_ms: NOW_MS,
     };

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use maud::{PreEscaped, Render};
 
 use crate::messages::decode::json::{self, Kind, Token};
-use crate::messages::decode::{Decoded, Format, hex};
+use crate::messages::decode::{Decoded, Format, Part, hex};
 use crate::messages::source::Uncommitted;
 use crate::prelude::*;
 
@@ -12,7 +12,8 @@ const FOLD_BUTTON: &str =
     r#"<button class="fold" type="button" aria-expanded="true" aria-label="Members"></button>"#;
 
 /// The format and the size. The name of a registered type links to its schema.
-pub(super) fn description(visit: &Visit, decoded: &Decoded<'_>, is_long: bool) -> Markup {
+pub(super) fn description(visit: &Visit, part: Part, decoded: &Decoded<'_>, is_long: bool) -> Markup {
+    let subject = format!("{}-{}", visit.param("topic"), part.name());
     let name = decoded.type_name.as_deref().map(|name| match decoded.format {
         Format::Registered(schemas::Format::Json, _) => name,
         _ if is_long => name,
@@ -21,7 +22,7 @@ pub(super) fn description(visit: &Visit, decoded: &Decoded<'_>, is_long: bool) -
     html! {
         span.description {
             @if let Format::Registered(format, id) = decoded.format {
-                a href=(visit.url("/schemas/ids").segment(id)) title={ (format) ", schema " (id) } {
+                a href=(visit.url("/schemas/ids").segment(id).with("context", &subject)) title={ (format) ", schema " (id) } {
                     @if let Some(name) = name { (widgets::name(name)) } @else { (format) }
                 }
                 @if is_long { " · " @if name.is_some() { (format) ", " } "schema " (id) }

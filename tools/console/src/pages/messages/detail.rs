@@ -209,7 +209,7 @@ impl Detail {
                 div.row {
                     h2 { (label) }
                     @if decoded.content.is_empty() { (content::inline(&decoded)) } @else {
-                        span.muted { (content::description(&self.visit, &decoded, true)) }
+                        span.muted { (content::description(&self.visit, part, &decoded, true)) }
                         span.download {
                             @if let Some(url) = &json_url {
                                 button.quiet type="button" data-copy=(url) { "Copy " (name) }

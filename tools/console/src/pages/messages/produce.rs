@@ -156,7 +156,7 @@ async fn format_field(visit: &Visit, topic: &Topic, part: Part, draft: &Draft) -
     if let Some(encoding @ Encoding::Schema(id, _)) = &current
         && !options.iter().any(|(value, _)| *value == encoding.to_string())
     {
-        let schema = visit.part("The selected schema", registry::load(visit, *id)).await;
+        let schema = visit.part("The selected schema", registry::load(visit, *id, &subject)).await;
         let mut more =
             schema.map(|schema| schema_options(*id, &schema, &format!("schema {id}"))).unwrap_or_default();
         // The form must not change to another format without the user.
@@ -199,7 +199,7 @@ async fn produce(
     topic.require(Operation::Write)?;
     let partition = Some(visit.param("partition").trim()).filter(|text| !text.is_empty());
     let partition = partition.map(|text| topic.parse_partition(text)).transpose()?;
-    let (owned, mut schemas) = (visit.clone(), registry::schemas(visit));
+    let (owned, mut schemas) = (visit.clone(), registry::schemas(visit, &topic.name));
     let message = workers::run(visit, move || message(&owned, &mut *schemas)).await??;
     if !visit.is_confirmed() {
         *warnings = fit::warnings(visit, topic, &message, partition).await;
@@ -227,7 +227,7 @@ fn message(visit: &Visit, schemas: &mut Schemas) -> Result<Message, String> {
         // Browsers submit each line break as CR LF.
         let text = visit.param(part.name()).replace("\r\n", "\n");
         let encoding = Encoding::parse(visit.param(FORMAT_FIELDS[part as usize]))?;
-        encoding.encode(part, &text, &mut headers, |id| schemas(id, Evidence::Strong))
+        encoding.encode(part, &text, &mut headers, |id| schemas(part, id, Evidence::Strong))
     });
     Ok(Message { key: key?.map(Into::into), value: value?.map(Into::into), headers })
 }
