@@ -7,9 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{ConfigResource, Image, ResourceType};
-use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use protocol::{CLEANUP_POLICY, ErrorCode, Str};
+use protocol::CLEANUP_POLICY;
 use tiered::backup::SCHEMAS_TOPIC;
 
 use super::{MEMORY_MAX, PAUSE_MIN};
@@ -30,7 +28,7 @@ pub(crate) async fn enable_schemas_backup(logs: &LocalLogs, link: &ControllerLin
             clock.sleep(PAUSE_MIN).await;
             continue;
         }
-        let error = request(link).await.err();
+        let error = link.set_config(ResourceType::TOPIC, SCHEMAS_TOPIC, BACKUP, "true").await.err();
         match &error {
             None => tracing::info!("turned on the backup of {SCHEMAS_TOPIC}; {BACKUP}=false turns it off"),
             Some(why) if error != last_error => {
@@ -52,24 +50,4 @@ fn lacks_backup(image: &Image, node_id: i32) -> bool {
         && image.features.has_weir_formats_2()
         && value(BACKUP).is_none()
         && value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact"))
-}
-
-async fn request(link: &ControllerLink) -> Result<(), String> {
-    let (name, value) = (Str::from_static(BACKUP), Some(Str::from_static("true")));
-    let resource = AlterConfigsResource {
-        resource_type: ResourceType::TOPIC.0,
-        resource_name: Str::from_static(SCHEMAS_TOPIC),
-        configs: vec![AlterableConfig { name, value, config_operation: 0 }],
-        ..Default::default()
-    };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    let code_of = |response: &IncrementalAlterConfigsResponse| {
-        response.responses.first().map_or(ErrorCode::UnknownServerError.code(), |result| result.error_code)
-    };
-    let response = link.call_once(&request, code_of).await.map_err(|error| error.to_string())?;
-    let message = response.responses.first().and_then(|result| result.error_message.as_ref());
-    match ErrorCode::from_code(code_of(&response)) {
-        ErrorCode::None => Ok(()),
-        code => Err(message.map_or_else(|| code.to_string(), Str::to_string)),
-    }
 }

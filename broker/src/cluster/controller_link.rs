@@ -14,6 +14,7 @@
 //! **Invariant:** a lost connection causes a retry, not a failure. A request that may have been handled is resent only
 //! if that is safe.
 
+mod configs;
 mod follower;
 mod heartbeat;
 mod registration;

@@ -9,14 +9,10 @@ use std::time::Duration;
 
 use host::Instant;
 use metadata::{ConfigResource, Image, ResourceType};
-use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use protocol::{ErrorCode, Str};
 use tiered::RemoteError;
 use tokio::sync::Mutex;
 
 use super::round::Round;
-use crate::cluster::controller_link::ControllerLink;
 use crate::replication::local_logs::LocalLogs;
 
 const STORE_ID: &str = "weir.remote.storage.id";
@@ -82,30 +78,13 @@ pub(super) async fn record(round: &Round<'_>) -> Result<(), RemoteError> {
     let attempt = async {
         let (id, link) = (round.store.mark(is_accepted(round)).await?, Arc::clone(round.link));
         // The request has its own task for the same reason as that for a leader epoch.
-        let request = round.logs.host.spawn("record store id", async move { request(&link, id).await });
+        let request = round.logs.host.spawn("record store id", async move {
+            link.set_config(ResourceType::BROKER, "", STORE_ID, &id).await
+        });
         let outcome = request.await.unwrap_or_else(|_| Err("the broker is stopping".to_owned()));
         outcome.map_err(RemoteError::Unrecorded)
     };
     let outcome = attempt.await;
     *last = Some((clock.now(), outcome.clone()));
     outcome
-}
-
-async fn request(link: &ControllerLink, id: String) -> Result<(), String> {
-    let (name, value) = (Str::from_static(STORE_ID), Some(Str::from(id)));
-    let resource = AlterConfigsResource {
-        resource_type: ResourceType::BROKER.0,
-        configs: vec![AlterableConfig { name, value, config_operation: 0 }],
-        ..Default::default()
-    };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    let code_of = |response: &IncrementalAlterConfigsResponse| {
-        response.responses.first().map_or(ErrorCode::UnknownServerError.code(), |result| result.error_code)
-    };
-    let response = link.call_once(&request, code_of).await.map_err(|error| error.to_string())?;
-    let message = response.responses.first().and_then(|result| result.error_message.as_ref());
-    match ErrorCode::from_code(code_of(&response)) {
-        ErrorCode::None => Ok(()),
-        code => Err(message.map_or_else(|| code.to_string(), Str::to_string)),
-    }
 }
