@@ -38,6 +38,11 @@ test('an empty registry says so, and the form registers only compatible schemas'
   assert.deepEqual(await callRegistry('GET', '/config/bills-value'), { normalize: true, compatibilityLevel: 'BACKWARD' });
 });
 
+test('the form that deletes the topic of the registry names the consequence', async () => {
+  await register('kept-value', record('Kept', {}));
+  await shows(await suite.open(), '/topics/_schemas/delete', /registry loses all schemas/);
+});
+
 test('a subject shows its versions, differences, references and topic', async () => {
   await createTopic('orders');
   await register('shop/state.proto', 'enum State { NEW = 0; }');

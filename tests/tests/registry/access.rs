@@ -98,6 +98,8 @@ fn security_init_serves_the_registry_with_https() {
     WAIT.until_value("a password works", || curl(&["--user", &format!("alice:{PASSWORD}")]), is_empty);
     assert!(is_empty(&curl(&["--cert", "admin.pem"])));
     assert!(curl(&[]).unwrap()["error_code"].to_string().starts_with("401"));
+    let settings = std::fs::read_to_string(cluster.dir.join("admin.properties")).unwrap();
+    assert!(settings.contains("\nschema.registry.url=https://"), "{settings}");
 }
 
 #[test]

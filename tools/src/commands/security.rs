@@ -231,7 +231,10 @@ fn init(host: &Host, dir: &Path, named: &[String], has_registry: bool) -> Result
         files.push(settings);
     }
     write(&dir.join("admin.pem"), &authority.certificate(host, ADMIN, &[])?, true)?;
-    write(&dir.join("admin.properties"), &admin_properties(&dir, &nodes), false)?;
+    let mut text = admin_properties(&dir, &nodes);
+    let urls = Vec::from_iter(nodes.iter().map(|node| format!("https://{}", node.address(REGISTRY_PORT))));
+    text.extend(has_registry.then(|| format!("schema.registry.url={}\n", urls.join(","))));
+    write(&dir.join("admin.properties"), &text, false)?;
     files.push(dir.join("admin.properties"));
     let mut output = written(files.iter().map(|path| path.as_path()));
     output.note(format!(

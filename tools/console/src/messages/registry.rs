@@ -157,7 +157,8 @@ fn explain(error: RegistryError) -> String {
     match error {
         _ if error.is_not_found() => "the registry does not have this schema".to_owned(),
         _ if error.is_denied() => {
-            "you need the DESCRIBE permission on a topic that uses this schema".to_owned()
+            "you need the DESCRIBE permission on a topic that uses this schema, and for its references"
+                .to_owned()
         }
         RegistryError::Rejected { message, .. } => message,
         _ => error.to_string(),

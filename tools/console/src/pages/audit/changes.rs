@@ -52,11 +52,33 @@ pub(super) fn describe(request: &str, fields: &str) -> Option<String> {
         "UpdateFeatures" => each("featureUpdates", &|it| {
             format!("set feature {} to {}", text(&it["feature"]), it["maxVersionLevel"])
         }),
-        _ => return None,
+        _ => vec![schema_change(request, &fields)?],
     };
     changes.dedup();
     let dry_run = if fields["validateOnly"] == true { "dry run: " } else { "" };
     (!changes.is_empty()).then(|| format!("{dry_run}{}", changes.join("; ")))
+}
+
+/// None if the request is not one of the schema registry.
+fn schema_change(request: &str, fields: &Value) -> Option<String> {
+    let subject = Some(fields["subject"].as_str()?).filter(|it| !it.is_empty()).unwrap_or("the registry");
+    let version = text(&fields["version"]);
+    let delete = if fields["permanent"] == true { "permanently delete" } else { "delete" };
+    let setting = |name: &Value| match fields[text(name)].as_str() {
+        Some(value) => format!("{}={value}", text(name)),
+        None => text(name),
+    };
+    Some(match request {
+        "RegisterSchema" => format!("register schema {} as version {version} of {subject}", fields["id"]),
+        "DeleteSubject" => format!("{delete} subject {subject}"),
+        "DeleteSchemaVersion" => format!("{delete} version {version} of {subject}"),
+        "UpdateSchemaConfig" => format!("set {} on {subject}", joined(&fields["config"], setting)),
+        "DeleteSchemaConfig" => format!("reset the config of {subject}"),
+        "UpdateSchemaMode" => format!("set the mode of {subject} to {}", text(&fields["mode"])),
+        "DeleteSchemaMode" => format!("reset the mode of {subject}"),
+        "DeleteSchemaContext" => format!("delete context {subject}"),
+        _ => return None,
+    })
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -193,6 +215,18 @@ fn quota_change(entry: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn changes_in_the_schema_registry_have_sentences() {
+        let config = r#"{"subject":"","config":["compatibility","normalize"],"compatibility":"FULL"}"#;
+        assert_eq!(
+            describe("UpdateSchemaConfig", config).unwrap(),
+            "set compatibility=FULL, normalize on the registry"
+        );
+        let deletion = r#"{"subject":"s","version":2,"permanent":true}"#;
+        assert_eq!(describe("DeleteSchemaVersion", deletion).unwrap(), "permanently delete version 2 of s");
+        assert_eq!(describe("Unknown", deletion), None);
+    }
 
     #[test]
     fn a_dry_run_is_marked_and_an_unreadable_request_has_no_sentence() {

@@ -88,6 +88,9 @@ pub(super) async fn delete(visit: Visit) -> Outcome {
         p.note.bad {
             "This deletes " strong { (topic.name.as_str()) } " with all messages in its "
             (format::counted(topic.partitions.len(), "partition")) ". It cannot be undone."
+            @if topic.name.as_str() == security::SCHEMAS_TOPIC {
+                " The schema registry loses all schemas, and gives their ids to new ones."
+            }
         }
         (form::confirmation(&topic.name))
         (form::danger("Delete topic"))
