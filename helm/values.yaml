@@ -153,6 +153,35 @@ schemaRegistry:
   # It admits all peers to the other ports of the brokers, so leave it empty if your own policies protect them.
   allowedFrom: []
 
+# Deliveries write topics to data lakes, search indexes, databases and HTTP endpoints.
+deliveries:
+  # The URL prefixes to which they may write: ["s3://lake/"]. A change causes a rolling restart.
+  allowedDestinations: []
+  # A Secret with one key NAME.properties for each set of credentials that you grant to deliveries.
+  credentialsSecret: ""
+  # Each installation and upgrade creates these deliveries or makes them match. It never deletes one.
+  #   clicks:
+  #     settings: {topic: clicks, to: "s3://lake/clicks", aws.access.key.id: AKIA..., owner: "User:alice"}
+  #     secrets: {aws.secret.access.key: {secret: lake, key: secret-key}}
+  #     force: false  # true: store it even if it cannot run yet, for example because its topic is missing
+  definitions: {}
+  workers:
+    # With workers, brokers run no deliveries.
+    replicas: 0
+    threads: 2
+    # The memory for batches. A task counts with twice its batch.bytes, 64Mi by default.
+    batchMemory: 512Mi
+    resources:
+      requests: {cpu: 500m, memory: 640Mi}
+    # Gives the workers an identity in the cloud, for granted credentials with node.credentials=true.
+    serviceAccount: {annotations: {}}
+    # Creates a NetworkPolicy that lets workers reach only the brokers, DNS and these peers:
+    # [{ipBlock: {cidr: 192.0.2.0/24}}]
+    allowedTo: []
+    podSpec: {}
+    podLabels: {}
+    podAnnotations: {}
+
 monitoring:
   # Create objects for the Prometheus operator, and dashboards for Grafana's sidecar.
   serviceMonitor: false

@@ -15,13 +15,14 @@ mod tasks;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 
+use bytes::Bytes;
 use host::{Host, Task};
 use metadata::{Endpoint, Image, Topic};
 use protocol::{ErrorCode, Str, Uuid, bounds};
 use security::ClientQuotas;
 use storage::{CheckpointKind, CleanShutdown};
 use wire::client::ClientSecurity;
-use wire::{Context, Resource, ResourceType, Table};
+use wire::{BoxFuture, Context, Resource, ResourceType, Table};
 
 use crate::clients::fetch_sessions::FetchSessions;
 use crate::clients::lifecycle::Lifecycle;
@@ -55,6 +56,9 @@ use crate::validation::{SchemaSource, Validator};
 
 pub use start::check_security;
 
+/// Replies to a call from the sender of a request. The service authorizes it.
+pub type ServiceCalls = Box<dyn Fn(Context, Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
+
 /// The components that all handlers share.
 pub struct Broker {
     pub host: Host,
@@ -81,6 +85,7 @@ pub struct Broker {
     pub link_security: Option<ClientSecurity>,
     pub telemetry: Arc<Telemetry>,
     quorum: Arc<OnceLock<QuorumSource>>,
+    pub(crate) delivery_calls: OnceLock<ServiceCalls>,
     pub producer_ids: ProducerIds,
     pub auto_creation: Arc<AutoCreation>,
     pub log_cleaner: Arc<LogCleaner>,
@@ -134,6 +139,11 @@ impl Broker {
     /// it only once.
     pub fn set_schema_source(&self, source: Arc<dyn SchemaSource>) {
         self.validator.set_source(source);
+    }
+
+    /// Names the service that replies to calls about deliveries. Call it only once.
+    pub fn set_delivery_calls(&self, service: ServiceCalls) {
+        assert!(self.delivery_calls.set(service).is_ok(), "a process has one service of deliveries");
     }
 
     /// Opens an in-memory connection to the inter-broker listener. None until the broker serves clients.

@@ -10,6 +10,7 @@ mod broker;
 pub mod clients;
 pub mod cluster;
 pub mod coordinators;
+mod delivery_offsets;
 pub mod disks;
 pub mod dispatch;
 pub mod errors;
@@ -30,7 +31,7 @@ mod tiering;
 mod transactions;
 mod validation;
 
-pub use broker::{Broker, check_security};
+pub use broker::{Broker, ServiceCalls, check_security};
 pub use cluster::controller_link::ControllerEndpoints;
 pub use disks::log_dirs::Error as LogDirsError;
 pub use metrics::MetricsText;

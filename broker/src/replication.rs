@@ -3,6 +3,7 @@
 pub(crate) mod append_marks;
 pub(crate) mod deleted_files;
 pub(crate) mod departure;
+pub(crate) mod holds;
 pub mod isr_changes;
 pub(crate) mod leaderless_logs;
 pub(crate) mod local_logs;

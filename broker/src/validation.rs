@@ -36,7 +36,7 @@ const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(4);
 const CATCH_UP_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// A pass holds one record of a compressed batch in memory. A larger `max.message.bytes` raises this limit.
 const RECORD_BYTES_MAX: usize = 32 << 20;
-/// Up to this size, the hand-over to a thread costs more than a check of Avro or Protobuf payloads.
+/// Up to this size, the hand-over to a thread costs more than a check of its payloads.
 const INLINE_BYTES_MAX: usize = 32 << 10;
 /// With a subject that depends on the schema, the second pass can find that the subject is not in memory yet.
 const PASSES_MAX: usize = 3;

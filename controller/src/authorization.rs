@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::resource_kinds::acl_resource;
+use metadata::resource_kinds::denial_of;
 use metadata::{ConfigResource, Image, ResourceKind, ResourceType};
 use protocol::{ErrorCode, Str};
 use security::denial;
@@ -78,16 +78,14 @@ fn refusal_to_configure<'a>(
     (kind, name): (i8, &str),
     configs: impl Iterator<Item = (&'a Str, bool)>,
 ) -> Option<ErrorCode> {
-    let (resource, code) = acl_resource(ResourceType(kind), name);
     let configs: Vec<_> = configs.collect();
     // Brokers record the id of their object store, and need no further permission for that.
     let is_store_id = ResourceType(kind) == ResourceType::BROKER
         && matches!(configs[..], [(name, true)] if name.as_str() == "weir.remote.storage.id");
-    if (is_store_id && cx.allowed(Operation::ClusterAction, Resource::CLUSTER))
-        || cx.allowed(Operation::AlterConfigs, resource)
-    {
+    if is_store_id && cx.allowed(Operation::ClusterAction, Resource::CLUSTER) {
         return None;
     }
+    let code = denial_of(ResourceType(kind), name, |resource| cx.allowed(Operation::AlterConfigs, resource))?;
     let mut names = BTreeSet::new();
     let is_valid = ResourceKind::of(ResourceType(kind)).is_some()
         && configs.into_iter().all(|(name, has_value)| has_value && names.insert(name));

@@ -22,9 +22,12 @@ const REQUEST_TIMEOUT_MIN: Duration = Duration::from_secs(10);
 const PROBES_MAX: usize = 1000;
 
 /// Where a service finds its first broker, whose metadata then names the others.
+#[derive(Clone)]
 pub enum Bootstrap {
     /// The broker of this process, with its advertised address.
     Local(String, Connect),
+    /// For a process without metadata.
+    Addresses(Vec<String>),
     /// The registered endpoints with this listener name.
     Listener(String),
     /// The registered endpoints with this protocol. Only the inter-broker listener will accept envelopes.
@@ -56,6 +59,7 @@ impl Links {
         let address = |endpoint: &Endpoint| format!("{}:{}", endpoint.host, endpoint.port);
         match &self.bootstrap {
             Bootstrap::Local(address, _) => vec![address.clone()],
+            Bootstrap::Addresses(addresses) => addresses.clone(),
             Bootstrap::Listener(name) => {
                 live.filter(|it| it.name.eq_ignore_ascii_case(name)).map(address).collect()
             }
@@ -67,8 +71,27 @@ impl Links {
 
     /// A client with the rights of this node, for the state of a service. It retries an operation for `wait`.
     pub fn own_client(self: &Arc<Self>, image: &Image, wait: Duration) -> admin::Client {
+        self.client(None, image, wait)
+    }
+
+    /// A client with the rights of a user, for work that outlasts a request.
+    pub fn user_client(
+        self: &Arc<Self>,
+        (user, address): (Principal, IpAddr),
+        image: &Image,
+        wait: Duration,
+    ) -> Result<admin::Client, GatewayError> {
+        Ok(self.client(Some(envelope(user, address, &Call::ActForUser)?), image, wait))
+    }
+
+    fn client(
+        self: &Arc<Self>,
+        envelope: Option<EnvelopeRequest>,
+        image: &Image,
+        wait: Duration,
+    ) -> admin::Client {
         let options = ClusterOptions {
-            node: self.options(None, wait),
+            node: self.options(envelope, wait),
             retry_max: wait,
             prefers_bootstrap: true,
             ..Default::default()

@@ -14,3 +14,16 @@ tieredStorage: {url: "s3://logs/weir", endpoint: "https://minio.example.com:9000
 serviceAccount: {annotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::123456789012:role/weir"}}
 monitoring: {serviceMonitor: true, alerts: true, dashboards: true, labels: {release: prometheus}}
 schemaRegistry: {enabled: true, allowedFrom: [{podSelector: {matchLabels: {team: orders}}}, {ipBlock: {cidr: 192.0.2.0/24}}]}
+deliveries:
+  allowedDestinations: ["s3://lake/", "postgres://db.example.com/"]
+  credentialsSecret: grants
+  definitions:
+    clicks: {settings: {topic: clicks, to: "s3://lake/clicks", credentials: lake, tasks: 2}, force: true}
+    orders: {settings: {topic: orders, to: "postgres://db.example.com/shop", table: orders, user: weir}, secrets: {password: {secret: db, key: password}}}
+  workers:
+    replicas: 2
+    serviceAccount: {annotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::123456789012:role/lake"}}
+    allowedTo: [{ipBlock: {cidr: 192.0.2.0/24}}]
+    podSpec: {priorityClassName: low}
+    podLabels: {team: data}
+    podAnnotations: {note: "yes"}

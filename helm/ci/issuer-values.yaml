@@ -5,3 +5,4 @@ security:
   certificate: {issuer: {name: authority, kind: ClusterIssuer}, hosts: [kafka.example.com]}
   externalProtocol: SSL
 schemaRegistry: {enabled: true}
+deliveries: {credentialsSecret: grants, workers: {replicas: 1}}

@@ -11,3 +11,4 @@ security:
     delegation.token.secret.key: {secret: tokens, key: secret}
     listener.name.external.plain.sasl.jaas.config: {secret: users, key: jaas}
 tieredStorage: {url: "s3://logs", credentials: {secret: bucket}}
+deliveries: {credentialsSecret: grants}

@@ -193,6 +193,57 @@ groups:
             The source does not have the next records to copy. `weir mirror describe {{ $labels.mirror }}` shows the
             offsets and the possible actions.
 
+      - alert: DeliveryStopped
+        expr: max by (namespace, job, delivery) (weir_delivery_state{job="weir",state=~"stopped|waiting"}) == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Delivery {{ $labels.delivery }} has stopped or has no worker.
+          description: >-
+            `weir delivery describe {{ $labels.delivery }}` shows the reason. The delivery continues by itself when it
+            is fixed.
+
+      - alert: DeliveryBehind # 15 minutes after its interval; adjust the threshold as needed
+        expr: >-
+          max by (namespace, job, delivery) (weir_delivery_oldest_undelivered_age_seconds{job="weir"})
+          > max by (namespace, job, delivery) (weir_delivery_interval_seconds{job="weir"}) + 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The oldest undelivered record of {{ $labels.delivery }} is {{ $value | humanizeDuration }} old.
+          description: >-
+            The destination is unavailable, or the delivery is slow or paused. `weir delivery describe
+            {{ $labels.delivery }}` shows the last error and the rate. Retention waits for it only for
+            weir.delivery.retention.hold.ms.
+
+      - alert: DeliveryHasDeadLetters
+        expr: >-
+          max by (namespace, job, delivery) (increase(weir_delivery_dead_letters_total{job="weir"}[1h])) > 0
+          or (max by (namespace, job, delivery) (weir_delivery_dead_letters_total{job="weir"}) > 0
+          unless max by (namespace, job, delivery) (weir_delivery_dead_letters_total{job="weir"} offset 1h))
+        labels:
+          severity: warning
+        annotations:
+          summary: Delivery {{ $labels.delivery }} has rejected records in the last hour.
+          description: >-
+            They are in its dead-letter topic, with the reason in a header. `weir delivery describe
+            {{ $labels.delivery }}` names the topic, and `weir delivery resend {{ $labels.delivery }}` sends them again.
+
+      - alert: DeliveryLostRecords
+        expr: >-
+          max by (namespace, job, delivery) (increase(weir_delivery_lost_offsets_total{job="weir"}[1h])) > 0
+          or (max by (namespace, job, delivery) (weir_delivery_lost_offsets_total{job="weir"}) > 0
+          unless max by (namespace, job, delivery) (weir_delivery_lost_offsets_total{job="weir"} offset 1h))
+        labels:
+          severity: critical
+        annotations:
+          summary: Records were deleted before {{ $labels.delivery }} had delivered them.
+          description: >-
+            `weir delivery describe {{ $labels.delivery }}` lists their offsets. If the topic is tiered, `weir topic
+            restore TOPIC --expired --as NAME` brings them back within the grace period.
+
       - alert: TieredStorageFails
         expr: sum by (namespace, job, instance) (weir_remote_failing_partitions{job="weir",topic=""}) > 0
         for: 10m
@@ -346,7 +397,7 @@ groups:
             shows the transaction or reports that its coordinator is offline. `weir transaction abort` ends it.
 
       - alert: ConsumerBehind # five minutes; adjust the threshold as needed
-        expr: max by (namespace, job, consumergroup, topic) (weir_consumergroup_lag_seconds{job="weir"}) > 300
+        expr: max by (namespace, job, consumergroup, topic) (weir_consumergroup_lag_seconds{job="weir",consumergroup!~"weir[.]delivery[.].*"}) > 300
         for: 5m
         labels:
           severity: warning

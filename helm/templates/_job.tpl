@@ -1,5 +1,6 @@
 {{/* A pod that runs `weir` commands in order and exits: {root, commands: argument lists, files: files from Secrets,
-keyed by their path in /etc/weir, usesStore: whether the commands get the credentials of the object store}. */}}
+keyed by their path in /etc/weir, usesStore: whether the commands get the credentials of the object store,
+variables: for each command, its environment variables from Secrets}. */}}
 {{- define "weir.commands" -}}
 {{- $root := .root }}{{ $last := last .commands -}}
 restartPolicy: {{ .restartPolicy | default "Never" }}
@@ -19,11 +20,11 @@ imagePullSecrets:
 {{- with initial .commands }}
 initContainers:
 {{- range $index, $words := . }}
-  - {{- include "weir.command" (dict "root" $root "name" (printf "step-%d" (add1 $index)) "words" $words "usesStore" $.usesStore) | nindent 4 }}
+  - {{- include "weir.command" (dict "root" $root "name" (printf "step-%d" (add1 $index)) "words" $words "usesStore" $.usesStore "variables" (and $.variables (index $.variables $index))) | nindent 4 }}
 {{- end }}
 {{- end }}
 containers:
-  - {{- include "weir.command" (dict "root" $root "name" "weir" "words" $last "usesStore" .usesStore) | nindent 4 }}
+  - {{- include "weir.command" (dict "root" $root "name" "weir" "words" $last "usesStore" .usesStore "variables" (and .variables (last .variables))) | nindent 4 }}
 {{- $storeVolume := and .usesStore (include "weir.storeVolume" $root) }}
 {{- if or (include "weir.isSecured" $root) $storeVolume }}
 volumes:
@@ -43,6 +44,9 @@ env:
   - {name: WEIR_BOOTSTRAP, value: "{{ include "weir.bootstrap" .root }}"}
 {{- if include "weir.isSecured" .root }}
   - {name: WEIR_COMMAND_CONFIG, value: /etc/weir/client.properties}
+{{- end }}
+{{- range $variable, $from := .variables }}
+  - {name: {{ $variable }}, valueFrom: {secretKeyRef: {name: {{ $from.secret | quote }}, key: {{ $from.key | quote }}}}}
 {{- end }}
   # The node settings refer to these variables.
   - {name: RACK, value: ""}

@@ -37,7 +37,7 @@ containers:
   - {{- include "weir.container" . | nindent 4 }}
 volumes:
   - {{- include "weir.settingsVolume" (dict "root" .root) | nindent 4 }}
-{{- if $isBroker }}{{ include "weir.storeVolume" .root }}{{ end }}
+{{- if $isBroker }}{{ include "weir.storeVolume" .root }}{{ include "weir.grantsVolume" (include "weir.brokerGrants" .root) }}{{ end }}
 {{- end }}
 
 {{- define "weir.container" -}}
@@ -97,5 +97,5 @@ securityContext:
 volumeMounts:
   - {name: data, mountPath: /var/lib/weir}
   - {name: settings, mountPath: /etc/weir, readOnly: true}
-{{- if $isBroker }}{{ include "weir.storeMount" .root }}{{ end }}
+{{- if $isBroker }}{{ include "weir.storeMount" .root }}{{ include "weir.grantsMount" (include "weir.brokerGrants" .root) }}{{ end }}
 {{- end }}

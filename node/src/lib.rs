@@ -19,6 +19,7 @@ mod volume_command;
 
 pub use lifecycle::serve;
 pub use plan::Plan;
+pub use services::deliveries::process::{WorkerOptions, run_delivery_worker};
 pub use services::schema_registry::registry_of;
 
 /// The error message of a failed start or run.

@@ -13,6 +13,7 @@ use crate::Failure;
 use crate::settings::Settings;
 
 mod access;
+pub(crate) mod deliveries;
 pub(crate) mod schema_registry;
 mod validation;
 mod web_console;
@@ -31,6 +32,7 @@ impl Services {
         properties: &BTreeMap<String, String>,
         settings: &Settings,
     ) -> Result<Services, Failure> {
+        deliveries::check(server)?;
         let has_dev_registry = settings.is_dev && !settings.values.contains_key(schema_registry::ADDRESS);
         Ok(Services { console: ConsoleConfig::of(server, properties)?, has_dev_registry })
     }
@@ -40,6 +42,7 @@ impl Services {
         let registry = schema_registry::registry_of(broker, registry::Threads::Separate);
         if let Some(registry) = &registry {
             validation::attach(broker, registry);
+            deliveries::attach(broker, registry);
             schema_registry::serve(broker, registry, self.has_dev_registry).await?;
         }
         if let Some(config) = self.console {

@@ -17,12 +17,12 @@ mod printer;
 #[cfg(test)]
 mod tests;
 
+pub use input::{Block, Input};
 pub use logical::{Logical, TimeUnit};
 pub use model::{Enum, Field, Kind, Name, Named, Order, Record, Type, TypeId, Types};
 
 use crate::limits::{SCHEMA_BYTES_MAX, check_schema_size};
 use crate::{Incompatibility, JsonWriter, Origin, PayloadError, Policy, Reference, SchemaError, Style};
-use input::Input;
 use plan::Plan;
 use printer::Form;
 

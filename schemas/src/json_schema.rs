@@ -70,6 +70,11 @@ impl Schema {
         validator::validate(&self.graph, &Document::parse(payload, Purpose::Check)?)
     }
 
+    /// False if the payload does not match, or if the check would take much longer than reading it.
+    pub fn accepts_quickly(&self, payload: &[u8]) -> bool {
+        Document::parse(payload, Purpose::Check).is_ok_and(|it| validator::accepts_quickly(&self.graph, &it))
+    }
+
     /// Writes the payload without white space. It need not match the schema, because users must be able to
     /// read such records too. Both styles are the same.
     pub fn decode(&self, payload: &[u8], _style: Style, out: &mut JsonWriter) -> Result<(), PayloadError> {

@@ -29,7 +29,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use self::syntax::{File, InvalidFile};
-use self::types::Types;
+pub use self::types::{Enum, Field, Kind, Message, Types, WellKnown};
+pub use self::wire::{Raw, Reader, WireType, from_zigzag};
 use crate::json::{self, Comments};
 use crate::limits::{SCHEMA_BYTES_MAX, check_schema_size};
 use crate::{Incompatibility, JsonWriter, Origin, PayloadError, Policy, Reference, SchemaError, Style};
@@ -123,6 +124,15 @@ impl Schema {
     /// The full name of the message that the indexes of the payload select.
     pub fn record_name(&self, payload: &[u8]) -> Option<&str> {
         indexes::read(&self.types, payload).ok().map(|(message, _)| message.name.as_str())
+    }
+
+    pub fn types(&self) -> &Types {
+        &self.types
+    }
+
+    /// The message that the indexes of the payload select, and its bytes.
+    pub fn message<'a>(&self, payload: &'a [u8]) -> Result<(&Message, &'a [u8]), PayloadError> {
+        indexes::read(&self.types, payload)
     }
 
     pub fn check(&self, payload: &[u8]) -> Result<(), PayloadError> {

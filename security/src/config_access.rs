@@ -1,7 +1,7 @@
 //! Checks the permission to describe a resource's configs.
 
 use metadata::ResourceType;
-use metadata::resource_kinds::acl_resource;
+use metadata::resource_kinds::denial_of;
 use protocol::{ErrorCode, Str};
 use wire::{Context, Operation};
 
@@ -13,6 +13,6 @@ pub fn refusal_to_describe_configs(
     kind: ResourceType,
     name: &str,
 ) -> Option<(ErrorCode, Option<Str>)> {
-    let (resource, denied) = acl_resource(kind, name);
-    (!cx.allowed(Operation::DescribeConfigs, resource)).then(|| (denied, denial(denied)))
+    let denied = denial_of(kind, name, |resource| cx.allowed(Operation::DescribeConfigs, resource))?;
+    Some((denied, denial(denied)))
 }

@@ -11,6 +11,7 @@ mod cluster_users;
 mod config_access;
 pub mod console;
 mod delegation_tokens;
+mod delivery_author;
 mod describe_tokens;
 mod describe_users;
 mod http_users;
@@ -43,6 +44,7 @@ pub use delegation_tokens::{
     delegation_token_hmac, delegation_token_of, delegation_token_password, token_owner, token_refused,
     token_response,
 };
+pub use delivery_author::delivery_author;
 pub use describe_tokens::describe_delegation_tokens;
 pub use describe_users::describe_scram_credentials;
 pub use http_users::HttpUsers;
@@ -76,6 +78,8 @@ pub fn denial(code: ErrorCode) -> Option<Str> {
 /// The topic of the schema registry, and the client id with which brokers use it.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
 pub const REGISTRY_CLIENT_ID: &str = "weir-registry";
+/// The client id of deliveries, which quotas can name.
+pub const DELIVERY_CLIENT_ID: &str = "weir-delivery";
 
 /// The client id with which brokers send requests about transactions to each other.
 pub const COORDINATOR_CLIENT_ID: &str = "weir-transactions";

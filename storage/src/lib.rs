@@ -34,8 +34,9 @@ pub use cleaner::{CleanedSegment, Cleaning, CleaningRules, CleaningStats, Cleani
 pub use damage::Damage;
 pub use log::{
     AppendError, Appended, BatchList, Check, CheckPoint, Checked, Cleanable, CleaningLags, ClosedSegment,
-    Depth, Flush, FoundTimestamp, IntactRange, LeaderBatch, ListedBatch, Log, LogConfig, LogFiles, OpenError,
-    Origin, Patch, Read, ReadError, ReadLimits, Remainder, RemotePart, Retention, Slice, first_record,
+    Depth, Flush, FoundTimestamp, HeldSegment, Hold, IntactRange, LeaderBatch, ListedBatch, Log, LogConfig,
+    LogFiles, OpenError, Origin, Patch, Read, ReadError, ReadLimits, Remainder, RemotePart, Retention, Slice,
+    first_record,
 };
 pub use log_dirs::{CheckpointKind, CleanShutdown, FoundLogs, LogCheckpoint, LogDir, LogDirError};
 pub use meta_properties::MetaProperties;

@@ -113,7 +113,10 @@ test('a user sees only the subjects of permitted topics, and cannot change them 
   }
   await page.goto('/schemas/subjects/own-value/delete');
   await submit(page, 'Delete', { 'Type own-value to confirm': 'own-value' });
-  assert.match(await page.getByRole('alert').innerText(), /delete/i);
+  assert.match(await page.getByRole('alert').innerText(), /^You need the DELETE permission on the topic own\.$/);
+  await shows(page, `/schemas/ids/${id}`, /You need the DESCRIBE permission on a topic that uses this schema/);
+  await shows(page, '/schemas/compatibility', /To change it, you need the ALTER_CONFIGS permission on the cluster/);
+  assert.equal(await page.getByRole('button', { name: 'Save' }).count(), 0);
   assert.deepEqual(await callRegistry('GET', '/subjects/own-value/versions'), [1]);
 });
 

@@ -12,6 +12,7 @@ mod broker;
 mod cluster;
 mod config;
 mod controller;
+mod delivery;
 mod group;
 mod mirror;
 mod partition;
@@ -31,6 +32,7 @@ pub use broker::{BrokerArgs, BrokerCommand, BrokerIds, DrainArgs};
 pub use cluster::{ClusterArgs, ClusterCommand, FeaturesCommand, RebalanceArgs, RollingRestartArgs};
 pub use config::{ConfigArgs, ConfigCommand, EntityArg};
 pub use controller::{ControllerArgs, ControllerCommand};
+pub use delivery::{DeliveryArgs, DeliveryCommand, DeliveryDefinitionArgs, DeliveryWorkerArgs};
 pub use group::{GroupArgs, GroupCommand, GroupDescribeArgs, ResetArgs};
 pub use mirror::{
     MirrorAccessArgs, MirrorArgs, MirrorCommand, MirrorCreateArgs, MirrorCutoverArgs, MirrorRollbackArgs,
@@ -81,6 +83,8 @@ pub enum Command {
     Schema(SchemaArgs),
     /// Mirror topics and groups from another Kafka or Weir cluster, preserving offsets
     Mirror(MirrorArgs),
+    /// Deliver topics to object stores, Iceberg tables, search indexes, databases and HTTP endpoints
+    Delivery(Box<DeliveryArgs>),
     /// Show and change configs of topics, brokers, groups, client metrics and mirrors
     Config(ConfigArgs),
     /// Inspect, rebalance and restart the cluster, and set feature levels
@@ -160,7 +164,7 @@ pub struct Target {
     #[arg(display_order = AFTER_OWN_OPTIONS)]
     pub format: Format,
     /// Time-out in seconds. Default: request.timeout.ms of --command-config, or 10. Commands that wait for a broker or
-    /// a mirror use 600 seconds; waiting for a reassignment has no default limit
+    /// a mirror use 600 seconds, and 60 for the start of a delivery; waiting for a reassignment has no default limit
     #[arg(long, global = true, value_name = "SECONDS", help_heading = CONNECTION_OPTIONS)]
     pub timeout: Option<u64>,
 }

@@ -8,6 +8,7 @@ pub mod completions;
 pub mod config;
 pub mod consume;
 pub mod controller;
+pub mod delivery;
 pub mod group;
 pub mod mirror;
 pub mod partition;

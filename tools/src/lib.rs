@@ -17,8 +17,8 @@ use host::Host;
 use crate::cli::{AuditCommand, Command, ConsumeArgs, ProduceArgs, RegistryOption, SchemaArgs, Target};
 use crate::commands::schema::connection::Settings;
 use crate::commands::{
-    acl, audit, broker, cluster, completions, config, consume, controller, group, mirror, partition, produce,
-    quota, schema, security, storage, token, topic, transaction, user,
+    acl, audit, broker, cluster, completions, config, consume, controller, delivery, group, mirror,
+    partition, produce, quota, schema, security, storage, token, topic, transaction, user,
 };
 use crate::output::{Format, Output};
 
@@ -50,6 +50,7 @@ pub fn run(cli: cli::Cli) -> Result<(), String> {
             let (target, wait_limit) = args.target.for_waiting();
             show(&target, move |client| Box::new(mirror::run(client, wait_limit, args.command)))
         }
+        Command::Delivery(args) => manage_deliveries(*args),
         Command::Config(args) => show(&args.target, |client| Box::new(config::run(client, args.command))),
         Command::Cluster(args) => {
             let (target, wait_limit) = args.target.for_waiting();
@@ -82,6 +83,17 @@ fn produce_records(args: ProduceArgs) -> Result<(), String> {
 fn write_records(args: ConsumeArgs) -> Result<(), String> {
     let (config, registry) = with_registry(&args.target, &args.decoding.registry)?;
     block_on(move |host| Box::new(consume::run(Client::new(host, &config, false), registry, args)))
+}
+
+fn manage_deliveries(cli::DeliveryArgs { target, command }: cli::DeliveryArgs) -> Result<(), String> {
+    if let cli::DeliveryCommand::Worker(args) = command {
+        let config = client_config::of(&target)?;
+        return block_on(move |host| {
+            Box::new(delivery::worker::run(Client::new(host, &config, false), target, args))
+        });
+    }
+    let (target, wait_limit) = target.for_waiting();
+    show(&target, move |client| Box::new(delivery::run(client, wait_limit, command)))
 }
 
 /// Connects only to the registry.

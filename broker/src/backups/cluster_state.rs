@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use metadata::config_layers::definition_of;
 use metadata::configs::Values;
+use metadata::deliveries::{self, Delivery, OWNER, PAUSED, PENDING, RESET, STATE};
 use metadata::{ConfigResource, Image, ResourceType, Topic};
 use protocol::InternalTopic;
 use tiered::TopicEntry;
 use tiered::backup::{
-    Access, BackupKey, ClusterState, SavedAcl, SavedQuota, SavedTopic, SavedUser, Settings,
+    Access, BackupKey, ClusterState, SavedAcl, SavedDelivery, SavedQuota, SavedTopic, SavedUser, Settings,
 };
 
 use crate::tiering::topic_entry;
@@ -39,7 +40,22 @@ pub(super) fn of(image: &Image, cluster_id: &str, key: Option<&BackupKey>) -> Cl
         configs,
         group_configs: groups.map(|(group, values)| (group.name.to_string(), settings(values))).collect(),
         access: image.features.has_weir_formats_2().then(|| access(image, key)),
+        deliveries: Delivery::all(image).map(|delivery| saved_delivery(&delivery, key)).collect(),
     }
+}
+
+/// Of the state, a restore needs only the owner, and whether the offsets still await their reset.
+fn saved_delivery(delivery: &Delivery, key: Option<&BackupKey>) -> SavedDelivery {
+    let mut all = settings(&delivery.values);
+    all.retain(|name, value| match name.as_str() {
+        OWNER => true,
+        PENDING => value == RESET,
+        name => name != PAUSED && !STATE.contains(&name),
+    });
+    // An expression may contain any URL, and a delivery without its filter would write other records.
+    let is_secret = |(name, value): &(String, String)| name != "jq" && deliveries::is_secret(name, value);
+    let (secrets, others): (Settings, Settings) = all.into_iter().partition(is_secret);
+    SavedDelivery::new(&delivery.name, others, &secrets, key)
 }
 
 fn access(image: &Image, key: Option<&BackupKey>) -> Access {
@@ -109,11 +125,19 @@ mod tests {
             set(ResourceType::BROKER, "", "config.providers.vault.param.token"),
             set(ResourceType::BROKER, "1", "log.retention.bytes"),
             set(ResourceType::MIRROR, "m", "sasl.jaas.config"),
+            set(ResourceType::DELIVERY, "d", "to"),
+            set(ResourceType::DELIVERY, "d", "version"),
+            set(ResourceType::DELIVERY, "d", "pending"),
+            set(ResourceType::DELIVERY, "d", "secret.password"),
             set(ResourceType::GROUP, "g", "consumer.session.timeout.ms"),
         ]);
         let one = |name: &str| Settings::from([(name.to_owned(), "1".to_owned())]);
         let state = of(&image, "c", None);
         assert_eq!(state.configs, one("log.retention.ms"));
+        let secret_names = vec!["secret.password".to_owned()];
+        let delivery =
+            SavedDelivery { name: "d".to_owned(), settings: one("to"), secret_names, secrets: None };
+        assert_eq!(state.deliveries, [delivery]);
         assert_eq!(state.group_configs, [("g".to_owned(), one("consumer.session.timeout.ms"))].into());
     }
 }

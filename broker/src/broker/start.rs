@@ -133,6 +133,7 @@ impl Broker {
             link_security: to_brokers,
             tasks: Mutex::default(),
             quorum: Arc::default(),
+            delivery_calls: Default::default(),
             endpoints: link.identity.endpoints.clone(),
             logs,
             groups,

@@ -18,6 +18,7 @@ use super::Broker;
 use crate::backups::{self, BackupContext};
 use crate::clients::listeners;
 use crate::cluster::{advertised, controller_link};
+use crate::delivery_offsets;
 use crate::maintenance::log_dir_moves::{self, MoveContext};
 use crate::maintenance::repair::Repairer;
 use crate::maintenance::{
@@ -157,6 +158,9 @@ impl Broker {
         self.keep_running("timed flushes", async |b| timed_flushes::run(&b.logs).await);
         self.keep_running("expected time", async |b| expected_time::run(b.host.clock(), &b.log_dirs).await);
         self.keep_running("log cleanup", async |b| retention::run(&b.logs).await);
+        self.keep_running("delivery offsets", async |b| {
+            delivery_offsets::run(&b.logs, &b.groups, b.link_security.clone()).await;
+        });
         self.keep_running("tiered storage", async |b| {
             b.ready().await;
             tiering::run(&b.logs, &b.link).await;

@@ -13,9 +13,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use protocol::bounds;
 use tokio::sync::Notify;
 
+/// A disk with less than this part free is nearly full. That is before space is low, so that records which are kept for
+/// deliveries do not stop producers.
+const NEARLY_FULL_SHARE: u64 = 10;
+const _: () = assert!(NEARLY_FULL_SHARE * 5 / 4 < bounds::LOG_DIR_RESERVE_SHARE);
+
 #[derive(Debug, Default)]
 pub struct FreeSpace {
     is_short: AtomicBool,
+    is_nearly_full: AtomicBool,
     free_bytes: AtomicU64,
     reserve_bytes: AtomicU64,
     became_short: Notify,
@@ -24,6 +30,10 @@ pub struct FreeSpace {
 impl FreeSpace {
     pub fn is_short(&self) -> bool {
         self.is_short.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.is_nearly_full.load(Ordering::Relaxed)
     }
 
     /// The value of the last measurement.
@@ -52,6 +62,7 @@ impl FreeSpace {
         let is_short = free_bytes < if was_short { reserve.saturating_add(reserve / 4) } else { reserve };
         self.free_bytes.store(free_bytes, Ordering::Relaxed);
         self.reserve_bytes.store(reserve, Ordering::Relaxed);
+        self.is_nearly_full.store(free_bytes < size_bytes / NEARLY_FULL_SHARE, Ordering::Relaxed);
         self.is_short.store(is_short, Ordering::Release);
         if is_short && !was_short {
             self.became_short.notify_waiters();

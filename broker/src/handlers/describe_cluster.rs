@@ -1,9 +1,10 @@
 //! DescribeCluster (key 60): the brokers of the cluster, with their addresses for the client's listener.
 //!
-//! Weir's own fields add this broker's recent measurements and problems.
+//! Weir's own fields add this broker's recent measurements and problems, or carry a call to the service of deliveries.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use protocol::history::Scope;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
@@ -27,6 +28,9 @@ pub async fn handle(
         error_message: Some(Str::from(message)),
         ..Default::default()
     };
+    if !request.delivery_call.is_empty() {
+        return call_deliveries(&broker, cx, request.delivery_call).await;
+    }
     match request.endpoint_type {
         BROKERS => {}
         CONTROLLERS => {
@@ -73,6 +77,15 @@ pub async fn handle(
     }
     add_history(&broker, &cx, &request, &mut response);
     Reply::Now(response)
+}
+
+/// The broker does not look into the call. Without the service, the reply is empty, as that of an earlier release.
+async fn call_deliveries(broker: &Broker, cx: Context, call: Bytes) -> Reply<DescribeClusterResponse> {
+    let delivery_reply = match broker.delivery_calls.get() {
+        Some(service) => service(cx, call).await,
+        None => Bytes::new(),
+    };
+    Reply::Now(DescribeClusterResponse { endpoint_type: BROKERS, delivery_reply, ..Default::default() })
 }
 
 fn add_history(

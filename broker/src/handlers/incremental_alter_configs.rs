@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use metadata::Image;
 use metadata::configs::{ConfigResource, ResourceType};
+use metadata::deliveries::{Delivery, PREVIOUS_VERSION};
 use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
@@ -73,6 +74,9 @@ fn is_visible(
 ) -> bool {
     let is_done = |resource: &AlterConfigsResource| {
         let id = id(resource);
+        if id.kind == ResourceType::DELIVERY {
+            return is_delivery_visible(resource, image);
+        }
         resource.configs.iter().all(|config| match config.config_operation {
             SET => image.configs.value(&id, &config.name) == config.value.as_ref(),
             DELETE => image.configs.value(&id, &config.name).is_none(),
@@ -81,4 +85,11 @@ fn is_visible(
     };
     let was_refused = response.responses.iter().any(|r| r.error_code != ErrorCode::None.code());
     request.validate_only || was_refused || request.resources.iter().all(is_done)
+}
+
+/// The controller and the workers change some values themselves, so only the version shows a change.
+fn is_delivery_visible(resource: &AlterConfigsResource, image: &Image) -> bool {
+    let version = Delivery::named(image, &resource.resource_name).map_or(0, |it| it.version());
+    let previous = resource.configs.iter().find(|config| config.name == *PREVIOUS_VERSION);
+    previous.and_then(|config| config.value.as_deref()).is_none_or(|previous| previous != version.to_string())
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::{Fetch, FetchedOffset, GroupOperation, TopicPartition};
-use metadata::{Image, Mirror};
+use metadata::{Image, Mirror, deliveries};
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
@@ -78,7 +78,11 @@ fn start_group(
     is_only_group: bool,
 ) -> PendingGroup {
     let (mut refused, mut submitted) = (Vec::new(), Vec::new());
-    if !cx.allowed(Operation::Describe, Resource::group(&group.group_id)) {
+    // Brokers need the offsets of deliveries for retention, and may have no permission except ClusterAction.
+    let is_for_retention =
+        security::is_from_broker(cx) && group.group_id.starts_with(&deliveries::group_of(""));
+    let may_describe = |resource: Resource<'_>| is_for_retention || cx.allowed(Operation::Describe, resource);
+    if !may_describe(Resource::group(&group.group_id)) {
         let offsets = Box::pin(std::future::ready(Err(ErrorCode::GroupAuthorizationFailed)));
         return PendingGroup { group, refused, submitted, offsets };
     }
@@ -96,9 +100,7 @@ fn start_group(
         let name = name.or(deleted);
         let error = match &name {
             None => Some(ErrorCode::UnknownTopicId),
-            Some(name) if !cx.allowed(Operation::Describe, Resource::topic(name)) => {
-                Some(ErrorCode::TopicAuthorizationFailed)
-            }
+            Some(name) if !may_describe(Resource::topic(name)) => Some(ErrorCode::TopicAuthorizationFailed),
             Some(_) => None,
         };
         match (error, name) {

@@ -25,7 +25,8 @@ async fn clean_up(logs: &LocalLogs) {
         let settings = logs.settings(&partition, &image);
         let delay = settings.file_delete_delay;
         let now_ms = logs.expiry_time_ms();
-        let Some(cleaned) = partition.unless_stalled(partition.clean_up(settings, now_ms)).await else {
+        let hold = logs.hold(&partition).filter(|_| !logs.is_nearly_full(&partition));
+        let Some(cleaned) = partition.unless_stalled(partition.clean_up(settings, hold, now_ms)).await else {
             continue;
         };
         deleted_files::remove_later(&logs.host, &logs.log_dirs, &partition, delay);

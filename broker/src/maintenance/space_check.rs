@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::deliveries::Delivery;
 use protocol::bounds;
 
 use crate::disks::log_dirs::Dir;
@@ -13,7 +14,7 @@ pub(crate) async fn run(logs: &LocalLogs) {
     loop {
         let mut wait = bounds::LOG_DIR_CHECK_INTERVAL_MAX;
         for dir in logs.log_dirs.all().filter(|dir| dir.is_usable()) {
-            let was_short = dir.room.is_short();
+            let (was_short, was_nearly_full) = (dir.room.is_short(), dir.room.is_nearly_full());
             let Some(margin) = check_dir(logs, dir).await else { continue };
             let path = dir.files.path().display();
             match (was_short, dir.room.is_short()) {
@@ -23,6 +24,13 @@ pub(crate) async fn run(logs: &LocalLogs) {
                 }
                 (true, false) => tracing::info!(dir = %path, "disk space is available again"),
                 _ => {}
+            }
+            if !was_nearly_full
+                && dir.room.is_nearly_full()
+                && Delivery::all(&logs.metadata.current()).next().is_some()
+            {
+                tracing::warn!(dir = %path, free_bytes = dir.room.free_bytes(), "disk is nearly full; retention no longer waits for deliveries (weir.delivery.retention.hold.ms)");
+                logs.log_dirs.became_short.notify_one();
             }
             let millis = margin / bounds::LOG_DIR_BYTES_PER_MS_MAX;
             wait = wait.min(Duration::from_millis(millis));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use host::{DiskGone, FileRegion, Fs};
 use protocol::ids::Offset;
-use storage::{Depth, Producer, Read, ReadLimits};
+use storage::{Depth, Hold, Producer, Read, ReadLimits};
 use tiered::RemoteError;
 
 use super::role::expected_epoch;
@@ -138,6 +138,7 @@ impl Partition {
     pub async fn clean_up(
         self: &Arc<Self>,
         settings: Arc<TopicSettings>,
+        hold: Option<Hold>,
         now_ms: i64,
     ) -> std::io::Result<usize> {
         let partition = Arc::clone(self);
@@ -145,7 +146,7 @@ impl Partition {
             let mut log = partition.log();
             let is_idle = partition.is_idle(&log);
             let deleted = match settings.retention {
-                Some(retention) => log.delete_old_segments(fs, retention, now_ms)?,
+                Some(retention) => log.delete_unless_held(fs, retention, hold, now_ms)?,
                 None => 0,
             };
             partition.state().observe(&mut log);

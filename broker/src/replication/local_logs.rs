@@ -5,6 +5,8 @@ use std::sync::Arc;
 use host::Host;
 use metadata::Image;
 use metadata::config_layers::ConfigLayers;
+use protocol::config::Value;
+use storage::Hold;
 
 use crate::cluster::metadata_cache::MetadataCache;
 use crate::disks::log_dirs::LogDirs;
@@ -33,6 +35,20 @@ impl LocalLogs {
     pub(crate) fn expiry_time_ms(&self) -> i64 {
         let clock = self.host.clock();
         if self.config.broken.believes_clock { clock.wall_ms() } else { clock.earliest_ms() }
+    }
+
+    /// What retention must keep for deliveries, unless the disk is nearly full.
+    pub(crate) fn hold(&self, partition: &Partition) -> Option<Hold> {
+        let image = self.metadata.current();
+        let from = self.replicas.holds.first_undelivered(&image, &partition.topic, partition.id)?;
+        match self.configs(&image).value("weir.delivery.retention.hold.ms") {
+            Value::Long(ms) if ms > 0 => Some(Hold { from, ms }),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_nearly_full(&self, partition: &Partition) -> bool {
+        self.log_dirs.dir(&partition.place().log_dir).is_some_and(|dir| dir.room.is_nearly_full())
     }
 
     /// The settings of this broker in `image`, including the dynamic ones.

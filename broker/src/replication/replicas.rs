@@ -30,6 +30,7 @@ use crate::disks::log_dirs::{Dir, LogDirs};
 use crate::metrics::Metrics;
 use crate::partition::{CachedSettings, Partition, PartitionContext, Place, Registration};
 use crate::replication::deleted_files;
+use crate::replication::holds::Holds;
 use crate::replication::replica_fetchers::{Leader, ReplicaFetchers};
 use crate::replication::stalls::Postponed;
 use crate::settings::broken::Broken;
@@ -44,6 +45,7 @@ pub struct Replicas {
     log_dirs: Arc<LogDirs>,
     pub(super) fetchers: ReplicaFetchers,
     pub(crate) postponed: Postponed,
+    pub(crate) holds: Holds,
     /// A checkpoint file may still name a removed log.
     has_stale_checkpoints: AtomicBool,
     pub(crate) directory_assignments: Arc<DirectoryAssignments>,
@@ -99,6 +101,7 @@ impl Replicas {
             log_dirs,
             fetchers,
             postponed: Postponed::default(),
+            holds: Holds::default(),
             has_stale_checkpoints: AtomicBool::new(false),
             directory_assignments,
             remote,

@@ -208,7 +208,12 @@ impl Claim {
         }
         if let Some(retention) = round.settings.retention {
             let uncopied = partition.measure_uncopied(Offset(next.end())).await?;
-            next.expire_below(next.retained_from(retention, uncopied.bytes, round.now_ms), latest_ms);
+            let mut start = next.retained_from(retention, uncopied.bytes, round.now_ms);
+            if let Some(hold) = round.hold().filter(|hold| hold.from.0 < start) {
+                let uncopied = (uncopied.bytes, partition.uncopied_since_ms());
+                start = start.min(next.held_from(hold, retention, uncopied, round.now_ms));
+            }
+            next.expire_below(start, latest_ms);
         }
         partition.delete_below(round.role, Offset(next.log_start)).await?;
         if round.settings.deletes_remote {

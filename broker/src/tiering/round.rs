@@ -7,7 +7,7 @@ use host::Backoff;
 use metadata::Image;
 use metadata::config_layers::Source;
 use protocol::ids::{Offset, PartitionId};
-use storage::{ClosedSegment, Retention};
+use storage::{ClosedSegment, Hold, Retention};
 use tiered::{Manifest, RemoteError, RemoteLog, RemoteSegment, RemoteStore};
 use tracing::Instrument;
 
@@ -230,6 +230,12 @@ impl Round<'_> {
     /// The settings, if segments move to the bucket.
     pub(super) fn copying(&self) -> Option<Tiering> {
         self.settings.tiering.filter(|tiering| tiering.copies)
+    }
+
+    /// Records in the bucket need no disk. Without copying, however, they delay the deletion of all later records.
+    pub(super) fn hold(&self) -> Option<Hold> {
+        let hold = self.logs.hold(self.partition);
+        hold.filter(|_| self.copying().is_some() || !self.logs.is_nearly_full(self.partition))
     }
 
     /// A disk that is low on space keeps nothing that the bucket can take.

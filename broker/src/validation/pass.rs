@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use host::{Clock, Instant};
 use protocol::batch::{self, AppendError, AppendRules, Batch};
+use schemas::Schema;
 use schemas::framing::{Framed, KEY_HEADER, SchemaId, VALUE_HEADER};
-use schemas::{Format, Schema};
 
 use super::findings::Findings;
 use super::source::SchemaSource;
@@ -31,8 +31,8 @@ pub(super) struct Loaded {
 pub(super) struct Pass<'a> {
     pub(super) source: &'a dyn SchemaSource,
     pub(super) loaded: &'a [Loaded],
-    /// Payloads are not checked after this time. Without one, the pass ends at the first JSON Schema, whose check can
-    /// take much longer than reading the payload.
+    /// Payloads are not checked after this time. Without one, the pass ends at the first JSON payload that is invalid,
+    /// or whose check takes much longer than reading it.
     pub(super) deadline: Option<(&'a Clock, Instant)>,
 }
 
@@ -162,8 +162,11 @@ impl Progress<'_> {
                 *record_name = Some(name.to_owned());
             }
         }
-        if part.checks_payload && self.pass.deadline.is_none() && schema.format() == Format::Json {
-            self.findings.is_cut_short = true;
+        if part.checks_payload
+            && self.pass.deadline.is_none()
+            && let Schema::Json(schema) = &**schema
+        {
+            self.findings.is_cut_short |= !schema.accepts_quickly(&payload);
         } else if part.checks_payload {
             self.count(payload.len());
             schema.check(&payload).map_err(|error| format!("it does not match schema {id}: {error}"))?;

@@ -29,6 +29,8 @@ impl ResourceType {
     pub const CLIENT_METRICS: ResourceType = ResourceType(16);
     pub const GROUP: ResourceType = ResourceType(32);
     pub const MIRROR: ResourceType = ResourceType(100);
+    /// 101 has the sessions of the console.
+    pub const DELIVERY: ResourceType = ResourceType(102);
     /// The deleted topics of a cluster with an object store. Clients cannot read or change this resource.
     pub const DELETED_TOPICS: ResourceType = ResourceType(110);
 }
@@ -96,6 +98,13 @@ impl Configs {
     /// The resources that have configs, sorted.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<Values>)> {
         self.resources.iter()
+    }
+
+    /// The resources of one kind, sorted by name. For Weir's own kinds, it does not visit topics and groups.
+    pub fn of_kind(&self, kind: ResourceType) -> impl Iterator<Item = (&Str, &Arc<Values>)> {
+        let later = self.resources.iter().rev().take_while(|(resource, _)| resource.kind >= kind);
+        let found: Vec<_> = later.filter(|(resource, _)| resource.kind == kind).collect();
+        found.into_iter().rev().map(|(resource, values)| (&resource.name, values))
     }
 
     /// The dynamic value of a broker config as `broker` sees it.

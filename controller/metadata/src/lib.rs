@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod config_layers;
 pub mod configs;
 pub mod credentials;
+pub mod deliveries;
 mod delta;
 pub mod describe_configs;
 pub mod features;

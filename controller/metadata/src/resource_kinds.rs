@@ -34,6 +34,8 @@ enum Permission {
     Topic,
     Group,
     Cluster,
+    /// The group that has the offsets of the delivery.
+    Delivery,
 }
 
 /// Why the configs of a resource are rejected.
@@ -44,7 +46,7 @@ pub struct InvalidConfigs {
 }
 
 /// In the order of a ListConfigResources response. `DELETED_TOPICS` has no row, which hides it from clients.
-pub static RESOURCE_KINDS: [ResourceKind; 6] = [
+pub static RESOURCE_KINDS: [ResourceKind; 7] = [
     ResourceKind {
         id: ResourceType::GROUP,
         definitions: Some(config::group),
@@ -101,6 +103,16 @@ pub static RESOURCE_KINDS: [ResourceKind; 6] = [
         is_backed_up: false,
         is_known_to_kafka: false,
     },
+    ResourceKind {
+        id: ResourceType::DELIVERY,
+        definitions: None,
+        source: Source::Mirror,
+        // `deliveries::decide_change` validates, because it needs the stored values and the user.
+        validation: |_, _| Ok(()),
+        permission: Permission::Delivery,
+        is_backed_up: true,
+        is_known_to_kafka: false,
+    },
 ];
 
 impl ResourceKind {
@@ -119,14 +131,23 @@ impl ResourceKind {
     }
 }
 
-/// The resource on which a client needs the permission, and the error if it lacks it. Unknown types need the
-/// permission on the cluster.
-pub fn acl_resource(id: ResourceType, name: &str) -> (Resource<'_>, ErrorCode) {
-    match ResourceKind::of(id).map_or(Permission::Cluster, |kind| kind.permission) {
+/// The error if a client lacks the permission that `is_allowed` checks. Unknown types need it on the cluster.
+pub fn denial_of(
+    id: ResourceType,
+    name: &str,
+    is_allowed: impl FnOnce(Resource<'_>) -> bool,
+) -> Option<ErrorCode> {
+    let group;
+    let (resource, code) = match ResourceKind::of(id).map_or(Permission::Cluster, |kind| kind.permission) {
         Permission::Topic => (Resource::topic(name), ErrorCode::TopicAuthorizationFailed),
         Permission::Group => (Resource::group(name), ErrorCode::GroupAuthorizationFailed),
         Permission::Cluster => (Resource::CLUSTER, ErrorCode::ClusterAuthorizationFailed),
-    }
+        Permission::Delivery => {
+            group = crate::deliveries::group_of(name);
+            (Resource::group(&group), ErrorCode::GroupAuthorizationFailed)
+        }
+    };
+    (!is_allowed(resource)).then_some(code)
 }
 
 fn invalid_request(message: impl ToString) -> InvalidConfigs {
@@ -184,18 +205,22 @@ mod tests {
     #[test]
     fn clients_can_name_only_the_public_resource_types() {
         let ids = (i8::MIN..=i8::MAX).filter(|id| ResourceKind::of(ResourceType(*id)).is_some());
-        assert_eq!(ids.collect::<Vec<_>>(), [2, 4, 8, 16, 32, 100]);
+        assert_eq!(ids.collect::<Vec<_>>(), [2, 4, 8, 16, 32, 100, 102]);
     }
 
     #[test]
-    fn only_topics_and_groups_have_their_own_acls() {
+    fn only_topics_groups_and_deliveries_have_their_own_acls() {
         for id in (i8::MIN..=i8::MAX).map(ResourceType) {
-            let expected = match id {
+            let (expected, code) = match id {
+                ResourceType::DELIVERY => {
+                    (Resource::group("weir.delivery.a"), ErrorCode::GroupAuthorizationFailed)
+                }
                 ResourceType::TOPIC => (Resource::topic("a"), ErrorCode::TopicAuthorizationFailed),
                 ResourceType::GROUP => (Resource::group("a"), ErrorCode::GroupAuthorizationFailed),
                 _ => (Resource::CLUSTER, ErrorCode::ClusterAuthorizationFailed),
             };
-            assert_eq!(acl_resource(id, "a"), expected);
+            assert_eq!(denial_of(id, "a", |resource| resource == expected), None);
+            assert_eq!(denial_of(id, "a", |_| false), Some(code));
         }
     }
 }

@@ -137,6 +137,9 @@ pub(super) fn check(
             Some(reason) => Err(invalid(reason)),
             None => Ok(()),
         },
+        ResourceType::DELIVERY => {
+            Err(invalid("A delivery can be changed only with IncrementalAlterConfigs.".into()))
+        }
         _ => Ok(()),
     }
 }

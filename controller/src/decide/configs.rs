@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::configs::Values;
+use metadata::deliveries::Author;
 use metadata::{ConfigResource, Record, ResourceType};
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse as LegacyResponse;
 use protocol::messages::create_topics_request::CreatableTopic;
@@ -138,7 +139,7 @@ fn keep_cleanup_policy(
     Ok(())
 }
 
-fn check_lengths<'a>(values: impl IntoIterator<Item = &'a Str>) -> Result<(), Refusal> {
+pub(super) fn check_lengths<'a>(values: impl IntoIterator<Item = &'a Str>) -> Result<(), Refusal> {
     let too_long = |value: &&Str| value.encode_utf16().count() > bounds::CONFIG_VALUE_CHARS_MAX;
     if values.into_iter().any(|value| too_long(&value)) {
         let message = "The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes.";
@@ -152,10 +153,18 @@ pub(super) fn creation_configs(context: &Context<'_>, own: &Values) -> Vec<Creat
     catalog::effective_topic_configs(context, own)
 }
 
-/// IncrementalAlterConfigs: changes or rejects each resource separately.
+/// IncrementalAlterConfigs: changes or rejects each resource separately. It rejects deliveries, which need an author.
 pub fn incremental_alter_configs(
     context: &Context<'_>,
     request: &IncrementalAlterConfigsRequest,
+) -> Decision<IncrementalAlterConfigsResponse> {
+    incremental_alter_configs_by(context, request, None)
+}
+
+pub fn incremental_alter_configs_by(
+    context: &Context<'_>,
+    request: &IncrementalAlterConfigsRequest,
+    author: Option<&Author>,
 ) -> Decision<IncrementalAlterConfigsResponse> {
     let resources = request.resources.iter().map(|r| (r.resource_type, &r.resource_name));
     let twice = named_twice(resources);
@@ -182,7 +191,10 @@ pub fn incremental_alter_configs(
                 return Err(Refusal::new(ErrorCode::UnknownServerError, ""));
             }
             let changes = incremental_changes(context, &resource, &requested.configs)?;
-            alter(context, &resource, changes)
+            match author.filter(|_| resource.kind == ResourceType::DELIVERY) {
+                Some(author) => super::deliveries::alter(context, &resource, &changes, author),
+                None => alter(context, &resource, changes),
+            }
         });
         let (error_code, error_message) = code_and_message(&result);
         decision.records.extend(result.unwrap_or_default());

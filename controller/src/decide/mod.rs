@@ -21,6 +21,7 @@ mod client_quotas;
 mod configs;
 mod delegation_tokens;
 mod delete_topics;
+mod deliveries;
 mod directories;
 mod elections;
 mod group_configs;
@@ -48,7 +49,7 @@ pub use brokers::{
     register_broker, unregister_broker,
 };
 pub use client_quotas::alter_client_quotas;
-pub use configs::{alter_configs, incremental_alter_configs};
+pub use configs::{alter_configs, incremental_alter_configs, incremental_alter_configs_by};
 pub use delegation_tokens::{
     TokenFacts, create_delegation_token, expire_delegation_token, remove_expired_tokens,
     renew_delegation_token,

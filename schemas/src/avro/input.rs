@@ -2,39 +2,39 @@
 
 use crate::{PayloadError, PayloadProblem};
 
-pub(super) struct Input<'a> {
+pub struct Input<'a> {
     rest: &'a [u8],
 }
 
 /// A part of an array or map.
-pub(super) struct Block {
-    pub(super) count: u64,
+pub struct Block {
+    pub count: u64,
     /// The length of the remaining input after the block, if the writer gave the block's size.
     rest_after: Option<usize>,
 }
 
 impl<'a> Input<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Input<'a> {
+    pub fn new(bytes: &'a [u8]) -> Input<'a> {
         Input { rest: bytes }
     }
 
-    pub(super) fn finish(&self) -> Result<(), PayloadError> {
+    pub fn finish(&self) -> Result<(), PayloadError> {
         if self.rest.is_empty() { Ok(()) } else { Err(PayloadProblem::Trailing.into()) }
     }
 
     #[inline]
-    pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], PayloadError> {
+    pub fn take(&mut self, length: usize) -> Result<&'a [u8], PayloadError> {
         self.rest.split_off(..length).ok_or_else(|| PayloadProblem::Truncated.into())
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], PayloadError> {
+    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], PayloadError> {
         let (bytes, rest) = self.rest.split_first_chunk().ok_or(PayloadProblem::Truncated)?;
         self.rest = rest;
         Ok(*bytes)
     }
 
     #[inline]
-    pub(super) fn boolean(&mut self) -> Result<bool, PayloadError> {
+    pub fn boolean(&mut self) -> Result<bool, PayloadError> {
         match self.array()? {
             [byte @ (0 | 1)] => Ok(byte == 1),
             _ => Err(PayloadError::mismatch("a boolean is neither 0 nor 1")),
@@ -42,12 +42,12 @@ impl<'a> Input<'a> {
     }
 
     #[inline]
-    pub(super) fn int(&mut self) -> Result<i32, PayloadError> {
+    pub fn int(&mut self) -> Result<i32, PayloadError> {
         self.zigzag::<32>().map(|value| value as i32)
     }
 
     #[inline]
-    pub(super) fn long(&mut self) -> Result<i64, PayloadError> {
+    pub fn long(&mut self) -> Result<i64, PayloadError> {
         self.zigzag::<64>()
     }
 
@@ -81,12 +81,12 @@ impl<'a> Input<'a> {
     }
 
     #[inline]
-    pub(super) fn bytes(&mut self) -> Result<&'a [u8], PayloadError> {
+    pub fn bytes(&mut self) -> Result<&'a [u8], PayloadError> {
         let length = self.length()?;
         self.take(length)
     }
 
-    pub(super) fn string(&mut self) -> Result<&'a str, PayloadError> {
+    pub fn string(&mut self) -> Result<&'a str, PayloadError> {
         str::from_utf8(self.bytes()?).map_err(|_| not_utf8())
     }
 
@@ -98,20 +98,20 @@ impl<'a> Input<'a> {
     }
 
     #[inline]
-    pub(super) fn symbol(&mut self, count: usize) -> Result<usize, PayloadError> {
+    pub fn symbol(&mut self, count: usize) -> Result<usize, PayloadError> {
         let index = usize::try_from(self.int()?).ok().filter(|index| *index < count);
         index.ok_or_else(|| PayloadError::mismatch("the enum has no symbol with this index"))
     }
 
     #[inline]
-    pub(super) fn branch<'b, T>(&mut self, branches: &'b [T]) -> Result<&'b T, PayloadError> {
+    pub fn branch<'b, T>(&mut self, branches: &'b [T]) -> Result<&'b T, PayloadError> {
         let branch = usize::try_from(self.int()?).ok().and_then(|index| branches.get(index));
         branch.ok_or_else(|| PayloadError::mismatch("the union has no branch with this index"))
     }
 
     /// Returns None after the last block. A negative count is followed by the size of its block.
     #[inline]
-    pub(super) fn start_block(&mut self) -> Result<Option<Block>, PayloadError> {
+    pub fn start_block(&mut self) -> Result<Option<Block>, PayloadError> {
         let count = self.long()?;
         let mut rest_after = None;
         if count < 0 {
@@ -123,7 +123,7 @@ impl<'a> Input<'a> {
 
     /// Readers that skip a field rely on the size, so it must be right.
     #[inline]
-    pub(super) fn end_block(&self, block: &Block) -> Result<(), PayloadError> {
+    pub fn end_block(&self, block: &Block) -> Result<(), PayloadError> {
         if block.rest_after.is_some_and(|length| length != self.rest.len()) {
             return Err(PayloadError::mismatch("the size of a block does not match its items"));
         }

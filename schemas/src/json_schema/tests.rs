@@ -27,7 +27,20 @@ fn parse(text: &str) -> Schema {
 }
 
 fn check(schema: &Schema, payload: &str) -> Result<(), PayloadError> {
-    schema.check(json(payload).as_bytes())
+    let result = schema.check(json(payload).as_bytes());
+    assert!(result.is_ok() || !schema.accepts_quickly(json(payload).as_bytes()), "{payload:.200}");
+    result
+}
+
+#[test]
+fn a_quick_check_accepts_usual_payloads_and_gives_up_at_expensive_ones() {
+    let accepts = |schema: &str, payload: &str| {
+        assert_eq!(check(&parse(schema), payload), Ok(()));
+        parse(schema).accepts_quickly(json(payload).as_bytes())
+    };
+    assert!(accepts("{'properties':{'a':{'type':'integer'}},'required':['a']}", "{'a':1}"));
+    assert!(!accepts("{'pattern':'a'}", "'a'"));
+    assert!(!accepts(&format!("{{'allOf':[{}]}}", ["{'minimum':0}"; 100].join(",")), "1"));
 }
 
 fn joined(count: usize, item: impl Fn(usize) -> String) -> String {

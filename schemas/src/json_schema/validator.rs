@@ -15,6 +15,9 @@ use crate::{PayloadError, PayloadProblem};
 /// step for each byte.
 const STEPS_MIN: u64 = 10_000;
 const STEPS_PER_BYTE: u64 = 128;
+/// The same for a check that may give up.
+const QUICK_STEPS_MIN: u64 = 16;
+const QUICK_STEPS_PER_BYTE: u64 = 2;
 /// Scanning or comparing this much text counts as one step.
 const BYTES_PER_STEP: usize = 16;
 /// The nesting of subschemas during a check: eight for each level of the deepest payload.
@@ -45,6 +48,8 @@ impl<'a> From<Item<'a>> for Subject<'a> {
 struct Validator<'a> {
     graph: &'a Graph,
     steps_left: u64,
+    /// The check gives up at a pattern, whose first use compiles it.
+    is_quick: bool,
     depth: usize,
     /// Set while a mismatch only selects a branch, and so needs no message.
     is_probing: bool,
@@ -56,20 +61,33 @@ struct Validator<'a> {
 }
 
 pub(super) fn validate(graph: &Graph, document: &Document<'_>) -> Result<(), PayloadError> {
-    let mut validator = Validator {
-        graph,
-        steps_left: STEPS_MIN + STEPS_PER_BYTE * document.size_bytes() as u64,
-        depth: 0,
-        is_probing: false,
-        error: None,
-        evaluated: Vec::new(),
-        scope: Vec::new(),
-    };
+    let mut validator = Validator::new(graph, STEPS_MIN + STEPS_PER_BYTE * document.size_bytes() as u64);
     let outcome = validator.apply(ROOT, document.root().into());
     outcome.map_err(|_| validator.error.expect("a stop outside of a probe sets the error"))
 }
 
+/// False if the payload does not match, or if that takes much longer to decide than to read it.
+pub(super) fn accepts_quickly(graph: &Graph, document: &Document<'_>) -> bool {
+    let steps = QUICK_STEPS_MIN + QUICK_STEPS_PER_BYTE * document.size_bytes() as u64;
+    let mut validator = Validator { is_quick: true, is_probing: true, ..Validator::new(graph, steps) };
+    validator.apply(ROOT, document.root().into()).is_ok()
+}
+
 impl Validator<'_> {
+    fn new(graph: &Graph, steps_left: u64) -> Validator<'_> {
+        let (evaluated, scope) = (Vec::new(), Vec::new());
+        Validator {
+            graph,
+            steps_left,
+            is_quick: false,
+            depth: 0,
+            is_probing: false,
+            error: None,
+            evaluated,
+            scope,
+        }
+    }
+
     fn spend(&mut self, steps: u64) -> Outcome {
         self.steps_left =
             self.steps_left.checked_sub(steps).ok_or_else(|| self.abort(PayloadProblem::TooLarge.into()))?;

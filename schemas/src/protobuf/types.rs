@@ -6,7 +6,7 @@ use super::syntax::Label;
 use super::wire::WireType;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
     Double,
     Float,
     Int64,
@@ -49,7 +49,7 @@ pub(super) const SCALARS: [(Kind, &str, u64); 15] = [
 
 impl Kind {
     #[inline(always)]
-    pub(super) fn wire_type(self) -> WireType {
+    pub fn wire_type(self) -> WireType {
         match self {
             Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => WireType::Fixed64,
             Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => WireType::Fixed32,
@@ -65,30 +65,30 @@ impl Kind {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Field {
+pub struct Field {
     /// For an extension, its full name in brackets.
-    pub(super) name: String,
+    pub name: String,
     pub(super) json_name: String,
-    pub(super) number: u32,
-    pub(super) kind: Kind,
+    pub number: u32,
+    pub kind: Kind,
     /// The type as the schema spells it, if it is undefined.
     pub(super) undefined_type: String,
     /// The label as it is written. Maps, and most fields of proto3, have none.
     pub(super) label: Option<Label>,
-    pub(super) is_repeated: bool,
+    pub is_repeated: bool,
     pub(super) is_packed: bool,
     pub(super) is_group: bool,
-    pub(super) is_extension: bool,
+    pub is_extension: bool,
     /// Whether writers omit the field if it has its default value.
-    pub(super) omits_default: bool,
-    pub(super) oneof: Option<usize>,
+    pub omits_default: bool,
+    pub oneof: Option<usize>,
     /// The position among the required fields of the message.
     pub(super) required_position: Option<u32>,
 }
 
 /// Built-in messages that have their own JSON form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WellKnown {
+pub enum WellKnown {
     Any,
     Timestamp,
     Duration,
@@ -112,12 +112,12 @@ impl WellKnown {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Message {
-    pub(super) name: String,
+pub struct Message {
+    pub name: String,
     /// The number of bytes of `name` that belong to the package and its dot.
     pub(super) package_bytes: usize,
     /// Sorted by number.
-    pub(super) fields: Vec<Field>,
+    pub fields: Vec<Field>,
     /// The position in `fields` for small numbers. Gaps have a position after the end.
     positions: Vec<u32>,
     /// The position in `fields` for each name and JSON name.
@@ -130,7 +130,7 @@ pub(super) struct Message {
     pub(super) is_proto3: bool,
     /// Whether the schema's own file declares it.
     pub(super) is_local: bool,
-    pub(super) well_known: Option<WellKnown>,
+    pub well_known: Option<WellKnown>,
 }
 
 impl Message {
@@ -174,22 +174,22 @@ impl Message {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Enum {
-    pub(super) name: String,
+pub struct Enum {
+    pub name: String,
     /// The first of several aliases.
-    pub(super) symbols: BTreeMap<i32, String>,
+    pub symbols: BTreeMap<i32, String>,
     pub(super) numbers: BTreeMap<String, i32>,
 }
 
 impl Enum {
-    pub(super) fn is_null_value(&self) -> bool {
+    pub fn is_null_value(&self) -> bool {
         self.name == "google.protobuf.NullValue"
     }
 }
 
 /// The types of a file and its references. All schemas share the built-in types, which have the lowest ids.
 #[derive(Debug, Default)]
-pub(super) struct Types {
+pub struct Types {
     pub(super) built_in: Option<&'static Types>,
     pub(super) first_message_id: u32,
     pub(super) first_enum_id: u32,
@@ -203,14 +203,14 @@ pub(super) struct Types {
 
 impl Types {
     #[inline(always)]
-    pub(super) fn message(&self, id: u32) -> &Message {
+    pub fn message(&self, id: u32) -> &Message {
         match id.checked_sub(self.first_message_id) {
             Some(position) => &self.messages[position as usize],
             None => &self.built_in.unwrap_or(self).messages[id as usize],
         }
     }
 
-    pub(super) fn enumeration(&self, id: u32) -> &Enum {
+    pub fn enumeration(&self, id: u32) -> &Enum {
         match id.checked_sub(self.first_enum_id) {
             Some(position) => &self.enums[position as usize],
             None => &self.built_in.unwrap_or(self).enums[id as usize],
@@ -222,7 +222,7 @@ impl Types {
     }
 
     /// The key and the value, if the field is a map.
-    pub(super) fn map_fields(&self, field: &Field) -> Option<(&Field, &Field)> {
+    pub fn map_fields(&self, field: &Field) -> Option<(&Field, &Field)> {
         let entry = self.message_of(field.kind).filter(|entry| entry.is_map_entry && field.is_repeated)?;
         Some((entry.field(1)?, entry.field(2)?))
     }

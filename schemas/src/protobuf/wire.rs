@@ -4,7 +4,7 @@ use crate::limits::PAYLOAD_DEPTH_MAX;
 use crate::{PayloadError, PayloadProblem};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WireType {
+pub enum WireType {
     Varint = 0,
     Fixed64 = 1,
     Delimited = 2,
@@ -16,7 +16,7 @@ const GROUP_END: u32 = 4;
 
 /// A value as it is encoded.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Raw<'a> {
+pub enum Raw<'a> {
     Varint(u64),
     Fixed64(u64),
     Delimited(&'a [u8]),
@@ -27,7 +27,7 @@ pub(super) enum Raw<'a> {
 
 impl<'a> Raw<'a> {
     /// The value of a field that a writer omitted.
-    pub(super) fn default_of(wire_type: WireType) -> Raw<'a> {
+    pub fn default_of(wire_type: WireType) -> Raw<'a> {
         match wire_type {
             WireType::Varint => Raw::Varint(0),
             WireType::Fixed64 => Raw::Fixed64(0),
@@ -37,7 +37,7 @@ impl<'a> Raw<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn wire_type(self) -> WireType {
+    pub fn wire_type(self) -> WireType {
         match self {
             Raw::Varint(_) => WireType::Varint,
             Raw::Fixed64(_) => WireType::Fixed64,
@@ -48,7 +48,7 @@ impl<'a> Raw<'a> {
     }
 
     /// Zero if the value has bytes instead.
-    pub(super) fn number(self) -> u64 {
+    pub fn number(self) -> u64 {
         match self {
             Raw::Varint(number) | Raw::Fixed64(number) => number,
             Raw::Fixed32(number) => number.into(),
@@ -57,7 +57,7 @@ impl<'a> Raw<'a> {
     }
 
     /// Empty if the value is a number.
-    pub(super) fn bytes(self) -> &'a [u8] {
+    pub fn bytes(self) -> &'a [u8] {
         if let Raw::Delimited(bytes) | Raw::Group(bytes) = self { bytes } else { &[] }
     }
 
@@ -68,7 +68,7 @@ impl<'a> Raw<'a> {
 
 /// The bytes that are left to read.
 #[derive(Clone, Copy)]
-pub(super) struct Reader<'a>(pub(super) &'a [u8]);
+pub struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
     #[inline(always)]
@@ -114,7 +114,7 @@ impl<'a> Reader<'a> {
 
     /// Reads a value that is not a group.
     #[inline(always)]
-    pub(super) fn plain_value(&mut self, wire_type: u32) -> Result<Raw<'a>, PayloadError> {
+    pub fn plain_value(&mut self, wire_type: u32) -> Result<Raw<'a>, PayloadError> {
         match wire_type {
             0 => Ok(Raw::Varint(self.varint()?)),
             1 => Ok(Raw::Fixed64(u64::from_le_bytes(self.array()?))),
@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(super) fn field(&mut self) -> Result<(u32, Raw<'a>), PayloadError> {
+    pub fn field(&mut self) -> Result<(u32, Raw<'a>), PayloadError> {
         let (number, wire_type) = self.tag()?;
         Ok((number, self.value(number, wire_type)?))
     }
@@ -214,7 +214,7 @@ impl Writer {
     }
 }
 
-pub(super) fn from_zigzag(number: u64) -> i64 {
+pub fn from_zigzag(number: u64) -> i64 {
     (number >> 1).cast_signed() ^ -(number & 1).cast_signed()
 }
 

@@ -3,6 +3,7 @@
 //! In the Kafka protocol, secrets occur in byte fields (user passwords, token signatures) and in config values.
 
 use bytes::Bytes;
+use metadata::{ResourceType, deliveries};
 use protocol::config::{client_metrics, group, mirror, server, setting_of_listener, topic};
 use protocol::value::{self, Value};
 use protocol::{ApiKey, Decoder};
@@ -18,25 +19,33 @@ pub(super) fn request(key: ApiKey, version: i16, body: Bytes) -> Json {
     let message = value::of_key(key, "request").filter(|_| bytes <= LOGGED_BYTES_MAX);
     let read = message.and_then(|message| {
         let value = value::decode(message, &mut Decoder::new(body), version).ok()?;
-        Some(value::to_json(message, &masked(value), version))
+        Some(value::to_json(message, &masked(value, false), version))
     });
     read.unwrap_or_else(|| json!({ "bytes": bytes }))
 }
 
-fn masked(value: Value) -> Value {
+fn masked(value: Value, is_of_delivery: bool) -> Value {
     match value {
         Value::Bytes(_) => Value::Bytes(Bytes::new()),
-        Value::Array(items) => Value::Array(items.into_iter().map(masked).collect()),
+        Value::Array(items) => {
+            Value::Array(items.into_iter().map(|item| masked(item, is_of_delivery)).collect())
+        }
         Value::Struct(fields) => {
             let name = fields.iter().find_map(|(name, value)| match value {
                 Value::String(text) if *name == "Name" => Some(text.clone()),
                 _ => None,
             });
+            let delivery = ("ResourceType", Value::Int(ResourceType::DELIVERY.0.into()));
+            let is_of_delivery = is_of_delivery || fields.contains(&delivery);
+            let is_shown = |text: &str| match name.as_deref() {
+                Some(name) if is_of_delivery => !deliveries::is_secret(name, text),
+                name => name.is_some_and(is_open),
+            };
             let field = |(field, value)| match (field, value) {
-                ("Value", Value::String(_)) if !name.as_deref().is_some_and(is_open) => {
+                ("Value", Value::String(text)) if !is_shown(&text) => {
                     (field, Value::String(HIDDEN.to_owned()))
                 }
-                (field, value) => (field, masked(value)),
+                (field, value) => (field, masked(value, is_of_delivery)),
             };
             Value::Struct(fields.into_iter().map(field).collect())
         }

@@ -117,6 +117,7 @@ impl Inputs {
         match self.caller {
             Caller::Broker => "weir.remote.storage.credentials.file",
             Caller::Command => "--credentials-file",
+            Caller::Delivery => "the settings of the delivery",
         }
     }
 
@@ -163,6 +164,7 @@ impl Inputs {
         let location = &self.location;
         let file = self.file_setting();
         match (self.settings.uses_instance_metadata, self.caller) {
+            (_, Caller::Delivery) => Err(format!("there are no credentials for {location}: set {remedy}")),
             _ if !self.settings.credentials_file.is_empty() => {
                 Err(format!("the file in {file} has no credentials for {location}: it must set {remedy}"))
             }

@@ -3,7 +3,10 @@
 //! A writer fills a temporary file in the root and syncs it. It then takes the lock, checks the condition, creates the
 //! directories and renames the file. Deletions hold the same lock. The version of an object is its SHA-256 hash.
 
+mod handle;
+
 use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
@@ -15,7 +18,9 @@ use aws_lc_rs::digest::{SHA256, digest};
 use bucket::{Condition, Listed, Object, ObjectStore, Parts, StoreError, StoreFuture, Version};
 use bytes::Bytes;
 use host::Entropy;
+use rustix::fs::{FileType, OFlags};
 
+use self::handle::Handle;
 use crate::threads::Threads;
 use crate::{OWN_PREFIX, WHOLE_OBJECT_BYTES_MAX};
 
@@ -35,6 +40,8 @@ pub(crate) struct Directory {
 /// The blocking operations.
 struct Files {
     root: PathBuf,
+    /// For a delivery: the root or a directory above it. Below it, symbolic links are rejected and the root is created.
+    base: Option<PathBuf>,
     entropy: Entropy,
     swept_at: Mutex<Option<Instant>>,
 }
@@ -42,13 +49,14 @@ struct Files {
 /// A file that is deleted when it is dropped, unless it was renamed.
 struct Temporary {
     file: File,
-    path: PathBuf,
+    root: Handle,
+    name: OsString,
     unsynced_bytes: usize,
 }
 
 impl Directory {
-    pub(crate) fn new(root: PathBuf, entropy: Entropy) -> Result<Directory, String> {
-        let files = Arc::new(Files { root, entropy, swept_at: Mutex::new(None) });
+    pub(crate) fn new(root: PathBuf, base: Option<PathBuf>, entropy: Entropy) -> Result<Directory, String> {
+        let files = Arc::new(Files { root, base, entropy, swept_at: Mutex::new(None) });
         Ok(Directory { files, threads: Arc::new(Threads::for_files()?) })
     }
 
@@ -71,7 +79,7 @@ impl ObjectStore for Directory {
     }
 
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Object> {
-        let found = self.run(key, move |files, path| files.if_present(read(path, range)));
+        let found = self.run(key, move |files, path| files.if_present(files.read(path, range)));
         Box::pin(async move { found.await?.ok_or_else(|| StoreError::NotFound(key.to_owned())) })
     }
 
@@ -95,7 +103,7 @@ impl ObjectStore for Directory {
     fn copy<'a>(&'a self, from: &'a str, to: &'a str) -> StoreFuture<'a, ()> {
         let to = to.to_owned();
         let copied = self.run(from, move |files, from| {
-            let Some(mut source) = files.if_present(open_object(from))? else { return Ok(None) };
+            let Some((_, mut source)) = files.if_present(files.open_object(from))? else { return Ok(None) };
             let mut temporary = files.temporary()?;
             io::copy(&mut source, &mut temporary.file)?;
             files.publish(&temporary, &files.path(&to)?, &Condition::Always).map(|_| Some(()))
@@ -121,7 +129,7 @@ impl ObjectStore for Directory {
     fn list_dirs<'a>(&'a self, dir: &'a str) -> StoreFuture<'a, Vec<String>> {
         self.run(dir, |files, path| {
             let mut names = Vec::new();
-            for (name, _) in files.entries(path)?.into_iter().filter(|(_, metadata)| metadata.is_dir()) {
+            for (name, _) in files.entries(path)?.into_iter().filter(|(_, size_bytes)| size_bytes.is_none()) {
                 // A crash can leave an empty directory.
                 let mut first = Vec::new();
                 files.walk(&path.join(&name), "", 1, &mut first)?;
@@ -137,15 +145,20 @@ impl Files {
     fn path(&self, key: &str) -> io::Result<PathBuf> {
         let is_relative = key.split('/').any(|part| ["", ".", ".."].contains(&part));
         if !key.is_empty() && (is_relative || key.starts_with(OWN_PREFIX)) {
-            Err(io::Error::new(ErrorKind::InvalidInput, "it is not a valid key"))
+            Err(invalid_key())
         } else {
             Ok(self.root.join(key))
         }
     }
 
+    /// The directory that must exist.
+    fn base(&self) -> &Path {
+        self.base.as_ref().unwrap_or(&self.root)
+    }
+
     fn explain(&self, key: &str, error: io::Error) -> StoreError {
-        let root = self.root.display();
-        StoreError::Failed(if fs::metadata(&self.root).map_or_else(|e| is_missing(&e), |it| !it.is_dir()) {
+        let root = self.base().display();
+        StoreError::Failed(if fs::metadata(self.base()).map_or_else(|e| is_missing(&e), |it| !it.is_dir()) {
             format!(
                 "the directory {root} does not exist: create or mount it, or correct weir.remote.storage.url"
             )
@@ -161,16 +174,33 @@ impl Files {
     /// None if a file is missing. It is an error if the root is missing too, because the store is then unknown.
     fn if_present<T>(&self, result: io::Result<T>) -> io::Result<Option<T>> {
         match result {
-            Err(e) if is_missing(&e) && self.root.is_dir() => Ok(None),
+            Err(e) if is_missing(&e) && self.base().is_dir() => Ok(None),
             result => result.map(Some),
         }
     }
 
-    /// Excludes other threads and processes until the file is dropped. NFS locks only files that are open for writing.
-    fn lock(&self) -> io::Result<File> {
-        let file = File::options().write(true).create(true).truncate(false).open(self.root.join(LOCK))?;
-        file.lock()?;
-        Ok(file)
+    /// Opens a directory below the base, one part at a time. `step` is `Handle::dir` or `Handle::dir_or_create`, which
+    /// never creates the base: it may be a file system that is not mounted.
+    fn open_dir(&self, path: &Path, step: fn(&Handle, &OsStr) -> io::Result<Handle>) -> io::Result<Handle> {
+        let parts = path.strip_prefix(self.base()).map_err(|_| invalid_key())?;
+        parts.iter().try_fold(Handle::open(self.base(), self.base.is_none())?, |dir, name| step(&dir, name))
+    }
+
+    /// The directory of a path, and its name there.
+    fn locate<'a>(&self, path: &'a Path) -> io::Result<(Handle, &'a OsStr)> {
+        let (parent, name) = self.split(path)?;
+        Ok((self.open_dir(parent, Handle::dir)?, name))
+    }
+
+    fn split<'a>(&self, path: &'a Path) -> io::Result<(&'a Path, &'a OsStr)> {
+        let parts = path.parent().zip(path.file_name()).filter(|_| path != self.root);
+        parts.ok_or_else(|| ErrorKind::IsADirectory.into())
+    }
+
+    fn open_object(&self, path: &Path) -> io::Result<(Handle, File)> {
+        let (dir, name) = self.locate(path)?;
+        let file = dir.file(name, OFlags::RDONLY)?;
+        if file.metadata()?.is_dir() { Err(ErrorKind::IsADirectory.into()) } else { Ok((dir, file)) }
     }
 
     fn temporary(&self) -> io::Result<Temporary> {
@@ -180,86 +210,70 @@ impl Files {
             *swept_at = Some(Instant::now());
         }
         drop(swept_at);
-        let path = self.root.join(format!("{TEMPORARY_PREFIX}{:016x}", self.entropy.u64()));
-        let temporary = Temporary { file: File::create_new(&path)?, path, unsynced_bytes: 0 };
+        let root = self.open_dir(&self.root, Handle::dir_or_create)?;
+        let name = OsString::from(format!("{TEMPORARY_PREFIX}{:016x}", self.entropy.u64()));
+        let file = root.file(&name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL)?;
+        let temporary = Temporary { file, root, name, unsynced_bytes: 0 };
         if is_due {
-            self.sweep(&temporary.file)?;
+            temporary.sweep()?;
         }
         Ok(temporary)
-    }
-
-    /// Deletes abandoned temporary files. The new file shows the time of the file server.
-    fn sweep(&self, new: &File) -> io::Result<()> {
-        let now = new.metadata()?.modified()?;
-        for entry in fs::read_dir(&self.root)?.flatten() {
-            let age =
-                entry.metadata().and_then(|it| it.modified()).ok().and_then(|at| now.duration_since(at).ok());
-            if entry.file_name().to_string_lossy().starts_with(TEMPORARY_PREFIX)
-                && age > Some(ABANDONED_AFTER)
-            {
-                // Another process may have deleted it.
-                let _ = fs::remove_file(entry.path());
-            }
-        }
-        Ok(())
     }
 
     /// Makes a temporary file the object at `path`. False if the condition does not hold.
     fn publish(&self, temporary: &Temporary, path: &Path, condition: &Condition) -> io::Result<bool> {
         temporary.file.sync_all()?;
-        let lock = self.lock()?;
+        let lock = lock(&temporary.root)?;
         let holds = match condition {
             Condition::Always => true,
-            Condition::Absent => self.if_present(open_object(path))?.is_none(),
+            Condition::Absent => self.if_present(self.open_object(path))?.is_none(),
             Condition::Unchanged(expected) => {
-                self.if_present(read(path, None))?.is_some_and(|object| object.version == *expected)
+                self.if_present(self.read(path, None))?.is_some_and(|object| object.version == *expected)
             }
         };
         if !holds {
             return Ok(false);
         }
-        let parent = path.parent().unwrap_or(path);
-        self.create_dir(parent)?;
-        let parent = File::open(parent)?;
-        fs::rename(&temporary.path, path)?;
+        let (parent, name) = self.split(path)?;
+        let parent = self.open_dir(parent, Handle::dir_or_create)?;
+        temporary.root.rename(&temporary.name, &parent, name)?;
         drop(lock);
-        parent.sync_all()?;
+        parent.sync()?;
         Ok(true)
-    }
-
-    /// Never creates the root: it may be a file system that is not mounted.
-    fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        let Some(parent) = dir.parent().filter(|_| dir != self.root && !dir.is_dir()) else { return Ok(()) };
-        self.create_dir(parent)?;
-        fs::create_dir(dir)?;
-        File::open(parent)?.sync_all()
     }
 
     fn delete(&self, keys: &[String]) -> io::Result<()> {
         let mut changed_dirs = BTreeSet::new();
         for key in keys.iter().filter(|key| !key.is_empty()) {
             let path = self.path(key)?;
-            let _lock = self.lock()?;
-            self.if_present(fs::remove_file(&path))?;
-            let is_gone = |dir: &Path| fs::remove_dir(dir).map_or_else(|e| is_missing(&e), |()| true);
+            let _lock = lock(&self.open_dir(&self.root, Handle::dir_or_create)?)?;
+            self.if_present(self.locate(&path).and_then(|(dir, name)| dir.remove_file(name)))?;
+            let remove = |dir: &Path| self.locate(dir).and_then(|(parent, name)| parent.remove_dir(name));
+            let is_gone = |dir: &Path| remove(dir).map_or_else(|e| is_missing(&e), |()| true);
             let remaining = path.ancestors().skip(1).find(|dir| *dir == self.root || !is_gone(dir));
             changed_dirs.extend(remaining.map(Path::to_path_buf));
         }
         for dir in changed_dirs {
-            self.if_present(File::open(dir).and_then(|dir| dir.sync_all()))?;
+            self.if_present(self.open_dir(&dir, Handle::dir).and_then(|dir| dir.sync()))?;
         }
         Ok(())
     }
 
-    /// The files and directories in `dir`, without the store's own files and those that are deleted meanwhile.
-    fn entries(&self, dir: &Path) -> io::Result<Vec<(String, fs::Metadata)>> {
+    /// The files with their sizes and the directories in `path`, without the store's own files and those that are
+    /// deleted meanwhile.
+    fn entries(&self, path: &Path) -> io::Result<Vec<(String, Option<u64>)>> {
         let mut entries = Vec::new();
-        for entry in self.if_present(fs::read_dir(dir))?.into_iter().flatten() {
-            let Some(entry) = self.if_present(entry)? else { break };
-            let Ok(name) = entry.file_name().into_string() else { continue };
+        let Some(dir) = self.if_present(self.open_dir(path, Handle::dir))? else { return Ok(entries) };
+        for name in self.if_present(dir.names())?.unwrap_or_default() {
             // Only the superuser can read `lost+found`, which the root of a file system has.
-            if dir != self.root || !(name.starts_with(OWN_PREFIX) || name == "lost+found") {
-                entries.extend(self.if_present(fs::metadata(entry.path()))?.map(|metadata| (name, metadata)));
+            if path == self.root && (name.starts_with(OWN_PREFIX) || name == "lost+found") {
+                continue;
+            }
+            let Some(stat) = self.if_present(dir.stat(name.as_ref()))? else { continue };
+            match handle::kind(&stat) {
+                FileType::Symlink => {}
+                FileType::Directory => entries.push((name, None)),
+                _ => entries.push((name, Some(stat.st_size.unsigned_abs()))),
             }
         }
         Ok(entries)
@@ -267,51 +281,55 @@ impl Files {
 
     /// Adds the objects below `dir` until `limit` are found.
     fn walk(&self, dir: &Path, prefix: &str, limit: usize, found: &mut Vec<Listed>) -> io::Result<()> {
-        for (name, metadata) in self.entries(dir)? {
-            if found.len() >= limit {
-                break;
-            } else if metadata.is_dir() {
-                self.walk(&dir.join(&name), &format!("{prefix}{name}/"), limit, found)?;
-            } else {
-                found.push(Listed { key: format!("{prefix}{name}"), size_bytes: metadata.len() });
+        for (name, size_bytes) in self.entries(dir)? {
+            match size_bytes {
+                _ if found.len() >= limit => break,
+                None => self.walk(&dir.join(&name), &format!("{prefix}{name}/"), limit, found)?,
+                Some(size_bytes) => found.push(Listed { key: format!("{prefix}{name}"), size_bytes }),
             }
         }
         Ok(())
     }
+
+    fn read(&self, path: &Path, range: Option<Range<u64>>) -> io::Result<Object> {
+        let (dir, mut file) = self.open_object(path)?;
+        let size = file.metadata()?.len();
+        let Range { start, end } = match &range {
+            Some(range) if range.start >= size => {
+                return Err(io::Error::other("the file is shorter than expected"));
+            }
+            None if size > WHOLE_OBJECT_BYTES_MAX => {
+                return Err(io::Error::other("the file is larger than expected"));
+            }
+            Some(range) => range.start..range.end.clamp(range.start, size),
+            None => 0..size,
+        };
+        let mut bytes = vec![0; (end - start) as usize];
+        file.seek(SeekFrom::Start(start))?;
+        file.read_exact(&mut bytes)?;
+        if range.is_some() {
+            return Ok(Object { bytes: bytes.into(), version: Version::default() });
+        }
+        // A follower deletes local segments because of a manifest that it has read, but the writer may not have synced the
+        // new name yet. The sync fails on a read-only file system, where it is not needed.
+        let _ = dir.sync();
+        Ok(Object { version: version(&bytes), bytes: bytes.into() })
+    }
+}
+
+/// Excludes other threads and processes until the file is dropped. NFS locks only files that are open for writing.
+fn lock(root: &Handle) -> io::Result<File> {
+    let file = root.file(LOCK.as_ref(), OFlags::WRONLY | OFlags::CREATE)?;
+    file.lock()?;
+    Ok(file)
+}
+
+fn invalid_key() -> io::Error {
+    io::Error::new(ErrorKind::InvalidInput, "it is not a valid key")
 }
 
 fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::IsADirectory)
-}
-
-fn open_object(path: &Path) -> io::Result<File> {
-    let file = File::open(path)?;
-    if file.metadata()?.is_dir() { Err(ErrorKind::IsADirectory.into()) } else { Ok(file) }
-}
-
-fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Object> {
-    let mut file = open_object(path)?;
-    let size = file.metadata()?.len();
-    let Range { start, end } = match &range {
-        Some(range) if range.start >= size => {
-            return Err(io::Error::other("the file is shorter than expected"));
-        }
-        None if size > WHOLE_OBJECT_BYTES_MAX => {
-            return Err(io::Error::other("the file is larger than expected"));
-        }
-        Some(range) => range.start..range.end.clamp(range.start, size),
-        None => 0..size,
-    };
-    let mut bytes = vec![0; (end - start) as usize];
-    file.seek(SeekFrom::Start(start))?;
-    file.read_exact(&mut bytes)?;
-    if range.is_some() {
-        return Ok(Object { bytes: bytes.into(), version: Version::default() });
-    }
-    // A follower deletes local segments because of a manifest that it has read, but the writer may not have synced the
-    // new name yet. The sync fails on a read-only file system, where it is not needed.
-    let _ = File::open(path.parent().unwrap_or(path)).and_then(|dir| dir.sync_all());
-    Ok(Object { version: version(&bytes), bytes: bytes.into() })
 }
 
 fn version(bytes: &[u8]) -> Version {
@@ -320,6 +338,18 @@ fn version(bytes: &[u8]) -> Version {
 }
 
 impl Temporary {
+    /// Deletes abandoned temporary files. This new one shows the time of the file server.
+    fn sweep(&self) -> io::Result<()> {
+        let limit = self.root.stat(&self.name)?.st_mtime - ABANDONED_AFTER.as_secs().cast_signed();
+        for name in self.root.names()?.iter().filter(|name| name.starts_with(TEMPORARY_PREFIX)) {
+            if self.root.stat(name.as_ref()).is_ok_and(|stat| stat.st_mtime < limit) {
+                // Another process may have deleted it.
+                let _ = self.root.remove_file(name.as_ref());
+            }
+        }
+        Ok(())
+    }
+
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes)?;
         self.unsynced_bytes += bytes.len();
@@ -333,7 +363,7 @@ impl Temporary {
 
 impl Drop for Temporary {
     fn drop(&mut self) {
-        let _ = fs::remove_file(&self.path);
+        let _ = self.root.remove_file(&self.name);
     }
 }
 

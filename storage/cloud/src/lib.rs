@@ -8,6 +8,7 @@
 mod budget;
 mod client;
 mod credentials;
+mod delivery;
 mod directory;
 mod failure;
 mod location;
@@ -28,6 +29,7 @@ use host::Host;
 
 use crate::budget::Budget;
 use crate::client::Inputs;
+pub use crate::delivery::open_for_delivery;
 use crate::directory::Directory;
 use crate::location::Location;
 use crate::remote::Remote;
@@ -61,6 +63,7 @@ impl std::fmt::Debug for StoreSettings {
 enum Caller {
     Broker,
     Command,
+    Delivery,
 }
 
 /// Checks the settings and reads the credentials. It sends no request and does not access a `file://` directory.
@@ -98,9 +101,20 @@ fn open_with(
     budget: Budget,
     host: &Host,
 ) -> Result<Bucket, String> {
+    Ok(Bucket::new(store(settings, takes_weak, environment, caller, budget, host)?, host.clock().clone()))
+}
+
+fn store(
+    settings: &StoreSettings,
+    takes_weak: bool,
+    environment: Variables,
+    caller: Caller,
+    budget: Budget,
+    host: &Host,
+) -> Result<Arc<dyn ObjectStore>, String> {
     let entropy = host.entropy().clone();
-    let store: Arc<dyn ObjectStore> = match Location::parse(&settings.url)? {
-        Location::Directory(root) => Arc::new(Directory::new(root, entropy)?),
+    Ok(match Location::parse(&settings.url)? {
+        Location::Directory(root) => Arc::new(Directory::new(root, None, entropy)?),
         Location::Bucket(location) => {
             let threads = Threads::for_requests()?;
             let host = threads.host();
@@ -108,8 +122,7 @@ fn open_with(
                 Inputs { host, settings: settings.clone(), location, environment, caller, takes_weak };
             Arc::new(Remote::new(inputs, threads, budget, entropy)?)
         }
-    };
-    Ok(Bucket::new(store, host.clock().clone()))
+    })
 }
 
 fn incomplete(key: &str) -> StoreError {

@@ -104,7 +104,7 @@ impl Remote {
 impl State {
     fn policy(&self, of_broker: RetryPolicy) -> RetryPolicy {
         match self.inputs.caller {
-            Caller::Broker => of_broker,
+            Caller::Broker | Caller::Delivery => of_broker,
             Caller::Command => of_broker.max(RetryPolicy::Command),
         }
     }

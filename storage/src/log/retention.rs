@@ -14,7 +14,7 @@ use host::Fs;
 use protocol::calendar::minute_in_utc;
 use protocol::ids::Offset;
 
-use super::Log;
+use super::{HeldSegment, Hold, Log};
 use crate::append_times::AppendTime;
 
 /// The retention limits of one log. None means unlimited.
@@ -33,10 +33,30 @@ impl Log {
     /// # Errors
     /// When reading, writing or deleting fails. The log is then offline.
     pub fn delete_old_segments(&mut self, fs: &Fs, retention: Retention, now_ms: i64) -> io::Result<usize> {
+        self.delete_unless_held(fs, retention, None, now_ms)
+    }
+
+    /// Like `delete_old_segments`, but it keeps what `hold` requires.
+    ///
+    /// # Errors
+    /// When reading, writing or deleting fails. The log is then offline.
+    pub fn delete_unless_held(
+        &mut self,
+        fs: &Fs,
+        retention: Retention,
+        hold: Option<Hold>,
+        now_ms: i64,
+    ) -> io::Result<usize> {
         if self.has_remote_records() {
             return Ok(0);
         }
-        let due = self.guarded(|log| Ok(log.too_old(fs, retention, now_ms)?.max(log.too_much(retention))))?;
+        let mut due =
+            self.guarded(|log| Ok(log.too_old(fs, retention, now_ms)?.max(log.too_much(retention))))?;
+        if let Some(hold) = hold.filter(|hold| due > 0 && self.end_of_segment(due - 1) > hold.from.0) {
+            let count = if retention.size_bytes_max.is_some() { self.segments.len() } else { due };
+            let segments = self.guarded(|log| log.held_segments(fs, count))?;
+            due = due.min(hold.releases(&segments, retention, now_ms));
+        }
         if due == 0 {
             return Ok(0);
         }
@@ -76,21 +96,35 @@ impl Log {
         Ok(by_age.into_iter().chain(by_size).min())
     }
 
+    fn held_segments(&mut self, fs: &Fs, count: usize) -> io::Result<Vec<HeldSegment>> {
+        let one = |at: usize| {
+            Ok(HeldSegment {
+                end_offset: self.end_of_segment(at),
+                size_bytes: self.segments[at].size_bytes,
+                youngest_ms: self.youngest_ms(fs, at)?,
+                written_ms: self.written_ms(fs, at)?,
+            })
+        };
+        (0..count).map(one).collect()
+    }
+
     pub(super) fn youngest_ms(&mut self, fs: &Fs, at: usize) -> io::Result<i64> {
         let segment = &mut self.segments[at];
         match segment.max_timestamp(fs)? {
             Some((timestamp, _)) => Ok(timestamp),
-            // As in Kafka, records without timestamps have the age of their file. The machine's clock may have been
-            // wrong then.
-            None => {
-                let modified_ms = segment.modified_ms(fs)?;
-                let next = self.end_of_segment(at);
-                Ok(match self.append_times.at(Offset(next - 1)) {
-                    AppendTime::At { ms } => modified_ms.max(ms),
-                    AppendTime::After { .. } => modified_ms,
-                })
-            }
+            // As in Kafka, records without timestamps have the age of their file.
+            None => self.written_ms(fs, at),
         }
+    }
+
+    /// The time of the segment's file, or a later append time, because the machine's clock may have been wrong.
+    fn written_ms(&mut self, fs: &Fs, at: usize) -> io::Result<i64> {
+        let modified_ms = self.segments[at].modified_ms(fs)?;
+        let next = self.end_of_segment(at);
+        Ok(match self.append_times.at(Offset(next - 1)) {
+            AppendTime::At { ms } => modified_ms.max(ms),
+            AppendTime::After { .. } => modified_ms,
+        })
     }
 
     /// Whether a segment can be deleted: all its records are committed, and it is not an empty active segment.

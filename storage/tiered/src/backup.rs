@@ -15,6 +15,7 @@
 //! another lineage, so it never overwrites the backup of the lost cluster.
 
 mod access;
+mod deliveries;
 mod generation_writer;
 mod generations;
 mod history;
@@ -35,6 +36,7 @@ use crate::error::RemoteError;
 use crate::layout::Layout;
 
 pub use access::{Access, SavedAcl, SavedQuota};
+pub use deliveries::SavedDelivery;
 pub use generation_writer::GenerationWriter;
 pub use generations::{Generation, Generations, delete_dir};
 pub use history::{History, HistoryWriter};
@@ -152,6 +154,9 @@ pub struct ClusterState {
     /// None below `weir.version` 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
+    /// Sorted by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deliveries: Vec<SavedDelivery>,
 }
 
 impl State for ClusterState {

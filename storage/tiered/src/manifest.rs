@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use bucket::{Bucket, Version};
 use serde::{Deserialize, Serialize};
-use storage::Retention;
+use storage::{HeldSegment, Hold, Retention};
 
 use crate::document::Document;
 use crate::error::RemoteError;
@@ -292,6 +292,28 @@ impl Manifest {
             start = segment.end_offset;
         }
         start
+    }
+
+    /// The highest log start that `hold` allows. The uncopied bytes count as written at the time of their first batch.
+    pub fn held_from(
+        &self,
+        hold: Hold,
+        retention: Retention,
+        (uncopied_bytes, since_ms): (u64, Option<i64>),
+        now_ms: i64,
+    ) -> i64 {
+        let held = |segment: &RemoteSegment| HeldSegment {
+            end_offset: segment.end_offset,
+            size_bytes: segment.size_bytes,
+            youngest_ms: segment.youngest_ms,
+            written_ms: segment.appended_ms.1,
+        };
+        let written_ms = since_ms.unwrap_or(now_ms);
+        let uncopied =
+            HeldSegment { end_offset: i64::MAX, size_bytes: uncopied_bytes, youngest_ms: now_ms, written_ms };
+        let all: Vec<HeldSegment> = self.segments.iter().map(held).chain([uncopied]).collect();
+        let released = self.segments.iter().take(hold.releases(&all, retention, now_ms));
+        released.map(|segment| segment.end_offset).fold(self.log_start, i64::max)
     }
 }
 

@@ -4,6 +4,7 @@
 mod admin;
 mod basics;
 mod cluster;
+mod delivery;
 mod failures;
 mod group;
 mod internal_topics;

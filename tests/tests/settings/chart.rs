@@ -21,6 +21,8 @@ const OF_THE_CHART: &[&str] = &[
     "node.id",
     "process.roles",
     "security.inter.broker.protocol",
+    "weir.delivery.allowed.destinations",
+    "weir.delivery.credentials.dir",
     "weir.http.address",
     "weir.registry.address",
     "weir.registry.security.protocol",

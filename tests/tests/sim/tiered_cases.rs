@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `reads` | copying segments and reading them back: transactions, ListOffsets, share groups, a slow store |
 //! | `retention` | what is copied and deleted, and when; turning tiering on and off |
+//! | `holds` | retention that waits for deliveries, with and without tiering |
 //! | `replicas` | reassignments, log directories, new partitions, elections, lost disks |
 //! | `damage` | objects and checkpoints that were changed by hand, a wrong bucket, a full disk |
 //! | `accidents` | old disk backups, empty stores and vanished objects, in an order that the seed selects |
@@ -13,6 +14,7 @@ mod accidents;
 mod backups;
 mod case;
 mod damage;
+mod holds;
 mod reads;
 mod replicas;
 mod retention;

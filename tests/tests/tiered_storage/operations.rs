@@ -316,7 +316,9 @@ fn a_node_does_not_start_with_a_local_retention_above_the_total() {
 fn the_alerts_fire_only_for_lasting_problems() {
     if runtimes::have("promtool") {
         let mut command = runtimes::script();
-        command.args(["promtool", "test", "rules"]).arg(root().join("tests/tiered_alerts.yaml"));
+        command.args(["promtool", "test", "rules"]);
+        command
+            .args(["tests/tiered_alerts.yaml", "tests/delivery_alerts.yaml"].map(|file| root().join(file)));
         let output = runtimes::output(command, b"");
         assert_eq!(output.code, 0, "{output:?}");
     }

@@ -2,6 +2,7 @@
 
 mod backups;
 mod compacted;
+mod deliveries;
 mod points;
 #[allow(dead_code)] // Other tests use the rest.
 use std::collections::BTreeMap;

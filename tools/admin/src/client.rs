@@ -73,6 +73,17 @@ impl Client {
         Client::with_options(self.host.clone(), self.bootstrap.clone(), options)
     }
 
+    pub fn bootstrap(&self) -> &[String] {
+        &self.bootstrap
+    }
+
+    /// A client with its own connections and another time-out.
+    pub fn with_timeout(&self, timeout: Duration) -> Client {
+        let mut options = self.cluster.options().clone();
+        options.node.request_timeout = timeout;
+        Client::with_options(self.host.clone(), self.bootstrap.clone(), options)
+    }
+
     /// The time-out in milliseconds, for request fields.
     pub fn timeout_ms(&self) -> i32 {
         i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)

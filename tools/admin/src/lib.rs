@@ -8,6 +8,7 @@ mod broadcast;
 pub mod client;
 pub mod cluster_state;
 pub mod configs;
+pub mod deliveries;
 pub mod elections;
 mod error;
 pub mod groups;

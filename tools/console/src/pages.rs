@@ -3,6 +3,7 @@
 mod access;
 mod audit;
 mod brokers;
+mod deliveries;
 mod groups;
 mod messages;
 mod mirrors;
@@ -25,6 +26,7 @@ pub(crate) fn routes() -> Vec<Route> {
         brokers::routes(),
         groups::routes(),
         mirrors::routes(),
+        deliveries::routes(),
         transactions::routes(),
         preferences::routes(),
     ];

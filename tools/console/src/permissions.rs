@@ -52,7 +52,7 @@ fn needed(path: &str, kind: ResourceType, is_change: bool) -> &'static [Operatio
     use ResourceType::{Cluster, Group, Topic};
     let segments: Vec<&str> = path.split('/').skip(1).collect();
     let (to_read, to_change): (&[Operation], &[Operation]) = match (kind, &segments[..]) {
-        (_, ["topics" | "brokers", _, "settings", ..] | ["quotas" | "mirrors", ..]) => {
+        (_, ["topics" | "brokers", _, "settings", ..] | ["quotas" | "mirrors" | "deliveries", ..]) => {
             (&[DescribeConfigs], &[AlterConfigs])
         }
         (Cluster, ["acls", "check"]) => (&[Describe, DescribeConfigs], &[Alter]),

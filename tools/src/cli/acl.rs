@@ -94,6 +94,13 @@ pub struct AclChangeArgs {
     /// The operations that a consumer needs on --topic and --group
     #[arg(long)]
     pub consumer: bool,
+    /// The operations that the owner of this delivery needs on --topic, its groups, its transactional ids and its
+    /// dead-letter topic
+    #[arg(long, value_name = "NAME", requires = "topics", conflicts_with_all = ["deny_principals", "operations"])]
+    pub delivery: Option<String>,
+    /// With --delivery: its dead-letter topic. Default: NAME.dead-letters
+    #[arg(long, value_name = "TOPIC", requires = "delivery")]
+    pub dead_letter_topic: Option<String>,
     /// With --producer: include IdempotentWrite on the cluster
     #[arg(long, requires = "producer")]
     pub idempotent: bool,
@@ -113,6 +120,9 @@ impl AclChangeArgs {
             &mut self.operations,
         ] {
             pasted::trim(names);
+        }
+        for name in [&mut self.delivery, &mut self.dead_letter_topic] {
+            pasted::trim(name.as_mut_slice());
         }
         self.resources = self.resources.trimmed();
         self

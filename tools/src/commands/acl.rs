@@ -7,8 +7,10 @@ use admin::acls::{
     principal_of, rules,
 };
 use admin::client::{Client, check_code};
+use admin::deliveries::operations::{default_dead_letter_topic, resend_group_of};
 use admin::pasted;
 use metadata::acls::{self, Acl, MATCH, Requester, WILDCARD};
+use metadata::deliveries;
 use protocol::Str;
 use protocol::access::{Operation, PatternType, Permission, Principal, Resource, ResourceType};
 use protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -106,32 +108,36 @@ fn shown(entries: impl IntoIterator<Item = Acl>) -> Output {
     output
 }
 
+/// Operations by the type and name of a resource, and the code of a pattern type.
+type Rights = BTreeMap<(ResourceType, String, i8), BTreeSet<Operation>>;
+
 /// The requested operations for each resource.
-fn rights(args: &AclChangeArgs) -> Result<BTreeMap<(ResourceType, String), BTreeSet<Operation>>, String> {
+fn rights(args: &AclChangeArgs) -> Result<Rights, String> {
     use Operation::{Create, Describe, IdempotentWrite, Read, Write};
     let requested =
         args.operations.iter().map(|text| operation_of(text)).collect::<Result<BTreeSet<_>, _>>()?;
-    let mut rights: BTreeMap<(ResourceType, String), BTreeSet<Operation>> = BTreeMap::new();
-    let is_role = args.producer || args.consumer;
+    let mut rights = rights_of_delivery(args)?;
+    let pattern = code_of(args.resources.resource_pattern_type);
+    let reads = args.consumer || args.delivery.is_some();
     for (kind, name) in named(&args.resources) {
         let of_roles: &[Operation] = match kind {
-            ResourceType::Topic if args.producer && args.consumer => &[Write, Describe, Create, Read],
+            ResourceType::Topic if args.producer && reads => &[Write, Describe, Create, Read],
             ResourceType::Topic if args.producer => &[Write, Describe, Create],
-            ResourceType::Topic if args.consumer => &[Read, Describe],
+            ResourceType::Topic if reads => &[Read, Describe],
             ResourceType::Group if args.consumer => &[Read],
             ResourceType::TransactionalId if args.producer => &[Write, Describe],
             _ => &[],
         };
         let mut operations = requested.clone();
         operations.extend(of_roles);
-        if operations.is_empty() && !is_role {
+        if operations.is_empty() && !is_role(args) {
             operations.insert(Operation::All);
         }
         operations.iter().try_for_each(|operation| check_operation(kind, *operation))?;
-        rights.insert((kind, name), operations);
+        rights.entry((kind, name, pattern)).or_default().extend(operations);
     }
     if args.idempotent {
-        let cluster = (ResourceType::Cluster, Resource::CLUSTER.name.to_owned());
+        let cluster = (ResourceType::Cluster, Resource::CLUSTER.name.to_owned(), pattern);
         rights.entry(cluster).or_default().insert(IdempotentWrite);
     }
     match rights.is_empty() {
@@ -141,6 +147,26 @@ fn rights(args: &AclChangeArgs) -> Result<BTreeMap<(ResourceType, String), BTree
         ),
         false => Ok(rights),
     }
+}
+
+fn is_role(args: &AclChangeArgs) -> bool {
+    args.producer || args.consumer || args.delivery.is_some()
+}
+
+/// What the owner of `--delivery` needs besides its topic, including resends and the deletion of its groups.
+fn rights_of_delivery(args: &AclChangeArgs) -> Result<Rights, String> {
+    use Operation::{AlterConfigs, Create, Delete, Read, Write};
+    let Some(name) = &args.delivery else { return Ok(Rights::new()) };
+    deliveries::check_name(name)?;
+    let (literal, prefixed) = (PatternType::Literal.code(), PatternType::Prefixed.code());
+    let group = deliveries::group_of(name);
+    let letters = args.dead_letter_topic.clone().unwrap_or_else(|| default_dead_letter_topic(name));
+    Ok(Rights::from([
+        ((ResourceType::TransactionalId, format!("{group}."), prefixed), [Write].into()),
+        ((ResourceType::Group, group, literal), [Read, AlterConfigs, Delete].into()),
+        ((ResourceType::Group, resend_group_of(name), literal), [Read, Delete].into()),
+        ((ResourceType::Topic, letters, literal), [Read, Write, Create].into()),
+    ]))
 }
 
 /// Each combination of principal, host and permission type in the options.
@@ -170,16 +196,16 @@ fn entries(args: &AclChangeArgs) -> Result<Vec<Acl>, String> {
         return Err("no principal given; use --allow-principal User:alice or --deny-principal".to_owned());
     }
     let mut entries = Vec::new();
-    for ((kind, name), operations) in rights(args)? {
+    for ((kind, name, pattern), operations) in rights(args)? {
         for (operation, (principal, host, permission)) in
             operations.iter().flat_map(|operation| subjects.iter().map(move |subject| (operation, subject)))
         {
             // The cluster resource has a fixed name.
-            let pattern = if kind == ResourceType::Cluster { AclPattern::Literal } else { pattern };
+            let pattern = if kind == ResourceType::Cluster { PatternType::Literal.code() } else { pattern };
             entries.push(Acl {
                 resource_type: kind.code(),
                 resource_name: Str::from(name.as_str()),
-                pattern_type: code_of(pattern),
+                pattern_type: pattern,
                 principal: Str::from(principal.to_string()),
                 host: host.clone(),
                 operation: operation.code(),
@@ -258,10 +284,10 @@ fn removed_of(before: &[Acl], args: AclChangeArgs) -> Result<Vec<DeleteAclsFilte
 /// Builds the delete filters. An omitted principal or operation matches any.
 fn removed(args: &AclChangeArgs) -> Result<Vec<DeleteAclsFilter>, String> {
     let subjects = subjects(args)?;
-    let is_any_operation = args.operations.is_empty() && !args.producer && !args.consumer;
+    let is_any_operation = args.operations.is_empty() && !is_role(args);
     let has_host = |hosts: &[String]| !hosts.is_empty();
     let mut filters = Vec::new();
-    for ((kind, name), operations) in rights(args)? {
+    for ((kind, name, pattern), operations) in rights(args)? {
         let operations: Vec<i8> = match is_any_operation && kind != ResourceType::Cluster
             || operations.contains(&Operation::All) && args.operations.is_empty()
         {
@@ -271,7 +297,7 @@ fn removed(args: &AclChangeArgs) -> Result<Vec<DeleteAclsFilter>, String> {
         let filter = |operation: i8| DeleteAclsFilter {
             resource_type_filter: kind.code(),
             resource_name_filter: Some(Str::from(name.as_str())),
-            pattern_type_filter: code_of(args.resources.resource_pattern_type),
+            pattern_type_filter: pattern,
             principal_filter: None,
             host_filter: None,
             operation,

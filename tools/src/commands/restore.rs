@@ -1,11 +1,12 @@
 //! `weir topic restore` and `weir cluster restore`. They change the cluster through the Kafka protocol, and copy
 //! objects within its bucket.
 //!
-//! **Invariant:** a restore only adds. It never replaces a topic, a setting, a committed offset or a quota.
+//! **Invariant:** a restore only adds. It never replaces a topic, a setting, a committed offset, a quota or a delivery.
 
 mod access;
 pub(crate) mod cluster;
 pub(crate) mod deleted_topic;
+mod deliveries;
 mod groups;
 mod point;
 mod report;

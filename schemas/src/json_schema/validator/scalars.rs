@@ -79,7 +79,7 @@ impl Validator<'_> {
     }
 
     pub(super) fn is_match(&mut self, pattern: &Pattern, text: &str) -> Outcome<bool> {
-        self.spend(pattern.steps(text))?;
+        self.spend(if self.is_quick { u64::MAX } else { pattern.steps(text) })?;
         let cause = match pattern.regex() {
             Ok(regex) => return Ok(regex.is_match(text)),
             Err(PatternError::Malformed) => "is not valid",

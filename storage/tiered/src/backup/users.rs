@@ -1,4 +1,4 @@
-//! Encrypts the SCRAM credentials in a backup with the operator's secret, `weir.remote.backup.key`.
+//! Encrypts the SCRAM credentials and the secrets of deliveries in a backup with `weir.remote.backup.key`.
 //!
 //! The cipher is AES-256-GCM-SIV with a fixed nonce. The same credentials therefore give the same text, so that an
 //! unchanged backup is not written again. With this cipher, that equality is all that a repeated nonce reveals.
@@ -7,6 +7,7 @@ use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 const PURPOSE: &[u8] = b"weir backup users 1";
@@ -23,7 +24,7 @@ pub struct SavedUser {
     pub server_key: Vec<u8>,
 }
 
-/// The key for the users of one lineage.
+/// The key for the secrets of one lineage.
 pub struct BackupKey(LessSafeKey);
 
 impl BackupKey {
@@ -37,15 +38,26 @@ impl BackupKey {
     }
 
     pub fn encrypt(&self, users: &[SavedUser]) -> String {
-        let mut bytes = serde_json::to_vec(users).expect("users have no maps");
-        self.0.seal_in_place_append_tag(nonce(), Aad::empty(), &mut bytes).expect("the text is below 64 GiB");
+        self.seal(&users, &[])
+    }
+
+    /// The text opens only with the same `binding`.
+    pub(super) fn seal(&self, value: &impl Serialize, binding: &[u8]) -> String {
+        let mut bytes = serde_json::to_vec(value).expect("the keys of maps are strings");
+        self.0
+            .seal_in_place_append_tag(nonce(), Aad::from(binding), &mut bytes)
+            .expect("the text is below 64 GiB");
         BASE64_STANDARD.encode(bytes)
     }
 
     /// None if the text was encrypted with another key, or was changed.
     pub fn decrypt(&self, text: &str) -> Option<Vec<SavedUser>> {
+        self.open(text, &[])
+    }
+
+    pub(super) fn open<T: DeserializeOwned>(&self, text: &str, binding: &[u8]) -> Option<T> {
         let mut bytes = BASE64_STANDARD.decode(text).ok()?;
-        serde_json::from_slice(self.0.open_in_place(nonce(), Aad::empty(), &mut bytes).ok()?).ok()
+        serde_json::from_slice(self.0.open_in_place(nonce(), Aad::from(binding), &mut bytes).ok()?).ok()
     }
 }
 

@@ -90,6 +90,27 @@ fn markers_of_a_client_are_audited_whatever_its_client_id() {
 }
 
 #[test]
+fn a_broker_needs_only_cluster_action_to_fetch_the_offsets_of_deliveries() {
+    let node =
+        Node::start(&["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]);
+    let run = |line: &str| weir(&node.bootstrap(), line).out();
+    run("topic create t");
+    send(&node, "", (ApiKey::FindCoordinator, 1), &json!({"key": "g"}));
+    let fetch = |client_id: &str, group: &str| {
+        let body = json!({"groupId": group, "topics": [{"name": "t", "partitionIndexes": [0]}]});
+        send(&node, client_id, (ApiKey::OffsetFetch, 1), &body)["topics"][0]["partitions"][0]["errorCode"]
+            .clone()
+    };
+    let deny = "acl add --deny-principal User:ANONYMOUS --operation";
+    run(&format!("{deny} all --topic t --group g --group weir.delivery.d"));
+    WAIT.until("the ACLs apply", || fetch("", "weir.delivery.d") == 30);
+    WAIT.until("the coordinator is ready", || fetch("weir-transactions", "weir.delivery.d") == 0);
+    assert_eq!(fetch("weir-transactions", "g"), 30);
+    run(&format!("{deny} ClusterAction --cluster"));
+    WAIT.until("the client id is not enough", || fetch("weir-transactions", "weir.delivery.d") == 30);
+}
+
+#[test]
 fn a_consumer_group_is_hidden_from_a_user_who_may_not_describe_its_topics() {
     let node =
         Node::start(&["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]);

@@ -18,18 +18,20 @@ fn navigation(visit: &Visit) -> impl Iterator<Item = (&'static str, &'static str
     let sees_groups = sees_cluster || visit.may_on_any(Operation::Describe, ResourceType::Group);
     let sees_transactions = visit.may_on_any(Operation::Describe, ResourceType::TransactionalId)
         || visit.may_on_any(Operation::Read, ResourceType::Topic);
+    let sees_deliveries = visit.may_on_any(Operation::DescribeConfigs, ResourceType::Group);
     let sees_audit = match visit.settings().string("weir.audit.topic").as_str() {
         "" => sees_settings,
         topic => visit.may(Operation::Read, Resource::topic(topic)),
     };
     let access = if sees_cluster { "/users" } else { "/quotas" };
-    let entries: [(bool, &str, &str, &[&str]); 9] = [
+    let entries: [(bool, &str, &str, &[&str]); 10] = [
         (true, "Overview", "/", &["/problems"]),
         (true, "Topics", "/topics", &["/topic", "/message"]),
         (sees_groups, "Groups", "/groups", &["/group"]),
         (true, "Schemas", "/schemas", &["/schema"]),
         (sees_transactions, "Transactions", "/transactions", &["/transaction"]),
         (sees_settings, "Mirrors", "/mirrors", &["/mirror"]),
+        (sees_deliveries, "Deliveries", "/deliveries", &["/deliveries"]),
         (true, "Brokers", "/brokers", &["/broker"]),
         (sees_cluster || sees_settings, "Access", access, &["/user", "/acl", "/quota"]),
         (sees_audit, "Audit", "/audit", &["/audit"]),

@@ -25,6 +25,7 @@ struct Heading<'a> {
     label: &'a str,
     is_number: bool,
     is_sortable: bool,
+    is_secondary: bool,
 }
 
 impl Heading<'_> {
@@ -32,11 +33,19 @@ impl Heading<'_> {
     fn key(&self) -> String {
         self.label.to_lowercase().replace(' ', "-")
     }
+
+    fn class(&self) -> Option<&'static str> {
+        match (self.is_number, self.is_secondary) {
+            (true, true) => Some("num secondary"),
+            (true, false) => Some("num"),
+            (false, is_secondary) => is_secondary.then_some("secondary"),
+        }
+    }
 }
 
 impl<'a, R> Column<'a, R> {
     pub(crate) fn new(label: &'a str, cell: impl Fn(&R) -> Markup + 'a) -> Self {
-        let heading = Heading { label, is_number: false, is_sortable: false };
+        let heading = Heading { label, is_number: false, is_sortable: false, is_secondary: false };
         Column { heading, cell: Box::new(cell), order: None }
     }
 
@@ -45,6 +54,12 @@ impl<'a, R> Column<'a, R> {
         let mut column = Column::new(label, cell);
         column.heading.is_number = true;
         column
+    }
+
+    /// Phones omit this column, so that the main ones fit. Another page must show its values.
+    pub(crate) fn secondary(mut self) -> Self {
+        self.heading.is_secondary = true;
+        self
     }
 
     pub(crate) fn sorted(mut self, order: impl Fn(&R, &R) -> Ordering + 'a) -> Self {
@@ -200,7 +215,7 @@ impl Frame<'_> {
                                 @for (tone, row) in rows {
                                     tr class=[(*tone > Tone::Good).then(|| tone.class())] {
                                         @for (cell, heading) in row.iter().zip(headings) {
-                                            td class=[heading.is_number.then_some("num")] { (cell) }
+                                            td class=[heading.class()] { (cell) }
                                         }
                                     }
                                 }
@@ -214,7 +229,11 @@ impl Frame<'_> {
     }
 
     fn filter_form(&self, total: usize) -> Markup {
-        let label = format!("Filter {}", self.caption.to_lowercase());
+        let is_abbreviation = self.caption.chars().take(2).all(char::is_uppercase);
+        let label = format!(
+            "Filter {}",
+            if is_abbreviation { self.caption.to_owned() } else { self.caption.to_lowercase() }
+        );
         let fields = html! {
             div.row {
                 input type="search" name=(self.name("q")) value=(self.param("q"))
@@ -241,7 +260,7 @@ impl Frame<'_> {
         let next = if descends_next { format!("-{key}") } else { key };
         let url = self.visit.here().without(&self.name("page")).with(&self.name("sort"), next);
         html! {
-            th scope="col" class=[heading.is_number.then_some("num")] aria-sort=[state] {
+            th scope="col" class=[heading.class()] aria-sort=[state] {
                 @if heading.is_sortable { a href=(url) { (heading.label) } } @else { (heading.label) }
             }
         }

@@ -46,6 +46,11 @@ impl Part {
         if self == Part::Key { "key" } else { "value" }
     }
 
+    /// The subject that has the schemas of this part in a topic.
+    pub(crate) fn subject(self, topic: &str) -> String {
+        format!("{topic}-{}", self.name())
+    }
+
     pub(crate) fn of(self, record: &Record) -> Option<&[u8]> {
         if self == Part::Key { record.key.as_deref() } else { record.value.as_deref() }
     }

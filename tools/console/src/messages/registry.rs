@@ -80,7 +80,7 @@ fn to_response(reply: Result<(StatusCode, Bytes), String>) -> Response<Bytes> {
 
 /// The schemas for one request. The result blocks, so only jobs of `workers::run` may call it.
 pub(crate) fn schemas(visit: &Visit, topic: &str) -> Box<Schemas> {
-    let subjects = Part::BOTH.map(|part| format!("{topic}-{}", part.name()));
+    let subjects = Part::BOTH.map(|part| part.subject(topic));
     let (visit, runtime) = (visit.clone(), Handle::current());
     let (mut lookups_left, mut wait_left) = (LOOKUPS_PER_PAGE_MAX, visit.request().wait());
     let mut known = Part::BOTH.map(|_| BTreeMap::<SchemaId, Found>::new());

@@ -58,9 +58,9 @@ async fn list(visit: Visit) -> Outcome {
     let table = Table::new(&visit, "Mirrors", rows)
         .column(Column::new("Name", |row: &Row| widgets::link(url(&visit, "show", &row.0), &row.0)))
         .column(Column::new("State", |row: &Row| state_badge(row.1.state)))
-        .column(names("Source", |row: &Row| row.1.source.as_deref().unwrap_or_default()))
-        .column(numbers("Topics", format::count, |row: &Row| Some(row.1.topics as i64)))
-        .column(numbers("Partitions", format::count, |row: &Row| Some(row.1.partitions as i64)))
+        .column(names("Source", |row: &Row| row.1.source.as_deref().unwrap_or_default()).secondary())
+        .column(numbers("Topics", format::count, |row: &Row| Some(row.1.topics as i64)).secondary())
+        .column(numbers("Partitions", format::count, |row: &Row| Some(row.1.partitions as i64)).secondary())
         .column(numbers("Behind", format::duration, |row: &Row| row.1.behind_ms))
         .column(Column::number("Actions", |row: &Row| {
             widgets::button(url(&visit, "cutover", &row.0), "Cut over…")

@@ -31,21 +31,23 @@ async fn show(visit: Visit) -> Outcome {
     let charted = CHARTED.map(|measure| Query::whole(measure, ""));
     let queries = [&charted[..], &COUNTED.map(Query::latest), &[Query::Problems]].concat();
     let client = visit.client();
-    let (history, brokers, quorum) = tokio::join!(
+    let (history, brokers, quorum, deliveries) = tokio::join!(
         History::read(client, &queries),
         visit.part("Brokers", admin::cluster_state::brokers(client)),
         visit.part("Controllers", findings::absent_voters(client)),
+        super::deliveries::all(&visit),
     );
     for why in &history.missing {
         visit.missing("Charts and problems", why);
     }
     // Brokers omit their own series for users who may not describe the cluster.
     let sees_cluster = !history.lines_by_broker(Measure::BytesIn, "").is_empty();
-    let is_complete = history.missing.is_empty() && quorum.is_some();
+    let is_complete = history.missing.is_empty() && quorum.is_some() && deliveries.is_some();
     let evidence = findings::Evidence {
         history: &history,
         down: brokers.iter().flatten().filter(|(_, broker)| broker.is_fenced).map(|(id, _)| *id).collect(),
         absent_voters: quorum.unwrap_or_default(),
+        deliveries: deliveries.unwrap_or_default(),
         empty_groups: findings::empty_groups(&visit, &history).await,
     };
     let found = findings::collect(&visit, &evidence);

@@ -79,6 +79,20 @@ impl From<RegistryError> for Problem {
         };
         let text =
             if let RegistryError::Rejected { message, .. } = error { message } else { error.to_string() };
-        Problem { status, text }
+        Problem { status, text: missing_permission(&text).unwrap_or(text) }
     }
+}
+
+/// Rewrites a refusal of the built-in registry in the words of the other pages.
+fn missing_permission(refusal: &str) -> Option<String> {
+    let (operation, rest) = refusal.strip_prefix("User is denied operation ")?.split_once(' ')?;
+    let resource = match rest.split_once(" needs an ACL for ").and_then(|(_, acl)| acl.split_once(':')) {
+        Some(("TOPIC", topic)) => format!("the topic {topic}"),
+        Some(("CLUSTER", _)) => "the cluster".to_owned(),
+        None if rest.starts_with("on every subject of the schema ") => {
+            "a topic that uses this schema".to_owned()
+        }
+        _ => return None,
+    };
+    Some(format!("You need the {} permission on {resource}.", operation.to_uppercase()))
 }

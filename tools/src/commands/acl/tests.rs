@@ -120,3 +120,22 @@ fn remove_filters_only_by_the_given_options() {
     assert_eq!(filter.principal_filter.as_deref(), Some("User:a"));
     assert_eq!((filter.operation, filter.host_filter.as_deref()), (Operation::Read.code(), None));
 }
+
+#[test]
+fn the_role_of_a_delivery_covers_only_that_delivery_and_can_be_removed() {
+    let options = "--allow-principal User:a --delivery d --topic t";
+    let added = entries(&change(&format!("add {options}"))).expect("valid");
+    let prefixed = added.iter().filter(|acl| acl.pattern_type == PatternType::Prefixed.code());
+    assert_eq!(summaries(&prefixed.cloned().collect::<Vec<_>>()), ["User:a WRITE weir.delivery.d."]);
+    let all = summaries(&added);
+    for right in
+        ["READ t", "WRITE d.dead-letters", "ALTER_CONFIGS weir.delivery.d", "READ weir.delivery.d.resend"]
+    {
+        assert!(all.contains(&format!("User:a {right}")), "{right}: {all:?}");
+    }
+    assert!(!all.contains(&"User:a WRITE t".to_owned()));
+    let filters = removed(&change(&format!("remove {options}"))).expect("valid");
+    assert!(added.iter().all(|acl| filters.iter().any(|filter| matches(filter, acl))));
+    let other = entries(&change("add --allow-principal User:a --topic t --operation Write")).expect("valid");
+    assert!(!filters.iter().any(|filter| matches(filter, &other[0])));
+}

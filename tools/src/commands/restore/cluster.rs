@@ -1,4 +1,4 @@
-//! `weir cluster restore`: rebuilds the settings, topics and group offsets of a cluster from its backup.
+//! `weir cluster restore`: rebuilds the settings, topics, group offsets and deliveries of a cluster from its backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,9 @@ use tiered::backup::{
 use tiered::restore::{self, ClusterSource, Plan, SavedGroups, Selection, Source, TopicDir};
 
 use super::topics::{self, Restored, Wanted};
-use super::{Destination, URL, access, described, groups, is_restored, point, report, to_message, users};
+use super::{
+    Destination, URL, access, deliveries, described, groups, is_restored, point, report, to_message, users,
+};
 use crate::cli::ClusterRestoreArgs;
 use crate::output::Output;
 
@@ -42,23 +44,33 @@ pub(crate) async fn run(
     let content = Content::read(&destination, &args, &mut remarks).await?;
     let Content { backup, lineage, groups: saved, .. } = &content;
     let access = backup.state.access.clone().unwrap_or_default();
-    let saved_users = users::decrypt(&access, args.key_file.as_deref(), lineage, &mut remarks)?;
+    let key = args.key_file.as_deref().map(|path| users::read_key(path, lineage)).transpose()?;
+    let saved_users = users::decrypt(&access, key.as_ref(), &mut remarks)?;
+    let time_ms = content.point.as_ref().map(|(time_ms, _)| *time_ms);
+    let definitions =
+        deliveries::prepare(&backup.state.deliveries, key.as_ref(), saved, time_ms, &mut remarks)?;
     let wanted =
         backup.state.topics.iter().map(|topic| content.wanted(topic)).collect::<Result<Vec<_>, _>>()?;
     saved.errors.iter().for_each(|error| remarks.failure(format!("some group offsets are missing: {error}")));
 
-    let (results, group_count);
+    let (results, group_count, delivery_count);
     let mut user_count = users::count(&saved_users);
     if args.dry_run {
         results = topics::preview(&destination, &wanted, !args.skip_checksums).await;
-        group_count = saved.groups.len();
+        (group_count, delivery_count) = (saved.groups.len(), definitions.len());
         access::check(client, &access, &mut remarks).await;
         remarks.note("this is a dry run; nothing was changed");
     } else {
         // The defaults come first: retention must not delete restored records under other ones.
         restore_settings(client, &backup.state, &mut remarks).await;
+        // So do deliveries, which hold back retention. A reset, however, needs the topics.
+        let (later, first): (Vec<_>, Vec<_>) = definitions.iter().partition(|it| it.awaits_reset());
+        let created = deliveries::create(client, &first, &mut remarks).await;
         results = topics::run(&destination, &wanted).await;
-        group_count = groups::restore(client, &saved.groups, &wanted, &results, &mut remarks).await;
+        let mut offsets = saved.groups.clone();
+        deliveries::renew_offsets(client, &mut offsets, &definitions, &wanted, &results);
+        group_count = groups::restore(client, &offsets, &wanted, &results, &mut remarks).await;
+        delivery_count = created + deliveries::create(client, &later, &mut remarks).await;
         if let Err(why) = users::restore(client, &saved_users, &mut remarks).await {
             remarks.failure(format!("users were not restored: {why}"));
             user_count = 0;
@@ -66,7 +78,6 @@ pub(crate) async fn run(
         // ACLs and quotas come last, because they may also apply to this command.
         access::restore(client, &access, &mut remarks).await;
     }
-    let time_ms = content.point.as_ref().map(|(time_ms, _)| *time_ms);
     if time_ms.is_none() {
         content.note_inconsistencies(&wanted, &results, &mut remarks);
     }
@@ -82,6 +93,7 @@ pub(crate) async fn run(
         ("acls", access.acls.len().into()),
         ("quotas", access.quotas.len().into()),
         ("users", user_count.into()),
+        ("deliveries", delivery_count.into()),
     ];
     let mut output = Output::about("topics", facts, report::COLUMNS).only_in_json(2);
     output.remarks = remarks;
@@ -186,7 +198,10 @@ impl Content {
         }
         // None sorts first: the end of a partition without any record in the bucket is unknown.
         let Some(end_ms) = ends.iter().copied().min() else { return };
-        let late = self.groups.saved_ms.iter().filter(|(_, saved_ms)| Some(**saved_ms) > end_ms);
+        // The output of a delivery is not in the cluster, and a reset of its group would remove its state.
+        let of_deliveries = metadata::deliveries::group_of("");
+        let late = (self.groups.saved_ms.iter())
+            .filter(|(id, saved_ms)| Some(**saved_ms) > end_ms && !id.starts_with(&of_deliveries));
         let late: Vec<&str> = late.map(|(id, _)| id.as_str()).collect();
         if !late.is_empty() {
             let to = end_ms

@@ -14,14 +14,12 @@ use super::report;
 /// The users that the key decrypts. Notes why the others do not come back.
 pub(super) fn decrypt(
     access: &Access,
-    key_file: Option<&Path>,
-    lineage: &str,
+    key: Option<&BackupKey>,
     remarks: &mut Remarks,
 ) -> Result<Vec<SavedUser>, String> {
-    let secret = key_file.map(read_secret).transpose()?;
-    let remedy = match (&access.users, secret) {
-        (Some(text), Some(secret)) => {
-            return BackupKey::new(&secret, lineage).decrypt(text).ok_or_else(|| {
+    let remedy = match (&access.users, key) {
+        (Some(text), Some(key)) => {
+            return key.decrypt(text).ok_or_else(|| {
                 "the key does not decrypt the users in the backup: --key-file must contain the value that \
                  weir.remote.backup.key had on the brokers of the source at that time"
                     .to_owned()
@@ -36,11 +34,11 @@ pub(super) fn decrypt(
     Ok(Vec::new())
 }
 
-fn read_secret(path: &Path) -> Result<String, String> {
+pub(super) fn read_key(path: &Path, lineage: &str) -> Result<BackupKey, String> {
     let failed = |error: &dyn std::fmt::Display| format!("--key-file {}: {error}", path.display());
     #[allow(clippy::disallowed_methods)] // A command reads the operator's file.
     let bytes = std::fs::read(path).map_err(|error| failed(&error))?;
-    Ok(text_file::trim(&text_file::decode(&bytes).map_err(|error| failed(&error))?).to_owned())
+    Ok(BackupKey::new(text_file::trim(&text_file::decode(&bytes).map_err(|error| failed(&error))?), lineage))
 }
 
 pub(super) fn count(saved: &[SavedUser]) -> usize {

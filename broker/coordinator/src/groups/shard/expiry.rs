@@ -8,9 +8,13 @@
 //!
 //! A member that restarts therefore keeps its offsets, however old they are. Kafka counts from the commit in the second
 //! case, and for consumer groups (KIP-848) also in the first.
+//!
+//! The offsets of a delivery do not expire while it exists, because it cannot continue without them.
 
 use std::collections::BTreeMap;
 
+use metadata::Image;
+use metadata::deliveries::{self, Delivery};
 use protocol::Str;
 
 use super::GroupShard;
@@ -22,6 +26,15 @@ use crate::machine::Moment;
 /// By group and topic: the `timer_ms` since which a group with members has not read a topic that it has offsets for. A
 /// load resets it.
 pub(super) type UnreadTopics = BTreeMap<(Str, Str), i64>;
+
+/// Whether a delivery reads this topic with this group, or sends its dead letters again with it.
+fn is_of_delivery(image: &Image, group: &str, topic: &str) -> bool {
+    let Some(name) = group.strip_prefix(&deliveries::group_of("")) else { return false };
+    match name.strip_suffix(".resend") {
+        Some(name) => Delivery::named(image, name).is_some(),
+        None => Delivery::named(image, name).is_some_and(|it| it.value(deliveries::TOPIC).trim() == topic),
+    }
+}
 
 impl GroupShard {
     /// Deletes as many expired offsets as fit one batch. The rest is due immediately.
@@ -40,6 +53,7 @@ impl GroupShard {
             let is_unused = group.is_unused();
             let expired = self.offsets.of_group(&id).filter(|(partition, committed)| {
                 self.is_expired((&id, group), &partition.0, committed, now)
+                    && !is_of_delivery(&self.image, &id, &partition.0)
                     && !self.offsets.is_unstable(&id, partition)
             });
             let expired: Vec<TopicPartition> = expired.map(|(partition, _)| partition.clone()).collect();

@@ -1,5 +1,7 @@
 //! Describes the request of a change in the audit log as a short sentence.
 
+mod delivery;
+
 use metadata::acls::Acl;
 use protocol::access::{Operation, PatternType, Permission, ResourceType};
 use serde_json::Value;
@@ -25,9 +27,7 @@ pub(super) fn describe(request: &str, fields: &str) -> Option<String> {
             each("topics", &|it| format!("grow {} to {} partitions", text(&it["name"]), it["count"]))
         }
         "DeleteRecords" => each("topics", &|it| per_partition(it, deleted_records)),
-        "IncrementalAlterConfigs" => {
-            each("resources", &|it| format!("{} on {}", joined(&it["configs"], config_change), resource(it)))
-        }
+        "IncrementalAlterConfigs" => each("resources", &config_changes),
         "AlterConfigs" => each("resources", &|it| {
             format!("replace all settings of {} with [{}]", resource(it), joined(&it["configs"], setting))
         }),
@@ -113,6 +113,18 @@ fn created_topic(topic: &Value) -> String {
     let details: Vec<String> = counts.chain(items(&topic["configs"]).map(setting)).collect();
     let with = if details.is_empty() { "" } else { " with " };
     format!("create topic {}{with}{}", text(&topic["name"]), details.join(", "))
+}
+
+fn config_changes(of: &Value) -> String {
+    if code(&of["resourceType"]) != metadata::ResourceType::DELIVERY.0 {
+        return format!("{} on {}", joined(&of["configs"], config_change), resource(of));
+    }
+    let changes = items(&of["configs"]).map(|config| {
+        let is_deleted = code(&config["configOperation"]) == admin::configs::DELETE;
+        let [name, value] = ["name", "value"].map(|field| config[field].as_str().unwrap_or_default());
+        (name, Some(value).filter(|_| !is_deleted))
+    });
+    delivery::describe(&text(&of["resourceName"]), changes.collect())
 }
 
 fn config_change(config: &Value) -> String {

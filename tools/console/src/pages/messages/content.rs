@@ -13,7 +13,7 @@ const FOLD_BUTTON: &str =
 
 /// The format and the size. The name of a registered type links to its schema.
 pub(super) fn description(visit: &Visit, part: Part, decoded: &Decoded<'_>, is_long: bool) -> Markup {
-    let subject = format!("{}-{}", visit.param("topic"), part.name());
+    let subject = part.subject(visit.param("topic"));
     let name = decoded.type_name.as_deref().map(|name| match decoded.format {
         Format::Registered(schemas::Format::Json, _) => name,
         _ if is_long => name,

@@ -144,7 +144,7 @@ fn header_line(header: &RecordHeader) -> Option<String> {
 
 /// Offers the newest schema of the topic's subject, and the schema of the original message. The latter is the default.
 async fn format_field(visit: &Visit, topic: &Topic, part: Part, draft: &Draft) -> Markup {
-    let (name, subject) = (FORMAT_FIELDS[part as usize], format!("{}-{}", topic.name, part.name()));
+    let (name, subject) = (FORMAT_FIELDS[part as usize], part.subject(&topic.name));
     let submitted =
         Some(visit.param(name)).filter(|text| !text.is_empty()).and_then(|it| Encoding::parse(it).ok());
     let current = submitted.or_else(|| draft.encodings[part as usize].clone());

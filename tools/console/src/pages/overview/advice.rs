@@ -6,7 +6,7 @@ use protocol::history::ProblemKind;
 pub(super) struct Advice {
     pub(super) title: &'static str,
     pub(super) remedy: &'static str,
-    /// `NAME` stands for the first topic, group or mirror. Empty if no command helps.
+    /// `NAME` stands for the first topic, group, mirror or delivery. Empty if no command helps.
     pub(super) command: &'static str,
     /// The label and path of the page that helps.
     pub(super) button: Option<(&'static str, &'static str)>,
@@ -29,6 +29,14 @@ pub(super) fn advice(kind: ProblemKind) -> Advice {
         ProblemKind::TieringFails => TIERING_FAILS,
     }
 }
+
+pub(super) const DELIVERIES_FAIL: Advice = Advice {
+    title: "Deliveries are failing",
+    remedy: "Correct the cause. A delivery then continues by itself. Until then, its messages wait in the topic for as \
+             long as retention keeps them.",
+    command: "weir delivery describe NAME",
+    button: None,
+};
 
 const NO_CONTROLLER: Advice = Advice {
     title: "No controller is reachable",

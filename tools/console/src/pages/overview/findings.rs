@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use admin::Client;
+use admin::deliveries::{Description, State};
 use admin::groups::Listing;
 use metadata::{Image, Partition};
 use protocol::access::Operation;
@@ -14,9 +15,9 @@ use protocol::messages::ListGroupsRequest;
 use protocol::messages::describe_cluster_response::Problem as Report;
 use protocol::{ErrorCode, Str};
 
-use super::advice::{ABSENT_VOTERS, Advice, IDLE_GROUPS, advice, filled_in};
+use super::advice::{ABSENT_VOTERS, Advice, DELIVERIES_FAIL, IDLE_GROUPS, advice, filled_in};
 use crate::history::History;
-use crate::pages::groups;
+use crate::pages::{deliveries, groups};
 use crate::prelude::*;
 
 /// The number of affected topics, groups or nodes that a finding names.
@@ -32,6 +33,7 @@ pub(super) struct Evidence<'a> {
     /// The brokers that are down.
     pub(super) down: Vec<i32>,
     pub(super) absent_voters: Vec<(i32, Option<i64>)>,
+    pub(super) deliveries: Vec<Description>,
     pub(super) empty_groups: BTreeSet<Str>,
 }
 
@@ -93,6 +95,7 @@ pub(super) fn collect(visit: &Visit, evidence: &Evidence<'_>) -> Vec<Finding> {
         found.insert(0, nodes_down(visit, evidence, offline.first().map(|oldest| oldest.age_ms), &effects));
     }
     found.extend(other_voters(visit, evidence));
+    found.extend(failing_deliveries(visit, &evidence.deliveries));
     found.extend((!idle.is_empty()).then(|| idle_groups(visit, &idle)));
     found
 }
@@ -191,6 +194,29 @@ fn other_voters(visit: &Visit, evidence: &Evidence<'_>) -> Option<Finding> {
     (!voters.is_empty()).then_some(Finding { tone: Tone::Warning, content })
 }
 
+fn failing_deliveries(visit: &Visit, all: &[Description]) -> Option<Finding> {
+    let mut failing: Vec<_> = all.iter().filter(|it| it.state > State::Starting && !it.is_paused()).collect();
+    failing.sort_by_key(|delivery| Reverse(delivery.state));
+    let first = failing.first()?;
+    let content = html! {
+        (header(visit, DELIVERIES_FAIL.title, None))
+        ul {
+            @for delivery in failing.iter().take(SUBJECTS_MAX) {
+                li {
+                    (deliveries::link(visit, delivery)) " is " (delivery.state.name())
+                    @if let Some(why) = &delivery.error { ": " (widgets::sentence(why)) }
+                }
+            }
+            @if failing.len() > SUBJECTS_MAX {
+                @let url = visit.url("/deliveries").with("sort", "-state");
+                li { a href=(url) { (format::count(failing.len() - SUBJECTS_MAX)) " more" } }
+            }
+        }
+        (remedy(visit, &DELIVERIES_FAIL, &first.name))
+    };
+    Some(Finding { tone: Tone::Warning, content })
+}
+
 fn idle_groups(visit: &Visit, reports: &[&Report]) -> Finding {
     let losing = reports.iter().filter(|report| report.detail == "losing-data").count();
     let content = html! {
@@ -260,6 +286,7 @@ pub(super) fn detail(report: &Report) -> Markup {
     match report.detail.as_str() {
         "" => Markup::default(),
         "1 of 1 partitions" => html! { "its only partition" },
+        verdict @ ("losing-data" | "out-of-range") => html! { (verdict.replace('-', " ")) },
         detail => widgets::name(detail),
     }
 }

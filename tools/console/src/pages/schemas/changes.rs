@@ -2,6 +2,7 @@
 
 use admin::pasted;
 use admin::registry::{Definition, Deleted, RegistryClient, SubjectVersion, Version, VersionName, diff};
+use protocol::access::Operation;
 use schemas::compatibility::Level;
 use schemas::limits::REFERENCES_MAX;
 use schemas::{Format, Origin};
@@ -11,6 +12,8 @@ use crate::html::form::Field;
 use crate::page::Page;
 use crate::prelude::*;
 use crate::workers;
+
+const GLOBAL_LEVEL: &str = "This level applies to the subjects that have no level of their own.";
 
 fn writable(visit: &Visit) -> Result<RegistryClient, Problem> {
     match is_external(visit) {
@@ -164,12 +167,18 @@ pub(super) async fn subject_level(visit: Visit) -> Outcome {
 async fn level_form(visit: &Visit, page: Page<'_>, subject: Option<&str>) -> Outcome {
     let registry = writable(visit)?;
     let (level, is_own) = registry.level(subject).await?;
+    if subject.is_none() && !visit.is_post() && !visit.may_on_cluster(Operation::AlterConfigs) {
+        return page.body(html! {
+            (widgets::facts([("Compatibility level", html! { (level.name()) })]))
+            p.muted { (GLOBAL_LEVEL) " To change it, you need the ALTER_CONFIGS permission on the cluster." }
+        });
+    }
     let inherited = subject.map(|_| ("", "Inherit the global config"));
     let options: Vec<_> =
         inherited.into_iter().chain(Level::ALL.map(|level| (level.name(), level.name()))).collect();
     let current = if is_own || subject.is_none() { level.name() } else { "" };
     let fields = html! {
-        @if subject.is_none() { p { "This level applies to the subjects that have no level of their own." } }
+        @if subject.is_none() { p { (GLOBAL_LEVEL) } }
         (Field::new(visit, "level", "Compatibility level").value(current).select(&options))
         ul.muted {
             li { "BACKWARD: a new schema can read the data of the latest version. Upgrade consumers first." }

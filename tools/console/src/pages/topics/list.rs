@@ -144,10 +144,15 @@ fn table(visit: &Visit, mut rows: Vec<Row>, history: &History) -> Markup {
         .empty("There are no topics that you may see.")
         .column(Column::new("Name", name).sorted(|a, b| a.name.cmp(&b.name)))
         .column(Column::new("State", |row: &Row| row.health.badge()).sorted(|a, b| a.health.cmp(&b.health)))
-        .column(Column::number("Partitions", partitions).sorted(|a, b| a.partitions.cmp(&b.partitions)))
+        .column(
+            Column::number("Partitions", partitions)
+                .sorted(|a, b| a.partitions.cmp(&b.partitions))
+                .secondary(),
+        )
         .column(
             Column::number("Replicas", |row: &Row| html! { (row.replicas) })
-                .sorted(|a, b| a.replicas.cmp(&b.replicas)),
+                .sorted(|a, b| a.replicas.cmp(&b.replicas))
+                .secondary(),
         )
         .column(Column::number("Messages", messages).sorted(|a, b| a.count.messages.cmp(&b.count.messages)));
     for (index, (label, _, unit)) in FIGURES.into_iter().enumerate() {

@@ -161,6 +161,39 @@ fn offsets_without_members_expire_from_their_commit_or_at_the_requested_time() {
 }
 
 #[test]
+fn offsets_of_a_delivery_stay_until_it_is_deleted() {
+    let mut bench = Bench::new();
+    bench.image = std::sync::Arc::new(
+        metadata::Image::default().with(&[protocol::messages::ConfigRecord {
+            resource_type: metadata::ResourceType::DELIVERY.0,
+            resource_name: "d".into(),
+            name: "topic".into(),
+            value: Some("t".into()),
+            ..Default::default()
+        }
+        .into()]),
+    );
+    let offsets =
+        [("d", "t"), ("d.resend", "letters"), ("d", "former"), ("deleted", "t"), ("deleted.resend", "t")];
+    let offsets = offsets.map(|(name, topic)| (format!("weir.delivery.{name}"), topic));
+    for (group, topic) in &offsets {
+        let mut commit = simple(&bench, topic, 5);
+        commit.group = group.as_str().into();
+        assert!(bench.commit(commit).is_ok());
+    }
+    let are_kept = |bench: &Bench| {
+        let has =
+            |group: &str, topic: &str| bench.shard.offsets().of_group(group).any(|(it, _)| it.0 == *topic);
+        offsets.each_ref().map(|(group, topic)| has(group, topic))
+    };
+    bench.pass(30 * DAY_MS);
+    assert_eq!(are_kept(&bench), [true, true, false, false, false]);
+    bench.image = std::sync::Arc::default();
+    bench.pass(DAY_MS);
+    assert_eq!(are_kept(&bench), [false; 5]);
+}
+
+#[test]
 fn a_stable_group_expires_only_offsets_of_unsubscribed_topics() {
     let mut bench = Bench::new();
     let (a, b) = bench.two_members();

@@ -1,0 +1,262 @@
+//! The stored definitions of deliveries, and the rules for changing them.
+//!
+//! A delivery is a config resource. This module knows only the settings that the cluster itself needs; the crate
+//! `delivery` validates the others.
+//!
+//! **Invariant:** no user can make a delivery use another user's permissions or secrets for a source or destination
+//! that this user has not chosen.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use protocol::Str;
+use protocol::access::Principal;
+
+use crate::configs::{ResourceType, Values};
+use crate::{ConfigResource, Image};
+
+pub const TOPIC: &str = "topic";
+pub const TO: &str = "to";
+pub const PAUSED: &str = "paused";
+/// The principal whose permissions the delivery has. Only an administrator can name another user.
+pub const OWNER: &str = "owner";
+/// The address from which the owner defined the delivery, for ACLs that name hosts.
+pub const OWNER_ADDRESS: &str = "owner.address";
+/// The controller raises it with each change. It is a time, so that it also rises after a deletion or a restore.
+pub const VERSION: &str = "version";
+/// A change that sets it applies only to that version. 0 stands for a delivery that does not exist.
+pub const PREVIOUS_VERSION: &str = "previous.version";
+/// Work that a worker does once, and then deletes this setting: `RESET` or `RESEND`.
+pub const PENDING: &str = "pending";
+pub const RESET: &str = "reset";
+pub const RESEND: &str = "resend";
+/// Set by a restore, until the delivery is resumed. A delivery that is created with it keeps its offsets.
+pub const RESTORED: &str = "restored";
+pub const SECRET_PREFIX: &str = "secret.";
+/// The settings that describe the state of a delivery, and not what it does.
+pub const STATE: [&str; 6] = [OWNER, OWNER_ADDRESS, VERSION, PREVIOUS_VERSION, PENDING, RESTORED];
+
+pub const DELIVERIES_MAX: usize = 1000;
+pub const TASKS_MAX: u32 = 256;
+pub const BATCH_BYTES_DEFAULT: u64 = 32 << 20;
+const SETTINGS_MAX: usize = 100;
+const SETTINGS_BYTES_MAX: usize = 64 << 10;
+
+/// Any user who may change a delivery can change these without becoming its owner.
+const OF_OPERATORS: [&str; 7] = [PAUSED, "interval", "batch.bytes", "tasks", "from", PENDING, RESTORED];
+/// The owner can change these without giving the secrets again, because they do not decide who receives a secret.
+const OF_OWNER: [&str; 3] = ["jq", "schemas", "dead.letter.topic"];
+/// The stored offsets do not fit other values of these.
+const NEED_RESET: [&str; 2] = [TOPIC, "tasks"];
+
+/// New values by name. None deletes a setting.
+pub type Changes = BTreeMap<Str, Option<Str>>;
+
+/// Not `Debug`, because it contains secrets.
+#[derive(Clone, PartialEq)]
+pub struct Delivery {
+    pub name: Str,
+    pub values: Arc<Values>,
+}
+
+impl Delivery {
+    /// Sorted by name.
+    pub fn all(image: &Image) -> impl Iterator<Item = Delivery> {
+        let found = image.configs.of_kind(ResourceType::DELIVERY);
+        found.map(|(name, values)| Delivery { name: name.clone(), values: Arc::clone(values) })
+    }
+
+    pub fn named(image: &Image, name: &str) -> Option<Delivery> {
+        let resource = ConfigResource { kind: ResourceType::DELIVERY, name: Str::from(name) };
+        let values = Arc::clone(image.configs.values(&resource)?);
+        Some(Delivery { name: resource.name, values })
+    }
+
+    /// Empty if it is not set.
+    pub fn value(&self, name: &str) -> &str {
+        self.values.get(name).map_or("", Str::as_str)
+    }
+
+    pub fn version(&self) -> u64 {
+        version_of(&self.values)
+    }
+
+    pub fn tasks(&self) -> u32 {
+        self.value("tasks").trim().parse().unwrap_or(1).clamp(1, TASKS_MAX)
+    }
+
+    pub fn batch_bytes(&self) -> u64 {
+        self.value("batch.bytes").trim().parse().unwrap_or(BATCH_BYTES_DEFAULT)
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.value(PAUSED).trim().eq_ignore_ascii_case("true")
+    }
+}
+
+/// The group that has the offsets of a delivery. Its ACLs also apply to the delivery itself.
+pub fn group_of(name: &str) -> String {
+    format!("weir.delivery.{name}")
+}
+
+pub fn check_name(name: &str) -> Result<(), String> {
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    match (1..=100).contains(&name.len()) && name.chars().all(is_legal) {
+        true => Ok(()),
+        false => Err("the name of a delivery must have 1 to 100 letters, digits, '-' or '_'".to_owned()),
+    }
+}
+
+/// Whether a value must not appear in any output. A URL with a password or a query is never stored, but may be logged
+/// with its refusal.
+pub fn is_secret(name: &str, value: &str) -> bool {
+    name.starts_with(SECRET_PREFIX) || value.contains("://") && value.contains(['@', '?'])
+}
+
+/// Who changes a delivery, and when.
+#[derive(Clone, Debug)]
+pub struct Author {
+    pub principal: Principal,
+    pub address: IpAddr,
+    /// Has Alter on the cluster, and could therefore get any permission.
+    pub is_administrator: bool,
+    /// Has authenticated with a delegation token, which a delivery would outlast.
+    pub is_by_token: bool,
+    pub now_ms: i64,
+}
+
+fn version_of(values: &Values) -> u64 {
+    values.get(VERSION).and_then(|text| text.parse().ok()).unwrap_or(0)
+}
+
+/// The values after a change. Deleting `topic` and `to` deletes the delivery, and gives no values.
+pub fn decide_change(
+    name: &str,
+    present: &Values,
+    changes: &Changes,
+    author: &Author,
+) -> Result<Values, String> {
+    check_name(name)?;
+    if [TOPIC, TO].iter().all(|name| changes.get(*name) == Some(&None)) {
+        return Ok(Values::new());
+    }
+    check_version(name, present, changes)?;
+    let mut values = present.clone();
+    for (name, value) in changes {
+        match value {
+            Some(value) => values.insert(name.clone(), value.clone()),
+            None => values.remove(name),
+        };
+    }
+    check_values(&values)?;
+    // A secret counts as changed even if it is the same, so that a guess cannot be tested.
+    let is_changed = |name: &str| {
+        changes
+            .get(name)
+            .is_some_and(|new| name.starts_with(SECRET_PREFIX) || new.as_ref() != present.get(name))
+    };
+    let redefining: Vec<&str> = (changes.keys().map(Str::as_str))
+        .filter(|name| is_changed(name) && !OF_OPERATORS.contains(name) && *name != PREVIOUS_VERSION)
+        .collect();
+    if !redefining.is_empty() {
+        let owner = decide_owner(changes, author)?;
+        let is_harmless = |name: &&str| OF_OWNER.contains(name) || name.starts_with(SECRET_PREFIX);
+        if !(present.get(OWNER).is_some_and(|it| author.principal.is(it))
+            && redefining.iter().all(is_harmless))
+        {
+            check_secrets_are_given(present, changes)?;
+        }
+        values.insert(Str::from_static(OWNER), owner);
+        values.insert(Str::from_static(OWNER_ADDRESS), Str::from(author.address.to_string()));
+    }
+    let keeps_offsets = present.is_empty() && values.contains_key(RESTORED);
+    let is_resetting = present.get(PENDING).is_some_and(|it| *it == *RESET);
+    if (NEED_RESET.into_iter().any(is_changed)
+        && !keeps_offsets
+        && !values.get(PENDING).is_some_and(|it| *it == *RESET))
+        || (is_resetting && values.get(PENDING).is_some_and(|it| *it == *RESEND))
+    {
+        if !present.is_empty() {
+            return Err(
+                "the delivery must be reset: a change of topic or tasks needs that, and a reset must end \
+                        before dead letters are sent again"
+                    .to_owned(),
+            );
+        }
+        values.insert(Str::from_static(PENDING), Str::from_static(RESET));
+    }
+    let version = version_of(present).saturating_add(1).max(author.now_ms.max(0).unsigned_abs());
+    values.insert(Str::from_static(VERSION), Str::from(version.to_string()));
+    Ok(values)
+}
+
+fn check_version(name: &str, present: &Values, changes: &Changes) -> Result<(), String> {
+    if let Some(name) = [VERSION, OWNER_ADDRESS].into_iter().find(|name| changes.contains_key(*name)) {
+        return Err(format!("{name} cannot be set"));
+    }
+    let expected = changes.get(PREVIOUS_VERSION).and_then(|it| it.as_deref());
+    match (expected, version_of(present)) {
+        (Some(expected), version) if expected == version.to_string() => Ok(()),
+        (Some("0"), _) => Err(format!("the delivery {name} already exists")),
+        (Some(_), 1..) => Err(format!("the delivery {name} has just changed; try again")),
+        (None, 1..) => Ok(()),
+        (None, 0) if changes.contains_key(TOPIC) || changes.contains_key(TO) => Ok(()),
+        (_, 0) => Err(format!("the delivery {name} does not exist")),
+    }
+}
+
+fn check_values(values: &Values) -> Result<(), String> {
+    if let Some(name) = [TOPIC, TO].into_iter().find(|name| values.get(*name).is_none_or(|it| it.is_empty()))
+    {
+        return Err(format!("the setting {name} is required"));
+    }
+    let bytes: usize = values.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if values.len() > SETTINGS_MAX || bytes > SETTINGS_BYTES_MAX {
+        return Err(format!(
+            "a delivery can have at most {SETTINGS_MAX} settings with {SETTINGS_BYTES_MAX} bytes"
+        ));
+    }
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || ['.', '-', '_'].contains(&c);
+    if values.keys().any(|name| name.is_empty() || name.len() > 100 || !name.chars().all(is_legal)) {
+        return Err("the name of a setting must have 1 to 100 letters, digits, '.', '-' or '_'".to_owned());
+    }
+    let authority = values[TO].split_once("://").map_or("", |(_, rest)| rest.split('/').next().unwrap_or(""));
+    if authority.contains('@') {
+        return Err("to must not contain a user or password; give them as settings".to_owned());
+    }
+    match values.get(PENDING).map(Str::as_str) {
+        None | Some(RESET | RESEND) => Ok(()),
+        Some(_) => Err(format!("{PENDING} must be {RESET} or {RESEND}")),
+    }
+}
+
+fn decide_owner(changes: &Changes, author: &Author) -> Result<Str, String> {
+    if author.is_by_token {
+        return Err(
+            "a delegation token cannot define a delivery, because the delivery would outlast it".to_owned()
+        );
+    }
+    match changes.get(OWNER).cloned().flatten() {
+        None => Ok(Str::from(author.principal.to_string())),
+        Some(owner)
+            if !Principal::parse(&owner).is_some_and(|it| it.is_of_client() && !it.name.is_empty()) =>
+        {
+            Err("owner must have the form User:NAME".to_owned())
+        }
+        Some(owner) if author.is_administrator || author.principal.is(&owner) => Ok(owner),
+        Some(_) => Err("naming another owner needs the permission Alter on the cluster".to_owned()),
+    }
+}
+
+fn check_secrets_are_given(present: &Values, changes: &Changes) -> Result<(), String> {
+    let secrets = present.keys().filter(|name| name.starts_with(SECRET_PREFIX));
+    let missing: Vec<&str> = secrets.filter(|name| !changes.contains_key(*name)).map(Str::as_str).collect();
+    match missing.is_empty() {
+        true => Ok(()),
+        false => Err(format!("this change needs the secrets again; set or delete {}", missing.join(", "))),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,55 @@
+{{- if include "weir.hasWorkers" . }}
+{{- $name := printf "%s-delivery-worker" (include "weir.name" .) }}{{ $workers := .Values.deliveries.workers }}
+# Workers have their own identity in the cloud, so they cannot reach the bucket of tiered storage.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  labels: {{- include "weir.labels" . | nindent 4 }}
+  {{- with ($workers.serviceAccount).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+automountServiceAccountToken: false
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}
+  labels: {{- include "weir.labels" . | nindent 4 }}
+    app.kubernetes.io/component: delivery-worker
+spec:
+  replicas: {{ int $workers.replicas }}
+  # A worker has no probe. One that exits after its start must not replace the others.
+  minReadySeconds: 10
+  selector:
+    matchLabels: {{- include "weir.workerSelector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "weir.workerSelector" . | nindent 8 }}
+        {{- with $workers.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- with $workers.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec: {{- mergeOverwrite (include "weir.workerPodSpec" . | fromYaml) (deepCopy ($workers.podSpec | default dict)) | toYaml | nindent 6 }}
+{{- with $workers.allowedTo }}
+---
+# Workers have no port. They reach the brokers, DNS and the listed destinations.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}
+  labels: {{- include "weir.labels" $ | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "weir.workerSelector" $ | nindent 6 }}
+  policyTypes: [Ingress, Egress]
+  egress:
+    - ports: [{port: {{ ternary 9091 9092 (eq (include "weir.isSecured" $) "true") }}}]
+      to:
+        - podSelector:
+            matchLabels: {{- include "weir.selector" $ | nindent 14 }}
+              weir/broker: "true"
+    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    - to: {{- toYaml . | nindent 8 }}
+{{- end }}
+{{- end }}

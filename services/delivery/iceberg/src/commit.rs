@@ -1,0 +1,208 @@
+//! Makes a new snapshot from added and removed files, and commits it with the schema and the offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value as Json, json};
+
+use crate::Error;
+use crate::manifest::{Content, DataFile, Entry, Manifest, NewSnapshot, Status};
+use crate::metadata::{MAIN, Metadata};
+use crate::offsets::{Offsets, checksum};
+use crate::schema::Schema;
+use crate::table::Table;
+
+/// The entry of a summary that has `Commit::name`. It also marks the snapshots of this crate.
+pub(crate) const NAME: &str = "weir.commit";
+/// The entry of a summary that counts the manifests.
+pub(crate) const MANIFESTS: &str = "weir.manifests";
+/// This many small manifests of one kind become one.
+const MERGED_MANIFESTS: usize = 16;
+/// It limits the memory for merging. Larger manifests stay as they are.
+const SMALL_MANIFEST_FILES: i64 = 500;
+const MANIFEST_FILES_MAX: usize = 2000;
+
+/// One atomic change of a table.
+pub struct Commit<'a> {
+    pub name: &'a str,
+    /// `Table::note` returns it for as long as the snapshot exists.
+    pub note: Option<&'a str>,
+    /// It becomes the table's schema.
+    pub schema: &'a Schema,
+    pub added: Vec<&'a DataFile>,
+    pub offsets: Option<Offsets>,
+    pub merges_manifests: bool,
+}
+
+/// The manifests whose entries may share one: whether they hold deletes, and their spec.
+type Kind = (bool, i32);
+
+fn unwritable(why: &str) -> Error {
+    Error::Refused(format!("cannot write a manifest of the table: {why}"))
+}
+
+impl Table {
+    /// Succeeds only if the current snapshot and schema are still those of `base`. After false or an error, only the
+    /// table shows whether the commit took effect.
+    pub async fn commit(&mut self, base: &Metadata, commit: Commit<'_>) -> Result<bool, Error> {
+        self.replace(base, commit, &BTreeSet::new()).await
+    }
+
+    /// Also removes files, whose rows `commit` adds again. The caller has called `live_files` for `base`.
+    pub(crate) async fn replace(
+        &mut self,
+        base: &Metadata,
+        commit: Commit<'_>,
+        removed: &BTreeSet<String>,
+    ) -> Result<bool, Error> {
+        let mut updates = Vec::new();
+        let mut schema = commit.schema.to_json(base.current_schema_id);
+        if commit.schema.columns != base.schema()?.columns {
+            let highest = base.schemas.iter().filter_map(|it| it["schema-id"].as_i64()).max();
+            schema["schema-id"] = highest.unwrap_or(0).saturating_add(1).into();
+            updates.push(
+                json!({"action": "add-schema", "schema": schema, "last-column-id": commit.schema.last_id}),
+            );
+            updates.push(json!({"action": "set-current-schema", "schema-id": -1}));
+        }
+        let new = NewSnapshot {
+            id: (self.storage.random() as i64 & i64::MAX).max(1),
+            parent_id: base.current().map(|it| it.snapshot_id),
+            sequence_number: base.last_sequence_number + 1,
+            schema,
+            marker: self.storage.random(),
+        };
+        let manifests = self.write_manifests(base, &new, &commit, removed).await?;
+        let list = self.storage.new_location(base, "metadata", "list.avro");
+        self.storage.write(&list, new.list(&manifests, commit.note).map_err(unwritable)?).await?;
+        let mut summary = summary(&commit, &manifests, removed);
+        if let Some(Offsets { property, next }) = &commit.offsets {
+            let text = json!(next).to_string();
+            updates.push(json!({"action": "set-properties", "updates": {property: text}}));
+            summary.insert(property.clone(), checksum(&text));
+        }
+        let mut snapshot = json!({
+            "snapshot-id": new.id, "sequence-number": new.sequence_number, "manifest-list": list, "summary": summary,
+            "timestamp-ms": self.storage.now_ms().max(base.last_updated_ms), "schema-id": new.schema["schema-id"],
+        });
+        if let Some(parent) = new.parent_id {
+            snapshot["parent-snapshot-id"] = parent.into();
+        }
+        updates.push(json!({"action": "add-snapshot", "snapshot": snapshot}));
+        // The branch keeps its retention settings.
+        let mut branch = base.refs.get(MAIN).and_then(Json::as_object).cloned().unwrap_or_default();
+        let own = [
+            ("action", json!("set-snapshot-ref")),
+            ("ref-name", json!(MAIN)),
+            ("type", json!("branch")),
+            ("snapshot-id", json!(new.id)),
+        ];
+        branch.extend(own.map(|(name, value)| (name.to_owned(), value)));
+        updates.push(branch.into());
+        self.catalog.commit(&self.storage, base, &updates).await
+    }
+
+    async fn write_manifests(
+        &self,
+        base: &Metadata,
+        new: &NewSnapshot,
+        commit: &Commit<'_>,
+        removed: &BTreeSet<String>,
+    ) -> Result<Vec<Manifest>, Error> {
+        let mut kinds: BTreeMap<Kind, (Vec<Entry>, Vec<Manifest>)> = BTreeMap::new();
+        for &file in &commit.added {
+            kinds.entry((file.content != Content::Data, file.partition.spec_id)).or_default().0.push(Entry {
+                status: Status::Added,
+                snapshot_id: new.id,
+                sequence_number: new.sequence_number,
+                file_sequence_number: Some(new.sequence_number),
+                file: file.clone(),
+            });
+        }
+        for manifest in
+            self.manifests_of(base.current()).await?.into_iter().filter(|it| it.live_files() != Some(0))
+        {
+            kinds.entry((manifest.has_deletes, manifest.spec_id)).or_default().1.push(manifest);
+        }
+        let is_small = |it: &Manifest| it.live_files().is_some_and(|count| count < SMALL_MANIFEST_FILES);
+        let has_removed = |it: &Manifest| {
+            !removed.is_empty()
+                && self
+                    .manifests
+                    .get(&it.path)
+                    .is_none_or(|all| all.iter().any(|it| removed.contains(&it.path)))
+        };
+        let mut manifests = Vec::new();
+        for ((_, spec_id), (mut entries, old)) in kinds {
+            // An old spec may refer to a dropped column. That matters only if its manifests must change.
+            let spec = base.spec(spec_id, commit.schema);
+            let merges = commit.merges_manifests
+                && spec.is_ok()
+                && old.iter().filter(|it| is_small(it)).count() >= MERGED_MANIFESTS;
+            let (mut rewritten, kept): (Vec<_>, Vec<_>) =
+                old.into_iter().partition(|it| merges && is_small(it) || has_removed(it));
+            while !entries.is_empty() || !rewritten.is_empty() {
+                while entries.len() < MANIFEST_FILES_MAX
+                    && let Some(manifest) = rewritten.pop()
+                {
+                    for mut entry in self.entries(&manifest, true).await? {
+                        if removed.contains(&entry.file.path) {
+                            (entry.status, entry.snapshot_id) = (Status::Deleted, new.id);
+                        }
+                        entries.push(entry);
+                    }
+                }
+                let rest = entries.split_off(entries.len().min(MANIFEST_FILES_MAX));
+                let (path, spec) = (
+                    self.storage.new_location(base, "metadata", "avro"),
+                    spec.as_ref().map_err(Error::clone)?,
+                );
+                let (manifest, bytes) = new.manifest(path, spec, &entries).map_err(unwritable)?;
+                self.storage.write(&manifest.path, bytes).await?;
+                manifests.push(manifest);
+                entries = rest;
+            }
+            manifests.extend(kept);
+        }
+        Ok(manifests)
+    }
+}
+
+fn summary(
+    commit: &Commit<'_>,
+    manifests: &[Manifest],
+    removed: &BTreeSet<String>,
+) -> BTreeMap<String, String> {
+    let added = |content| commit.added.iter().filter(move |it| it.content == content);
+    let total = |has_deletes, count: fn(&Manifest) -> Option<i64>| {
+        manifests
+            .iter()
+            .filter(|it| it.has_deletes == has_deletes)
+            .filter_map(count)
+            .fold(0, i64::saturating_add)
+    };
+    let (data_files, delete_files) = (added(Content::Data).count(), added(Content::PositionDeletes).count());
+    let operation = match (removed.len(), data_files, delete_files) {
+        (1.., _, _) => "replace",
+        (_, _, 0) => "append",
+        (_, 0, _) => "delete",
+        _ => "overwrite",
+    };
+    let counts = [
+        ("added-data-files", data_files as i64),
+        ("added-delete-files", delete_files as i64),
+        ("added-records", added(Content::Data).map(|it| it.rows).sum()),
+        ("added-position-deletes", added(Content::PositionDeletes).map(|it| it.rows).sum()),
+        ("added-files-size", commit.added.iter().map(|it| it.size_bytes).sum()),
+        (MANIFESTS, manifests.len() as i64),
+        ("total-data-files", total(false, Manifest::live_files)),
+        ("total-delete-files", total(true, Manifest::live_files)),
+        ("total-records", total(false, Manifest::live_rows)),
+    ];
+    let counts = counts.into_iter().filter(|(name, count)| *count > 0 || name.starts_with("total"));
+    let texts = [("operation", operation.to_owned()), (NAME, commit.name.to_owned())];
+    counts
+        .map(|(name, count)| (name, count.to_string()))
+        .chain(texts)
+        .map(|(name, text)| (name.to_owned(), text))
+        .collect()
+}

@@ -1,0 +1,87 @@
+//! Files of position deletes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rows::{Column, Compression, ParquetReader, ParquetWriter, Row, Type, Value};
+
+use crate::Error;
+use crate::manifest::{Content, DataFile};
+use crate::metadata::Metadata;
+use crate::partition::Partition;
+use crate::table::{Table, unreadable};
+
+const PATH_ID: i32 = 2_147_483_546;
+const POSITION_ID: i32 = 2_147_483_545;
+
+/// The deleted rows of each data file.
+pub(crate) type Positions = BTreeMap<String, BTreeSet<i64>>;
+
+fn columns() -> [Column; 2] {
+    let column = |name: &str, kind, id| Column { name: name.to_owned(), kind, id: Some(id) };
+    [column("file_path", Type::String, PATH_ID), column("pos", Type::Long, POSITION_ID)]
+}
+
+impl Table {
+    pub(crate) async fn read_deletes(&self, file: &DataFile, positions: &mut Positions) -> Result<(), Error> {
+        let bytes = self.read_parquet(file).await?;
+        for row in ParquetReader::new(bytes, &columns()).map_err(|why| unreadable(&file.path, why))? {
+            let row = row.map_err(|why| unreadable(&file.path, why))?;
+            let [(_, Value::String(path)), (_, Value::Long(position))] = &row[..] else {
+                return Err(unreadable(&file.path, "a path or a position is missing"));
+            };
+            match positions.get_mut(&**path) {
+                Some(known) => drop(known.insert(*position)),
+                None => drop(positions.insert(path.to_string(), [*position].into())),
+            }
+        }
+        Ok(())
+    }
+
+    /// All rows of a small table, for tests and simulations. It ignores equality deletes.
+    pub async fn all_rows(&mut self, metadata: &Metadata) -> Result<Vec<Row<'static>>, Error> {
+        let (files, schema) = (self.live_files(metadata).await?, metadata.schema()?);
+        let (mut deleted, mut all) = (Positions::new(), Vec::new());
+        for file in &files {
+            if file.content == Content::PositionDeletes {
+                self.read_deletes(file, &mut deleted).await?;
+            }
+        }
+        for file in &files {
+            if file.content == Content::Data {
+                let (bytes, deleted) =
+                    (self.read_parquet(file).await?, deleted.remove(&file.path).unwrap_or_default());
+                for (row, position) in ParquetReader::new(bytes, &schema.columns)?.zip(0..) {
+                    all.extend(Some(row?).filter(|_| !deleted.contains(&position)));
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// All data files of `positions` are in this partition.
+    pub(crate) async fn write_deletes(
+        &self,
+        base: &Metadata,
+        partition: &Partition,
+        positions: &Positions,
+    ) -> Result<DataFile, Error> {
+        let mut writer = ParquetWriter::new(&columns(), Compression::Zstd).require(&[PATH_ID, POSITION_ID]);
+        for (path, positions) in positions {
+            for position in positions {
+                let row = vec![
+                    ("file_path".into(), Value::String(path.into())),
+                    ("pos".into(), Value::Long(*position)),
+                ];
+                writer
+                    .push(&row, None)
+                    .map_err(|error| Error::Refused(format!("cannot write a delete file: {error}")))?;
+            }
+        }
+        let mut file = writer.finish()?;
+        // Readers match delete files to data files by these bounds, and shortened paths would all be the same.
+        let bounds = file.statistics.entry(PATH_ID).or_default();
+        bounds.lower = positions.keys().next().map(|path| path.clone().into_bytes());
+        bounds.upper = positions.keys().next_back().map(|path| path.clone().into_bytes());
+        self.write(base, Content::PositionDeletes, partition, file).await
+    }
+}

@@ -1,0 +1,71 @@
+//! Writes Apache Iceberg tables: catalogs, metadata, manifests and maintenance. See README.md.
+//!
+//! **Invariant:** every URL passes `Environment::check` before it is used. No file is deleted because a commit seemed to
+//! fail.
+
+mod avro;
+mod catalog;
+mod commit;
+mod deletes;
+mod key_index;
+mod maintenance;
+mod manifest;
+mod metadata;
+mod offsets;
+mod partition;
+mod schema;
+mod storage;
+mod table;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bucket::{Bucket, StoreError};
+use host::Host;
+
+pub use catalog::{Authentication, AwsKeys, RestSettings};
+pub use commit::Commit;
+pub use key_index::Key;
+pub use maintenance::Maintenance;
+pub use manifest::DataFile;
+pub use metadata::{Metadata, NewTable};
+pub use offsets::Offsets;
+pub use partition::{Partition, PartitionBy, Spec, TimeTypes};
+pub use schema::{Schema, check_names};
+pub use table::Table;
+
+/// The texts contain no secrets.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// A repetition may succeed. A commit that ends with this error may have taken effect.
+    #[error("{0}")]
+    Unavailable(String),
+    /// A person must act.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<StoreError> for Error {
+    fn from(error: StoreError) -> Error {
+        Error::Unavailable(error.to_string())
+    }
+}
+
+impl From<rows::ParquetError> for Error {
+    fn from(error: rows::ParquetError) -> Error {
+        Error::Refused(error.to_string())
+    }
+}
+
+pub type CheckUrl = Arc<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
+pub type OpenBucket = Arc<dyn Fn(&str, &BTreeMap<String, String>) -> Result<Bucket, String> + Send + Sync>;
+
+/// How a table reaches the outside world.
+#[derive(Clone)]
+pub struct Environment {
+    pub host: Host,
+    /// Fails for a URL that the operator does not allow.
+    pub check: CheckUrl,
+    /// Gets a URL, and the credentials of the catalog under the names of the cloud's environment variables.
+    pub open_bucket: OpenBucket,
+}

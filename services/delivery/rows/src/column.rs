@@ -1,0 +1,128 @@
+//! The types of columns. They are those of Iceberg, and every value may be null.
+
+use std::fmt;
+
+/// The most columns of a file or table, including nested ones.
+pub const COLUMNS_MAX: usize = 1000;
+/// Deeper lists, maps and structs are stored as `Json`.
+pub(crate) const NESTING_MAX: usize = 16;
+/// The most digits of a decimal.
+pub(crate) const PRECISION_MAX: u8 = 38;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Column {
+    pub name: String,
+    pub kind: Type,
+    /// Iceberg's field id. The element of a list and the key and value of a map are columns too, and have their own.
+    pub id: Option<i32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Type {
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Decimal {
+        precision: u8,
+        scale: u8,
+    },
+    Date,
+    Time,
+    Timestamp {
+        has_zone: bool,
+    },
+    String,
+    Uuid,
+    Bytes,
+    /// Any value as JSON text, for data without a fixed shape.
+    Json,
+    List(Box<Column>),
+    /// The key and the value.
+    Map(Box<[Column; 2]>),
+    Struct(Vec<Column>),
+}
+
+impl Column {
+    pub fn new(name: impl Into<String>, kind: Type) -> Column {
+        Column { name: name.into(), kind, id: None }
+    }
+}
+
+impl Type {
+    pub fn list(element: Type) -> Type {
+        Type::List(Box::new(Column::new("element", element)))
+    }
+
+    pub fn map(key: Type, value: Type) -> Type {
+        Type::Map(Box::new([Column::new("key", key), Column::new("value", value)]))
+    }
+
+    /// The element, the key and the value, or the fields.
+    pub fn children(&self) -> &[Column] {
+        match self {
+            Type::List(element) => std::slice::from_ref(element),
+            Type::Map(entry) => &entry[..],
+            Type::Struct(fields) => fields,
+            _ => &[],
+        }
+    }
+
+    fn children_mut(&mut self) -> &mut [Column] {
+        match self {
+            Type::List(element) => std::slice::from_mut(element),
+            Type::Map(entry) => &mut entry[..],
+            Type::Struct(fields) => fields,
+            _ => &mut [],
+        }
+    }
+
+    pub(crate) fn is_nested(&self) -> bool {
+        matches!(self, Type::List(_) | Type::Map(_) | Type::Struct(_))
+    }
+}
+
+impl fmt::Display for Type {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Type::Boolean => "boolean",
+            Type::Int => "int",
+            Type::Long => "long",
+            Type::Float => "float",
+            Type::Double => "double",
+            Type::Decimal { precision, scale } => return write!(out, "decimal({precision}, {scale})"),
+            Type::Date => "date",
+            Type::Time => "time",
+            Type::Timestamp { has_zone: true } => "timestamptz",
+            Type::Timestamp { has_zone: false } => "timestamp",
+            Type::String => "string",
+            Type::Uuid => "uuid",
+            Type::Bytes => "binary",
+            Type::Json => "json",
+            Type::List(_) => "list",
+            Type::Map(_) => "map",
+            Type::Struct(_) => "struct",
+        })
+    }
+}
+
+/// Gives each column without an id, also a nested one, the next id after `last_id`. Like Iceberg's catalogs, it
+/// numbers the fields of a struct before their children.
+pub fn assign_ids(columns: &mut [Column], last_id: &mut i32) {
+    for column in columns.iter_mut().filter(|column| column.id.is_none()) {
+        *last_id += 1;
+        column.id = Some(*last_id);
+    }
+    for column in columns {
+        assign_ids(column.kind.children_mut(), last_id);
+    }
+}
+
+/// Searches from `next` and moves it behind the match, because the fields of most rows have the order of the columns.
+#[inline]
+pub(crate) fn find_from<T>(items: &[T], next: &mut usize, is_wanted: impl Fn(&T) -> bool) -> Option<usize> {
+    let found = (*next..items.len()).chain(0..*next).find(|at| is_wanted(&items[*at]))?;
+    *next = found + 1;
+    Some(found)
+}

@@ -1,0 +1,228 @@
+//! Avro's binary encoding and types.
+
+use schemas::avro::{self, Input, Kind, Logical, Schema, TimeUnit, TypeId, Types};
+use schemas::temporal;
+
+use super::{Expansion, Size, large_decimal, weight};
+use crate::fault::Fault;
+use crate::fit::parse;
+use crate::json_parser::check_unique;
+use crate::number::from_big_endian;
+use crate::{Column, Type, Value};
+
+const DURATION_PARTS: [&str; 3] = ["months", "days", "milliseconds"];
+
+pub(super) fn row_type(schema: &Schema) -> Type {
+    column_type(schema.types(), schema.root(), &mut Expansion::new())
+}
+
+fn column_type(types: &Types, id: TypeId, tree: &mut Expansion<TypeId>) -> Type {
+    let of = &types[id];
+    let mut nested = |children, expand: &dyn Fn(&mut Expansion<TypeId>) -> Type| {
+        tree.nested(id, children, |tree| Some(expand(tree))).unwrap_or(Type::Json)
+    };
+    match (&of.kind, of.logical) {
+        (_, Some(logical)) => logical_type(logical),
+        (Kind::Null, _) => Type::Json,
+        (Kind::Boolean, _) => Type::Boolean,
+        (Kind::Int, _) => Type::Int,
+        (Kind::Long, _) => Type::Long,
+        (Kind::Float, _) => Type::Float,
+        (Kind::Double, _) => Type::Double,
+        (Kind::Bytes | Kind::Fixed { .. }, _) => Type::Bytes,
+        (Kind::String | Kind::Enum(_), _) => string_type(of),
+        (Kind::Array(item), _) => nested(1, &|tree| Type::list(column_type(types, *item, tree))),
+        (Kind::Map(item), _) => nested(2, &|tree| Type::map(Type::String, column_type(types, *item, tree))),
+        (Kind::Record(record), _) => {
+            nested(weight(record.fields.iter().map(|field| &*field.name)), &|tree| {
+                let fields = record.fields.iter();
+                Type::Struct(
+                    fields
+                        .map(|field| Column::new(&field.name, column_type(types, field.type_id, tree)))
+                        .collect(),
+                )
+            })
+        }
+        (Kind::Union(branches), _) => match choices(types, branches).collect::<Vec<_>>()[..] {
+            [only] => column_type(types, only, tree),
+            ref several => nested(weight(several.iter().map(|id| types[*id].name())), &|tree| {
+                let column =
+                    |id: &TypeId| Column::new(branch_name(&types[*id]), column_type(types, *id, tree));
+                Type::Struct(several.iter().map(column).collect())
+            }),
+        },
+    }
+}
+
+fn choices(types: &Types, branches: &[TypeId]) -> impl Iterator<Item = TypeId> {
+    branches.iter().copied().filter(|id| !matches!(types[*id].kind, Kind::Null))
+}
+
+/// A union of several types is a struct with a field for each. The full name is unique, but many readers fail on dots.
+fn branch_name(of: &avro::Type) -> String {
+    of.name().replace('.', "_")
+}
+
+fn string_type(of: &avro::Type) -> Type {
+    match of.property("connect.name").and_then(|name| name.as_str()) {
+        Some("io.debezium.time.ZonedTimestamp") => Type::Timestamp { has_zone: true },
+        Some("io.debezium.data.Uuid") => Type::Uuid,
+        _ => Type::String,
+    }
+}
+
+fn logical_type(logical: Logical) -> Type {
+    use TimeUnit::Nanos;
+    match logical {
+        Logical::Decimal { precision: precision @ ..=38, scale } => {
+            Type::Decimal { precision: precision as u8, scale: scale as u8 }
+        }
+        Logical::Decimal { .. } | Logical::BigDecimal | Logical::VariableScaleDecimal => Type::Json,
+        Logical::Uuid => Type::Uuid,
+        Logical::Date => Type::Date,
+        Logical::Time(Nanos) | Logical::Timestamp(Nanos) | Logical::LocalTimestamp(Nanos) => Type::String,
+        Logical::Time(_) => Type::Time,
+        Logical::Timestamp(_) => Type::Timestamp { has_zone: true },
+        Logical::LocalTimestamp(_) => Type::Timestamp { has_zone: false },
+        Logical::Duration => Type::Struct(DURATION_PARTS.map(|name| Column::new(name, Type::Long)).into()),
+    }
+}
+
+pub(super) fn decode<'a>(schema: &'a Schema, payload: &'a [u8]) -> Result<Value<'a>, Fault> {
+    let root = &schema.types()[schema.root()];
+    // Confluent's serializer writes top-level bytes without a length.
+    if matches!(root.kind, Kind::Bytes) {
+        return from_bytes(root.logical, payload);
+    }
+    let mut decoder = Decoder { types: schema.types(), input: Input::new(payload), size: Size::default() };
+    let value = decoder.value(schema.root(), "", 0)?;
+    decoder.input.finish()?;
+    Ok(value)
+}
+
+struct Decoder<'a> {
+    types: &'a Types,
+    input: Input<'a>,
+    size: Size,
+}
+
+impl<'a> Decoder<'a> {
+    fn value(&mut self, id: TypeId, name: &str, depth: usize) -> Result<Value<'a>, Fault> {
+        self.size.add(name, depth)?;
+        let (types, of) = (self.types, &self.types[id]);
+        Ok(match &of.kind {
+            Kind::Null => Value::Null,
+            Kind::Boolean => Value::Boolean(self.input.boolean()?),
+            Kind::Int => from_integer(of.logical, self.input.int()?.into()),
+            Kind::Long => from_integer(of.logical, self.input.long()?),
+            Kind::Float => Value::Float(f32::from_le_bytes(self.input.array()?)),
+            Kind::Double => Value::Double(f64::from_le_bytes(self.input.array()?)),
+            Kind::Bytes => from_bytes(of.logical, self.input.bytes()?)?,
+            Kind::Fixed { size } => from_bytes(of.logical, self.input.take(*size)?)?,
+            Kind::String => {
+                let (text, kind) =
+                    (self.input.string()?, of.logical.map_or_else(|| string_type(of), logical_type));
+                parse(text, &kind).unwrap_or(Value::String(text.into()))
+            }
+            Kind::Enum(symbols) => {
+                let symbol = &symbols.symbols[self.input.symbol(symbols.symbols.len())?];
+                self.size.add(symbol, depth)?;
+                Value::String(symbol.into())
+            }
+            Kind::Array(item) => Value::List(self.blocks(|decoder, at| {
+                decoder.value(*item, "", depth + 1).map_err(|fault| fault.in_item(at))
+            })?),
+            Kind::Map(item) => {
+                let entries = self.blocks(|decoder, _| {
+                    let key = decoder.input.string()?;
+                    let value = decoder.value(*item, "", depth + 1).map_err(|fault| fault.in_field(key))?;
+                    Ok((Value::String(key.into()), value))
+                })?;
+                check_unique(entries.iter().filter_map(|(key, _)| key.as_str()))?;
+                Value::Map(entries)
+            }
+            Kind::Union(branches) => {
+                let id = *self.input.branch(branches)?;
+                if matches!(types[id].kind, Kind::Null) || choices(types, branches).nth(1).is_none() {
+                    return self.value(id, "", depth);
+                }
+                let name = branch_name(&types[id]);
+                let value = self.value(id, &name, depth + 1)?;
+                Value::Struct(vec![(name.into(), value)])
+            }
+            Kind::Record(_) if of.logical.is_some() => {
+                let scale = self.input.int()?;
+                large_decimal(self.input.bytes()?, scale)?
+            }
+            Kind::Record(record) => {
+                let mut row = Vec::with_capacity(record.fields.len());
+                for avro::Field { name, type_id, .. } in &record.fields {
+                    row.push((
+                        name.into(),
+                        self.value(*type_id, name, depth + 1).map_err(|fault| fault.in_field(name))?,
+                    ));
+                }
+                Value::Struct(row)
+            }
+        })
+    }
+
+    fn blocks<T>(&mut self, read: impl Fn(&mut Self, usize) -> Result<T, Fault>) -> Result<Vec<T>, Fault> {
+        let mut items = Vec::new();
+        while let Some(block) = self.input.start_block()? {
+            for _ in 0..block.count {
+                items.push(read(self, items.len())?);
+            }
+            self.input.end_block(&block)?;
+        }
+        Ok(items)
+    }
+}
+
+/// A number outside the range of its logical type stays a number.
+fn from_integer(logical: Option<Logical>, number: i64) -> Value<'static> {
+    const DAY_MICROS: i64 = 86_400_000_000;
+    let micros = |unit: TimeUnit| number.checked_mul(unit.nanos() as i64 / 1000);
+    let text =
+        |format: fn(i128) -> Option<String>| format(number.into()).map(|text| Value::String(text.into()));
+    let value = match logical {
+        Some(Logical::Date) => Some(Value::Date { days: number as i32 }),
+        Some(Logical::Time(TimeUnit::Nanos)) => text(temporal::format_time),
+        Some(Logical::Timestamp(TimeUnit::Nanos)) => text(temporal::format_timestamp),
+        Some(Logical::LocalTimestamp(TimeUnit::Nanos)) => text(temporal::format_local_timestamp),
+        Some(Logical::Time(unit)) => micros(unit)
+            .filter(|micros| (0..DAY_MICROS).contains(micros))
+            .map(|micros| Value::Time { micros }),
+        Some(Logical::Timestamp(unit)) => {
+            micros(unit).map(|micros| Value::Timestamp { micros, has_zone: true })
+        }
+        Some(Logical::LocalTimestamp(unit)) => {
+            micros(unit).map(|micros| Value::Timestamp { micros, has_zone: false })
+        }
+        _ => None,
+    };
+    value.unwrap_or(Value::Long(number))
+}
+
+fn from_bytes(logical: Option<Logical>, bytes: &[u8]) -> Result<Value<'_>, Fault> {
+    Ok(match logical {
+        Some(Logical::Decimal { precision, scale }) => {
+            match from_big_endian(bytes).filter(|_| precision <= 38) {
+                Some(unscaled) => Value::Decimal { unscaled, scale: scale as u8 },
+                None => large_decimal(bytes, scale)?,
+            }
+        }
+        Some(Logical::BigDecimal) => {
+            let mut input = Input::new(bytes);
+            let (unscaled, scale) = (input.bytes()?, input.int()?);
+            input.finish()?;
+            large_decimal(unscaled, scale)?
+        }
+        Some(Logical::Uuid) => Value::Uuid(Input::new(bytes).array()?),
+        Some(Logical::Duration) => {
+            let parts = bytes.as_chunks().0.iter().map(|part| Value::Long(u32::from_le_bytes(*part).into()));
+            Value::Struct(DURATION_PARTS.map(Into::into).into_iter().zip(parts).collect())
+        }
+        _ => Value::Bytes(bytes.into()),
+    })
+}

@@ -1,0 +1,114 @@
+//! Decoded values. Texts and bytes borrow from the record where they can.
+
+use std::borrow::Cow;
+
+/// The most levels of lists, maps and structs in a decoded value.
+pub(crate) const DEPTH_MAX: usize = 64;
+/// The most values in one record. A value takes up to 64 bytes of memory, but only 2 in JSON and none in Avro.
+pub(crate) const VALUES_MAX: usize = 500_000;
+
+/// The fields of a record or a struct, in their given order. Names are unique.
+pub type Row<'a> = Vec<(Cow<'a, str>, Value<'a>)>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Value<'a> {
+    Null,
+    Boolean(bool),
+    Long(i64),
+    Float(f32),
+    Double(f64),
+    /// A JSON number with a fraction or an exponent, or beyond 64 bits, as it was written.
+    Number(Cow<'a, str>),
+    Decimal {
+        unscaled: i128,
+        scale: u8,
+    },
+    /// Since 1970-01-01.
+    Date {
+        days: i32,
+    },
+    /// Since midnight.
+    Time {
+        micros: i64,
+    },
+    Timestamp {
+        micros: i64,
+        has_zone: bool,
+    },
+    String(Cow<'a, str>),
+    Uuid([u8; 16]),
+    Bytes(Cow<'a, [u8]>),
+    List(Vec<Value<'a>>),
+    Map(Vec<(Value<'a>, Value<'a>)>),
+    Struct(Row<'a>),
+}
+
+/// Why one record cannot become a row. The text names the field, and is the reason of the dead letter.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct RowError(pub String);
+
+/// The field of a row with exactly this name.
+pub fn field<'r, 'a>(row: &'r Row<'a>, name: &str) -> Option<&'r Value<'a>> {
+    row.iter().find(|(known, _)| known == name).map(|(_, value)| value)
+}
+
+impl<'a> Value<'a> {
+    pub fn as_str(&self) -> Option<&str> {
+        if let Value::String(text) = self { Some(text) } else { None }
+    }
+
+    pub fn is_null(&self) -> bool {
+        matches!(self, Value::Null)
+    }
+
+    /// The fields of a struct. Any other value becomes the one field `name`.
+    pub fn into_row(self, name: &'a str) -> Row<'a> {
+        if let Value::Struct(row) = self { row } else { vec![(name.into(), self)] }
+    }
+
+    pub fn into_owned(self) -> Value<'static> {
+        match self {
+            Value::Null => Value::Null,
+            Value::Boolean(value) => Value::Boolean(value),
+            Value::Long(value) => Value::Long(value),
+            Value::Float(value) => Value::Float(value),
+            Value::Double(value) => Value::Double(value),
+            Value::Number(text) => Value::Number(text.into_owned().into()),
+            Value::Decimal { unscaled, scale } => Value::Decimal { unscaled, scale },
+            Value::Date { days } => Value::Date { days },
+            Value::Time { micros } => Value::Time { micros },
+            Value::Timestamp { micros, has_zone } => Value::Timestamp { micros, has_zone },
+            Value::String(text) => Value::String(text.into_owned().into()),
+            Value::Uuid(bytes) => Value::Uuid(bytes),
+            Value::Bytes(bytes) => Value::Bytes(bytes.into_owned().into()),
+            Value::List(items) => Value::List(items.into_iter().map(Value::into_owned).collect()),
+            Value::Map(entries) => Value::Map(
+                entries.into_iter().map(|(key, value)| (key.into_owned(), value.into_owned())).collect(),
+            ),
+            Value::Struct(row) => Value::Struct(
+                row.into_iter().map(|(name, value)| (name.into_owned().into(), value.into_owned())).collect(),
+            ),
+        }
+    }
+
+    /// For messages, which do not show the data of records.
+    pub(crate) fn description(&self) -> &'static str {
+        match self {
+            Value::Null => "null",
+            Value::Boolean(_) => "a boolean",
+            Value::Long(_) => "an integer",
+            Value::Float(_) | Value::Double(_) | Value::Number(_) | Value::Decimal { .. } => "a number",
+            Value::Date { .. } => "a date",
+            Value::Time { .. } => "a time",
+            Value::Timestamp { has_zone: true, .. } => "a timestamp with a time zone",
+            Value::Timestamp { .. } => "a timestamp without a time zone",
+            Value::String(_) => "a string",
+            Value::Uuid(_) => "a UUID",
+            Value::Bytes(_) => "a binary value",
+            Value::List(_) => "an array",
+            Value::Map(_) => "a map",
+            Value::Struct(_) => "an object",
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The records that a task writes in one step.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use protocol::Uuid;
+use rows::{Column, Row, RowError};
+
+/// What a task commits before it writes. Its successor repeats the batch with the same plan and the same records,
+/// unless retention or compaction has removed some of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// Differs for a delivery that was deleted and created again, or was reset.
+    pub delivery_id: Uuid,
+    pub topic: String,
+    pub topic_id: Uuid,
+    pub task: u32,
+    /// Counts the batches of the task from 0, without gaps.
+    pub number: u64,
+    /// By partition, only for those that advance. Each range starts where the previous one of its partition ended.
+    pub offsets: BTreeMap<i32, Range<i64>>,
+    /// Rises with each batch of the task, also if the clock does not.
+    pub time_ms: i64,
+}
+
+const VERSIONS_PER_MS: i64 = 1_000_000;
+
+impl Plan {
+    /// Orders the changes of a key: by batch, and then by offset. An offset alone would be too low after the topic is
+    /// created again, or after the key has moved to another partition.
+    pub fn version(&self, record: &Record) -> i64 {
+        let start = self.offsets.get(&record.partition).map_or(0, |range| range.start);
+        self.time_ms.saturating_mul(VERSIONS_PER_MS).saturating_add(record.offset - start)
+    }
+
+    /// The earliest time with which the next batch has only higher versions.
+    pub(crate) fn next_time_ms(&self) -> i64 {
+        let longest = self.offsets.values().map(|range| range.end - range.start).max();
+        self.time_ms + 1 + longest.unwrap_or(0) / VERSIONS_PER_MS
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Record {
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp_ms: i64,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<(String, Option<Bytes>)>,
+}
+
+/// What a record's value becomes after decoding and the delivery's jq expression.
+#[derive(Debug, PartialEq)]
+pub enum Decoded<'a> {
+    Row {
+        row: Row<'a>,
+        /// The columns of the record's schema. None for plain JSON, and if an expression has changed the row.
+        columns: Option<&'a [Column]>,
+    },
+    /// The value is null.
+    Tombstone,
+    /// The expression has no output.
+    Filtered,
+}
+
+/// Decodes records without I/O. The runner has loaded the schemas of the batch.
+pub trait Decoder: Send + Sync {
+    fn value<'a>(&'a self, record: &'a Record) -> Result<Decoded<'a>, RowError>;
+
+    /// The key's fields. A key that is not a record or a JSON object has the one field `key`.
+    fn key<'a>(&'a self, record: &'a Record) -> Result<Option<Row<'a>>, RowError>;
+
+    /// Whether a jq expression filters or changes values, so that a destination must not copy their bytes.
+    fn has_expression(&self) -> bool {
+        false
+    }
+}
+
+/// Records stay encoded, and a destination decodes one at a time, so that memory follows the size of the batch.
+pub struct Batch {
+    pub plan: Plan,
+    /// Sorted by partition and offset. Empty if the offsets of the plan hold only markers or aborted records.
+    pub records: Vec<Record>,
+    pub decoder: Box<dyn Decoder>,
+}
+
+const RECORDS_PER_TURN: usize = 256;
+
+/// Call it in a loop that decodes records, with the index of each. Deliveries share their threads, and a batch with an
+/// expensive expression can take minutes.
+pub async fn share_thread(index: usize) {
+    if (index + 1).is_multiple_of(RECORDS_PER_TURN) {
+        tokio::task::yield_now().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_batch_has_higher_versions_also_after_millions_of_offsets() {
+        let record = |offset| Record {
+            partition: 0,
+            offset,
+            timestamp_ms: 0,
+            key: None,
+            value: None,
+            headers: Vec::new(),
+        };
+        for end in [6, 1_000_005, 1_000_006, 7_000_000] {
+            let (delivery_id, topic, topic_id) = (Uuid(1), "t".to_owned(), Uuid(2));
+            let offsets = [(0, 5..end)].into();
+            let plan = Plan { delivery_id, topic, topic_id, task: 0, number: 0, offsets, time_ms: 100 };
+            let next = Plan { offsets: [(0, 0..1)].into(), time_ms: plan.next_time_ms(), ..plan.clone() };
+            assert!(plan.version(&record(end - 1)) < next.version(&record(0)), "{end}");
+        }
+    }
+}

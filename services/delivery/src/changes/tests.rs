@@ -1,0 +1,52 @@
+//! Keys, tombstones and Debezium's events.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::decoding::RecordDecoder;
+
+/// The change as text, or the reason of its rejection.
+fn change(settings: &[(&str, &str)], key: Option<&'static str>, value: Option<&'static str>) -> String {
+    let changes = Changes::new(&mut Options::new(settings.iter().copied())).unwrap();
+    let (key, value) = (key.map(Bytes::from), value.map(Bytes::from));
+    let record = Record { partition: 0, offset: 0, timestamp_ms: 0, key, value, headers: Vec::new() };
+    let (decoder, json) = (RecordDecoder::json(), |row| Value::Struct(row).to_json());
+    match changes.change(&decoder, &record) {
+        Ok(Change::Append { row, .. }) => format!("append {}", json(row)),
+        Ok(Change::Upsert { row, unchanged, .. }) => format!("upsert {} {}", json(row), unchanged.join(",")),
+        Ok(Change::Delete { key }) => format!("delete {}", json(key)),
+        Ok(Change::Skip) => "skip".to_owned(),
+        Err(RowError(reason)) => reason,
+    }
+}
+
+#[test]
+fn a_tombstone_does_what_the_settings_say() {
+    let key = Some(r#"{"b":2,"a":1}"#);
+    assert_eq!(change(&[], key, None), "skip");
+    assert_eq!(change(&[("mode", "upsert")], key, None), r#"delete {"a":1,"b":2}"#);
+    assert_eq!(change(&[("mode", "upsert"), ("key.fields", "id")], Some("x"), None), r#"delete {"id":"x"}"#);
+    assert_eq!(change(&[("mode", "debezium"), ("key.fields", "id")], key, None), "skip");
+    assert!(change(&[("tombstones", "reject")], key, None).contains("is a tombstone"));
+    assert!(Changes::new(&mut Options::new([("tombstones", "delete")])).is_err());
+}
+
+#[test]
+fn a_row_contains_its_key() {
+    let (upsert, key) = ([("mode", "upsert")], Some(r#"{"id":1}"#));
+    assert_eq!(change(&upsert, key, Some(r#"{"a":2}"#)), r#"upsert {"id":1,"a":2} "#);
+    assert!(change(&upsert, key, Some(r#"{"id":2}"#)).contains("differs"));
+    assert!(change(&upsert, None, Some(r#"{"id":2}"#)).contains("needs a key"));
+    assert!(change(&upsert, Some(r#"{"id":[1]}"#), Some("{}")).contains("nested"));
+}
+
+#[test]
+fn every_form_of_the_placeholder_is_an_unchanged_field() {
+    let event = r#"{"op":"u","after":{"id":1,"a":"__debezium_unavailable_value","b":["__debezium_unavailable_value"],
+        "c":"X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==","d":["b68a35a7-17ad-35b3-af2a-ae46edb4545a"],"e":["x"]}}"#;
+    let debezium = [("mode", "debezium"), ("key.fields", "id")];
+    assert_eq!(change(&debezium, None, Some(event)), r#"upsert {"id":1,"e":["x"]} a,b,c,d"#);
+    assert_eq!(change(&debezium, None, Some(r#"{"op":"d","before":{"id":3,"a":1}}"#)), r#"delete {"id":3}"#);
+    assert!(change(&debezium, None, Some(r#"{"op":"t"}"#)).contains("truncated"));
+    assert!(change(&debezium, None, Some(r#"{"id":1}"#)).contains("not a Debezium event"));
+}

@@ -1,0 +1,139 @@
+//! The settings of a delivery. Those that the runner does not know belong to the destination.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::deliveries::{self, BATCH_BYTES_DEFAULT, TASKS_MAX};
+use rows::Expression;
+use wire::client::{EARLIEST, LATEST};
+
+use crate::decoding::Framing;
+use crate::options::Options;
+
+/// These settings, and those that start with one and a dot, do not change what a batch becomes. Correcting a credential
+/// during an outage therefore repeats no record.
+const WITHOUT_EFFECT_ON_OUTPUT: &str = "from interval batch.bytes paused dead.letter.topic secret credentials user aws azure \
+    google iam ssl catalog.aws catalog.oauth catalog.vended schema.registry request.timeout ack.timeout maintenance snapshots";
+
+/// Not `Debug`, because it contains secrets.
+#[derive(Clone)]
+pub struct Definition {
+    pub name: String,
+    pub topic: String,
+    pub to: String,
+    /// A time in milliseconds, `EARLIEST` or `LATEST`. Only a reset uses it.
+    pub from: i64,
+    pub interval: Duration,
+    pub batch_bytes: usize,
+    pub tasks: u32,
+    pub expression: Option<Arc<Expression>>,
+    pub framing: Framing,
+    pub dead_letter_topic: String,
+    pub is_paused: bool,
+    /// The settings of the destination.
+    pub options: Options,
+    /// The settings that decide what a batch becomes, without secrets.
+    pub(crate) output_settings: String,
+}
+
+impl Definition {
+    pub fn parse(name: &str, settings: &BTreeMap<String, String>) -> Result<Definition, String> {
+        deliveries::check_name(name)?;
+        let mut options = Options::new(settings.clone());
+        let topic = options.required("topic")?;
+        let dead_letter_topic = options.text("dead.letter.topic").unwrap_or(format!("{name}.dead-letters"));
+        if dead_letter_topic == topic {
+            return Err("dead.letter.topic must differ from topic".to_owned());
+        }
+        let from = match options.text("from").as_deref() {
+            None | Some("latest") => LATEST,
+            Some("earliest") => EARLIEST,
+            Some(time) => admin::moment::time_ms(time)
+                .ok()
+                .filter(|ms| *ms >= 0)
+                .ok_or_else(|| format!("from is {time:?}, but must be earliest, latest or a time"))?,
+        };
+        let compile =
+            |text: String| Expression::compile(&text).map_err(|error| format!("jq is invalid: {error}"));
+        let framings =
+            [("all", Framing::KeysAndValues), ("values", Framing::Values), ("none", Framing::None)];
+        let mut output = settings.clone();
+        output.retain(|name, _| has_effect_on_output(name));
+        Ok(Definition {
+            name: name.to_owned(),
+            topic,
+            to: options.required("to")?,
+            from,
+            interval: interval_of(&options.text("interval").unwrap_or_default())?,
+            batch_bytes: number(&mut options, "batch.bytes", BATCH_BYTES_DEFAULT, (1 << 10, 1 << 30))?
+                as usize,
+            tasks: number(&mut options, "tasks", 1, (1, TASKS_MAX.into()))? as u32,
+            expression: options.text("jq").map(compile).transpose()?.map(Arc::new),
+            framing: options.choice("schemas", &framings)?,
+            dead_letter_topic,
+            is_paused: options.choice("paused", &[("false", false), ("true", true)])?,
+            options,
+            output_settings: serde_json::json!(output).to_string(),
+        })
+    }
+
+    /// The group of the offsets. The transactional id of a task adds a dot and its number.
+    pub fn group(&self) -> String {
+        deliveries::group_of(&self.name)
+    }
+}
+
+fn has_effect_on_output(name: &str) -> bool {
+    let mut rests = WITHOUT_EFFECT_ON_OUTPUT.split(' ').filter_map(|start| name.strip_prefix(start));
+    !rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// Reads the setting `interval`. Empty gives the default.
+pub(crate) fn interval_of(text: &str) -> Result<Duration, String> {
+    let ms = if text.is_empty() { Ok(60_000) } else { admin::moment::duration_ms(text) };
+    let ms = ms.ok().filter(|ms| (1000..=3_600_000).contains(ms));
+    Ok(Duration::from_millis(
+        ms.ok_or(format!("interval is {text:?}, but must be from 1s to 1h"))?.unsigned_abs(),
+    ))
+}
+
+fn number(options: &mut Options, name: &str, default: u64, (min, max): (u64, u64)) -> Result<u64, String> {
+    let value = options.number(name)?.unwrap_or(default);
+    (min..=max)
+        .contains(&value)
+        .then_some(value)
+        .ok_or(format!("{name} is {value}, but must be from {min} to {max}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(name: &str, value: &str) -> Result<Definition, String> {
+        let settings = [("topic", "t"), ("to", "s3://b"), (name, value)];
+        Definition::parse("d", &settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into())
+    }
+
+    #[test]
+    fn an_invalid_setting_is_named() {
+        for (name, value) in [
+            ("interval", "2h"),
+            ("tasks", "0"),
+            ("from", "x"),
+            ("batch.bytes", "1"),
+            ("dead.letter.topic", "t"),
+        ] {
+            assert!(with(name, value).err().unwrap().starts_with(name));
+        }
+    }
+
+    #[test]
+    fn only_settings_that_change_the_output_count_for_a_plan() {
+        let of = |name, value| with(name, value).unwrap().output_settings;
+        assert_eq!(of("secret.key", "x"), of("interval", "5s"));
+        assert_eq!(of("aws.access.key.id", "x"), of("interval", "5s"));
+        assert_ne!(of("schema", "x"), of("interval", "5s"));
+        assert_ne!(of("prefix", "x"), of("interval", "5s"));
+    }
+}

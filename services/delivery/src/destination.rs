@@ -1,0 +1,62 @@
+//! What the runner needs from a destination, and what a destination gets from the node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bucket::Bucket;
+use futures_util::future::BoxFuture;
+use host::Host;
+
+use crate::allowed::AllowedDestinations;
+use crate::batch::Batch;
+
+/// Encodes, sends and classifies the result. The runner batches, retries, writes dead letters and commits.
+pub trait Destination: Send {
+    /// Checks the address, the credentials and the permissions, and changes no data.
+    fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>>;
+
+    /// Writes the batch so that a repetition has no effect and returns the same rejections, also if an earlier attempt
+    /// is still running in another process. The future may be dropped at any time. Each request has a time-out.
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>>;
+
+    /// Work between batches, such as compaction. The runner calls it about once a minute.
+    fn maintain(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+/// A record that becomes a dead letter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    /// In `Batch::records`.
+    pub index: usize,
+    pub reason: String,
+}
+
+/// Why a batch was not written completely. The runner repeats it without end. The texts contain no secrets.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    /// An outage, a time-out or throttling.
+    #[error("{0}")]
+    Unavailable(String),
+    /// A person must act, for example on wrong credentials or a missing table.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// Opens the object store at a URL with the given credentials, which have the names of the cloud's environment
+/// variables. Without any, it uses those of the delivery.
+pub type OpenBucket = Arc<dyn Fn(&str, &BTreeMap<String, String>) -> Result<Bucket, String> + Send + Sync>;
+
+/// Each destination has a function `open(url: &str, options: &mut Options, context: &Context)`, which does no I/O.
+#[derive(Clone)]
+pub struct Context {
+    /// Its threads serve only deliveries, so a destination may compute on them.
+    pub host: Host,
+    /// The name of the delivery.
+    pub name: String,
+    pub allowed: Arc<AllowedDestinations>,
+    /// The trusted certificates of the machine.
+    pub tls: Option<Arc<rustls::ClientConfig>>,
+    pub open_bucket: OpenBucket,
+}

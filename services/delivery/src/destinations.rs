@@ -1,0 +1,40 @@
+//! The destinations, one module for each, and their choice by URL.
+
+pub mod clickhouse;
+pub mod endpoint;
+pub mod http;
+pub mod iceberg;
+pub mod objects;
+pub mod opensearch;
+mod payload;
+pub mod postgres;
+mod requests;
+pub mod splunk;
+mod tables;
+mod template;
+
+use crate::definition::Definition;
+use crate::destination::{Context, Destination};
+
+/// Checks the settings of the destination, and does no I/O. Errors do not repeat the URL, which may contain a password.
+pub fn open(definition: &Definition, context: &Context) -> Result<Box<dyn Destination>, String> {
+    let scheme = definition.to.split_once("://").map_or("", |(scheme, _)| scheme);
+    let open = match scheme.split_once('+').unwrap_or(("", scheme)) {
+        ("", "s3" | "gs" | "az" | "file") => objects::open,
+        ("", "http" | "https") => http::open,
+        ("", "postgres" | "postgresql" | "redshift") => postgres::open,
+        ("iceberg", _) => iceberg::open,
+        ("opensearch" | "elasticsearch", _) => opensearch::open,
+        ("clickhouse", _) => clickhouse::open,
+        ("splunk", _) => splunk::open,
+        _ => {
+            return Err("to must start with s3://, gs://, az://, file://, http://, https://, postgres://, \
+                        redshift://, iceberg+, opensearch+, elasticsearch+, clickhouse+ or splunk+"
+                .to_owned());
+        }
+    };
+    let mut options = definition.options.clone();
+    let destination = open(&definition.to, &mut options, context)?;
+    options.finish()?;
+    Ok(destination)
+}

@@ -1,0 +1,262 @@
+//! Writes files to an object store: one for each prefix of a batch.
+//!
+//! **Invariant:** the key of an object depends only on the plan and the prefix, and an existing object is never replaced.
+//! A repeated batch therefore adds only what is missing.
+
+mod file;
+
+use std::collections::BTreeMap;
+
+use bucket::{Bucket, Condition, StoreError};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use host::Entropy;
+use percent_encoding::percent_encode_byte;
+use rows::{Row, RowError};
+
+use super::payload::{Payload, batch_id, derived_id};
+use super::template::Template;
+use crate::batch::{Batch, Record, share_thread};
+use crate::destination::{Context, Destination, Failure, Rejection};
+use crate::options::Options;
+use file::Format;
+
+const DEFAULT_PREFIX: &str = "!{timestamp:yyyy/MM/dd/HH}/";
+/// Hive, Spark, Trino and DuckDB read this as null.
+const MISSING_VALUE: &str = "__HIVE_DEFAULT_PARTITION__";
+/// Stores allow keys of 1,024 bytes, including the path of the URL and the file name.
+const PREFIX_BYTES_MAX: usize = 512;
+/// The limit of file systems for one part of a path.
+const SEGMENT_BYTES_MAX: usize = 255;
+/// Of the delivery's name in a file name.
+const NAME_BYTES_MAX: usize = 64;
+/// Includes the name of the delivery, the numbers, the id and the extension.
+const FILE_NAME_BYTES_MAX: usize = 140;
+const WRITES_MAX: usize = 16;
+/// No further file is encoded while this many bytes are being written.
+const WRITING_BYTES_MAX: usize = 8 << 20;
+
+/// In upper case, with underscores and without `secret.`, each is the name of a cloud's variable.
+const STORE_SETTINGS: [&str; 19] = [
+    "aws.access.key.id",
+    "secret.aws.secret.access.key",
+    "secret.aws.session.token",
+    "aws.region",
+    "aws.endpoint.url",
+    "aws.virtual.hosted.style.request",
+    "aws.checksum.algorithm",
+    "aws.server.side.encryption",
+    "aws.sse.kms.key.id",
+    "secret.google.service.account.key",
+    "google.base.url",
+    "azure.storage.account.name",
+    "secret.azure.storage.account.key",
+    "secret.azure.storage.sas.token",
+    "azure.storage.endpoint",
+    "azure.client.id",
+    "azure.tenant.id",
+    "secret.azure.client.secret",
+    "azure.authority.host",
+];
+
+/// Takes the settings for an object store, and returns them in the form that `Context::open_bucket` needs.
+pub fn credentials(options: &mut Options) -> BTreeMap<String, String> {
+    let variable = |setting: &str| setting.trim_start_matches("secret.").to_uppercase().replace('.', "_");
+    STORE_SETTINGS.into_iter().filter_map(|name| Some((variable(name), options.text(name)?))).collect()
+}
+
+pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<dyn Destination>, String> {
+    context.allowed.check(url)?;
+    let format = Format::new(options)?;
+    let payload = Payload::new(format.is_raw(), options)?;
+    let prefix = parse_prefix(options.text("prefix").as_deref().unwrap_or(DEFAULT_PREFIX))?;
+    let bucket = (context.open_bucket)(url, &credentials(options))?;
+    let mut name = String::new();
+    escape(&context.name, &mut name);
+    name.truncate(NAME_BYTES_MAX);
+    let layout = Layout { name, prefix, format, payload };
+    Ok(Box::new(Objects {
+        bucket,
+        entropy: context.host.entropy().clone(),
+        layout,
+        progress: Progress::default(),
+    }))
+}
+
+fn parse_prefix(text: &str) -> Result<Template, String> {
+    let template =
+        Template::parse(text.trim_start_matches('/'), escape).map_err(|why| format!("prefix {why}"))?;
+    let example = template.example() + "0";
+    if !example.chars().all(|c| c.is_ascii_alphanumeric() || "-_.=/".contains(c))
+        || example.split('/').any(|segment| segment.is_empty() || segment.starts_with('.'))
+    {
+        return Err(
+            "prefix may contain only letters, digits and -_.=/, and no part of it may be empty or start \
+                    with a dot"
+                .to_owned(),
+        );
+    }
+    Ok(template)
+}
+
+/// Percent-encodes as Hive does. Readers skip names that start with `_` or `.`, and Azure removes a dot at the end.
+fn escape(value: &str, name: &mut String) {
+    if value.is_empty() {
+        name.push_str(MISSING_VALUE);
+    }
+    for (at, byte) in value.bytes().enumerate() {
+        let is_plain = match byte {
+            b'_' => at > 0,
+            b'.' => at > 0 && at + 1 < value.len(),
+            _ => byte == b'-' || byte.is_ascii_alphanumeric(),
+        };
+        if is_plain {
+            name.push(byte.into());
+        } else {
+            name.push_str(percent_encode_byte(byte));
+        }
+    }
+}
+
+struct Objects {
+    bucket: Bucket,
+    entropy: Entropy,
+    layout: Layout,
+    progress: Progress,
+}
+
+/// Decides the keys and the content of the objects.
+struct Layout {
+    name: String,
+    prefix: Template,
+    format: Format,
+    payload: Payload,
+}
+
+/// Lets a batch with thousands of objects finish although some writes fail in each attempt.
+#[derive(Default)]
+struct Progress {
+    /// The id of the batch and the number of its records, which compaction may reduce.
+    batch: (u128, usize),
+    /// The rejections of each finished prefix, by its first record.
+    written: BTreeMap<usize, Vec<Rejection>>,
+}
+
+impl Layout {
+    /// The indexes of the records, by prefix.
+    async fn group(&self, batch: &Batch, rejections: &mut Vec<Rejection>) -> BTreeMap<String, Vec<usize>> {
+        let mut groups = BTreeMap::<String, Vec<usize>>::new();
+        let mut prefix = String::new();
+        for (index, record) in batch.records.iter().enumerate() {
+            share_thread(index).await;
+            match self.render_prefix(batch, record, &mut prefix) {
+                Ok(false) => {}
+                Ok(true) => match groups.get_mut(&prefix) {
+                    Some(group) => group.push(index),
+                    None => drop(groups.insert(prefix.clone(), vec![index])),
+                },
+                Err(RowError(reason)) => rejections.push(Rejection { index, reason }),
+            }
+        }
+        groups
+    }
+
+    /// False if the record is skipped.
+    fn render_prefix(&self, batch: &Batch, record: &Record, prefix: &mut String) -> Result<bool, RowError> {
+        let mut row = Row::new();
+        if self.prefix.has_fields() || record.value.is_none() {
+            let Some((decoded, _)) = self.payload.row(batch, record)? else { return Ok(false) };
+            row = decoded;
+        }
+        self.prefix.render(&batch.plan, record, &row, prefix)?;
+        let mut lengths = prefix.rsplit('/').map(str::len);
+        if prefix.len() > PREFIX_BYTES_MAX
+            || lengths.next().is_some_and(|length| length + FILE_NAME_BYTES_MAX > SEGMENT_BYTES_MAX)
+            || lengths.any(|length| length > SEGMENT_BYTES_MAX)
+        {
+            return Err(RowError("the prefix of the record is too long for the key of an object".to_owned()));
+        }
+        Ok(true)
+    }
+
+    /// The id differs for each prefix, because a file system may take `A/` and `a/` for the same directory.
+    fn key(&self, batch: &Batch, batch_id: u128, prefix: &str) -> String {
+        let (plan, id) = (&batch.plan, derived_id(batch_id, prefix.as_bytes()) as u64);
+        format!(
+            "{prefix}{}-{}-{:010}-{id:016x}{}",
+            self.name,
+            plan.task,
+            plan.number,
+            self.format.extension()
+        )
+    }
+}
+
+async fn create(bucket: &Bucket, key: &str, bytes: Bytes) -> Result<(), Failure> {
+    match bucket.put(key, bytes, Condition::Absent).await {
+        Ok(_) => Ok(()),
+        // S3 also reports a conflict while another write of the key is running, and that write may still fail.
+        Err(StoreError::Changed(_)) => bucket.get_range(key, 0..1).await.map(drop).map_err(unavailable),
+        Err(error) => Err(unavailable(error)),
+    }
+}
+
+fn unavailable(error: StoreError) -> Failure {
+    Failure::Unavailable(error.to_string())
+}
+
+impl Objects {
+    async fn write_batch(&mut self, batch: &Batch) -> Result<Vec<Rejection>, Failure> {
+        let Objects { bucket, layout, progress, .. } = self;
+        let (bucket, id) = (&*bucket, batch_id(&batch.plan));
+        if progress.batch != (id, batch.records.len()) {
+            *progress = Progress { batch: (id, batch.records.len()), written: BTreeMap::new() };
+        }
+        let mut rejections = Vec::new();
+        let mut groups = layout.group(batch, &mut rejections).await;
+        groups.retain(|_, indexes| !progress.written.contains_key(&indexes[0]));
+        let mut groups = groups.into_iter();
+        let (mut writes, mut writing_bytes) = (FuturesUnordered::new(), 0);
+        loop {
+            if writes.len() < WRITES_MAX
+                && writing_bytes < WRITING_BYTES_MAX
+                && let Some((prefix, indexes)) = groups.next()
+            {
+                let (bytes, rejected) = layout.format.encode(&layout.payload, batch, &indexes).await?;
+                let (key, size) = (layout.key(batch, id, &prefix), bytes.len());
+                writing_bytes += size;
+                writes.push(async move {
+                    if size > 0 {
+                        create(bucket, &key, bytes).await?;
+                    }
+                    Ok::<_, Failure>((indexes[0], size, rejected))
+                });
+                continue;
+            }
+            let Some(written) = writes.next().await else { break };
+            let (first, size, rejected) = written?;
+            writing_bytes -= size;
+            progress.written.insert(first, rejected);
+        }
+        rejections.extend(std::mem::take(&mut progress.written).into_values().flatten());
+        rejections.sort_by_key(|rejection| rejection.index);
+        Ok(rejections)
+    }
+}
+
+impl Destination for Objects {
+    fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let key = format!("_weir-test-{:016x}", self.entropy.u64());
+            create(&self.bucket, &key, Bytes::from_static(b"\n")).await?;
+            let read = self.bucket.get_range(&key, 0..1).await.map(drop);
+            read.and(self.bucket.delete(&[key]).await).map_err(unavailable)
+        })
+    }
+
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
+        Box::pin(self.write_batch(batch))
+    }
+}

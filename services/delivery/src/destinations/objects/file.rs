@@ -1,0 +1,156 @@
+//! Encodes the records of one prefix as a file.
+
+use std::io::{self, Write};
+
+use bytes::Bytes;
+use flate2::write::GzEncoder;
+use rows::{Columns, ParquetWriter, RowError};
+
+use crate::batch::{Batch, share_thread};
+use crate::destination::{Failure, Rejection};
+use crate::destinations::payload::Payload;
+use crate::options::Options;
+
+/// The compressors are slow with small pieces.
+const PIECE_BYTES: usize = 64 << 10;
+
+#[derive(Clone, Copy)]
+pub(super) enum Codec {
+    None,
+    Gzip,
+    Zstd,
+}
+
+/// The settings `format`, `compression` and `delimiter`.
+#[derive(Clone, Copy)]
+pub(super) enum Format {
+    Json(Codec),
+    /// With the bytes that follow each record.
+    Raw(Codec, &'static str),
+    Parquet(rows::Compression),
+}
+
+impl Format {
+    pub(super) fn new(options: &mut Options) -> Result<Format, String> {
+        use rows::Compression::{self, Snappy, Zstd};
+        let codecs = [("none", Codec::None), ("gzip", Codec::Gzip), ("zstd", Codec::Zstd)];
+        let of_parquet = [("zstd", Zstd), ("snappy", Snappy), ("none", Compression::None)];
+        Ok(match options.choice("format", &["json", "raw", "parquet"].map(|name| (name, name)))? {
+            "json" => Format::Json(options.choice("compression", &codecs)?),
+            "raw" => Format::Raw(
+                options.choice("compression", &codecs)?,
+                options.choice("delimiter", &[("newline", "\n"), ("none", "")])?,
+            ),
+            _ => Format::Parquet(options.choice("compression", &of_parquet)?),
+        })
+    }
+
+    pub(super) fn is_raw(self) -> bool {
+        matches!(self, Format::Raw(..))
+    }
+
+    pub(super) fn extension(self) -> &'static str {
+        match self {
+            Format::Json(codec) => [".json", ".json.gz", ".json.zst"][codec as usize],
+            Format::Raw(codec, _) => ["", ".gz", ".zst"][codec as usize],
+            Format::Parquet(_) => ".parquet",
+        }
+    }
+
+    /// The file is empty if it would have no records.
+    pub(super) async fn encode(
+        self,
+        payload: &Payload,
+        batch: &Batch,
+        indexes: &[usize],
+    ) -> Result<(Bytes, Vec<Rejection>), Failure> {
+        let mut source = Source { payload, batch, indexes, rejections: Vec::new() };
+        let bytes = match self {
+            Format::Json(codec) => source.compressed(codec, "\n").await.map_err(|why| why.to_string()),
+            Format::Raw(codec, delimiter) => {
+                source.compressed(codec, delimiter).await.map_err(|why| why.to_string())
+            }
+            Format::Parquet(compression) => source.parquet(compression).await.map_err(|why| why.to_string()),
+        };
+        Ok((
+            bytes.map_err(|why| Failure::Refused(format!("cannot encode a file: {why}")))?,
+            source.rejections,
+        ))
+    }
+}
+
+struct Source<'a> {
+    payload: &'a Payload,
+    batch: &'a Batch,
+    indexes: &'a [usize],
+    rejections: Vec<Rejection>,
+}
+
+impl Source<'_> {
+    async fn compressed(&mut self, codec: Codec, delimiter: &str) -> io::Result<Bytes> {
+        let mut file = Vec::new();
+        let count = match codec {
+            Codec::None => self.write(delimiter, &mut file).await?,
+            Codec::Gzip => {
+                let mut encoder = GzEncoder::new(&mut file, flate2::Compression::new(3));
+                let count = self.write(delimiter, &mut encoder).await?;
+                encoder.finish().map(|_| count)?
+            }
+            Codec::Zstd => {
+                let mut encoder = zstd::Encoder::new(&mut file, 1)?;
+                let count = self.write(delimiter, &mut encoder).await?;
+                encoder.finish().map(|_| count)?
+            }
+        };
+        Ok(if count == 0 { Bytes::new() } else { file.into() })
+    }
+
+    /// Returns the number of records that it has written.
+    async fn write(&mut self, delimiter: &str, out: &mut (dyn Write + Send)) -> io::Result<usize> {
+        let (mut piece, mut count) = (Vec::new(), 0);
+        for &index in self.indexes {
+            share_thread(index).await;
+            match self.payload.write(self.batch, &self.batch.records[index], &mut piece) {
+                Ok(false) => {}
+                Ok(true) => {
+                    piece.extend_from_slice(delimiter.as_bytes());
+                    count += 1;
+                }
+                Err(RowError(reason)) => self.rejections.push(Rejection { index, reason }),
+            }
+            if piece.len() >= PIECE_BYTES {
+                out.write_all(&piece)?;
+                piece.clear();
+            }
+        }
+        out.write_all(&piece).map(|()| count)
+    }
+
+    async fn parquet(&mut self, compression: rows::Compression) -> Result<Bytes, rows::ParquetError> {
+        let mut writer = ParquetWriter::growing(Columns::default(), compression);
+        let mut accepted = Vec::new();
+        let mut has_columns = false;
+        for &index in self.indexes {
+            share_thread(index).await;
+            let pushed = self.payload.row(self.batch, &self.batch.records[index]).and_then(|typed| {
+                let Some((row, columns)) = typed else { return Ok(()) };
+                writer.push(&row, columns)?;
+                has_columns = has_columns || needs_columns(&row, columns);
+                accepted.extend((!has_columns).then_some(index));
+                Ok(())
+            });
+            self.rejections.extend(pushed.err().map(|RowError(reason)| Rejection { index, reason }));
+        }
+        if has_columns {
+            return Ok(writer.finish()?.bytes);
+        }
+        let reason = "the record has no values, and a Parquet file needs a column: set metadata.field";
+        self.rejections.extend(accepted.into_iter().map(|index| Rejection { index, reason: reason.into() }));
+        Ok(Bytes::new())
+    }
+}
+
+fn needs_columns(row: &rows::Row<'_>, schema: Option<&[rows::Column]>) -> bool {
+    let mut columns = Columns::default();
+    columns.add(row, schema).is_ok() && !columns.to_vec().is_empty()
+}

@@ -1,0 +1,121 @@
+//! What files, HTTP requests and Splunk events contain for one record.
+
+use std::borrow::Cow;
+
+use aws_lc_rs::digest::{Context, SHA256};
+use rows::{Column, Row, RowError, Value};
+
+use crate::batch::{Batch, Decoded, Plan, Record};
+use crate::options::Options;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Tombstones {
+    Skip,
+    Store,
+    Reject,
+}
+
+/// The settings `tombstones` and `metadata.field`.
+pub(super) struct Payload {
+    is_raw: bool,
+    tombstones: Tombstones,
+    metadata_field: Option<String>,
+}
+
+/// A row, and the columns of its schema.
+type Typed<'a> = (Row<'a>, Option<&'a [Column]>);
+
+impl Payload {
+    pub(super) fn new(is_raw: bool, options: &mut Options) -> Result<Payload, String> {
+        let choices =
+            [("skip", Tombstones::Skip), ("store", Tombstones::Store), ("reject", Tombstones::Reject)];
+        let tombstones = options.choice("tombstones", &choices)?;
+        let metadata_field = options.text("metadata.field");
+        if is_raw && (metadata_field.is_some() || tombstones == Tombstones::Store) {
+            return Err("format=raw cannot be combined with metadata.field or tombstones=store".to_owned());
+        }
+        if tombstones == Tombstones::Store && metadata_field.is_none() {
+            return Err("tombstones=store needs metadata.field, which contains the key".to_owned());
+        }
+        Ok(Payload { is_raw, tombstones, metadata_field })
+    }
+
+    /// None if the record is skipped.
+    pub(super) fn row<'a>(
+        &'a self,
+        batch: &'a Batch,
+        record: &'a Record,
+    ) -> Result<Option<Typed<'a>>, RowError> {
+        let (mut row, columns) = match (batch.decoder.value(record)?, self.tombstones) {
+            (Decoded::Row { row, columns }, _) => (row, columns),
+            (Decoded::Filtered, _) | (Decoded::Tombstone, Tombstones::Skip) => return Ok(None),
+            (Decoded::Tombstone, Tombstones::Store) => (Row::new(), None),
+            (Decoded::Tombstone, Tombstones::Reject) => {
+                return Err(RowError("the record is a tombstone, and tombstones=reject".to_owned()));
+            }
+        };
+        if let Some(name) = &self.metadata_field {
+            if rows::field(&row, name).is_some() {
+                return Err(RowError(format!(
+                    "the record has a field {name:?}, which is the metadata.field"
+                )));
+            }
+            row.push((name.into(), metadata(batch, record)?));
+        }
+        Ok(Some((row, columns)))
+    }
+
+    /// The value as it was produced, unless it must be decoded. An expression applies to every format.
+    pub(super) fn raw<'a>(&self, batch: &Batch, record: &'a Record) -> Option<&'a [u8]> {
+        record.value.as_deref().filter(|_| self.is_raw && !batch.decoder.has_expression())
+    }
+
+    /// Appends the raw value, or JSON on one line. False if the record is skipped.
+    pub(super) fn write(&self, batch: &Batch, record: &Record, out: &mut Vec<u8>) -> Result<bool, RowError> {
+        if let Some(value) = self.raw(batch, record) {
+            out.extend_from_slice(value);
+            return Ok(true);
+        }
+        Ok(self.row(batch, record)?.map(|(row, _)| rows::write_row(&row, out)).is_some())
+    }
+}
+
+fn metadata<'a>(batch: &'a Batch, record: &'a Record) -> Result<Value<'a>, RowError> {
+    let key = batch.decoder.key(record)?.map_or(Value::Null, |key| match &key[..] {
+        [(name, value)] if name == "key" => Value::String(value.text().into_owned().into()),
+        _ => Value::String(Value::Struct(key).to_json().into()),
+    });
+    let fields = [
+        ("topic", Value::String(Cow::Borrowed(&batch.plan.topic))),
+        ("partition", Value::Long(record.partition.into())),
+        ("offset", Value::Long(record.offset)),
+        ("timestamp_ms", Value::Long(record.timestamp_ms)),
+        ("key", key),
+        ("tombstone", Value::Boolean(record.value.is_none())),
+    ];
+    Ok(Value::Struct(fields.into_iter().map(|(name, value)| (name.into(), value)).collect()))
+}
+
+/// Identifies a batch. The offsets count too, because a delivery that is restored from a backup uses its numbers again
+/// for other records. Names of objects derive from it, so it must not change between releases.
+pub(super) fn batch_id(plan: &Plan) -> u128 {
+    let head = [plan.topic_id.0, plan.task.into(), plan.number.into()];
+    let ranges =
+        plan.offsets.iter().flat_map(|(partition, range)| [(*partition).into(), range.start, range.end]);
+    let bytes = head.into_iter().flat_map(u128::to_be_bytes).chain(ranges.flat_map(i64::to_be_bytes));
+    derived_id(plan.delivery_id.0, &bytes.collect::<Vec<_>>())
+}
+
+/// Identifies a part of what `id` identifies.
+pub(super) fn derived_id(id: u128, part: &[u8]) -> u128 {
+    let mut hash = Context::new(&SHA256);
+    hash.update(&id.to_be_bytes());
+    hash.update(part);
+    u128::from_be_bytes(*hash.finish().as_ref().first_chunk().expect("the hash has 32 bytes"))
+}
+
+/// In the form of a random UUID.
+pub(super) fn guid(id: u128) -> String {
+    let hex = format!("{id:032x}");
+    format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
+}

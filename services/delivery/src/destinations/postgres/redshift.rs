@@ -1,0 +1,188 @@
+//! Loads rows into Redshift, whose `COPY` reads only from objects.
+//!
+//! Redshift has no savepoints, so a row that the server rejects fails the transaction. The search for such rows takes a
+//! transaction for each attempt, so the delivery first checks what it can.
+
+use std::io::Write;
+
+use bucket::{Bucket, Condition, StoreError};
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use host::Host;
+use rows::RowError;
+use serde_json::json;
+
+use super::connection::QueryError;
+use super::load::Load;
+use super::types::text;
+use crate::batch::share_thread;
+use crate::changes::Change;
+use crate::destination::{Context, Failure, Rejection};
+use crate::destinations::objects;
+use crate::destinations::tables::cell::{Cell, Kind};
+use crate::destinations::tables::field_error;
+use crate::destinations::tables::search::Search;
+use crate::options::Options;
+
+/// Redshift's limit.
+const ROW_BYTES_MAX: usize = 4_000_000;
+/// Before compression. Redshift reads several objects in parallel.
+const OBJECT_BYTES_MAX: usize = 16 << 20;
+
+pub(super) struct Staging {
+    host: Host,
+    bucket: Bucket,
+    url: String,
+    /// The clauses of `COPY` for the role and the region.
+    access: String,
+}
+
+/// `COPY` takes no parameters, so its texts are limited to characters that need no escape.
+fn literal(setting: &str, text: &str) -> Result<String, String> {
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/+=,@".contains(c));
+    is_plain
+        .then(|| format!("'{text}'"))
+        .ok_or_else(|| format!("{setting} may contain only letters, digits and -_.:/+=,@"))
+}
+
+fn unavailable(error: StoreError) -> Failure {
+    Failure::Unavailable(format!("cannot use staging.url: {error}"))
+}
+
+impl Staging {
+    pub(super) fn new(options: &mut Options, context: &Context) -> Result<Staging, String> {
+        let url = options.required("staging.url")?.trim_end_matches('/').to_owned();
+        context.allowed.check(&url)?;
+        literal("staging.url", &url)?;
+        if !url.starts_with("s3://") {
+            return Err("staging.url must start with s3://".to_owned());
+        }
+        let role = options.text("iam.role").map(|role| literal("iam.role", &role)).transpose()?;
+        let mut access = format!("IAM_ROLE {}", role.as_deref().unwrap_or("default"));
+        if let Some(region) = options.text("staging.region") {
+            access += &format!(" REGION {}", literal("staging.region", &region)?);
+        }
+        let bucket = (context.open_bucket)(&url, &objects::credentials(options))?;
+        Ok(Staging { host: context.host.clone(), bucket, url, access })
+    }
+
+    pub(super) async fn test(&self) -> Result<(), Failure> {
+        let key = format!("test-{:016x}", self.host.entropy().u64());
+        self.bucket.put(&key, Bytes::new(), Condition::Always).await.map_err(unavailable)?;
+        self.bucket.delete(&[key]).await.map_err(unavailable)
+    }
+
+    /// Returns the rows that the server rejects. It stores nothing, and must be called outside of a transaction.
+    pub(super) async fn search(&self, load: &Load<'_>, indexes: &[usize]) -> Result<Vec<Rejection>, Failure> {
+        let (mut search, mut rejections) = (Search::new(indexes.len(), indexes.len()), Vec::new());
+        while let Some(range) = search.range() {
+            load.connection.begin().await?;
+            match self.load(load, &indexes[range.clone()]).await {
+                Ok(_) => search.succeeded(&range),
+                Err(QueryError::Row(reason)) => {
+                    rejections
+                        .extend(search.failed(&range).map(|at| Rejection { index: indexes[at], reason }));
+                }
+                Err(QueryError::Failed(failure)) => return Err(failure),
+            }
+            load.connection.run("ROLLBACK").await?;
+        }
+        Ok(rejections)
+    }
+
+    pub(super) async fn load(
+        &self,
+        load: &Load<'_>,
+        indexes: &[usize],
+    ) -> Result<Vec<Rejection>, QueryError> {
+        let mut keys = Vec::new();
+        let result = self.copy(load, indexes, &mut keys).await;
+        if let Err(error) = self.bucket.delete(&keys).await {
+            tracing::warn!(%error, "cannot delete the objects that a delivery staged for Redshift");
+        }
+        result
+    }
+
+    async fn copy(
+        &self,
+        load: &Load<'_>,
+        indexes: &[usize],
+        keys: &mut Vec<String>,
+    ) -> Result<Vec<Rejection>, QueryError> {
+        let plan = &load.batch.plan;
+        // Each attempt has its own objects, so that a former owner cannot replace or delete them.
+        let attempt = self.host.entropy().u64();
+        let prefix = format!("{}-{}-{}-{attempt:016x}", plan.delivery_id, plan.task, plan.number);
+        let (mut lines, mut rejections) = (Vec::new(), Vec::new());
+        for (at, &index) in indexes.iter().enumerate() {
+            share_thread(index).await;
+            match line(load, index) {
+                Ok(line) => lines.extend(line),
+                Err(RowError(reason)) => rejections.push(Rejection { index, reason }),
+            }
+            if lines.len() >= OBJECT_BYTES_MAX || at + 1 == indexes.len() && !lines.is_empty() {
+                let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+                let object = encoder.write_all(&std::mem::take(&mut lines)).and_then(|()| encoder.finish());
+                let key = format!("{prefix}-{}.json.gz", keys.len());
+                self.put(key, object.expect("a vector accepts every write"), keys).await?;
+            }
+        }
+        if keys.is_empty() {
+            return Ok(rejections);
+        }
+        let (url, table, access) = (&self.url, &load.catalog.table, &self.access);
+        let entries: Vec<_> =
+            keys.iter().map(|key| json!({"url": format!("{url}/{key}"), "mandatory": true})).collect();
+        self.put(format!("{prefix}.manifest"), json!({"entries": entries}).to_string().into(), keys).await?;
+        let statement = format!(
+            "COPY {table} FROM '{url}/{prefix}.manifest' {access} MANIFEST FORMAT AS JSON 'auto' GZIP \
+             DATEFORMAT 'auto' TIMEFORMAT 'auto' COMPUPDATE OFF"
+        );
+        load.connection.run(&statement).await?;
+        Ok(rejections)
+    }
+
+    async fn put(&self, key: String, bytes: Vec<u8>, keys: &mut Vec<String>) -> Result<(), QueryError> {
+        keys.push(key.clone());
+        let written = self.bucket.put(&key, bytes.into(), Condition::Always).await;
+        written.map(drop).map_err(|error| QueryError::Failed(unavailable(error)))
+    }
+}
+
+/// A record as a JSON object with the names of the columns.
+fn line(load: &Load<'_>, index: usize) -> Result<Vec<u8>, RowError> {
+    let change = load.catalog.changes.change(&*load.batch.decoder, &load.batch.records[index])?;
+    let Change::Append { row, .. } = &change else { return Ok(Vec::new()) };
+    let mut line = vec![b'{'];
+    for (column, cell) in load.table.columns.iter().zip(load.table.cells(&load.catalog.product, row)?) {
+        let (kind, is_required) = match &column.kind {
+            Kind::Nullable(kind) => (&**kind, false),
+            kind => (kind, !column.has_default),
+        };
+        let Some(cell) = cell else {
+            if is_required {
+                return Err(field_error(&column.name, "is missing, but its column is NOT NULL"));
+            }
+            continue;
+        };
+        let is_bare = *kind == Kind::Json || matches!(cell, Cell::Boolean(_) | Cell::Integer(_));
+        line.extend((line.len() > 1).then_some(b','));
+        rows::write_string(&column.name, &mut line);
+        line.push(b':');
+        match text(cell) {
+            None => line.extend(b"null"),
+            Some(text) if text.contains('\0') => return Err(field_error(&column.name, "contains NUL")),
+            Some(text) if column.sql_type.starts_with("character(") && !text.is_ascii() => {
+                return Err(field_error(&column.name, "is not ASCII, but its column is CHAR"));
+            }
+            Some(text) if is_bare => line.extend(text.bytes()),
+            Some(text) if matches!(kind, Kind::Bytes { .. }) => rows::write_string(&text[2..], &mut line),
+            Some(text) => rows::write_string(&text, &mut line),
+        }
+    }
+    line.extend(b"}\n");
+    let fits = line.len() <= ROW_BYTES_MAX;
+    fits.then_some(line)
+        .ok_or_else(|| RowError("the row is larger than 4 MB, which is Redshift's limit".to_owned()))
+}

@@ -1,0 +1,168 @@
+//! Names with parts from a record, such as `day=!{timestamp:yyyy-MM-dd}/!{field:country}/`.
+//!
+//! **Invariant:** a name depends only on the record and the plan, so that a repeated batch gets the same names.
+
+use std::fmt::Write;
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use rows::{Path, Row, RowError, Value};
+
+use crate::batch::{Plan, Record};
+
+const TEMPLATE_BYTES_MAX: usize = 512;
+const VALUE_BYTES_MAX: usize = 255;
+
+/// Appends a value in a form that is plain text in a name. The value is empty if the field is missing or null.
+pub(super) type Escape = fn(&str, &mut String);
+
+pub(super) struct Template {
+    parts: Vec<Part>,
+    escape: Escape,
+}
+
+enum Part {
+    Text(String),
+    /// Letters of Java's `DateTimeFormatter`, which Firehose uses.
+    Time(&'static str),
+    Field(String, Path),
+    Topic,
+    Partition,
+}
+
+impl Template {
+    pub(super) fn parse(text: &str, escape: Escape) -> Result<Template, String> {
+        if text.len() > TEMPLATE_BYTES_MAX {
+            return Err(format!("is longer than {TEMPLATE_BYTES_MAX} bytes"));
+        }
+        let mut pieces = text.split("!{");
+        let mut parts = vec![Part::Text(pieces.next().unwrap_or_default().to_owned())];
+        for piece in pieces {
+            let (expression, after) = piece.split_once('}').ok_or("has a !{ without }")?;
+            match expression.split_once(':').unwrap_or((expression, "")) {
+                ("timestamp", pattern) if !pattern.is_empty() => parse_time(pattern, &mut parts)?,
+                ("field", name) if !name.is_empty() => {
+                    let path = Path::parse(name).map_err(|why| format!("has an invalid field: {why}"))?;
+                    parts.push(Part::Field(name.to_owned(), path));
+                }
+                ("topic", "") => parts.push(Part::Topic),
+                ("partition", "") => parts.push(Part::Partition),
+                _ => {
+                    return Err(format!(
+                        "has the unknown expression {expression:?}: use timestamp:PATTERN, field:NAME, topic or \
+                         partition"
+                    ));
+                }
+            }
+            parts.push(Part::Text(after.to_owned()));
+        }
+        let has = |letters| parts.iter().any(|part| matches!(part, Part::Time(it) if *it == letters));
+        if has("YYYY") != has("ww") {
+            return Err("must use YYYY and ww together: the year of a date is yyyy".to_owned());
+        }
+        Ok(Template { parts, escape })
+    }
+
+    pub(super) fn has_fields(&self) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::Field(..)))
+    }
+
+    pub(super) fn has_time(&self) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::Time(_)))
+    }
+
+    /// The name with `0` for each expression, to check the text around them.
+    pub(super) fn example(&self) -> String {
+        self.parts.iter().map(|part| if let Part::Text(text) = part { text.as_str() } else { "0" }).collect()
+    }
+
+    /// Replaces the content of `name`.
+    pub(super) fn render(
+        &self,
+        plan: &Plan,
+        record: &Record,
+        row: &Row<'_>,
+        name: &mut String,
+    ) -> Result<(), RowError> {
+        name.clear();
+        let mut time = None;
+        for part in &self.parts {
+            match part {
+                Part::Text(text) => name.push_str(text),
+                Part::Topic => (self.escape)(&plan.topic, name),
+                Part::Partition => name.push_str(&record.partition.to_string()),
+                Part::Time(letters) => {
+                    let time = *time.insert(time.map_or_else(|| time_of(plan, record), Ok)?);
+                    write_time(time, letters, name);
+                }
+                Part::Field(field, path) => {
+                    let text = match path.get(row) {
+                        None | Some(Value::Null) => "".into(),
+                        Some(Value::List(_) | Value::Map(_) | Value::Struct(_)) => {
+                            return Err(RowError(format!(
+                                "the field {field:?} is nested and cannot be a name"
+                            )));
+                        }
+                        Some(value) => value.text(),
+                    };
+                    if text.len() > VALUE_BYTES_MAX {
+                        return Err(RowError(format!("the field {field:?} is too long for a name")));
+                    }
+                    (self.escape)(&text, name);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn parse_time(mut pattern: &str, parts: &mut Vec<Part>) -> Result<(), String> {
+    while let Some(first) = pattern.chars().next() {
+        if first == '\'' {
+            let (text, rest) =
+                pattern[1..].split_once('\'').ok_or("has an unclosed quote in a time pattern")?;
+            parts.push(Part::Text(text.to_owned()));
+            pattern = rest;
+            continue;
+        }
+        let (run, rest) = pattern.split_at(pattern.find(|c| c != first).unwrap_or(pattern.len()));
+        let known = ["yyyy", "yy", "MM", "dd", "DDD", "HH", "mm", "YYYY", "ww"];
+        parts.push(match known.into_iter().find(|letters| *letters == run) {
+            Some(letters) => Part::Time(letters),
+            None if first.is_alphabetic() => {
+                return Err(format!("has {run:?} in a time pattern: use {}, or quote it", known.join(", ")));
+            }
+            None => Part::Text(run.to_owned()),
+        });
+        pattern = rest;
+    }
+    Ok(())
+}
+
+/// A record without a timestamp has the time of its batch.
+pub(super) fn time_ms(plan: &Plan, record: &Record) -> i64 {
+    if record.timestamp_ms < 0 { plan.time_ms } else { record.timestamp_ms }
+}
+
+fn time_of(plan: &Plan, record: &Record) -> Result<DateTime, RowError> {
+    let millis = time_ms(plan, record);
+    let time = Timestamp::from_millisecond(millis)
+        .map_err(|_| RowError(format!("the timestamp {millis} is after the year 9999")))?;
+    Ok(TimeZone::UTC.to_datetime(time))
+}
+
+fn write_time(time: DateTime, letters: &str, name: &mut String) {
+    let number = match letters {
+        "yyyy" => time.year(),
+        "yy" => time.year() % 100,
+        "MM" => time.month().into(),
+        "dd" => time.day().into(),
+        "DDD" => time.day_of_year(),
+        "HH" => time.hour().into(),
+        "mm" => time.minute().into(),
+        "YYYY" => time.date().iso_week_date().year(),
+        _ => time.date().iso_week_date().week().into(),
+    };
+    write!(name, "{number:0width$}", width = letters.len()).expect("a string accepts every write");
+}

@@ -1,0 +1,317 @@
+//! Replies to the calls of users and workers. Every broker has a dispatcher, but only that of the live broker with the
+//! lowest id is active.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use admin::deliveries::{Call, Changes, Description, Refusal, TRIAL_ROWS_MAX, TRIAL_TIME_MAX, Trial};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use host::Host;
+use hyper::{Request, Response};
+use metadata::Image;
+use metadata::deliveries::{self, Delivery, OWNER, group_of};
+use protocol::Str;
+use serde::Serialize;
+use tokio::sync::{oneshot, watch};
+use wire::{Context, Operation, Principal, Resource};
+
+use super::board::{Board, Facts, NO_WORKER};
+use super::messages::{Job, Orders, Poll, Role, Stored, TrialOrder, WorkerCall};
+use super::{metrics, permissions};
+
+/// A poll returns after this time if nothing has changed, so that the worker reports again.
+const POLL_WAIT: Duration = Duration::from_secs(1);
+const POLL_WAIT_WHILE_CHANGING: Duration = Duration::from_millis(100);
+const TRIALS_MAX: usize = 8;
+/// How long a trial waits for a worker.
+const TRIAL_WAIT: Duration = Duration::from_secs(5);
+const USER_CALL_BYTES_MAX: usize = 1 << 20;
+
+type RegistryCall =
+    dyn Fn(Principal, IpAddr, Request<Bytes>) -> BoxFuture<'static, Response<Bytes>> + Send + Sync;
+/// Resolves when the deliveries of the image differ from the given ones.
+type UntilChanged = dyn Fn(Vec<Delivery>) -> BoxFuture<'static, ()> + Send + Sync;
+
+/// What a dispatcher needs from its broker.
+pub struct DispatcherContext {
+    pub host: Host,
+    pub broker_id: i32,
+    pub image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
+    pub until_changed: Box<UntilChanged>,
+    /// The built-in schema registry, for a user.
+    pub registry: Box<RegistryCall>,
+    pub metrics: prometheus::Registry,
+    /// `weir.delivery.allowed.destinations`
+    pub allowed: Vec<String>,
+    /// `weir.delivery.run.on.brokers`
+    pub runs_on_brokers: bool,
+}
+
+struct OpenTrial {
+    /// None after a worker has taken it.
+    order: Option<TrialOrder>,
+    result: oneshot::Sender<Result<Trial, String>>,
+}
+
+pub struct Dispatcher {
+    context: DispatcherContext,
+    board: Mutex<Board>,
+    trials: watch::Sender<BTreeMap<u64, OpenTrial>>,
+}
+
+fn encode<T: Serialize>(result: Result<T, Refusal>) -> Bytes {
+    serde_json::to_vec(&result).expect("a reply has only JSON's types").into()
+}
+
+fn has_untaken(trials: &BTreeMap<u64, OpenTrial>) -> bool {
+    trials.values().any(|trial| trial.order.is_some())
+}
+
+fn check(cx: &Context, operation: Operation, name: &str) -> Result<(), Refusal> {
+    deliveries::check_name(name).map_err(Refusal::Invalid)?;
+    let group = group_of(name);
+    match cx.allowed(operation, Resource::group(&group)) {
+        true => Ok(()),
+        false => {
+            Err(Refusal::Forbidden(format!("{} lacks {operation:?} on the group {group}", cx.principal)))
+        }
+    }
+}
+
+fn check_worker(cx: &Context, inter_broker: bool) -> Result<(), Refusal> {
+    match inter_broker && cx.relayed_by().is_none() && cx.allowed(Operation::ClusterAction, Resource::CLUSTER)
+    {
+        true => Ok(()),
+        false => Err(Refusal::Forbidden(
+            "a worker must connect to the inter-broker listener, as a user with ClusterAction on the cluster"
+                .to_owned(),
+        )),
+    }
+}
+
+impl Dispatcher {
+    /// It has no task, and does nothing until it is called.
+    pub fn new(context: DispatcherContext) -> Arc<Dispatcher> {
+        Arc::new(Dispatcher { context, board: Mutex::default(), trials: watch::Sender::default() })
+    }
+
+    /// Waits for the first delivery, and adds the metrics.
+    pub async fn register_metrics(self: Arc<Self>) {
+        (self.context.until_changed)(Vec::new()).await;
+        let dispatcher = Arc::downgrade(&self);
+        let describe =
+            move || dispatcher.upgrade().and_then(|it| it.describe_all(|_| true).ok()).unwrap_or_default();
+        metrics::register(&self.context.metrics, Box::new(describe));
+    }
+
+    /// Resolves when the worker of this broker may have something to do. Cancellation is safe.
+    pub async fn until_needed(&self) {
+        let mut trials = self.trials.subscribe();
+        tokio::select! {
+            biased;
+            () = (self.context.until_changed)(Vec::new()) => {}
+            _ = async { trials.wait_for(has_untaken).await.is_ok() } => {}
+        }
+    }
+
+    /// `is_inter_broker` describes the listener of the call.
+    pub async fn call(&self, cx: &Context, is_inter_broker: bool, call: &[u8]) -> Bytes {
+        if call.len() > USER_CALL_BYTES_MAX && check_worker(cx, is_inter_broker).is_err() {
+            return encode::<()>(Err(Refusal::Invalid(format!(
+                "a call has at most {USER_CALL_BYTES_MAX} bytes"
+            ))));
+        }
+        match serde_json::from_slice(call) {
+            Ok(Call::Describe { name }) => return encode(self.describe(cx, name.as_deref())),
+            Ok(Call::Try { name, changes, rows }) => {
+                return encode(self.try_out(cx, &name, changes, rows).await);
+            }
+            Err(_) => {}
+        }
+        match serde_json::from_slice(call) {
+            Ok(WorkerCall::Poll(poll)) => match check_worker(cx, is_inter_broker) {
+                Ok(()) => encode(self.poll(poll).await),
+                refused => encode(refused),
+            },
+            Ok(WorkerCall::Tried { id, result }) => encode(check_worker(cx, is_inter_broker).map(|()| {
+                if let Some(trial) = self.remove_trial(id) {
+                    let _ = trial.result.send(result);
+                }
+            })),
+            Ok(WorkerCall::Check(needs)) => {
+                let exists = (self.context.image)().topics.by_name(&needs.dead_letter_topic).is_some();
+                encode(Ok(permissions::missing(&needs, exists, |operation, it| cx.allowed(operation, it))))
+            }
+            Ok(WorkerCall::Registry { path }) => encode(self.read_registry(cx, &path).await),
+            // The parser's error could repeat a secret.
+            Err(_) => encode::<()>(Err(Refusal::Invalid("this broker does not know the call".to_owned()))),
+        }
+    }
+
+    /// Fails unless this dispatcher is active.
+    fn facts(&self) -> Result<Facts, Refusal> {
+        let (image, id) = ((self.context.image)(), self.context.broker_id);
+        let live = image.cluster.brokers().filter(|broker| !broker.fenced).collect::<Vec<_>>();
+        if live.iter().map(|broker| broker.id).min() != Some(id) {
+            *self.board() = Board::default();
+            return Err(Refusal::Unavailable(format!("broker {id} is not the dispatcher of deliveries")));
+        }
+        Ok(Facts {
+            deliveries: Delivery::all(&image).map(|it| (it.name.to_string(), it)).collect(),
+            brokers: live.iter().filter(|it| !it.in_controlled_shutdown).map(|it| it.id).collect(),
+            runs_on_brokers: self.context.runs_on_brokers,
+        })
+    }
+
+    fn board(&self) -> MutexGuard<'_, Board> {
+        self.board.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+}
+
+/// The calls of users.
+impl Dispatcher {
+    fn describe(&self, cx: &Context, name: Option<&str>) -> Result<Vec<Description>, Refusal> {
+        match name {
+            Some(name) => {
+                check(cx, Operation::DescribeConfigs, name).and_then(|()| self.describe_all(|it| it == name))
+            }
+            None => self.describe_all(|name| check(cx, Operation::DescribeConfigs, name).is_ok()),
+        }
+    }
+
+    fn describe_all(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Description>, Refusal> {
+        let (facts, clock) = (self.facts()?, self.context.host.clock());
+        let wanted: Vec<_> = facts.deliveries.values().filter(|it| is_wanted(&it.name)).collect();
+        let mut board = self.board();
+        board.update(&facts, clock.now());
+        Ok(wanted.into_iter().map(|it| board.describe(it, clock.now(), clock.wall_ms())).collect())
+    }
+
+    async fn try_out(
+        &self,
+        cx: &Context,
+        name: &str,
+        changes: Changes,
+        rows: usize,
+    ) -> Result<Trial, Refusal> {
+        check(cx, Operation::AlterConfigs, name)?;
+        let (facts, host) = (self.facts()?, &self.context.host);
+        let present = facts.deliveries.get(name).map(|it| Arc::clone(&it.values)).unwrap_or_default();
+        let author = security::delivery_author(cx, changes.contains_key(OWNER), host.clock().wall_ms());
+        let changes =
+            changes.into_iter().map(|(name, value)| (Str::from(name), value.map(Str::from))).collect();
+        let values =
+            deliveries::decide_change(name, &present, &changes, &author).map_err(Refusal::Invalid)?;
+        let stored = Stored::new(name, &values);
+        // The owner may be another user, whose permissions must not show records to this one.
+        if rows > 0 && !cx.allowed(Operation::Read, Resource::topic(stored.value(deliveries::TOPIC))) {
+            let topic = stored.value(deliveries::TOPIC);
+            return Err(Refusal::Forbidden(format!("{} lacks Read on the topic {topic}", cx.principal)));
+        }
+        let (id, (result, received)) = (host.entropy().u128() as u64, oneshot::channel());
+        let trial =
+            OpenTrial { order: Some(TrialOrder { id, stored, rows: rows.min(TRIAL_ROWS_MAX) }), result };
+        let is_added = self.trials.send_if_modified(|trials| {
+            // A trial whose caller has gone is not removed otherwise.
+            trials.retain(|_, trial| !trial.result.is_closed());
+            trials.len() < TRIALS_MAX && trials.insert(id, trial).is_none()
+        });
+        if !is_added {
+            return Err(Refusal::Unavailable("too many deliveries are being tested".to_owned()));
+        }
+        let result = self.await_trial(id, received).await;
+        self.remove_trial(id);
+        result.map_err(Refusal::Invalid)
+    }
+
+    async fn await_trial(
+        &self,
+        id: u64,
+        mut received: oneshot::Receiver<Result<Trial, String>>,
+    ) -> Result<Trial, String> {
+        let clock = self.context.host.clock();
+        let mut result = clock.timeout(TRIAL_WAIT, &mut received).await;
+        if result.is_err() {
+            if self.trials.borrow().get(&id).is_some_and(|trial| trial.order.is_some()) {
+                return Err(NO_WORKER.to_owned());
+            }
+            result = clock.timeout(TRIAL_TIME_MAX + TRIAL_WAIT, received).await;
+        }
+        result.ok().and_then(Result::ok).ok_or("the worker has not finished the test; try again")?
+    }
+
+    fn remove_trial(&self, id: u64) -> Option<OpenTrial> {
+        let mut removed = None;
+        self.trials.send_if_modified(|trials| {
+            removed = trials.remove(&id);
+            false
+        });
+        removed
+    }
+}
+
+/// The calls of workers.
+impl Dispatcher {
+    /// Returns at once if the worker has a new job. Otherwise it waits a short time for a change.
+    async fn poll(&self, poll: Poll) -> Result<Orders, Refusal> {
+        let (mut facts, clock) = (self.facts()?, self.context.host.clock());
+        let (worker_id, is_leaving) = (poll.worker_id, poll.is_leaving);
+        let running: Vec<Job> = poll.reports.iter().map(|(job, _)| job.clone()).collect();
+        let (mut jobs, is_steady) = {
+            let mut board = self.board();
+            board.apply_poll(poll, clock.now());
+            board.update(&facts, clock.now());
+            (board.jobs_of(worker_id), board.is_steady(worker_id, &facts))
+        };
+        if is_leaving {
+            return Ok(Orders::default());
+        }
+        if jobs.iter().all(|job| running.binary_search(job).is_ok()) {
+            let mut trials = self.trials.subscribe();
+            // Cancellation is safe: all three only wait.
+            tokio::select! {
+                biased;
+                _ = async { trials.wait_for(has_untaken).await.is_ok() } => {}
+                () = (self.context.until_changed)(facts.deliveries.values().cloned().collect()) => {}
+                () = clock.sleep(if is_steady { POLL_WAIT } else { POLL_WAIT_WHILE_CHANGING }) => {}
+            }
+            facts = self.facts()?;
+            let mut board = self.board();
+            board.update(&facts, clock.now());
+            jobs = board.jobs_of(worker_id);
+        }
+        Ok(self.orders(&facts, jobs))
+    }
+
+    fn orders(&self, facts: &Facts, jobs: Vec<Job>) -> Orders {
+        let mut roles: BTreeMap<String, Vec<Role>> = BTreeMap::new();
+        jobs.into_iter().for_each(|job| roles.entry(job.delivery).or_default().push(job.role));
+        let stored = |(name, roles): (String, _)| {
+            Some((Stored::new(&name, &facts.deliveries.get(&name)?.values), roles))
+        };
+        let mut trials = Vec::new();
+        self.trials.send_if_modified(|open| {
+            trials.extend(open.values_mut().filter_map(|trial| trial.order.take()));
+            false
+        });
+        Orders {
+            allowed: self.context.allowed.clone(),
+            deliveries: roles.into_iter().filter_map(stored).collect(),
+            trials,
+        }
+    }
+
+    /// Only a node can open a connection for an owner, so no client reaches a registry that has no port.
+    async fn read_registry(&self, cx: &Context, path: &str) -> Result<(u16, String), Refusal> {
+        if cx.relayed_by().is_none() {
+            return Err(Refusal::Forbidden("only workers may send this call".to_owned()));
+        }
+        let request = Request::get(path).body(Bytes::new());
+        let request = request.map_err(|_| Refusal::Invalid("the path is invalid".to_owned()))?;
+        let response = (self.context.registry)((*cx.principal).clone(), cx.client_ip(), request).await;
+        Ok((response.status().as_u16(), String::from_utf8_lossy(response.body()).into_owned()))
+    }
+}

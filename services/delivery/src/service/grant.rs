@@ -1,0 +1,122 @@
+//! Credentials that the operator grants by name, to certain users and for certain destinations.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use host::Host;
+use wire::Principal;
+
+use crate::allowed::{AllowedDestinations, LOOPBACK};
+
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// Not `Debug`, because it contains secrets.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Grant {
+    /// The only URL prefixes that the delivery can reach.
+    pub(super) destinations: Vec<String>,
+    /// Object stores get the credentials of the process.
+    pub(super) has_node_credentials: bool,
+    /// They replace those of the delivery.
+    pub(super) settings: BTreeMap<String, String>,
+}
+
+impl Grant {
+    /// A missing file and one for other users give the same error.
+    pub(super) async fn read(
+        host: &Host,
+        dir: Option<&Path>,
+        name: &str,
+        owner: &Principal,
+    ) -> Result<Grant, String> {
+        metadata::deliveries::check_name(name)
+            .map_err(|_| "credentials must be a name of 1 to 100 letters, digits, '-' or '_'")?;
+        let dir =
+            dir.ok_or("no credentials are granted: an operator must set weir.delivery.credentials.dir")?;
+        let not_granted = || format!("the credentials {name} are not granted to {owner}");
+        let path = dir.join(format!("{name}.properties"));
+        let read = host
+            .disk(dir)
+            .run_slow(move |fs| {
+                let file = fs.open(&path, host::OpenMode::Read)?;
+                if file.len()? > FILE_BYTES_MAX {
+                    Err(ErrorKind::FileTooLarge.into())
+                } else {
+                    file.read_to_end()
+                }
+            })
+            .await;
+        let grant = match read.map_err(|error| error.to_string())? {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error.to_string()),
+            Ok(bytes) => Grant::parse(&bytes, owner),
+        };
+        grant
+            .map_err(|why| format!("the file of the credentials {name} is unusable: {why}"))?
+            .ok_or_else(not_granted)
+    }
+
+    /// None if it is not for this user.
+    fn parse(bytes: &[u8], owner: &Principal) -> Result<Option<Grant>, String> {
+        // The parser's error could repeat a secret.
+        let properties =
+            protocol::properties::read(bytes).map_err(|_| "it is not a properties file in UTF-8")?;
+        let mut settings: BTreeMap<_, _> = properties.into_iter().map(|it| (it.name, it.value)).collect();
+        let mut take = |name: &str| settings.remove(name).ok_or(format!("it lacks the setting {name}"));
+        let (users, destinations) = (take("users")?, take("destinations")?);
+        let has_node_credentials =
+            match take("node.credentials").map(|it| it.trim().to_ascii_lowercase()).as_deref() {
+                Ok("true") => true,
+                Ok("false") | Err(_) => false,
+                Ok(_) => return Err("node.credentials must be true or false".to_owned()),
+            };
+        let destinations = destinations.split(',').map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
+        let grant = Grant { destinations: destinations.collect(), has_node_credentials, settings };
+        Ok(users
+            .split(';')
+            .map(str::trim)
+            .any(|user| ["*", "User:*"].contains(&user) || owner.is(user))
+            .then_some(grant))
+    }
+
+    /// Fails if the grant reaches beyond the operator's list.
+    pub(super) fn allowed(&self, of_operator: &[&str]) -> Result<AllowedDestinations, String> {
+        let outer = AllowedDestinations::parse(of_operator)?;
+        for prefix in
+            self.destinations.iter().filter(|it| **it != LOOPBACK || !of_operator.contains(&LOOPBACK))
+        {
+            outer.check(prefix).map_err(|why| format!("the granted credentials are unusable: {why}"))?;
+        }
+        AllowedDestinations::parse(&self.destinations.iter().map(String::as_str).collect::<Vec<_>>())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str, user: &str) -> Result<Option<Grant>, String> {
+        Grant::parse(text.as_bytes(), &Principal::parse(user).unwrap())
+    }
+
+    #[test]
+    fn a_grant_is_only_for_its_users_and_destinations() {
+        let text =
+            "\u{feff}users=User:a; User:CN=b,O=c\r\ndestinations=s3://lake/a/, s3://other\r\nsecret.x=1\r\n";
+        assert!(parse(text, "User:c").unwrap().is_none());
+        let grant = parse(text, "User:CN=b,O=c").unwrap().unwrap();
+        assert_eq!(grant.settings, [("secret.x".to_owned(), "1".to_owned())].into());
+        assert!(!grant.has_node_credentials);
+        let allowed = grant.allowed(&["s3://lake", "s3://other", "loopback"]).unwrap();
+        assert!(allowed.check("s3://lake/a/x").is_ok());
+        assert!(allowed.check("s3://lake/b").is_err() && allowed.check("http://127.0.0.1:1").is_err());
+        assert!(grant.allowed(&["s3://lake"]).unwrap_err().contains("s3://other"));
+    }
+
+    #[test]
+    fn a_file_without_users_or_destinations_grants_nothing() {
+        assert_eq!(parse("users=*", "User:a").err().unwrap(), "it lacks the setting destinations");
+        assert_eq!(parse("destinations=s3://a", "User:a").err().unwrap(), "it lacks the setting users");
+    }
+}

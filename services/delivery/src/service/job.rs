@@ -1,0 +1,213 @@
+//! Runs one job on the threads of deliveries, and starts it again after each failure.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::deliveries::{Counts, Gap, State};
+use futures_util::FutureExt;
+use host::Backoff;
+use metadata::deliveries::PENDING;
+use tokio::sync::watch;
+
+use super::launch::{Access, Equipment, Launch, task_error};
+use super::messages::{Report, Role, Stored};
+use crate::task::{self, Broken, Status, Step, Task, TaskError};
+
+/// How long a job that must stop may take to finish its batch.
+const STOP_WAIT: Duration = Duration::from_secs(20);
+const ACCESS_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const RETRY_WAIT_MIN: Duration = Duration::from_millis(200);
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(10);
+/// Errors may contain the response of a destination.
+const ERROR_BYTES_MAX: usize = 2000;
+
+/// What a job runs with. It restarts if that changes.
+#[derive(PartialEq)]
+pub(super) struct Assignment {
+    pub(super) stored: Stored,
+    pub(super) allowed: Vec<String>,
+}
+
+/// Dropping it stops the job.
+pub(super) struct RunningJob {
+    pub(super) assignment: Arc<Assignment>,
+    run_id: u64,
+    status: watch::Receiver<Status>,
+    /// How many of the dispatcher's replies have given the job to this worker. None stops it.
+    confirmations: watch::Sender<Option<u64>>,
+}
+
+struct Run {
+    equipment: Arc<Equipment>,
+    assignment: Arc<Assignment>,
+    role: Role,
+    status: watch::Sender<Status>,
+    confirmations: watch::Receiver<Option<u64>>,
+}
+
+impl RunningJob {
+    pub(super) fn start(equipment: &Arc<Equipment>, assignment: &Arc<Assignment>, role: Role) -> RunningJob {
+        let (status, confirmations) = (watch::Sender::default(), watch::Sender::new(Some(0)));
+        let (host, assignment) = (&equipment.host, Arc::clone(assignment));
+        let job = RunningJob {
+            assignment: Arc::clone(&assignment),
+            run_id: host.entropy().u128() as u64,
+            status: status.subscribe(),
+            confirmations,
+        };
+        let confirmations = job.confirmations.subscribe();
+        let run = Run { equipment: Arc::clone(equipment), assignment, role, status, confirmations };
+        host.spawn_isolated("delivery", Box::pin(run.until_stopped()));
+        job
+    }
+
+    pub(super) fn confirm(&self) {
+        self.confirmations.send_modify(|count| *count = count.map(|count| count + 1));
+    }
+
+    pub(super) fn stop(&self) {
+        self.confirmations.send_replace(None);
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.confirmations.is_closed()
+    }
+
+    pub(super) fn report(&self) -> Report {
+        let status = self.status.borrow();
+        let state = match (&status.error, status.step) {
+            (Some(TaskError::Stopped(_)), _) => State::Stopped,
+            (Some(TaskError::Fenced), _) | (None, Step::Starting) => State::Starting,
+            (Some(_), _) => State::Retrying,
+            (None, Step::Paused) => State::Paused,
+            (None, _) => State::Running,
+        };
+        let short = |text: String| text[..text.floor_char_boundary(ERROR_BYTES_MAX)].to_owned();
+        let Status { records, dead_letters, lost_offsets, changed_batches, .. } = *status;
+        let gap = |(partition, offsets): &(i32, std::ops::Range<i64>)| Gap {
+            partition: *partition,
+            start_offset: offsets.start,
+            end_offset: offsets.end,
+        };
+        Report {
+            run_id: self.run_id,
+            version: self.assignment.stored.version(),
+            state,
+            error: status.error.as_ref().filter(|_| state != State::Starting).map(|it| short(it.to_string())),
+            maintenance_error: status.maintenance_error.as_ref().map(|it| short(it.to_string())),
+            oldest_undelivered_ms: status.oldest_undelivered_ms,
+            counts: Counts { records, dead_letters, lost_offsets, changed_batches },
+            gaps: status.gaps.iter().map(gap).collect(),
+        }
+    }
+}
+
+impl Run {
+    async fn until_stopped(self) {
+        let stopped = async {
+            let _ = self.confirmations.clone().wait_for(Option::is_none).await;
+            self.until_batch_ends().await;
+        };
+        // Cancellation is safe: for a task, it is the same as a crash.
+        tokio::select! {
+            biased;
+            () = stopped => {}
+            () = self.repeat() => {}
+        }
+    }
+
+    /// A batch that is repeated with other settings or credentials may appear twice.
+    async fn until_batch_ends(&self) {
+        let (mut status, records) = (self.status.subscribe(), self.status.borrow().records);
+        let has_ended = |it: &Status| {
+            !matches!(it.step, Step::Planning | Step::Writing | Step::Committing)
+                || it.error.is_some()
+                || it.records != records
+        };
+        let ended = async { status.wait_for(has_ended).await.is_ok() };
+        let _ = self.equipment.host.clock().timeout(STOP_WAIT, ended).await;
+    }
+
+    async fn repeat(&self) {
+        let (host, name) = (&self.equipment.host, &self.assignment.stored.name);
+        let mut backoff = Backoff::new(host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX);
+        loop {
+            let result = AssertUnwindSafe(Box::pin(self.attempt())).catch_unwind().await;
+            let panicked =
+                |_| Err(TaskError::Stopped("an internal error occurred; see the worker's log".to_owned()));
+            let error = result.unwrap_or_else(panicked).err();
+            if let Some(error) = error.as_ref().filter(|it| self.status.borrow().error.as_ref() != Some(it)) {
+                tracing::warn!(delivery = name, task = self.role.name(), error = ?error.to_string(), "delivery is interrupted");
+            }
+            let is_fenced = error == Some(TaskError::Fenced);
+            self.status.send_modify(|status| {
+                (status.step, status.error) = (Step::Starting, error);
+                status.oldest_undelivered_ms.take_if(|_| is_fenced);
+            });
+            host.clock().sleep(backoff.next_wait()).await;
+            if is_fenced {
+                // The first reply may be older than the other owner.
+                let (mut confirmations, count) = (self.confirmations.clone(), *self.confirmations.borrow());
+                let _ = confirmations.wait_for(|now| *now > count.map(|count| count + 1)).await;
+            }
+        }
+    }
+
+    /// Returns without an error if it must start again with new credentials.
+    async fn attempt(&self) -> Result<(), TaskError> {
+        let Assignment { stored, allowed } = &*self.assignment;
+        let Launch { access, definition, destination, schemas } =
+            Launch::prepare(&self.equipment, stored, allowed).await.map_err(TaskError::Stopped)?;
+        access.check_permissions().await?;
+        access.create_dead_letter_topic().await?;
+        self.status.send_modify(|status| status.error = None);
+        let (kafka, version, status) = (access.kafka(), stored.version(), self.status.clone());
+        let (schemas, broken) = (Some(schemas), Broken::default());
+        let task = Task { kafka, definition, version, index: 0, destination, schemas, status, broken };
+        let work = async {
+            match self.role {
+                Role::Task(index) => {
+                    Task { index, ..task }.run().await;
+                    return Err(TaskError::Fenced);
+                }
+                Role::Reset => task::reset_at(&task.kafka, &task.definition, Some(version)).await?,
+                Role::Resend => task.resend().await?,
+            }
+            self.end_pending(&access).await
+        };
+        // Cancellation is safe, as above.
+        tokio::select! {
+            biased;
+            revoked = self.until_revoked(&access) => revoked,
+            result = Box::pin(work) => result,
+        }
+    }
+
+    /// The new version of the definition then ends this job.
+    async fn end_pending(&self, access: &Access) -> Result<(), TaskError> {
+        let (stored, changes) = (&self.assignment.stored, [(PENDING.to_owned(), None)].into());
+        let result = admin::deliveries::store(&access.owner, &stored.name, stored.version(), &changes).await;
+        // It also fails if a user has just changed the definition, which is no error to report.
+        self.equipment.host.clock().sleep(ACCESS_CHECK_INTERVAL / 2).await;
+        result.map_err(task_error)?;
+        std::future::pending().await
+    }
+
+    async fn until_revoked(&self, access: &Access) -> Result<(), TaskError> {
+        loop {
+            self.equipment.host.clock().sleep(ACCESS_CHECK_INTERVAL).await;
+            if !access.has_same_grant().await {
+                self.until_batch_ends().await;
+                return Ok(());
+            }
+            // A dispatcher that is unavailable does not stop the delivery.
+            if let Err(error @ TaskError::Stopped(_)) = access.check_permissions().await {
+                return Err(error);
+            }
+            if let Err(error @ TaskError::Stopped(_)) = access.create_dead_letter_topic().await {
+                return Err(error);
+            }
+        }
+    }
+}

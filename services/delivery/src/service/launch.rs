@@ -1,0 +1,221 @@
+//! Turns stored settings into what a task needs: the owner's connections, the credentials and the destination.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use admin::deliveries::{Outcome, Preview, TRIAL_TIME_MAX, Trial};
+use admin::{AdminError, Client, ErrorKind};
+use bucket::Bucket;
+use client::consumer::Connections;
+use host::Host;
+use metadata::deliveries::{OWNER, OWNER_ADDRESS, PENDING, RESEND, RESTORED, STATE};
+use wire::Principal;
+
+use super::grant::Grant;
+use super::messages::{Needs, Stored, WorkerCall};
+use super::schema_sources;
+use crate::allowed::AllowedDestinations;
+use crate::decoding::SchemaSource;
+use crate::definition::Definition;
+use crate::destination::{Context, Destination};
+use crate::task::{self, TaskError};
+
+const CREDENTIALS: &str = "credentials";
+
+/// An object store that a destination wants to open.
+pub struct StoreRequest<'a> {
+    pub url: &'a str,
+    /// With the names of the cloud's environment variables.
+    pub credentials: &'a BTreeMap<String, String>,
+    pub allowed: &'a AllowedDestinations,
+    /// The operator has granted the credentials of this process.
+    pub has_node_credentials: bool,
+}
+
+type Connect = dyn Fn(Principal, IpAddr) -> Result<Client, String> + Send + Sync;
+type OpenStore = dyn Fn(StoreRequest<'_>) -> Result<Bucket, String> + Send + Sync;
+
+/// What jobs need from their process.
+pub struct Equipment {
+    /// Its threads serve only deliveries.
+    pub host: Host,
+    /// A client with the permissions of a user at an address.
+    pub connect: Box<Connect>,
+    pub open_store: Box<OpenStore>,
+    /// The trusted certificates of the machine.
+    pub tls: Option<Arc<rustls::ClientConfig>>,
+    pub credentials_dir: Option<PathBuf>,
+}
+
+/// A delivery that can start. Preparing it contacts neither a broker nor the destination.
+pub(super) struct Launch {
+    pub(super) access: Access,
+    pub(super) definition: Definition,
+    pub(super) destination: Box<dyn Destination>,
+    pub(super) schemas: Arc<dyn SchemaSource>,
+}
+
+/// What the delivery may do, which can be revoked while it runs.
+pub(super) struct Access {
+    pub(super) owner: Client,
+    principal: Principal,
+    needs: Needs,
+    /// With its name.
+    grant: Option<(String, Grant)>,
+    /// It is paused after a restore, which may still have to create its dead-letter topic.
+    is_restored: bool,
+    equipment: Arc<Equipment>,
+}
+
+pub(super) fn task_error(error: AdminError) -> TaskError {
+    match error.is_retriable() {
+        true => TaskError::Unavailable(error.to_string()),
+        false => TaskError::Stopped(error.to_string()),
+    }
+}
+
+impl Launch {
+    pub(super) async fn prepare(
+        equipment: &Arc<Equipment>,
+        stored: &Stored,
+        allowed: &[String],
+    ) -> Result<Launch, String> {
+        let owner = Principal::parse(stored.value(OWNER)).zip(stored.value(OWNER_ADDRESS).parse().ok());
+        let (principal, address) = owner.ok_or("the delivery has no owner")?;
+        let mut settings = stored.settings.clone();
+        settings.retain(|name, _| !STATE.contains(&name.as_str()));
+        let mut definition = Definition::parse(&stored.name, &settings)?;
+        let allowed: Vec<&str> = allowed.iter().map(String::as_str).collect();
+        let (allowed, grant) = match definition.options.text(CREDENTIALS) {
+            None => (AllowedDestinations::parse(&allowed)?, None),
+            Some(name) => {
+                let grant =
+                    Grant::read(&equipment.host, equipment.credentials_dir.as_deref(), &name, &principal)
+                        .await?;
+                definition.options.replace(&grant.settings);
+                (grant.allowed(&allowed)?, Some((name, grant)))
+            }
+        };
+        let owner = (equipment.connect)(principal.clone(), address)?;
+        let schemas = schema_sources::open(&mut definition.options, &allowed, &owner)?;
+        let context = context(equipment, &stored.name, allowed, grant.as_ref().map(|(_, grant)| grant));
+        let destination = crate::destinations::open(&definition, &context).map_err(|why| match &grant {
+            Some((name, _)) => {
+                format!("{why} (with the granted credentials {name}, which have their own destinations)")
+            }
+            None => why,
+        })?;
+        let needs = Needs {
+            name: stored.name.clone(),
+            topic: definition.topic.clone(),
+            dead_letter_topic: definition.dead_letter_topic.clone(),
+            tasks: definition.tasks,
+            pending: stored.value(PENDING).to_owned(),
+        };
+        let is_restored =
+            definition.is_paused && needs.pending.is_empty() && !stored.value(RESTORED).is_empty();
+        let access = Access { owner, principal, needs, grant, is_restored, equipment: Arc::clone(equipment) };
+        Ok(Launch { access, definition, destination, schemas })
+    }
+
+    /// Changes nothing.
+    pub(super) async fn try_out(mut self, rows: usize) -> Result<Trial, String> {
+        let (kafka, clock) = (self.access.kafka(), self.access.owner.host.clock().clone());
+        let deadline = clock.now() + TRIAL_TIME_MAX;
+        let read = async {
+            self.access.check_permissions().await?;
+            task::check_topic(&kafka, &self.definition).await?;
+            if self.access.needs.pending == RESEND {
+                task::check_resend(&self.definition)?;
+            }
+            match rows {
+                0 => Ok(Vec::new()),
+                _ => task::dry_run(&kafka, &self.definition, Some(Arc::clone(&self.schemas)), rows).await,
+            }
+        };
+        let read = clock
+            .timeout_at(deadline, Box::pin(read))
+            .await
+            .map_err(|_| "the topic cannot be read in time")?;
+        let previews = read.map_err(|error| error.to_string())?.into_iter().map(preview).collect();
+        let destination_error = match clock.timeout_at(deadline, self.destination.test()).await {
+            Ok(result) => result.err().map(|failure| failure.to_string()),
+            Err(_) => Some(format!("the destination has not answered within {} s", TRIAL_TIME_MAX.as_secs())),
+        };
+        Ok(Trial { destination_error, previews })
+    }
+}
+
+fn preview((partition, offset, preview): (i32, i64, task::Preview)) -> Preview {
+    let outcome = match preview {
+        task::Preview::Row(json) => Outcome::Row(json),
+        task::Preview::Tombstone => Outcome::Tombstone,
+        task::Preview::Filtered => Outcome::Filtered,
+        task::Preview::DeadLetter(reason) => Outcome::DeadLetter(reason),
+    };
+    Preview { partition, offset, outcome }
+}
+
+fn context(
+    equipment: &Arc<Equipment>,
+    name: &str,
+    allowed: AllowedDestinations,
+    grant: Option<&Grant>,
+) -> Context {
+    let (allowed, has_node_credentials) =
+        (Arc::new(allowed), grant.is_some_and(|it| it.has_node_credentials));
+    let (shared, list) = (Arc::clone(equipment), Arc::clone(&allowed));
+    Context {
+        host: equipment.host.clone(),
+        name: name.to_owned(),
+        allowed,
+        tls: equipment.tls.clone(),
+        open_bucket: Arc::new(move |url, credentials| {
+            (shared.open_store)(StoreRequest { url, credentials, allowed: &list, has_node_credentials })
+        }),
+    }
+}
+
+impl Access {
+    pub(super) fn kafka(&self) -> Connections {
+        Connections { host: self.owner.host.clone(), cluster: self.owner.cluster.clone() }
+    }
+
+    pub(super) async fn check_permissions(&self) -> Result<(), TaskError> {
+        let call = WorkerCall::Check(self.needs.clone());
+        let missing: Vec<String> = admin::deliveries::call(&self.owner, &call).await.map_err(task_error)?;
+        match missing.is_empty() {
+            true => Ok(()),
+            false => {
+                Err(TaskError::Stopped(format!("the owner {} lacks {}", self.principal, missing.join(", "))))
+            }
+        }
+    }
+
+    /// Whether the file of the granted credentials still has the same content.
+    pub(super) async fn has_same_grant(&self) -> bool {
+        let Some((name, grant)) = &self.grant else { return true };
+        let Equipment { host, credentials_dir, .. } = &*self.equipment;
+        Grant::read(host, credentials_dir.as_deref(), name, &self.principal)
+            .await
+            .is_ok_and(|now| now == *grant)
+    }
+
+    pub(super) async fn create_dead_letter_topic(&self) -> Result<(), TaskError> {
+        if self.is_restored {
+            return Ok(());
+        }
+        let name = &self.needs.dead_letter_topic;
+        let created = match self.owner.topics(std::slice::from_ref(name)).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                admin::topics::create(&self.owner, name, 1, -1, &[]).await.map(drop)
+            }
+            found => found.map(drop),
+        };
+        created.or_else(|error| {
+            if error.kind() == ErrorKind::AlreadyExists { Ok(()) } else { Err(task_error(error)) }
+        })
+    }
+}

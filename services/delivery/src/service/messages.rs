@@ -1,0 +1,139 @@
+//! What workers ask the dispatcher, and its replies. They travel as JSON, like the calls of users.
+//!
+//! Releases exchange these messages, so a field is never renamed, and a new one has a default. Those with settings are
+//! not `Debug`, because they contain secrets.
+
+use std::collections::BTreeMap;
+
+use admin::deliveries::{Counts, Gap, State, Trial};
+use metadata::configs::Values;
+use metadata::deliveries::{Delivery, PENDING, RESEND, RESET, VERSION};
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum WorkerCall {
+    /// Returns `Orders`. It needs ClusterAction.
+    Poll(Poll),
+    /// Ends a trial. It needs ClusterAction.
+    Tried { id: u64, result: Result<Trial, String> },
+    /// Returns the permissions that the caller lacks.
+    Check(Needs),
+    /// Reads from the built-in schema registry as the caller. Returns the HTTP status and the body.
+    Registry { path: String },
+}
+
+/// A part of a delivery that one worker runs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Job {
+    pub(super) delivery: String,
+    pub(super) role: Role,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Role {
+    Task(u32),
+    Reset,
+    Resend,
+}
+
+impl Role {
+    pub(super) fn name(self) -> String {
+        match self {
+            Role::Task(index) => index.to_string(),
+            Role::Reset => RESET.to_owned(),
+            Role::Resend => RESEND.to_owned(),
+        }
+    }
+}
+
+impl Job {
+    /// No task runs during a reset.
+    pub(super) fn all_of(delivery: &Delivery) -> Vec<Job> {
+        let tasks = (0..delivery.tasks()).map(Role::Task);
+        let roles: Vec<Role> = match delivery.value(PENDING) {
+            RESET => vec![Role::Reset],
+            RESEND => tasks.chain([Role::Resend]).collect(),
+            _ => tasks.collect(),
+        };
+        roles.into_iter().map(|role| Job { delivery: delivery.name.to_string(), role }).collect()
+    }
+}
+
+/// The stored settings of a delivery.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Stored {
+    pub(super) name: String,
+    pub(super) settings: BTreeMap<String, String>,
+}
+
+impl Stored {
+    pub(super) fn new(name: &str, values: &Values) -> Stored {
+        let settings = values.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        Stored { name: name.to_owned(), settings }
+    }
+
+    /// Empty if it is not set.
+    pub(super) fn value(&self, name: &str) -> &str {
+        self.settings.get(name).map_or("", String::as_str)
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.value(VERSION).parse().unwrap_or(0)
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Poll {
+    /// Differs for each start of a process.
+    pub(super) worker_id: u64,
+    pub(super) name: String,
+    pub(super) broker_id: Option<i32>,
+    pub(super) memory_bytes: u64,
+    /// It takes no more jobs, and reports those that have not yet ended.
+    pub(super) is_leaving: bool,
+    pub(super) reports: Vec<(Job, Report)>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    /// Differs for each start of the job, with which `counts` begin.
+    pub(super) run_id: u64,
+    pub(super) version: u64,
+    pub(super) state: State,
+    pub(super) error: Option<String>,
+    pub(super) maintenance_error: Option<String>,
+    pub(super) oldest_undelivered_ms: Option<i64>,
+    pub(super) counts: Counts,
+    pub(super) gaps: Vec<Gap>,
+}
+
+/// All that a worker must run. It stops its other jobs.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Orders {
+    /// `weir.delivery.allowed.destinations`
+    pub(super) allowed: Vec<String>,
+    pub(super) deliveries: Vec<(Stored, Vec<Role>)>,
+    pub(super) trials: Vec<TrialOrder>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct TrialOrder {
+    pub(super) id: u64,
+    pub(super) stored: Stored,
+    pub(super) rows: usize,
+}
+
+/// What decides the permissions that an owner needs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Needs {
+    pub(super) name: String,
+    pub(super) topic: String,
+    pub(super) dead_letter_topic: String,
+    pub(super) tasks: u32,
+    /// The value of the setting `pending`.
+    pub(super) pending: String,
+}

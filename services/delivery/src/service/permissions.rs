@@ -1,0 +1,46 @@
+//! The permissions that the owner of a delivery needs. Brokers enforce them for each request; this check only names all
+//! missing ones at once.
+
+use metadata::deliveries::{RESEND, TASKS_MAX, group_of};
+use wire::{Operation, Resource};
+
+use super::messages::Needs;
+
+pub(super) fn missing(
+    needs: &Needs,
+    has_dead_letter_topic: bool,
+    is_allowed: impl Fn(Operation, Resource<'_>) -> bool,
+) -> Vec<String> {
+    let mut missing = Vec::new();
+    let mut need = |operation: Operation, resource: Resource<'_>, kind: &str| {
+        let has_it = is_allowed(operation, resource);
+        missing.extend((!has_it).then(|| format!("{operation:?} on the {kind} {}", resource.name)));
+        has_it
+    };
+    let (group, letters) = (group_of(&needs.name), Resource::topic(&needs.dead_letter_topic));
+    need(Operation::Read, Resource::topic(&needs.topic), "topic");
+    need(Operation::Read, Resource::group(&group), "group");
+    for task in 0..needs.tasks.min(TASKS_MAX) {
+        if !need(Operation::Write, Resource::transactional_id(&format!("{group}.{task}")), "transactional id")
+        {
+            break;
+        }
+    }
+    if !needs.pending.is_empty() {
+        need(Operation::AlterConfigs, Resource::group(&group), "group");
+    }
+    if needs.pending == RESEND {
+        need(Operation::Read, letters, "topic");
+        need(Operation::Read, Resource::group(&format!("{group}.resend")), "group");
+        need(Operation::Write, Resource::transactional_id(&format!("{group}.resend.0")), "transactional id");
+    }
+    // Without Write, the owner must not learn whether the topic exists.
+    if need(Operation::Write, letters, "topic")
+        && !has_dead_letter_topic
+        && !is_allowed(Operation::Create, letters)
+        && !is_allowed(Operation::Create, Resource::CLUSTER)
+    {
+        missing.push(format!("Create on the topic {}, which does not exist", letters.name));
+    }
+    missing
+}

@@ -1,0 +1,169 @@
+//! Writes rejected records to the dead-letter topic, and turns dead letters into records again.
+
+use bytes::Bytes;
+use client::consumer::Connections;
+use client::producer::{NewRecord, Producer, ProducerOptions};
+use protocol::batch::RecordHeader;
+use protocol::{Str, Uuid};
+
+use super::TaskError;
+use super::ledger::describe;
+use super::source::{Source, size_bytes};
+use crate::batch::{Batch, Record};
+use crate::definition::Definition;
+use crate::destination::Rejection;
+
+/// A larger letter has a record batch of its own. The dead-letter topic must accept twice this size.
+const BATCH_BYTES: usize = 16 << 10;
+const REASON_BYTES_MAX: usize = 1000;
+
+/// They follow the record's own headers.
+const HEADERS: [&str; 8] = [
+    "weir.delivery",
+    "weir.reason",
+    "weir.topic",
+    "weir.topic.id",
+    "weir.partition",
+    "weir.offset",
+    "weir.timestamp",
+    "weir.truncated",
+];
+
+pub(super) fn producer_options() -> ProducerOptions {
+    ProducerOptions { batch_bytes: BATCH_BYTES, buffer_bytes_max: 1 << 20, ..Default::default() }
+}
+
+/// Where a record was in the delivery's topic.
+#[derive(Clone, Copy)]
+pub(super) struct Origin {
+    pub(super) topic_id: Uuid,
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+}
+
+pub(super) struct Letter<'a> {
+    pub(super) record: &'a Record,
+    pub(super) reason: &'a str,
+    pub(super) origin: Origin,
+}
+
+impl<'a> Letter<'a> {
+    /// `origins` has those of the batch's records if they were dead letters before.
+    pub(super) fn new(batch: &'a Batch, rejection: &'a Rejection, origins: &[Origin]) -> Letter<'a> {
+        let record = &batch.records[rejection.index];
+        let own =
+            Origin { topic_id: batch.plan.topic_id, partition: record.partition, offset: record.offset };
+        Letter {
+            record,
+            reason: &rejection.reason,
+            origin: origins.get(rejection.index).copied().unwrap_or(own),
+        }
+    }
+}
+
+/// The `bytes_max` for the next attempt, if that can help. Reading the topic's limit would need a further permission.
+pub(super) fn lower_limit(letters: &[Letter<'_>], bytes_max: usize, error: &TaskError) -> Option<usize> {
+    let largest = letters.iter().map(|it| size_bytes(it.record)).filter(|bytes| *bytes <= bytes_max).max()?;
+    (matches!(error, TaskError::TooLarge(_)) && largest > BATCH_BYTES).then_some(largest - largest / 16)
+}
+
+/// Queues letters in the producer. A record above `bytes_max` leaves only its reason and origin.
+pub(super) async fn send(
+    kafka: &Connections,
+    producer: &Producer,
+    of: &Definition,
+    letters: &[Letter<'_>],
+    bytes_max: usize,
+) -> Result<(), TaskError> {
+    if letters.is_empty() {
+        return Ok(());
+    }
+    let (_, partitions) = describe(kafka, &of.dead_letter_topic).await?;
+    let topic = Str::from(of.dead_letter_topic.as_str());
+    for Letter { record, reason, origin } in letters {
+        let is_whole = size_bytes(record) <= bytes_max;
+        let values = [
+            of.name.clone(),
+            reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned(),
+            of.topic.clone(),
+            origin.topic_id.to_string(),
+            origin.partition.to_string(),
+            origin.offset.to_string(),
+            record.timestamp_ms.to_string(),
+            (!is_whole).to_string(),
+        ];
+        let own =
+            HEADERS.into_iter().zip(values).map(|(key, value)| (key.to_owned(), Some(Bytes::from(value))));
+        let headers = record.headers.iter().filter(|_| is_whole).cloned().chain(own);
+        let headers: Vec<_> = headers.map(|(key, value)| RecordHeader { key: key.into(), value }).collect();
+        let letter = NewRecord {
+            timestamp_ms: kafka.host.clock().wall_ms(),
+            key: record.key.as_deref().filter(|_| is_whole),
+            value: record.value.as_deref().filter(|_| is_whole),
+            headers: &headers,
+        };
+        producer.send(&topic, origin.partition % partitions.max(1), letter).await?;
+    }
+    Ok(())
+}
+
+/// The values of `HEADERS`. None if the record is not a dead letter.
+fn values_of(letter: &Record) -> Option<[&str; 8]> {
+    let mut values = [""; 8];
+    for (at, (key, value)) in letter.headers.last_chunk::<8>()?.iter().enumerate() {
+        values[at] = str::from_utf8(value.as_deref().filter(|_| key == HEADERS[at])?).ok()?;
+    }
+    Some(values)
+}
+
+/// A truncated letter ends its batch, because the size of its record is unknown.
+pub(super) fn weight(letter: &Record) -> usize {
+    if matches!(values_of(letter), Some([.., "true"])) { 1 << 30 } else { size_bytes(letter) }
+}
+
+pub(super) enum Restored {
+    /// It has the partition and offset of the letter.
+    Record(Record, Origin),
+    /// The letter is truncated, and the topic no longer has its record.
+    Deleted(Origin),
+    /// Another delivery or producer has written it.
+    Foreign,
+}
+
+pub(super) async fn restore(
+    kafka: &Connections,
+    of: &Definition,
+    mut letter: Record,
+) -> Result<Restored, TaskError> {
+    let parse = |[name, _, topic, topic_id, partition, offset, timestamp, truncated]: [&str; 8]| {
+        let origin = Origin {
+            topic_id: topic_id.parse().ok()?,
+            partition: partition.parse().ok().filter(|index| *index >= 0)?,
+            offset: offset.parse().ok().filter(|offset| (0..i64::MAX).contains(offset))?,
+        };
+        (name == of.name && topic == of.topic).then_some((
+            origin,
+            timestamp.parse().ok()?,
+            truncated == "true",
+        ))
+    };
+    let Some((origin, timestamp_ms, is_truncated)) = values_of(&letter).and_then(parse) else {
+        return Ok(Restored::Foreign);
+    };
+    if !is_truncated {
+        letter.headers.truncate(letter.headers.len() - HEADERS.len());
+        return Ok(Restored::Record(Record { timestamp_ms, ..letter }, origin));
+    }
+    let (topic_id, partitions) = describe(kafka, &of.topic).await?;
+    if topic_id != origin.topic_id || origin.partition >= partitions {
+        return Ok(Restored::Deleted(origin));
+    }
+    let mut source = Source::new(kafka, &of.topic, topic_id, 0);
+    source.assign(origin.partition, origin.offset, Some(origin.offset + 1));
+    Ok(match source.read_some(1, usize::MAX).await?.records.pop() {
+        Some(record) => {
+            Restored::Record(Record { partition: letter.partition, offset: letter.offset, ..record }, origin)
+        }
+        None => Restored::Deleted(origin),
+    })
+}

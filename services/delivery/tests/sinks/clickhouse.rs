@@ -1,0 +1,129 @@
+//! Deliveries to ClickHouse's engine, behind the HTTP front in `clickhouse_front.py`.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use delivery::destination::{Destination, Failure};
+use delivery::destinations::clickhouse;
+use delivery::options::Options;
+
+use crate::support::{self, batch, batch_of, record};
+use crate::{indexes, later};
+
+struct Server {
+    front: Child,
+    url: String,
+    _directory: tempfile::TempDir,
+}
+
+impl Server {
+    fn start() -> Server {
+        let (tests, directory) =
+            (concat!(env!("CARGO_MANIFEST_DIR"), "/tests"), tempfile::tempdir().unwrap());
+        let installed = Command::new(format!("{tests}/software.sh")).arg("clickhouse").output().unwrap();
+        assert!(installed.status.success(), "{installed:?}");
+        let mut python =
+            Command::new(format!("{}/bin/python", String::from_utf8_lossy(&installed.stdout).trim()));
+        python.arg(format!("{tests}/sinks/clickhouse_front.py")).arg(directory.path()).stdout(Stdio::piped());
+        let mut server = Server { front: python.spawn().unwrap(), url: String::new(), _directory: directory };
+        let port = BufReader::new(server.front.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        server.url = format!("http://127.0.0.1:{port}");
+        server
+    }
+
+    fn sql(&self, statement: &str) -> String {
+        let output = Command::new("curl")
+            .args(["-s", "--noproxy", "*", "--data-binary", statement, &self.url])
+            .output();
+        String::from_utf8(output.unwrap().stdout).unwrap().replace('\t', "|")
+    }
+
+    fn open(&self, table: &str, mode: &str) -> Box<dyn Destination> {
+        let mut options = Options::new([("table", table), ("mode", mode)]);
+        clickhouse::open(&format!("clickhouse+{}", self.url), &mut options, &support::context(&[&self.url]))
+            .unwrap()
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.front.kill().unwrap();
+        self.front.wait().unwrap();
+    }
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn a_created_table_gets_new_columns_and_deduplicates() {
+    let server = Server::start();
+    let mut destination = server.open("a`b", "append");
+    destination.test().await.unwrap();
+    let first = batch_of(0, 0, &[r#"{"n":1,"s`":"x"}"#, r#"{"n":1.5}"#]);
+    for batch in [&first, &first, &batch_of(1, 2, &[r#"{"n":2,"j":[true]}"#]), &first] {
+        assert_eq!(destination.write(batch).await, Ok(vec![]));
+    }
+    assert_eq!(server.sql("SELECT * FROM \"a`b\" ORDER BY n"), "1|x|\\N\n1.5|\\N|\\N\n2|\\N|[true]\n");
+    // A delivery whose offsets were restored uses its numbers again.
+    assert_eq!(destination.write(&batch_of(1, 2, &[r#"{"n":2}"#, r#"{"n":3}"#])).await, Ok(vec![]));
+    assert_eq!(server.sql("SELECT max(n) FROM \"a`b\""), "3\n");
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn a_repeated_batch_is_stored_once_without_its_bad_rows() {
+    let server = Server::start();
+    let columns = "i UInt8, d Decimal(9, 2), t DateTime64(3, 'UTC'), y Date, u UUID, a Array(Nullable(Int16)), \
+        s LowCardinality(String) DEFAULT 'none', e Enum8('x' = 1, 'it''s, y' = -2), m Map(String, Float32), p IPv4, \
+        twice UInt16 MATERIALIZED 2 * i, CONSTRAINT c CHECK i > 0";
+    assert_eq!(
+        server.sql(&format!("CREATE TABLE own ({columns}) ENGINE = MergeTree PARTITION BY i ORDER BY i")),
+        ""
+    );
+    let refused = server.open("own", "append").test().await;
+    assert!(
+        matches!(&refused, Err(Failure::Refused(why)) if why.contains("does not deduplicate")),
+        "{refused:?}"
+    );
+    assert_eq!(server.sql("ALTER TABLE own MODIFY SETTING non_replicated_deduplication_window = 100"), "");
+    let refused = server.open("own", "upsert").test().await;
+    assert!(
+        matches!(&refused, Err(Failure::Refused(why)) if why.contains("cannot take upserts")),
+        "{refused:?}"
+    );
+    let good = r#"{"i":1,"d":-1.5,"t":"1969-01-01T01:00:00.5+01:00","y":"2024-02-29","a":[-1,null],"e":"it's, y",
+        "u":"00112233-4455-6677-8899-aabbccddeeff","m":{"k":0.1},"p":"192.0.2.1"}"#;
+    let bad = [r#"{"i":256}"#, r#"{"i":0}"#, r#"{"i":3,"d":0.001}"#, r#"{"i":null}"#, r#"{"i":3,"twice":1}"#];
+    let batch = batch_of(0, 0, &[&[good][..], &bad, &[r#"{"i":2}"#]].concat());
+    let rejections = server.open("own", "append").write(&batch).await.unwrap();
+    assert_eq!(indexes(&rejections), [1, 2, 3, 4, 5]);
+    assert!(rejections[1].reason.starts_with("Code: 469"), "{rejections:?}");
+    assert_eq!(server.open("own", "append").write(&batch).await, Ok(rejections));
+    assert_eq!(server.sql("SELECT twice FROM own ORDER BY i"), "2\n4\n");
+    assert_eq!(
+        server.sql("SELECT * FROM own WHERE i = 1"),
+        "1|-1.5|1969-01-01 00:00:00.500|2024-02-29|00112233-4455-6677-8899-aabbccddeeff|[-1,NULL]|none|it\\'s, y|\
+         {'k':0.1}|192.0.2.1\n"
+    );
+    assert_eq!(server.sql("SHOW TABLES"), "own\n");
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn debezium_replaces_and_deletes_rows() {
+    let server = Server::start();
+    let event = |offset, id: i32, op: &str, text: &str| {
+        let value = format!(r#"{{"op":"{op}","after":{{"the id":{id},"text":"{text}"}}}}"#);
+        record(0, offset, Some(&format!(r#"{{"the id":{id}}}"#)), Some(&value))
+    };
+    let mut destination = server.open("copy", "debezium");
+    let first =
+        vec![event(0, 1, "c", "a"), event(1, 1, "u", "b"), event(2, 2, "c", "c"), event(3, 3, "c", "d")];
+    assert_eq!(destination.write(&batch(0, first)).await, Ok(vec![]));
+    let second =
+        vec![event(4, 1, "u", "__debezium_unavailable_value"), event(5, 2, "d", ""), event(6, 3, "u", "e")];
+    assert_eq!(indexes(&destination.write(&later(1, batch(1, second))).await.unwrap()), [0]);
+    assert_eq!(server.sql("SELECT `the id`, text FROM copy FINAL ORDER BY 1"), "1|b\n3|e\n");
+    let of_new_topic = vec![event(0, 1, "u", "f"), record(0, 1, Some(r#"{"the id":3}"#), None)];
+    assert_eq!(destination.write(&later(2, batch(0, of_new_topic))).await, Ok(vec![]));
+    assert_eq!(server.sql("SELECT `the id`, text FROM copy FINAL"), "1|f\n");
+}

@@ -1,0 +1,65 @@
+//! Builds batches and contexts on the real host, for the tests of destinations.
+#![allow(dead_code, clippy::unwrap_used)] // Each test program uses a part of it.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use delivery::allowed::AllowedDestinations;
+use delivery::batch::{Batch, Plan, Record};
+use delivery::decoding::RecordDecoder;
+use delivery::destination::Context;
+use protocol::Uuid;
+
+/// 2024-05-06T07:08:09Z: the time of all plans and records.
+pub(crate) const TIME_MS: i64 = 1_714_979_289_000;
+
+/// The delivery `test`, which may write below these prefixes. It opens only `file://` buckets; replace `open_bucket`
+/// for others. Call it inside a Tokio runtime.
+pub(crate) fn context(allowed: &[&str]) -> Context {
+    let host = host::real::host();
+    let of_buckets = host.clone();
+    Context {
+        host,
+        name: "test".to_owned(),
+        allowed: Arc::new(AllowedDestinations::parse(allowed).unwrap()),
+        tls: None,
+        open_bucket: Arc::new(move |url, _| {
+            assert!(url.starts_with("file://"), "{url} needs an endpoint on loopback");
+            let settings = cloud::StoreSettings { url: url.to_owned(), ..Default::default() };
+            cloud::open(&settings, false, &of_buckets)
+        }),
+    }
+}
+
+pub(crate) fn record(partition: i32, offset: i64, key: Option<&str>, value: Option<&str>) -> Record {
+    let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
+    let (key, value) = (key.map(bytes), value.map(bytes));
+    Record { partition, offset, timestamp_ms: TIME_MS, key, value, headers: Vec::new() }
+}
+
+/// A batch of task 0 on the topic `events`, in plain JSON. Its plan covers exactly the records.
+pub(crate) fn batch(number: u64, mut records: Vec<Record>) -> Batch {
+    records.sort_by_key(|record| (record.partition, record.offset));
+    let mut offsets: BTreeMap<i32, Range<i64>> = BTreeMap::new();
+    for record in &records {
+        offsets.entry(record.partition).or_insert(record.offset..record.offset).end = record.offset + 1;
+    }
+    let (delivery_id, topic_id) = (Uuid(0xde11), Uuid(0x7091c));
+    let plan = Plan {
+        delivery_id,
+        topic: "events".to_owned(),
+        topic_id,
+        task: 0,
+        number,
+        offsets,
+        time_ms: TIME_MS,
+    };
+    Batch { plan, records, decoder: Box::new(RecordDecoder::json()) }
+}
+
+/// A batch of values without keys in partition 0.
+pub(crate) fn batch_of(number: u64, first_offset: i64, values: &[&str]) -> Batch {
+    batch(number, (first_offset..).zip(values).map(|(at, value)| record(0, at, None, Some(value))).collect())
+}

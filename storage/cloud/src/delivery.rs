@@ -1,0 +1,242 @@
+//! Opens the store of a delivery. Its URL and credentials come from a user or a catalog, not from the operator.
+//!
+//! **Invariant:** the store uses nothing that belongs to the node: no variable of the process, no file that a variable
+//! names, and no metadata service. Apart from the public endpoints of the clouds, it reaches only allowed URLs.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bucket::{Bucket, Condition, Listed, Object, ObjectStore, Parts, StoreError, StoreFuture, Version};
+use bytes::Bytes;
+use host::{Clock, Host};
+
+use crate::budget::Budget;
+use crate::directory::Directory;
+use crate::location::{BucketLocation, Endpoint, Location, Service, is_name};
+use crate::variables::Variables;
+use crate::{Caller, StoreSettings};
+
+/// The accepted variables, and whether each is secret. None of them names a file.
+const VARIABLES: [(&str, bool); 19] = [
+    ("AWS_ACCESS_KEY_ID", false),
+    ("AWS_SECRET_ACCESS_KEY", true),
+    ("AWS_SESSION_TOKEN", true),
+    ("AWS_REGION", false),
+    ("AWS_ENDPOINT_URL", false),
+    ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", false),
+    ("AWS_CHECKSUM_ALGORITHM", false),
+    ("AWS_SERVER_SIDE_ENCRYPTION", false),
+    ("AWS_SSE_KMS_KEY_ID", false),
+    (GOOGLE_KEY, true),
+    ("GOOGLE_BASE_URL", false),
+    (AZURE_ACCOUNT, false),
+    ("AZURE_STORAGE_ACCOUNT_KEY", true),
+    ("AZURE_STORAGE_SAS_TOKEN", true),
+    ("AZURE_STORAGE_ENDPOINT", false),
+    ("AZURE_CLIENT_ID", false),
+    ("AZURE_TENANT_ID", false),
+    ("AZURE_CLIENT_SECRET", true),
+    (AZURE_AUTHORITY, false),
+];
+const GOOGLE_KEY: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";
+const AZURE_ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT_NAME";
+const AZURE_AUTHORITY: &str = "AZURE_AUTHORITY_HOST";
+const GOOGLE_TOKEN_URLS: [&str; 2] =
+    ["https://oauth2.googleapis.com/token", "https://accounts.google.com/o/oauth2/token"];
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Fails for a URL that the operator does not allow.
+type Check<'a> = &'a dyn Fn(&str) -> Result<(), String>;
+
+/// Opens a store with only `credentials`, whose names are those of the clouds' variables. `check` must fail for a URL
+/// that the operator does not allow. It sends no request and does not access a `file://` directory.
+pub fn open_for_delivery(
+    url: &str,
+    credentials: &BTreeMap<String, String>,
+    check: Check<'_>,
+    takes_weak: bool,
+    host: &Host,
+) -> Result<Bucket, String> {
+    check(url)?;
+    if let Some(name) = credentials.keys().find(|name| VARIABLES.iter().all(|(known, _)| known != name)) {
+        return Err(format!("a delivery cannot use {name:?} for an object store"));
+    }
+    let url = match url.split_once("://").map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest)) {
+        Some((scheme, rest)) if ["s3a", "s3n"].contains(&scheme.as_str()) => format!("s3://{rest}"),
+        Some((scheme, rest)) => format!("{scheme}://{rest}"),
+        None => url.to_owned(),
+    };
+    let endpoint_variable = match url.split(':').next() {
+        Some("gs") => "GOOGLE_BASE_URL",
+        Some("az") => "AZURE_STORAGE_ENDPOINT",
+        _ => "AWS_ENDPOINT_URL",
+    };
+    let wording = Wording { endpoint_variable, clock: host.clock().clone(), timeout: None };
+    let open = || -> Result<Arc<dyn ObjectStore>, String> {
+        let location = match Location::parse(&url)? {
+            Location::Directory(root) => return Ok(Arc::new(directory(&root, check, host)?)),
+            Location::Bucket(location) => location,
+        };
+        let variables: Variables = credentials.clone().into_iter().collect();
+        let endpoint = variables.get(endpoint_variable).unwrap_or_default().to_owned();
+        check_servers(&location, &endpoint, &variables, check)?;
+        let settings = StoreSettings { url: url.clone(), endpoint, ..Default::default() };
+        crate::store(&settings, takes_weak, variables, Caller::Delivery, Budget::default(), host)
+    };
+    let store = open().map_err(|why| wording.apply(&why))?;
+    let timeout = (!store.detects_stalls()).then_some(DIRECTORY_TIMEOUT);
+    let store = Reworded { inner: store, wording: Wording { timeout, ..wording } };
+    Ok(Bucket::new(Arc::new(store), host.clock().clone()))
+}
+
+/// The operator's own path may contain symbolic links. It is the shortest one that is allowed.
+fn directory(root: &Path, check: Check<'_>, host: &Host) -> Result<Directory, String> {
+    let allowed = root.ancestors().take_while(|path| check(&format!("file://{}", path.display())).is_ok());
+    let base = allowed.last().unwrap_or(root);
+    Directory::new(root.to_owned(), Some(base.to_owned()), host.entropy().clone())
+}
+
+/// Checks each value that decides where a request goes.
+fn check_servers(
+    location: &BucketLocation,
+    endpoint: &str,
+    variables: &Variables,
+    check: Check<'_>,
+) -> Result<(), String> {
+    let is_label = |text: &str| is_name(text) && !text.contains('.');
+    for name in ["AWS_REGION", AZURE_ACCOUNT] {
+        if !variables.get(name).is_none_or(is_label) {
+            return Err(format!("{name} is not valid: use only letters, digits and hyphens"));
+        }
+    }
+    if !variables.get("AZURE_TENANT_ID").is_none_or(is_name) {
+        return Err("AZURE_TENANT_ID is not valid: use the id or the domain of the tenant".to_owned());
+    }
+    let mut servers = Vec::new();
+    if !endpoint.is_empty() {
+        let source = "weir.remote.storage.endpoint";
+        let mut server = Endpoint::parse(endpoint, source)?.to_string();
+        if location.service == Service::S3
+            && variables.get("AWS_VIRTUAL_HOSTED_STYLE_REQUEST") == Some("true")
+        {
+            server = server.replacen("://", &format!("://{}.", location.bucket), 1);
+        }
+        servers.push((source, server));
+    } else if let (Service::Azure, Some(account)) = (location.service, variables.get(AZURE_ACCOUNT)) {
+        // Unlike a bucket, a container has a name that is unique only within its account.
+        servers.push((AZURE_ACCOUNT, format!("https://{account}.blob.core.windows.net")));
+    }
+    if let Some(authority) = variables.get(AZURE_AUTHORITY) {
+        servers.push((AZURE_AUTHORITY, Endpoint::parse(authority, AZURE_AUTHORITY)?.to_string()));
+    }
+    if let Some(key) = variables.get(GOOGLE_KEY) {
+        let key: serde_json::Value = serde_json::from_str(key).unwrap_or_default();
+        let urls = ["token_uri", "gcs_base_url"].into_iter().filter_map(|field| key[field].as_str());
+        servers
+            .extend(urls.filter(|url| !GOOGLE_TOKEN_URLS.contains(url)).map(|url| (GOOGLE_KEY, url.into())));
+    }
+    servers.iter().try_for_each(|(source, url)| check(url).map_err(|why| format!("{source}: {why}")))
+}
+
+/// Puts the settings of a delivery into the errors of a store, which name those of a broker.
+#[derive(Clone)]
+struct Wording {
+    endpoint_variable: &'static str,
+    clock: Clock,
+    /// Replaces the time-out of `Bucket`, whose error also names a setting of the broker.
+    timeout: Option<Duration>,
+}
+
+impl Wording {
+    fn apply(&self, text: &str) -> String {
+        let text = [
+            ("weir.remote.storage.url", "the URL of the delivery"),
+            ("weir.remote.storage.endpoint", self.endpoint_variable),
+            ("weir.remote.storage.region", "AWS_REGION"),
+            ("GOOGLE_APPLICATION_CREDENTIALS", GOOGLE_KEY),
+            ("AWS_CA_BUNDLE (S3) or SSL_CERT_FILE", "SSL_CERT_FILE on the nodes"),
+        ]
+        .into_iter()
+        .fold(text.to_owned(), |text, (of_broker, of_delivery)| text.replace(of_broker, of_delivery));
+        VARIABLES.into_iter().fold(text, |text, (name, is_secret)| {
+            let prefix = if is_secret { "secret." } else { "" };
+            text.replace(name, &format!("{prefix}{}", name.to_lowercase().replace('_', ".")))
+        })
+    }
+
+    fn around<'a, T: Send + 'a>(&self, request: StoreFuture<'a, T>) -> StoreFuture<'a, T> {
+        let wording = self.clone();
+        Box::pin(async move {
+            let result = match wording.timeout {
+                None => request.await,
+                Some(limit) => wording.clock.timeout(limit, request).await.unwrap_or_else(|_| {
+                    let seconds = limit.as_secs();
+                    Err(StoreError::Failed(format!("the directory did not respond within {seconds} s")))
+                }),
+            };
+            result.map_err(|error| match error {
+                StoreError::Failed(text) => StoreError::Failed(wording.apply(&text)),
+                error => error,
+            })
+        })
+    }
+}
+
+struct Reworded<T> {
+    inner: T,
+    wording: Wording,
+}
+
+impl ObjectStore for Reworded<Arc<dyn ObjectStore>> {
+    fn location(&self) -> String {
+        self.inner.location()
+    }
+
+    fn detects_stalls(&self) -> bool {
+        true
+    }
+
+    fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Object> {
+        self.wording.around(self.inner.get(key, range))
+    }
+
+    fn put<'a>(&'a self, key: &'a str, bytes: Bytes, condition: Condition) -> StoreFuture<'a, Version> {
+        self.wording.around(self.inner.put(key, bytes, condition))
+    }
+
+    fn begin<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Box<dyn Parts>> {
+        Box::pin(async move {
+            let inner = self.wording.around(self.inner.begin(key)).await?;
+            Ok(Box::new(Reworded { inner, wording: self.wording.clone() }) as Box<dyn Parts>)
+        })
+    }
+
+    fn copy<'a>(&'a self, from: &'a str, to: &'a str) -> StoreFuture<'a, ()> {
+        self.wording.around(self.inner.copy(from, to))
+    }
+
+    fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
+        self.wording.around(self.inner.delete(keys))
+    }
+
+    fn list<'a>(&'a self, dir: &'a str) -> StoreFuture<'a, Vec<Listed>> {
+        self.wording.around(self.inner.list(dir))
+    }
+
+    fn list_dirs<'a>(&'a self, dir: &'a str) -> StoreFuture<'a, Vec<String>> {
+        self.wording.around(self.inner.list_dirs(dir))
+    }
+}
+
+impl Parts for Reworded<Box<dyn Parts>> {
+    fn write(&mut self, bytes: Bytes) -> StoreFuture<'_, ()> {
+        self.wording.around(self.inner.write(bytes))
+    }
+
+    fn finish(self: Box<Self>) -> StoreFuture<'static, ()> {
+        self.wording.around(self.inner.finish())
+    }
+}

@@ -1,0 +1,66 @@
+// The pages of deliveries.
+const fs = require('node:fs');
+const { assert, assertAccessible, setUp, shows, test } = require('./support');
+const { choose, follow, submit } = require('./support/forms');
+
+const settings = [
+  'weir.delivery.allowed.destinations=file://{dir}/lake/',
+  'weir.audit.file={dir}/audit.log',
+  'weir.audit.topic=audit',
+];
+const suite = setUp({ brokers: 1, settings }, async (cluster) => {
+  await cluster.addUser('viewer', ['--operation', 'describe-configs', '--group', 'weir.delivery.clicks']);
+  await cluster.addUser('ann', ['--delivery', 'clicks', '--topic', 'clicks']);
+  fs.mkdirSync(cluster.file('lake'));
+  await weir('produce clicks', '{"n":1}\nnot JSON\n');
+  const options = '--from earliest --interval 1s --owner User:ann --jq .tag="<img>"';
+  await weir(`delivery create clicks --topic clicks --to file://${cluster.dir}/lake/clicks ${options}`);
+});
+
+const weir = (line, input) => suite.cluster.weir(line.split(' '), input);
+const PAGE = '/deliveries/clicks';
+
+test('a delivery shows its status, and a stopped one appears on the overview', async () => {
+  const page = await suite.open();
+  await shows(page, '/deliveries', /clicks\s+running\s+clicks\s+file:.*\s1\s*$/);
+  await assertAccessible(page, 'deliveries');
+  assert.match(await follow(page, 'clicks'), /Dead letters\s+1\s.*User:ann.*broker 1\s+running.*<img>/s);
+  const acl = '--allow-principal User:ann --topic clicks --operation read';
+  await weir(`acl remove ${acl}`);
+  await shows(page, '/', /Needs attention.*Deliveries are failing.*clicks is stopped: /s);
+  await shows(page, PAGE, /This delivery is stopped/);
+  await assertAccessible(page, 'delivery');
+  await weir(`acl add ${acl}`);
+  await shows(page, PAGE, /State\s+running/);
+});
+
+test('a user who may only see a delivery gets no button, and cannot change it', async () => {
+  const page = await suite.open('viewer');
+  assert.doesNotMatch(await shows(page, PAGE, /State\s+running/), /Pause|More/);
+  await shows(page, `${PAGE}/reset`, /You need the ALTER_CONFIGS permission/);
+  const response = await page.request.post(`${PAGE}/pause`, { headers: { 'sec-fetch-site': 'same-origin' } });
+  assert.match(await response.text(), /You need the ALTER_CONFIGS permission on the group/);
+  await shows(page, '/deliveries/other', /Permission denied/);
+});
+
+test('the owner pauses, resumes, resends, resets and deletes, and the audit page describes it', async () => {
+  const page = await suite.open('ann');
+  await page.goto(PAGE);
+  for (const [button, state] of [['Pause', /State\s+paused/], ['Resume', /State\s+running/]]) {
+    await submit(page, button);
+    await shows(page, PAGE, state);
+  }
+  await choose(page, 'Resend dead letters');
+  await submit(page, 'Resend');
+  await shows(page, PAGE, /^(?!.*in progress).*Dead letters\s+\d/s);
+  await choose(page, 'Reset');
+  const confirmed = { 'Type clicks to confirm': 'clicks' };
+  assert.match(await submit(page, 'Reset', { 'Start at': 'soon', ...confirmed }), /must be earliest, latest or a time/);
+  assert.match(await submit(page, 'Reset', { 'Start at': 'latest', ...confirmed }), /from\s+latest/);
+  await choose(page, 'Delete');
+  assert.match(await submit(page, 'Delete delivery', { 'Type clicks to confirm': 'no' }), /Nothing was changed/);
+  assert.match(await submit(page, 'Delete delivery', confirmed), /Deleted delivery clicks\.\s+No deliveries/);
+  const changes = ['delete', 'reset', 'resend the dead letters of', 'resume', 'pause', 'create'];
+  const sentences = new RegExp(changes.map((change) => `${change} delivery clicks`).join('.*'), 's');
+  await shows(await suite.open(), '/audit?text=clicks', sentences);
+});

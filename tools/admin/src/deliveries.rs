@@ -1,0 +1,119 @@
+//! Deliveries, as a user sees them. Definitions are config resources. The status and trials come from the dispatcher,
+//! which is one of the brokers.
+
+mod messages;
+pub mod operations;
+
+use std::time::Duration;
+
+use metadata::ResourceType;
+use metadata::deliveries::PREVIOUS_VERSION;
+use protocol::Str;
+use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
+use protocol::messages::{DescribeClusterRequest, IncrementalAlterConfigsRequest};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub use self::messages::{
+    Call, Changes, Counts, Description, Gap, LastError, Outcome, Preview, Refusal, State, TaskDescription,
+    Trial,
+};
+use crate::configs::{DELETE, SET, alterable};
+use crate::error::check_about;
+use crate::{AdminError, Client, ErrorKind};
+
+/// How long a worker may test a destination and read the first records.
+pub const TRIAL_TIME_MAX: Duration = Duration::from_secs(25);
+pub const TRIAL_ROWS_MAX: usize = 1000;
+const RETRY_WAIT: Duration = Duration::from_millis(100);
+
+/// The deliveries that the user may describe, by name.
+pub async fn list(client: &Client) -> Result<Vec<Description>, AdminError> {
+    call(client, &Call::Describe { name: None }).await
+}
+
+/// Fails with `NotFound` or `Forbidden`.
+pub async fn describe(client: &Client, name: &str) -> Result<Description, AdminError> {
+    let found: Vec<Description> = call(client, &Call::Describe { name: Some(name.to_owned()) }).await?;
+    let missing = || AdminError::new(ErrorKind::NotFound, format!("the delivery {name} does not exist"));
+    found.into_iter().next().ok_or_else(missing)
+}
+
+/// Checks the settings that `changes` would give, the owner's permissions and the destination, and decodes up to `rows`
+/// records. It changes nothing. `version` is as for `store`.
+pub async fn try_out(
+    client: &Client,
+    name: &str,
+    version: u64,
+    changes: &Changes,
+    rows: usize,
+) -> Result<Trial, AdminError> {
+    let mut changes = changes.clone();
+    changes.insert(PREVIOUS_VERSION.to_owned(), Some(version.to_string()));
+    let patient = client.with_timeout(client.timeout.max(TRIAL_TIME_MAX * 2));
+    call(&patient, &Call::Try { name: name.to_owned(), changes, rows }).await
+}
+
+/// Changes the definition if it still has this version, which is 0 for a new delivery.
+pub async fn store(client: &Client, name: &str, version: u64, changes: &Changes) -> Result<(), AdminError> {
+    let operation = |value: &Option<String>| if value.is_some() { SET } else { DELETE };
+    let mut configs: Vec<_> =
+        changes.iter().map(|(name, value)| alterable(name, operation(value), value.as_deref())).collect();
+    configs.push(alterable(PREVIOUS_VERSION, SET, Some(&version.to_string())));
+    let (resource_type, resource_name) = (ResourceType::DELIVERY.0, Str::from(name));
+    let resources =
+        vec![AlterConfigsResource { resource_type, resource_name, configs, ..Default::default() }];
+    let response = client.call(&IncrementalAlterConfigsRequest { resources, ..Default::default() }).await?;
+    for result in &response.responses {
+        let what = format!("delivery {name} was not changed");
+        let group = format!("group {}", metadata::deliveries::group_of(name));
+        check_about(&group, &what, result.error_code, result.error_message.as_ref())?;
+    }
+    Ok(())
+}
+
+/// Sends a call that may be repeated to the dispatcher. It is the live broker with the lowest id.
+pub async fn call<T: DeserializeOwned>(
+    client: &Client,
+    call: &(impl Serialize + Sync),
+) -> Result<T, AdminError> {
+    let clock = client.host.clock();
+    let deadline = clock.now() + client.timeout;
+    let delivery_call = serde_json::to_vec(call).expect("a call has only JSON's types").into();
+    let request = DescribeClusterRequest { delivery_call, ..Default::default() };
+    loop {
+        if client.cluster.view().brokers.is_empty() {
+            client.metadata(Some(&[])).await?;
+        }
+        let dispatcher = client.cluster.view().brokers.keys().min().copied().unwrap_or(-1);
+        match Box::pin(call_broker(client, dispatcher, &request)).await {
+            Err(error) if error.is_retriable() => {
+                client.cluster.forget_metadata();
+                if clock.now() >= deadline {
+                    return Err(error);
+                }
+                clock.sleep(RETRY_WAIT).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+async fn call_broker<T: DeserializeOwned>(
+    client: &Client,
+    id: i32,
+    request: &DescribeClusterRequest,
+) -> Result<T, AdminError> {
+    let reply = client.call_broker(id, request).await?.delivery_reply;
+    let unsupported = |_| {
+        let message =
+            format!("broker {id} does not support deliveries: it is not Weir, or an earlier release");
+        AdminError::new(ErrorKind::Unsupported, message)
+    };
+    let result: Result<T, Refusal> = serde_json::from_slice(&reply).map_err(unsupported)?;
+    result.map_err(|refusal| match refusal {
+        Refusal::Unavailable(message) => AdminError::new(ErrorKind::Unavailable, message),
+        Refusal::Forbidden(message) => AdminError::new(ErrorKind::Forbidden, message),
+        Refusal::Invalid(message) => AdminError::new(ErrorKind::Invalid, message),
+    })
+}

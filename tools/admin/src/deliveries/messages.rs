@@ -1,0 +1,157 @@
+//! What users ask the dispatcher of deliveries, and its replies. They travel as JSON in DescribeCluster.
+//!
+//! Releases exchange these messages, so a field is never renamed, and a new one has a default.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// New values by name. None deletes a setting.
+pub type Changes = BTreeMap<String, Option<String>>;
+
+/// The reply is a `Result` with a `Refusal` as its error. Not `Debug`, because it contains secrets.
+#[derive(Serialize, Deserialize)]
+pub enum Call {
+    /// Returns a list of `Description`.
+    Describe { name: Option<String> },
+    /// Returns a `Trial`.
+    Try { name: String, changes: Changes, rows: usize },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// Another attempt may succeed, perhaps at another broker.
+    Unavailable(String),
+    Forbidden(String),
+    Invalid(String),
+}
+
+/// From the best to the worst. A delivery has the worst state of its tasks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    Running,
+    Paused,
+    /// It is being reset, or does not yet run with its latest definition.
+    #[default]
+    Starting,
+    /// No worker has taken it.
+    Waiting,
+    /// An outage that may end by itself.
+    Retrying,
+    /// A person must act. It continues by itself afterwards.
+    Stopped,
+}
+
+impl State {
+    pub const ALL: [State; 6] =
+        [State::Running, State::Paused, State::Starting, State::Waiting, State::Retrying, State::Stopped];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            State::Running => "running",
+            State::Paused => "paused",
+            State::Starting => "starting",
+            State::Waiting => "waiting",
+            State::Retrying => "retrying",
+            State::Stopped => "stopped",
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Description {
+    pub name: String,
+    pub version: u64,
+    pub owner: String,
+    /// Those that were set, without secrets.
+    pub settings: BTreeMap<String, String>,
+    /// The names of the secret settings, with their prefix.
+    pub secrets: Vec<String>,
+    /// `reset` or `resend`, until a worker has done it.
+    pub pending: Option<String>,
+    /// It comes from a backup, and has not been resumed since. The value of the setting `restored`.
+    pub restored: Option<String>,
+    pub state: State,
+    /// The reason for the state, if it is worse than `Starting`.
+    pub error: Option<String>,
+    pub last_error: Option<LastError>,
+    /// Why compaction or expiry of a table fails. Records are still delivered.
+    pub maintenance_error: Option<String>,
+    /// By the timestamp of the record. None if no record is known to wait.
+    pub oldest_undelivered_age_ms: Option<i64>,
+    /// Over the last minute, or the last two intervals if they are longer.
+    pub records_per_second: f64,
+    /// Since the tasks started, or since the dispatcher did.
+    pub counts: Counts,
+    /// The latest offsets that were deleted before their delivery.
+    pub gaps: Vec<Gap>,
+    pub tasks: Vec<TaskDescription>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LastError {
+    pub message: String,
+    /// Since it was last reported.
+    pub age_ms: i64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Counts {
+    /// Including filtered records and dead letters.
+    pub records: u64,
+    pub dead_letters: u64,
+    /// The offsets in gaps.
+    pub lost_offsets: u64,
+    /// Batches that were written again with other settings or schemas. Their records may appear twice.
+    pub changed_batches: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    pub partition: i32,
+    pub start_offset: i64,
+    /// The first offset after the gap.
+    pub end_offset: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TaskDescription {
+    /// The number of the task, `reset` or `resend`.
+    pub name: String,
+    /// Such as `broker 1`, or the name of a worker process.
+    pub worker: Option<String>,
+    pub state: State,
+    pub error: Option<String>,
+}
+
+/// The result of a trial in which the settings and the permissions were right.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Trial {
+    /// None if the destination passed its test.
+    pub destination_error: Option<String>,
+    pub previews: Vec<Preview>,
+}
+
+/// What a record becomes before the destination encodes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Preview {
+    pub partition: i32,
+    pub offset: i64,
+    pub outcome: Outcome,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// As JSON.
+    Row(String),
+    Tombstone,
+    Filtered,
+    /// With the reason.
+    DeadLetter(String),
+}

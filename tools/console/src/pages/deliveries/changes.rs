@@ -1,0 +1,93 @@
+//! Pauses, resumes, resets and deletes a delivery, and sends its dead letters again.
+
+use admin::deliveries::Description;
+use admin::deliveries::operations::{self, Change};
+use protocol::access::Operation;
+
+use super::{may, url};
+use crate::cells::topic_link;
+use crate::html::form::Field;
+use crate::page::Page;
+use crate::prelude::*;
+
+/// Does not wait for the tasks, because the next page shows their progress.
+async fn apply(visit: &Visit, change: Change, notice: &str) -> Outcome {
+    let name = visit.param("name");
+    let stored = operations::change(visit.client(), name, &change, false).await?;
+    operations::wait_until_known(visit.client(), name, &stored).await?;
+    visit.done(url(visit, name), notice)
+}
+
+/// The delivery of the URL, and the page for a form that changes it.
+async fn requested<'a>(visit: &'a Visit, title: &str) -> Result<(Description, Page<'a>), Problem> {
+    let name = visit.param("name");
+    let delivery = operations::describe(visit.client(), name).await?;
+    // A submitted form reaches the broker, which records the denial.
+    if !visit.is_post() && !may(visit, Operation::AlterConfigs, name) {
+        return Err(Problem::denied("You need the ALTER_CONFIGS permission on the group of the delivery."));
+    }
+    let page = visit.page(title).crumb("Deliveries", visit.url("/deliveries")).crumb(name, url(visit, name));
+    Ok((delivery, page))
+}
+
+pub(super) async fn pause(visit: Visit) -> Outcome {
+    apply(&visit, Change::Pause, "Paused the delivery.").await
+}
+
+pub(super) async fn resume(visit: Visit) -> Outcome {
+    apply(&visit, Change::Resume, "Resumed the delivery.").await
+}
+
+pub(super) async fn cancel_resend(visit: Visit) -> Outcome {
+    apply(&visit, Change::CancelResend, "Cancelled the resend.").await
+}
+
+pub(super) async fn resend(visit: Visit) -> Outcome {
+    let (delivery, page) = requested(&visit, "Resend dead letters").await?;
+    let fields = html! {
+        p {
+            "This delivers the messages in " (topic_link(&visit, &delivery.dead_letter_topic()))
+            " that have not been sent again yet. Those that fail again become new dead letters."
+        }
+        (form::submit("Resend"))
+    };
+    page.form(fields, apply(&visit, Change::Resend, "Started to send the dead letters again.")).await
+}
+
+pub(super) async fn reset(visit: Visit) -> Outcome {
+    let (delivery, page) = requested(&visit, "Reset").await?;
+    let from = Field::new(&visit, "from", "Start at")
+        .hint("`earliest`, `latest`, or a time such as `2026-11-24T10:00:00Z`");
+    let fields = html! {
+        p {
+            "Messages after the new position are delivered again, so the destination may have them twice. "
+            "Undelivered messages before it are skipped."
+        }
+        (from.required().text())
+        (form::confirmation(&delivery.name))
+        (form::danger("Reset"))
+    };
+    let submit = async {
+        visit.confirm(&delivery.name)?;
+        let from = admin::pasted::name(visit.param("from")).to_owned();
+        apply(&visit, Change::Reset { from }, "Started the reset.").await
+    };
+    page.form(fields, submit).await
+}
+
+pub(super) async fn delete(visit: Visit) -> Outcome {
+    let (Description { name, .. }, page) = requested(&visit, "Delete").await?;
+    let fields = html! {
+        p { "This deletes the delivery, its secrets and its offsets. The delivered data and the dead-letter topic stay." }
+        (form::confirmation(&name))
+        (form::danger("Delete delivery"))
+    };
+    let submit = async {
+        visit.confirm(&name)?;
+        let (_, remaining) = operations::delete(visit.client(), &name).await?;
+        let groups =
+            if remaining.is_empty() { "" } else { " Its groups could not be deleted, and will expire." };
+        visit.done(visit.url("/deliveries"), format!("Deleted delivery {name}.{groups}"))
+    };
+    page.form(fields, submit).await
+}

@@ -1,0 +1,176 @@
+//! `weir delivery`: create, list, describe, alter, apply, pause, resume, reset, resend, delete, worker.
+
+use admin::deliveries::operations::{self, Change, FROM, Stored};
+use admin::deliveries::{self, Description, State};
+use admin::wait_limit::WaitLimit;
+use admin::{AdminError, Client};
+use metadata::deliveries::TOPIC;
+
+use crate::cli::{DeliveryCommand, DeliveryDefinitionArgs};
+use crate::output::{Output, printable};
+
+mod settings;
+mod show;
+pub(crate) mod worker;
+
+/// Runs the command and returns its output.
+pub async fn run(client: Client, wait_limit: WaitLimit, command: DeliveryCommand) -> Result<Output, String> {
+    // Errors and notes quote destinations and other users.
+    let mut output = execute(&client, wait_limit, command).await.map_err(|why| printable(&why))?;
+    for text in output.remarks.notes.iter_mut().chain(&mut output.remarks.failures) {
+        *text = printable(text);
+    }
+    Ok(output)
+}
+
+async fn execute(client: &Client, limit: WaitLimit, command: DeliveryCommand) -> Result<Output, String> {
+    match command {
+        DeliveryCommand::Create(args) => {
+            define(client, limit, &args, &Change::Create(settings::read(&args, &[])?)).await
+        }
+        DeliveryCommand::Apply(args) => {
+            define(client, limit, &args, &Change::Apply(settings::read(&args, &[])?)).await
+        }
+        DeliveryCommand::Alter { definition, unset, reset } => {
+            alter(client, limit, &definition, &unset, reset).await
+        }
+        DeliveryCommand::Worker(_) => unreachable!("`worker::run` has taken it"),
+        DeliveryCommand::List => Ok(show::list(&deliveries::list(client).await?)),
+        DeliveryCommand::Describe { name } => Ok(show::details(&operations::describe(client, &name).await?)),
+        DeliveryCommand::Pause { name } => {
+            let stored = operations::change(client, &name, &Change::Pause, false).await?;
+            let after = operations::wait_until_started(client, limit, &name, &stored).await;
+            Ok(outcome(&name, "paused", &after, true))
+        }
+        DeliveryCommand::Resume { name } => {
+            let stored = operations::change(client, &name, &Change::Resume, false).await?;
+            let after = operations::wait_until_started(client, limit, &name, &stored).await;
+            let mut output = outcome(&name, "resumed", &after, false);
+            output.remarks.notes.extend(stored.before.and_then(|before| before.restored));
+            Ok(output)
+        }
+        DeliveryCommand::Reset { name, from, execute } => reset(client, limit, &name, from, execute).await,
+        DeliveryCommand::Resend { name, cancel: false } => resend(client, limit, &name).await,
+        DeliveryCommand::Resend { name, cancel: true } => {
+            let stored = operations::change(client, &name, &Change::CancelResend, false).await?;
+            let after = operations::wait_until_started(client, limit, &name, &stored).await;
+            Ok(outcome(&name, if stored.is_changed { "cancelled" } else { "unchanged" }, &after, true))
+        }
+        DeliveryCommand::Delete { name } => {
+            let (before, notes) = operations::delete(client, &name).await?;
+            let mut output = Output::new(&["delivery", "deleted"]);
+            output.row(vec![name.into(), true.into()]);
+            output.remarks.notes = notes;
+            output.note(format!("the dead-letter topic {} was not deleted", before.dead_letter_topic()));
+            Ok(output)
+        }
+    }
+}
+
+async fn alter(
+    client: &Client,
+    limit: WaitLimit,
+    args: &DeliveryDefinitionArgs,
+    unset: &[String],
+    resets: bool,
+) -> Result<Output, String> {
+    let changes = settings::read(args, unset)?;
+    if changes.is_empty() && !args.dry_run {
+        return Err("nothing to change; give an option such as --interval, --set or --unset".to_owned());
+    }
+    let present = operations::describe(client, &args.name).await?;
+    for name in unset {
+        let is_set = |name: &String| present.settings.contains_key(name) || present.secrets.contains(name);
+        if !is_set(name) && present.secrets.contains(&settings::secret_name(name)) {
+            return Err(format!("{name} is a secret; use --unset {}", settings::secret_name(name)));
+        }
+    }
+    let moves_from = changes.get(FROM).is_some_and(|from| from.as_ref() != present.settings.get(FROM));
+    let mut output = define(client, limit, args, &Change::Alter { changes, resets }).await?;
+    if moves_from && !resets && !args.dry_run {
+        output.note("the position has not changed: from applies only to a reset; see `weir delivery reset`");
+    }
+    Ok(output)
+}
+
+async fn define(
+    client: &Client,
+    limit: WaitLimit,
+    args: &DeliveryDefinitionArgs,
+    change: &Change,
+) -> Result<Output, String> {
+    let name = &args.name;
+    if args.dry_run {
+        return Ok(show::trial(operations::preview(client, name, change, args.rows.into()).await?));
+    }
+    let stored = operations::change(client, name, change, args.force).await?;
+    let after = operations::wait_until_started(client, limit, name, &stored).await;
+    let result = match &stored {
+        Stored { before: None, .. } => "created",
+        Stored { is_changed: true, .. } => "changed",
+        Stored { is_changed: false, .. } => "unchanged",
+    };
+    let mut output = outcome(name, result, &after, args.force || !stored.is_changed);
+    if let Some(why) = &stored.destination_error {
+        output.note(format!("the destination failed its test: {why}"));
+    }
+    if let (Some(before), Ok(after)) = (&stored.before, &after)
+        && before.owner != after.owner
+    {
+        output.note(format!("the owner is now {} instead of {}", after.owner, before.owner));
+    }
+    Ok(output)
+}
+
+async fn reset(
+    client: &Client,
+    limit: WaitLimit,
+    name: &str,
+    from: String,
+    execute: bool,
+) -> Result<Output, String> {
+    let effect = operations::reset_effect(&from)?;
+    if execute {
+        let stored = operations::change(client, name, &Change::Reset { from }, false).await?;
+        let after = operations::wait_until_started(client, limit, name, &stored).await;
+        return Ok(outcome(name, "reset", &after, false));
+    }
+    let present = operations::describe(client, name).await?;
+    let mut output = Output::new(&["delivery", "topic", "from", "effect"]);
+    output.row(vec![name.into(), present.setting(TOPIC).into(), from.into(), effect.into()]);
+    output.note("this was a dry run; add --execute to reset the delivery");
+    Ok(output)
+}
+
+async fn resend(client: &Client, limit: WaitLimit, name: &str) -> Result<Output, String> {
+    let stored = operations::change(client, name, &Change::Resend, false).await?;
+    let after = operations::wait_until_resent(client, limit, name, &stored).await;
+    let finished = after.as_ref().ok().filter(|after| after.pending.is_none());
+    let mut output = outcome(name, if finished.is_some() { "resent" } else { "resending" }, &after, false);
+    output.note(match finished {
+        Some(after) => {
+            format!("records that failed again are new dead letters in {}", after.dead_letter_topic())
+        }
+        None => format!("the resend continues; `weir delivery resend {name} --cancel` stops it"),
+    });
+    Ok(output)
+}
+
+/// The result of a stored change. The command fails if the delivery is stuck, unless it `may_be_stuck`.
+fn outcome(name: &str, result: &str, after: &Result<Description, AdminError>, may_be_stuck: bool) -> Output {
+    let mut output = Output::new(&["delivery", "result", "state"]);
+    output.row(vec![name.into(), result.into(), after.as_ref().ok().map(|it| it.state.name()).into()]);
+    match after {
+        Err(error) => output.failure(error),
+        Ok(after) if after.state > State::Starting => {
+            let why = after.error.as_deref().unwrap_or("no reason was reported");
+            let text = format!("the delivery {name} is {}: {why}", after.state.name());
+            match after.is_stuck() && !may_be_stuck {
+                true => output.failure(format!("{text}; it is stored, and continues when that is corrected")),
+                false => output.note(text),
+            }
+        }
+        Ok(_) => {}
+    }
+    output
+}

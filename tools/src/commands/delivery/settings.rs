@@ -1,0 +1,159 @@
+//! Collects the settings of a delivery from a file, options and the sources of secrets.
+//!
+//! No error repeats a value or a malformed argument, because it may be a secret.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::Path;
+
+use admin::deliveries::Changes;
+use admin::deliveries::operations::{DEAD_LETTER_TOPIC, FROM, TASKS};
+use admin::pasted;
+use encoding_rs::{Encoding, UTF_8};
+use metadata::deliveries::{OWNER, SECRET_PREFIX, STATE, TO, TOPIC};
+use node::settings;
+
+use crate::cli::DeliveryDefinitionArgs;
+
+const SECRET_BYTES_MAX: usize = 32 << 10;
+const SECRET_FORMS: &str = "NAME=@FILE or NAME=env:VARIABLE";
+
+/// An empty value deletes its setting.
+pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String]) -> Result<Changes, String> {
+    let options = [
+        (TOPIC, args.topic.clone()),
+        (TO, args.to.clone()),
+        ("format", args.data_format.clone()),
+        ("interval", args.interval.clone()),
+        (FROM, args.from.clone()),
+        ("jq", args.jq.clone()),
+        (TASKS, args.tasks.map(|count| count.to_string())),
+        ("batch.bytes", args.batch_bytes.map(|bytes| bytes.to_string())),
+        (DEAD_LETTER_TOPIC, args.dead_letter_topic.clone()),
+        (OWNER, args.owner.clone()),
+        ("credentials", args.credentials.clone()),
+    ];
+    let named = options.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    let named = named.map(|(name, value)| Ok((name.to_owned(), pasted::name(&value).to_owned())));
+    let given = named
+        .chain(args.set.iter().map(|text| plain_setting(text)))
+        .chain(args.secrets.iter().map(|text| secret_setting(text)))
+        .chain(unset.iter().map(|name| Ok((pasted::name(name).to_owned(), String::new()))));
+    let mut of_options = BTreeMap::new();
+    for setting in given {
+        let (name, value) = setting?;
+        if of_options.insert(name.clone(), value).is_some() {
+            return Err(format!("the setting {name} is given twice"));
+        }
+    }
+    let mut values = args.file.as_deref().map(read_file).transpose()?.unwrap_or_default();
+    values.extend(of_options);
+    if let Some(name) = STATE.into_iter().find(|name| *name != OWNER && values.contains_key(*name)) {
+        return Err(format!("{name} is not a setting; the cluster maintains it"));
+    }
+    Ok(values.into_iter().map(|(name, value)| (name, Some(value).filter(|it| !it.is_empty()))).collect())
+}
+
+/// The name of a secret setting, whose prefix users may omit.
+pub(super) fn secret_name(name: &str) -> String {
+    format!("{SECRET_PREFIX}{}", name.strip_prefix(SECRET_PREFIX).unwrap_or(name))
+}
+
+fn read_file(path: &Path) -> Result<BTreeMap<String, String>, String> {
+    let mut values = BTreeMap::new();
+    // A malformed line may be the rest of a secret that has several lines.
+    let malformed = |line| {
+        let advice = r"write a line break in a value as \n, and a backslash as \\";
+        format!("{}, line {line}: expected NAME=VALUE; {advice}", path.display())
+    };
+    let properties = settings::read_file(path).map_err(|error| match error {
+        settings::Error::BadLine { source, .. } => malformed(source.line),
+        error => error.to_string(),
+    })?;
+    for property in properties {
+        if !is_name(&property.name) {
+            return Err(malformed(property.line));
+        }
+        values.insert(property.name, property.value);
+    }
+    settings::resolve(&mut values).map_err(|why| format!("{}: {why}", path.display()))?;
+    values.retain(|name, _| !name.starts_with("config.providers"));
+    Ok(values)
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || ['.', '-', '_'].contains(&c))
+}
+
+fn split(text: &str) -> Option<(&str, &str)> {
+    let (name, value) = text.split_once('=')?;
+    Some((pasted::name(name), value.trim())).filter(|(name, _)| is_name(name))
+}
+
+fn plain_setting(text: &str) -> Result<(String, String), String> {
+    let (name, value) = split(text).ok_or("--set expects NAME=VALUE")?;
+    if name.starts_with(SECRET_PREFIX) {
+        return Err(format!(
+            "{name} cannot be given with --set, because other processes can read arguments; use --secret {SECRET_FORMS}"
+        ));
+    }
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+#[allow(clippy::disallowed_methods)] // Reads the user's environment.
+fn secret_setting(text: &str) -> Result<(String, String), String> {
+    let malformed = || format!("--secret expects {SECRET_FORMS}, never the secret itself");
+    let (name, source) = split(text).ok_or_else(malformed)?;
+    let value = match (source.strip_prefix('@'), source.strip_prefix("env:")) {
+        (Some(path), _) => read_secret(path).map_err(|why| format!("its file cannot be read: {why}")),
+        (_, Some(variable)) => std::env::var(variable).map_err(|_| "its variable is not set".to_owned()),
+        _ => return Err(malformed()),
+    };
+    let value = value.map_err(|why| format!("--secret {name}: {why}"))?;
+    match value.trim_end_matches(['\r', '\n']) {
+        "" => Err(format!("--secret {name}: the secret is empty")),
+        value => Ok((secret_name(name), value.replace("\r\n", "\n"))),
+    }
+}
+
+/// Accepts UTF-8, and UTF-16 with a byte-order mark.
+#[allow(clippy::disallowed_methods, clippy::disallowed_types)] // Reads the user's file or standard input.
+fn read_secret(path: &str) -> Result<String, String> {
+    let source: Box<dyn Read> = match path {
+        "-" => Box::new(std::io::stdin()),
+        path => Box::new(std::fs::File::open(path).map_err(|error| error.to_string())?),
+    };
+    let mut bytes = Vec::new();
+    source.take(SECRET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    if bytes.len() > SECRET_BYTES_MAX {
+        return Err(format!("it has more than {SECRET_BYTES_MAX} bytes"));
+    }
+    let (encoding, mark) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
+    let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
+    text.filter(|text| !text.contains('\0'))
+        .map(String::from)
+        .ok_or_else(|| "it is not UTF-8 text".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::disallowed_methods)]
+    use super::*;
+
+    #[test]
+    fn a_secret_is_the_text_of_its_file_however_it_was_saved() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("secret");
+        let read = |bytes: &[u8]| {
+            std::fs::write(&path, bytes).expect("written");
+            secret_setting(&format!("key=@{}", path.display()))
+        };
+        let utf16: Vec<u8> = "\u{feff} é\r\nb\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [" é\nb".as_bytes(), "\u{feff} é\r\nb\r\n".as_bytes(), &utf16] {
+            assert_eq!(read(bytes), Ok(("secret.key".to_owned(), " é\nb".to_owned())));
+        }
+        for bytes in [&b"\xe9"[..], b"a\0b\0", b"\r\n", &vec![b'x'; SECRET_BYTES_MAX + 1]] {
+            assert!(read(bytes).is_err());
+        }
+    }
+}
