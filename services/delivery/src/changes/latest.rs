@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rows::RowError;
 
 use super::{Change, Changes, key_bytes};
-use crate::batch::Batch;
+use crate::batch::{Batch, share_thread};
 use crate::destination::Rejection;
 
 /// A record whose change no later record replaces. `Changes::resolve` decodes it.
@@ -23,7 +23,7 @@ impl Changes {
     ///
     /// `accept` sees each change except skips. A change that it rejects does not replace an earlier one. Its third
     /// argument is true if the change has an unchanged field whose value is in no earlier record.
-    pub fn latest(
+    pub async fn latest(
         &self,
         batch: &Batch,
         indexes: impl IntoIterator<Item = usize>,
@@ -31,7 +31,8 @@ impl Changes {
     ) -> (Vec<Latest>, Vec<Rejection>) {
         let (mut kept, mut rejections) = (Vec::new(), Vec::new());
         let mut by_key: BTreeMap<Vec<u8>, Latest> = BTreeMap::new();
-        for index in indexes {
+        for (at, index) in indexes.into_iter().enumerate() {
+            share_thread(at).await;
             let added = self.change(&*batch.decoder, &batch.records[index]).and_then(|change| {
                 let (key, names) = match &change {
                     Change::Skip => return Ok(()),

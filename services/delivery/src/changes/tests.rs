@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::*;
+use crate::batch::{Batch, Plan};
 use crate::decoding::RecordDecoder;
 
 /// The change as text, or the reason of its rejection.
@@ -49,4 +50,17 @@ fn every_form_of_the_placeholder_is_an_unchanged_field() {
     assert_eq!(change(&debezium, None, Some(r#"{"op":"d","before":{"id":3,"a":1}}"#)), r#"delete {"id":3}"#);
     assert!(change(&debezium, None, Some(r#"{"op":"t"}"#)).contains("truncated"));
     assert!(change(&debezium, None, Some(r#"{"id":1}"#)).contains("not a Debezium event"));
+}
+
+#[tokio::test]
+async fn reducing_a_large_batch_lets_other_tasks_run() {
+    let changes = Changes::new(&mut Options::new([("mode", "upsert")])).unwrap();
+    let (key, value) = (Some(Bytes::from("k")), Some(Bytes::from(r#"{"a":1}"#)));
+    let record = Record { partition: 0, offset: 0, timestamp_ms: 0, key, value, headers: Vec::new() };
+    let (id, topic, offsets) = (protocol::Uuid(1), "t".to_owned(), [(0, 0..1000)].into());
+    let plan = Plan { delivery_id: id, topic, topic_id: id, task: 0, number: 0, offsets, time_ms: 0 };
+    let batch = Batch { plan, records: vec![record; 1000], decoder: Box::new(RecordDecoder::json()) };
+    let other = tokio::spawn(async {});
+    let (latest, _) = changes.latest(&batch, 0..1000, |_, _, _| Ok(())).await;
+    assert_eq!((latest.len(), other.is_finished()), (1, true));
 }

@@ -80,7 +80,7 @@ impl Destination for ClickHouse {
                     indexes = insert.search(&indexes, &mut rejections).await?;
                     if let Some(why) = insert.send(&self.name, &indexes).await? {
                         return Err(Failure::Refused(format!(
-                            "a key, an index or a view of {} rejects a row: {why}",
+                            "a materialized view or a projection of {} rejects a row: {why}",
                             self.name
                         )));
                     }
@@ -199,6 +199,26 @@ impl ClickHouse {
         Ok((table, window))
     }
 
+    /// The expressions of the partition key, the sorting key and the indexes.
+    async fn key_expressions(&self) -> Result<Vec<String>, Failure> {
+        let (database, name) = (quoted(&self.database, '\''), quoted(&self.table, '\''));
+        let keys = format!(
+            "SELECT arrayJoin([partition_key, sorting_key]) FROM system.tables WHERE database = {database} AND name = {name}"
+        );
+        let indexes = format!(
+            "SELECT expr FROM system.data_skipping_indices WHERE database = {database} AND table = {name}"
+        );
+        let mut expressions = self.query::<1>(&keys).await?.concat();
+        match self.query::<1>(&indexes).await {
+            Ok(rows) => expressions.extend(rows.concat()),
+            // The user may lack the permission to list them.
+            Err(Failure::Refused(_)) => {}
+            Err(failure) => return Err(failure),
+        }
+        expressions.retain(|it| !it.is_empty());
+        Ok(expressions)
+    }
+
     fn is_keyed(&self) -> bool {
         self.changes.mode() != Mode::Append
     }
@@ -293,7 +313,8 @@ impl Insert<'_> {
         Ok(encoder.finish().expect("a vector accepts every write"))
     }
 
-    /// Returns the good records. An empty copy of the table has the same constraints and computed columns.
+    /// Returns the good records. An empty copy of the table has the same constraints and computed columns, and one
+    /// more column that computes the keys and indexes.
     async fn search(
         &self,
         indexes: &[usize],
@@ -305,6 +326,11 @@ impl Insert<'_> {
         let drop = format!("DROP TABLE IF EXISTS {copy}");
         server.query::<0>(&drop).await?;
         server.query::<0>(&format!("CREATE TABLE {copy} AS {} ENGINE = Null", server.name)).await?;
+        let expressions = server.key_expressions().await?;
+        if !expressions.is_empty() {
+            let column = format!("weir_check UInt8 MATERIALIZED ignore({})", expressions.join(", "));
+            server.query::<0>(&format!("ALTER TABLE {copy} ADD COLUMN {column}")).await?;
+        }
         let (mut search, mut good) = (Search::new(indexes.len(), indexes.len()), Vec::new());
         while let Some(range) = search.range() {
             match self.send(&copy, &indexes[range.clone()]).await? {

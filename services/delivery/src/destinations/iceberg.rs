@@ -119,7 +119,7 @@ impl Iceberg {
         for attempt in 0..ATTEMPTS_MAX {
             let Some(base) = self.table.load().await? else {
                 self.settings.check_creation()?;
-                match selection::first_columns(&self.settings, batch) {
+                match selection::first_columns(&self.settings, batch).await {
                     Ok((columns, key, time_types)) => {
                         let partition_by = &self.settings.partition_by;
                         let table = iceberg::NewTable { columns, key: &key, partition_by, time_types };
@@ -165,7 +165,7 @@ impl Iceberg {
         batch: &Batch,
         indexes: &[usize],
     ) -> Result<(Selection, Stored), Failure> {
-        let selection = Selection::new(&self.settings, base, batch, indexes, &Stored::new())?;
+        let selection = Selection::new(&self.settings, base, batch, indexes, &Stored::new()).await?;
         let (keys, names) = &selection.wanted;
         let mut columns = base.schema()?.columns;
         columns.retain(|column| names.contains(&column.name));
@@ -174,7 +174,7 @@ impl Iceberg {
         }
         let stored =
             self.table.rows_with_keys(base, &selection.key_columns, keys, &columns, STORED_BYTES_MAX).await?;
-        Ok((Selection::new(&self.settings, base, batch, indexes, &stored)?, stored))
+        Ok((Selection::new(&self.settings, base, batch, indexes, &stored).await?, stored))
     }
 
     async fn write_rows(

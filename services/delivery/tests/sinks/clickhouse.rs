@@ -109,6 +109,28 @@ async fn a_repeated_batch_is_stored_once_without_its_bad_rows() {
 
 #[tokio::test]
 #[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn rows_on_which_a_key_or_an_index_fails_are_rejected() {
+    let server = Server::start();
+    let table = "CREATE TABLE own (p String, s String, x String, INDEX i toUInt8(x) TYPE minmax) ENGINE = MergeTree \
+        PARTITION BY toUInt8(p) ORDER BY (p, toUInt8(s)) SETTINGS non_replicated_deduplication_window = 100";
+    assert_eq!(server.sql(table), "");
+    let row = |p, s, x| format!(r#"{{"p":"{p}","s":"{s}","x":"{x}"}}"#);
+    // In the second batch, the server may store the first partitions before it fails.
+    let first = [row("1", "1", "1"), row("?", "1", "1")];
+    let second =
+        [row("2", "1", "1"), row("3", "1", "1"), row("4", "?", "1"), row("5", "1", "?"), row("4", "2", "1")];
+    for (number, rows, rejected) in [(0, &first[..], &[1][..]), (1, &second, &[2, 3])] {
+        let batch =
+            batch_of(number, 10 * number as i64, &rows.iter().map(String::as_str).collect::<Vec<_>>());
+        for _ in 0..2 {
+            assert_eq!(indexes(&server.open("own", "append").write(&batch).await.unwrap()), rejected);
+        }
+    }
+    assert_eq!(server.sql("SELECT p, s FROM own ORDER BY p"), "1|1\n2|1\n3|1\n4|2\n");
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
 async fn debezium_replaces_and_deletes_rows() {
     let server = Server::start();
     let event = |offset, id: i32, op: &str, text: &str| {

@@ -143,14 +143,15 @@ fn key_of(key: &Row<'_>, columns: &[Column]) -> Result<Key, RowError> {
 }
 
 /// The columns, the key and the times of a new table. If no record has a row, the error holds the rejections of the batch.
-pub(super) fn first_columns(
+pub(super) async fn first_columns(
     settings: &Settings,
     batch: &Batch,
 ) -> Result<(Vec<Column>, Vec<String>, TimeTypes), Vec<Rejection>> {
     let (mut columns, mut key_names) = (ValidColumns::new(Columns::default()), None);
     let mut time_types = TimeTypes::new();
-    let (_, rejections) =
-        settings.changes.latest(batch, 0..batch.records.len(), |_, change, lacks_values| {
+    let (_, rejections) = settings
+        .changes
+        .latest(batch, 0..batch.records.len(), |_, change, lacks_values| {
             let (key, row, schema) = match change {
                 Change::Upsert { unchanged, .. } if lacks_values => return Err(placeholder(unchanged)),
                 Change::Upsert { key, row, columns, .. } => (key, row, *columns),
@@ -167,7 +168,8 @@ pub(super) fn first_columns(
             columns.add(row, schema, |before, after| check_stable(settings, key, before, after))?;
             key_names.get_or_insert_with(|| key.iter().map(|(name, _)| name.to_string()).collect());
             Ok(())
-        });
+        })
+        .await;
     key_names.map(|key| (with_origin_columns(columns.columns.to_vec()), key, time_types)).ok_or(rejections)
 }
 
@@ -223,7 +225,7 @@ impl Selector<'_> {
 }
 
 impl Selection {
-    pub(super) fn new(
+    pub(super) async fn new(
         settings: &Settings,
         base: &Metadata,
         batch: &Batch,
@@ -243,11 +245,13 @@ impl Selection {
             wanted: Default::default(),
         };
         let mut places: Vec<Place> = vec![(None, None); batch.records.len()];
-        let (mut latest, rejections) =
-            settings.changes.latest(batch, indexes.iter().copied(), |index, change, lacks_values| {
+        let (mut latest, rejections) = settings
+            .changes
+            .latest(batch, indexes.iter().copied(), |index, change, lacks_values| {
                 places[index] = selector.accept(&batch.records[index], change, lacks_values)?;
                 Ok(())
-            });
+            })
+            .await;
         let Selector { schema, key_columns, columns, numbers, wanted, .. } = selector;
         // Two spellings of a key, such as those of one time, are the same key in the table.
         let last: BTreeMap<_, _> =

@@ -83,7 +83,7 @@ impl Load<'_> {
         let is_append = changes.mode() == Mode::Append;
         let (latest, rejections) = match is_append {
             true => Default::default(),
-            false => changes.latest(batch, indexes.iter().copied(), |_, _, _| Ok(())),
+            false => changes.latest(batch, indexes.iter().copied(), |_, _, _| Ok(())).await,
         };
         let appended = indexes.iter().filter(|_| is_append);
         let appended = appended.map(|index| changes.change(&*batch.decoder, &batch.records[*index]));
