@@ -29,7 +29,8 @@ impl ResourceType {
     pub const CLIENT_METRICS: ResourceType = ResourceType(16);
     pub const GROUP: ResourceType = ResourceType(32);
     pub const MIRROR: ResourceType = ResourceType(100);
-    /// 101 has the sessions of the console.
+    /// Clients cannot read or change this resource.
+    pub const CONSOLE_SESSIONS: ResourceType = ResourceType(101);
     pub const DELIVERY: ResourceType = ResourceType(102);
     /// The deleted topics of a cluster with an object store. Clients cannot read or change this resource.
     pub const DELETED_TOPICS: ResourceType = ResourceType(110);

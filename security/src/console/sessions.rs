@@ -12,7 +12,7 @@ use protocol::messages::ConfigRecord;
 use serde::{Deserialize, Serialize};
 
 /// Each session is a config resource of this type, which no request of a client can name.
-const KIND: ResourceType = ResourceType(101);
+const KIND: ResourceType = ResourceType::CONSOLE_SESSIONS;
 const CONFIG: &str = "session";
 /// A further log-in ends the session that would expire first.
 const SESSIONS_PER_USER_MAX: usize = 32;
