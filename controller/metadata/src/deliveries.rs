@@ -108,8 +108,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
     }
 }
 
-/// Whether a value must not appear in any output. A URL with a password or a query is never stored, but may be logged
-/// with its refusal.
+/// Whether a value must not appear in a log. A user may have put a password or a token into a URL by mistake.
 pub fn is_secret(name: &str, value: &str) -> bool {
     name.starts_with(SECRET_PREFIX) || value.contains("://") && value.contains(['@', '?'])
 }
@@ -172,10 +171,9 @@ pub fn decide_change(
     }
     let keeps_offsets = present.is_empty() && values.contains_key(RESTORED);
     let is_resetting = present.get(PENDING).is_some_and(|it| *it == *RESET);
-    if (NEED_RESET.into_iter().any(is_changed)
-        && !keeps_offsets
-        && !values.get(PENDING).is_some_and(|it| *it == *RESET))
-        || (is_resetting && values.get(PENDING).is_some_and(|it| *it == *RESEND))
+    let pending = values.get(PENDING).map(Str::as_str);
+    if (NEED_RESET.into_iter().any(is_changed) && !keeps_offsets && pending != Some(RESET))
+        || (is_resetting && pending == Some(RESEND))
     {
         if !present.is_empty() {
             return Err(

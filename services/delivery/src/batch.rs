@@ -41,7 +41,7 @@ impl Plan {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Record {
     pub partition: i32,
     pub offset: i64,
@@ -49,6 +49,23 @@ pub struct Record {
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<(String, Option<Bytes>)>,
+    /// Only for a dead letter that is sent again. `partition` and `offset` are then those of the letter.
+    pub origin: Option<Box<Origin>>,
+}
+
+/// Where a record was in the delivery's topic.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin {
+    pub topic_id: Uuid,
+    pub partition: i32,
+    pub offset: i64,
+}
+
+impl Record {
+    /// The partition and offset that users see in the destination.
+    pub fn position_in_topic(&self) -> (i32, i64) {
+        self.origin.as_ref().map_or((self.partition, self.offset), |it| (it.partition, it.offset))
+    }
 }
 
 /// What a record's value becomes after decoding and the delivery's jq expression.
@@ -86,7 +103,7 @@ pub struct Batch {
     pub decoder: Box<dyn Decoder>,
 }
 
-const RECORDS_PER_TURN: usize = 256;
+const RECORDS_PER_TURN: usize = 64;
 
 /// Call it in a loop that decodes records, with the index of each. Deliveries share their threads, and a batch with an
 /// expensive expression can take minutes.
@@ -102,14 +119,7 @@ mod tests {
 
     #[test]
     fn the_next_batch_has_higher_versions_also_after_millions_of_offsets() {
-        let record = |offset| Record {
-            partition: 0,
-            offset,
-            timestamp_ms: 0,
-            key: None,
-            value: None,
-            headers: Vec::new(),
-        };
+        let record = |offset| Record { offset, ..Record::default() };
         for end in [6, 1_000_005, 1_000_006, 7_000_000] {
             let (delivery_id, topic, topic_id) = (Uuid(1), "t".to_owned(), Uuid(2));
             let offsets = [(0, 5..end)].into();

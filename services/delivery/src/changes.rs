@@ -102,7 +102,8 @@ impl Changes {
             Mode::Append => Ok(Change::Append { row, columns }),
             Mode::Upsert => self.upsert(decoder, record, row, columns, Vec::new()),
             Mode::Debezium => match debezium::event(connect::payload(row)?, columns)? {
-                debezium::Event::Upsert { row, columns, unchanged } => {
+                debezium::Event::Upsert { row, columns, unchanged, before } => {
+                    self.check_key_stays(&before, &row)?;
                     self.upsert(decoder, record, row, columns, unchanged)
                 }
                 debezium::Event::Delete { before } => {
@@ -113,6 +114,17 @@ impl Changes {
         }
     }
 
+    /// Debezium reports a change of its own key as a deletion and an insertion, but it does not know `key.fields`.
+    fn check_key_stays(&self, before: &Row<'_>, after: &Row<'_>) -> Result<(), RowError> {
+        let differs =
+            |name: &&String| field(before, name).zip(field(after, name)).is_some_and(|(a, b)| a != b);
+        self.key_fields.iter().find(differs).map_or(Ok(()), |name| {
+            Err(RowError(format!(
+                "the update changes the key field {name:?}, which would leave the former row"
+            )))
+        })
+    }
+
     fn tombstone<'a>(&self, decoder: &'a dyn Decoder, record: &'a Record) -> Result<Change<'a>, RowError> {
         match self.tombstones {
             Tombstones::Skip => Ok(Change::Skip),
@@ -121,8 +133,15 @@ impl Changes {
             }
             Tombstones::Delete => match self.key(decoder, record, &Row::new()) {
                 Ok(key) => Ok(Change::Delete { key }),
-                // The event before the tombstone has deleted the row.
-                Err(_) if self.mode == Mode::Debezium => Ok(Change::Skip),
+                // The record's key is not the table's. The event before the tombstone has deleted the row.
+                Err(_)
+                    if self.mode == Mode::Debezium
+                        && decoder
+                            .key(record)
+                            .is_ok_and(|key| key.is_none() || !self.key_fields.is_empty()) =>
+                {
+                    Ok(Change::Skip)
+                }
                 Err(error) => Err(error),
             },
         }

@@ -17,6 +17,8 @@ use crate::destination::Failure;
 
 /// The schemas in memory. A record that needs a further one in the same batch is a dead letter.
 const SCHEMAS_MAX: usize = 1000;
+/// After this many unusable ids, a batch asks the registry for no further one. Binary data can have any number of them.
+const UNUSABLE_MAX: usize = 1000;
 
 /// Where the schemas of records come from.
 pub trait SchemaSource: Send + Sync {
@@ -207,11 +209,12 @@ impl Decoding {
                 if schemas.contains_key(&(part, id)) {
                     continue;
                 }
-                let loaded = match usable < SCHEMAS_MAX {
-                    true => self.load(part, id).await,
-                    false => {
-                        Err(LoadError::Unusable(format!("the batch has more than {SCHEMAS_MAX} schemas")))
-                    }
+                let loaded = if usable >= SCHEMAS_MAX {
+                    Err(LoadError::Unusable(format!("the batch has more than {SCHEMAS_MAX} schemas")))
+                } else if schemas.len() - usable >= UNUSABLE_MAX && !self.cache.contains_key(&(part, id)) {
+                    Err(LoadError::Unusable(format!("the batch has more than {UNUSABLE_MAX} unknown ids")))
+                } else {
+                    self.load(part, id).await
                 };
                 usable += usize::from(loaded.is_ok());
                 let schema = match loaded {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::deliveries::{self, BATCH_BYTES_DEFAULT, TASKS_MAX};
+use protocol::InternalTopic;
 use rows::Expression;
 use wire::client::{EARLIEST, LATEST};
 
@@ -14,7 +15,8 @@ use crate::options::Options;
 /// These settings, and those that start with one and a dot, do not change what a batch becomes. Correcting a credential
 /// during an outage therefore repeats no record.
 const WITHOUT_EFFECT_ON_OUTPUT: &str = "from interval batch.bytes paused dead.letter.topic secret credentials user aws azure \
-    google iam ssl catalog.aws catalog.oauth catalog.vended schema.registry request.timeout ack.timeout maintenance snapshots";
+    google iam ssl catalog.aws catalog.client catalog.oauth catalog.vended schema.registry request.timeout ack.timeout \
+    maintenance snapshots";
 
 /// Not `Debug`, because it contains secrets.
 #[derive(Clone)]
@@ -43,8 +45,11 @@ impl Definition {
         let mut options = Options::new(settings.clone());
         let topic = options.required("topic")?;
         let dead_letter_topic = options.text("dead.letter.topic").unwrap_or(format!("{name}.dead-letters"));
-        if dead_letter_topic == topic {
-            return Err("dead.letter.topic must differ from topic".to_owned());
+        metadata::topic_name::check(&dead_letter_topic).map_err(|why| format!("dead.letter.topic: {why}"))?;
+        if dead_letter_topic == topic || InternalTopic::of(&dead_letter_topic).is_some() {
+            return Err(
+                "dead.letter.topic must differ from topic, and from the cluster's own topics".to_owned()
+            );
         }
         let from = match options.text("from").as_deref() {
             None | Some("latest") => LATEST,
@@ -56,8 +61,9 @@ impl Definition {
         };
         let compile =
             |text: String| Expression::compile(&text).map_err(|error| format!("jq is invalid: {error}"));
-        let framings =
-            [("all", Framing::KeysAndValues), ("values", Framing::Values), ("none", Framing::None)];
+        // The id of a key that nothing reads must not cost a request, or count as a change of the batch.
+        let all = if reads_keys(options.clone()) { Framing::KeysAndValues } else { Framing::Values };
+        let framings = [("all", all), ("values", Framing::Values), ("none", Framing::None)];
         let mut output = settings.clone();
         output.retain(|name, _| has_effect_on_output(name));
         Ok(Definition {
@@ -82,6 +88,10 @@ impl Definition {
     pub fn group(&self) -> String {
         deliveries::group_of(&self.name)
     }
+}
+
+fn reads_keys(mut options: Options) -> bool {
+    options.text("metadata.field").is_some() || options.choice("mode", &[("append", ())]).is_err()
 }
 
 fn has_effect_on_output(name: &str) -> bool {
@@ -123,6 +133,8 @@ mod tests {
             ("from", "x"),
             ("batch.bytes", "1"),
             ("dead.letter.topic", "t"),
+            ("dead.letter.topic", "a/b"),
+            ("dead.letter.topic", "__consumer_offsets"),
         ] {
             assert!(with(name, value).err().unwrap().starts_with(name));
         }
@@ -133,7 +145,15 @@ mod tests {
         let of = |name, value| with(name, value).unwrap().output_settings;
         assert_eq!(of("secret.key", "x"), of("interval", "5s"));
         assert_eq!(of("aws.access.key.id", "x"), of("interval", "5s"));
+        assert_eq!(of("catalog.client.id", "x"), of("interval", "5s"));
         assert_ne!(of("schema", "x"), of("interval", "5s"));
         assert_ne!(of("prefix", "x"), of("interval", "5s"));
+    }
+
+    #[test]
+    fn the_schemas_of_keys_are_loaded_only_if_the_destination_reads_keys() {
+        let of = |name, value| with(name, value).unwrap().framing;
+        assert_eq!([of("format", "json"), of("mode", "append")], [Framing::Values; 2]);
+        assert_eq!([of("metadata.field", "m"), of("mode", "upsert")], [Framing::KeysAndValues; 2]);
     }
 }

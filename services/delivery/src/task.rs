@@ -216,8 +216,7 @@ impl Task {
     }
 
     /// Delivers the dead letters that exist now and were not sent again before. Those that are rejected become new dead
-    /// letters. The destination sees the partition and offset of the letter. Tasks may run meanwhile. After an error,
-    /// another call continues the work.
+    /// letters. Tasks may run meanwhile. After an error, another call continues the work.
     pub async fn resend(mut self) -> Result<(), TaskError> {
         check_resend(&self.definition)?;
         self.index = 0;

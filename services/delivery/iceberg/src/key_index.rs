@@ -9,12 +9,12 @@ use aws_lc_rs::digest;
 use futures_util::future::try_join_all;
 use rows::{Column, ParquetReader, Row, RowError, Type, Value};
 
-use crate::Error;
 use crate::deletes::Positions;
 use crate::manifest::{Content, DataFile};
 use crate::metadata::Metadata;
 use crate::partition::{Partition, datum, single_value, widest};
 use crate::table::{Table, unreadable};
+use crate::{Error, share_thread};
 
 /// 128 bits of the SHA-256 of the values. It stays the same when a column is widened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,11 +72,12 @@ impl KeyIndex {
         }
     }
 
-    fn add(&mut self, file: &DataFile, bytes: bytes::Bytes, columns: &[Column]) -> Result<(), String> {
+    async fn add(&mut self, file: &DataFile, bytes: bytes::Bytes, columns: &[Column]) -> Result<(), String> {
         let mut keys = Vec::new();
         let mut reader = ParquetReader::new(bytes, columns).map_err(|error| error.0)?;
         while let Some(row) = reader.next_row().map_err(|error| error.0)? {
             keys.push(Key::new(&row, columns).map_err(|error| error.0)?);
+            share_thread(keys.len() as i64).await;
         }
         let count = u32::try_from(keys.len()).ok().filter(|count| i64::from(*count) == file.rows);
         let count = count.ok_or("it has another number of rows than its manifest says")?;
@@ -118,7 +119,7 @@ impl Table {
         for file in &live {
             if file.content == Content::Data && !self.key_index.numbers.contains_key(&file.path) {
                 let bytes = self.read_parquet(file).await?;
-                self.key_index.add(file, bytes, columns).map_err(|why| unreadable(&file.path, why))?;
+                self.key_index.add(file, bytes, columns).await.map_err(|why| unreadable(&file.path, why))?;
             }
         }
         // Equality deletes need no attention: deleting a row twice does no harm.
@@ -154,6 +155,7 @@ impl Table {
             let reader = ParquetReader::new(bytes, columns).map_err(|why| unreadable(path, why))?;
             for (row, position) in reader.zip(0..=*positions.keys().next_back().unwrap_or(&0)) {
                 let row = row.map_err(|why| unreadable(path, why))?;
+                share_thread(position.into()).await;
                 let Some(key) = positions.get(&position) else { continue };
                 json.clear();
                 rows::write_row(&row, &mut json);

@@ -69,3 +69,10 @@ pub struct Environment {
     /// Gets a URL, and the credentials of the catalog under the names of the cloud's environment variables.
     pub open_bucket: OpenBucket,
 }
+
+/// Call it with the position of each row of a file. Tables share their threads with other deliveries.
+async fn share_thread(position: i64) {
+    if position % 1024 == 1023 {
+        tokio::task::yield_now().await;
+    }
+}

@@ -14,7 +14,7 @@ const ENCODED_PLACEHOLDERS: [&str; 2] = [
 const UUID_PLACEHOLDER: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
 
 pub(super) enum Event<'a> {
-    Upsert { row: Row<'a>, columns: Option<&'a [Column]>, unchanged: Vec<String> },
+    Upsert { row: Row<'a>, columns: Option<&'a [Column]>, unchanged: Vec<String>, before: Row<'a> },
     Delete { before: Row<'a> },
     Message,
 }
@@ -24,6 +24,11 @@ pub(super) fn event<'a>(mut envelope: Row<'a>, columns: Option<&'a [Column]>) ->
     let Value::String(operation) = take(&mut envelope, "op") else {
         return fail("the record is not a Debezium event, because it has no field \"op\"");
     };
+    let mut before = match take(&mut envelope, "before") {
+        Value::Struct(before) => before,
+        _ => Row::new(),
+    };
+    before.retain(|(_, value)| !is_placeholder(value));
     match &*operation {
         "c" | "r" | "u" => {
             let Value::Struct(mut row) = take(&mut envelope, "after") else {
@@ -35,12 +40,9 @@ pub(super) fn event<'a>(mut envelope: Row<'a>, columns: Option<&'a [Column]>) ->
                 Type::Struct(fields) if column.name == "after" => Some(&fields[..]),
                 _ => None,
             });
-            Ok(Event::Upsert { row, columns, unchanged })
+            Ok(Event::Upsert { row, columns, unchanged, before })
         }
-        "d" => match take(&mut envelope, "before") {
-            Value::Struct(before) => Ok(Event::Delete { before }),
-            _ => Ok(Event::Delete { before: Row::new() }),
-        },
+        "d" => Ok(Event::Delete { before }),
         "m" => Ok(Event::Message),
         "t" => fail("the source table was truncated, and a delivery does not truncate its destination"),
         _ => fail("the field \"op\" of the Debezium event is not one of c, r, u, d, m and t"),

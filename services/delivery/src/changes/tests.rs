@@ -1,6 +1,7 @@
 //! Keys, tombstones and Debezium's events.
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 
 use super::*;
 use crate::batch::{Batch, Plan};
@@ -10,7 +11,7 @@ use crate::decoding::RecordDecoder;
 fn change(settings: &[(&str, &str)], key: Option<&'static str>, value: Option<&'static str>) -> String {
     let changes = Changes::new(&mut Options::new(settings.iter().copied())).unwrap();
     let (key, value) = (key.map(Bytes::from), value.map(Bytes::from));
-    let record = Record { partition: 0, offset: 0, timestamp_ms: 0, key, value, headers: Vec::new() };
+    let record = Record { key, value, ..Record::default() };
     let (decoder, json) = (RecordDecoder::json(), |row| Value::Struct(row).to_json());
     match changes.change(&decoder, &record) {
         Ok(Change::Append { row, .. }) => format!("append {}", json(row)),
@@ -28,6 +29,8 @@ fn a_tombstone_does_what_the_settings_say() {
     assert_eq!(change(&[("mode", "upsert")], key, None), r#"delete {"a":1,"b":2}"#);
     assert_eq!(change(&[("mode", "upsert"), ("key.fields", "id")], Some("x"), None), r#"delete {"id":"x"}"#);
     assert_eq!(change(&[("mode", "debezium"), ("key.fields", "id")], key, None), "skip");
+    assert_eq!(change(&[("mode", "debezium")], None, None), "skip");
+    assert!(change(&[("mode", "debezium")], Some("\0\0\0\0\x01"), None).contains("cannot use schema 1"));
     assert!(change(&[("tombstones", "reject")], key, None).contains("is a tombstone"));
     assert!(Changes::new(&mut Options::new([("tombstones", "delete")])).is_err());
 }
@@ -52,15 +55,23 @@ fn every_form_of_the_placeholder_is_an_unchanged_field() {
     assert!(change(&debezium, None, Some(r#"{"id":1}"#)).contains("not a Debezium event"));
 }
 
+#[test]
+fn an_update_must_not_change_the_key_fields() {
+    let update = Some(r#"{"op":"u","before":{"id":1,"mail":"a"},"after":{"id":1,"mail":"b"}}"#);
+    let with_key = |name| change(&[("mode", "debezium"), ("key.fields", name)], None, update);
+    assert_eq!(with_key("id"), r#"upsert {"id":1,"mail":"b"} "#);
+    assert!(with_key("mail").contains("changes the key field"));
+}
+
 #[tokio::test]
 async fn reducing_a_large_batch_lets_other_tasks_run() {
     let changes = Changes::new(&mut Options::new([("mode", "upsert")])).unwrap();
     let (key, value) = (Some(Bytes::from("k")), Some(Bytes::from(r#"{"a":1}"#)));
-    let record = Record { partition: 0, offset: 0, timestamp_ms: 0, key, value, headers: Vec::new() };
+    let record = Record { key, value, ..Record::default() };
     let (id, topic, offsets) = (protocol::Uuid(1), "t".to_owned(), [(0, 0..1000)].into());
     let plan = Plan { delivery_id: id, topic, topic_id: id, task: 0, number: 0, offsets, time_ms: 0 };
     let batch = Batch { plan, records: vec![record; 1000], decoder: Box::new(RecordDecoder::json()) };
-    let other = tokio::spawn(async {});
-    let (latest, _) = changes.latest(&batch, 0..1000, |_, _, _| Ok(())).await;
-    assert_eq!((latest.len(), other.is_finished()), (1, true));
+    let mut reducing = Box::pin(changes.latest(&batch, 0..1000, |_, _, _| Ok(())));
+    assert!((&mut reducing).now_or_never().is_none());
+    assert_eq!(reducing.await.0.len(), 1);
 }

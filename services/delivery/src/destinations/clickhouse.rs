@@ -30,7 +30,10 @@ const WINDOW_MIN: u64 = 100;
 const SETTINGS: &str =
     "wait_end_of_query=1&async_insert=0&insert_deduplicate=1&max_insert_block_size=1000000000";
 /// A violated constraint, and the errors of the expressions of computed columns.
-const ROW_ERRORS: [u32; 9] = [469, 395, 6, 27, 38, 41, 70, 153, 349];
+const ROW_ERRORS: [u32; 20] =
+    [469, 395, 6, 27, 32, 36, 38, 41, 69, 70, 72, 117, 153, 190, 349, 376, 407, 675, 676, 691];
+/// The body of an insert may be this much larger than twice the values of its batch.
+const GROWTH_BYTES_MAX: usize = 64 << 20;
 /// Unknown names, and errors of syntax, authentication and permissions.
 const REFUSALS: [u32; 9] = [16, 60, 62, 81, 115, 164, 452, 497, 516];
 
@@ -167,12 +170,14 @@ impl ClickHouse {
             ))
         })?;
         let statement = format!(
-            "SELECT name, type, default_kind, toString(is_in_sorting_key) FROM system.columns \
-             WHERE database = {database} AND table = {name} ORDER BY position"
+            "SELECT name, type, default_kind, toString(is_in_sorting_key), toString(is_in_partition_key) \
+             FROM system.columns WHERE database = {database} AND table = {name} ORDER BY position"
         );
-        for [name, sql_type, default, is_key] in self.query(&statement).await? {
+        for [name, sql_type, default, is_key, is_partitioning] in self.query(&statement).await? {
             let is_own = self.is_keyed() && [VERSION, DELETED].contains(&&*name);
-            if name == VERSION && is_own && sql_type != "UInt64" {
+            // A deletion has only the key, and must reach the partition of its row.
+            let is_outside_of_key = self.is_keyed() && is_partitioning == "1" && is_key != "1";
+            if is_outside_of_key || name == VERSION && is_own && sql_type != "UInt64" {
                 return Err(self.not_for_upserts());
             }
             let is_writable = ["", "DEFAULT"].contains(&&*default) && !is_own;
@@ -226,7 +231,7 @@ impl ClickHouse {
     fn not_for_upserts(&self) -> Failure {
         Failure::Refused(format!(
             "{} cannot take upserts: it must be a ReplacingMergeTree({VERSION}, {DELETED}) with {VERSION} UInt64, \
-             ordered by exactly the fields of the key",
+             ordered by exactly the fields of the key, and partitioned by no other field",
             self.name
         ))
     }
@@ -287,8 +292,17 @@ impl Insert<'_> {
         let names = columns.chain(own).map(|name| quoted(name, '`')).collect::<Vec<_>>().join(", ");
         let mut pending = format!("INSERT INTO {name} ({names}) FORMAT RowBinaryWithDefaults\n").into_bytes();
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        let values = self.batch.records.iter().filter_map(|record| record.value.as_ref());
+        let bytes_max = 2 * values.map(Bytes::len).sum::<usize>() + GROWTH_BYTES_MAX;
         for &index in indexes {
             share_thread(index).await;
+            if encoder.get_ref().len() > bytes_max {
+                return Err(RowError(format!(
+                    "the rows of one batch take more than {} MiB: select fewer fields with jq, or reset the delivery \
+                     with a lower batch.bytes",
+                    bytes_max >> 20
+                )));
+            }
             let record = &self.batch.records[index];
             let change = self.server.changes.change(&*self.batch.decoder, record)?;
             let (Change::Append { row, .. } | Change::Upsert { row, .. } | Change::Delete { key: row }) =

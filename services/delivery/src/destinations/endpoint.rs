@@ -43,8 +43,8 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Takes the settings `request.timeout.ms`, and `user` with `secret.password` (basic) or `secret.token` (bearer).
-    /// The URL may start with the kind of the destination, as in `clickhouse+https://`.
+    /// Takes the settings `request.timeout.ms`, `secret.query`, and `user` with `secret.password` (basic) or
+    /// `secret.token` (bearer). The URL may start with the kind of the destination, as in `clickhouse+https://`.
     pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Endpoint, String> {
         let url = without_kind(url);
         context.allowed.check(url)?;
@@ -79,6 +79,7 @@ impl Endpoint {
             timeout: Duration::from_millis(timeout_ms),
         };
         endpoint.take_credentials(options)?;
+        endpoint.take_secret_query(options)?;
         Ok(endpoint)
     }
 
@@ -96,6 +97,21 @@ impl Endpoint {
             (None, Some(_), None) => Err("secret.password needs the setting user".to_owned()),
             (.., Some(_)) => Err("set either secret.token, or user and secret.password".to_owned()),
         }
+    }
+
+    /// For servers that expect a token in the URL, which is not a secret setting.
+    fn take_secret_query(&mut self, options: &mut Options) -> Result<(), String> {
+        let Some(secret) = options.text("secret.query") else { return Ok(()) };
+        let secret = secret.trim().trim_start_matches('?');
+        if secret.is_empty() || secret.contains('#') || format!("/?{secret}").parse::<Uri>().is_err() {
+            return Err(
+                "secret.query must have the form NAME=VALUE&NAME=VALUE, with percent-encoded values".into()
+            );
+        }
+        let values = secret.split('&').map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
+        self.secrets.extend(values.filter(|value| !value.is_empty()).map(str::to_owned));
+        self.query = Some(self.query.as_deref().into_iter().chain([secret]).collect::<Vec<_>>().join("&"));
+        Ok(())
     }
 
     /// Sends `prefix` and `secret` as a header of every request. `setting` names the source of the secret.

@@ -1,7 +1,7 @@
-//! Writes files to an object store: one for each prefix of a batch.
+//! Writes files to an object store: one for each prefix of a batch, or several if records grow much when they are decoded.
 //!
-//! **Invariant:** the key of an object depends only on the plan and the prefix, and an existing object is never replaced.
-//! A repeated batch therefore adds only what is missing.
+//! **Invariant:** the key of an object depends only on the plan and the records that it covers, and an existing object is
+//! never replaced. A repeated batch therefore adds only what is missing.
 
 mod file;
 
@@ -21,7 +21,7 @@ use super::template::Template;
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::{Context, Destination, Failure, Rejection};
 use crate::options::Options;
-use file::Format;
+use file::{File, Format};
 
 const DEFAULT_PREFIX: &str = "!{timestamp:yyyy/MM/dd/HH}/";
 /// Hive, Spark, Trino and DuckDB read this as null.
@@ -34,6 +34,10 @@ const SEGMENT_BYTES_MAX: usize = 255;
 const NAME_BYTES_MAX: usize = 64;
 /// Includes the name of the delivery, the numbers, the id and the extension.
 const FILE_NAME_BYTES_MAX: usize = 140;
+/// A file may always reach this size, and otherwise that of its batch's values plus `RECORD_GROWTH_BYTES` for each.
+const FILE_BYTES_MIN: usize = 16 << 20;
+/// Enough for `metadata.field`.
+const RECORD_GROWTH_BYTES: usize = 192;
 const WRITES_MAX: usize = 16;
 /// No further file is encoded while this many bytes are being written.
 const WRITING_BYTES_MAX: usize = 8 << 20;
@@ -140,13 +144,35 @@ struct Layout {
 struct Progress {
     /// The id of the batch and the number of its records, which compaction may reduce.
     batch: (u128, usize),
-    /// The rejections of each finished prefix, by its first record.
-    written: BTreeMap<usize, Vec<Rejection>>,
+    /// The number of records and the rejections of each finished file, by its first record.
+    written: BTreeMap<usize, (usize, Vec<Rejection>)>,
+}
+
+/// Records with the same prefix.
+struct Group {
+    prefix: String,
+    indexes: Vec<usize>,
+    /// The prefix has further records in the batch.
+    is_divided: bool,
+}
+
+impl Group {
+    /// Keeps the first `count` records, and returns the others.
+    fn divide(&mut self, count: usize) -> Option<Group> {
+        let indexes = Some(self.indexes.split_off(count)).filter(|rest| !rest.is_empty())?;
+        self.is_divided = true;
+        Some(Group { prefix: self.prefix.clone(), indexes, is_divided: true })
+    }
+}
+
+fn file_bytes_max(batch: &Batch) -> usize {
+    let sizes = batch.records.iter().map(|it| it.value.as_ref().map_or(0, Bytes::len) + RECORD_GROWTH_BYTES);
+    sizes.sum::<usize>().max(FILE_BYTES_MIN)
 }
 
 impl Layout {
-    /// The indexes of the records, by prefix.
-    async fn group(&self, batch: &Batch, rejections: &mut Vec<Rejection>) -> BTreeMap<String, Vec<usize>> {
+    /// The first prefix comes last.
+    async fn group(&self, batch: &Batch, rejections: &mut Vec<Rejection>) -> Vec<Group> {
         let mut groups = BTreeMap::<String, Vec<usize>>::new();
         let mut prefix = String::new();
         for (index, record) in batch.records.iter().enumerate() {
@@ -161,6 +187,10 @@ impl Layout {
             }
         }
         groups
+            .into_iter()
+            .rev()
+            .map(|(prefix, indexes)| Group { prefix, indexes, is_divided: false })
+            .collect()
     }
 
     /// False if the record is skipped.
@@ -182,8 +212,13 @@ impl Layout {
     }
 
     /// The id differs for each prefix, because a file system may take `A/` and `a/` for the same directory.
-    fn key(&self, batch: &Batch, batch_id: u128, prefix: &str) -> String {
-        let (plan, id) = (&batch.plan, derived_id(batch_id, prefix.as_bytes()) as u64);
+    fn key(&self, batch: &Batch, batch_id: u128, Group { prefix, indexes, is_divided }: &Group) -> String {
+        let mut id = derived_id(batch_id, prefix.as_bytes());
+        for index in [indexes[0], indexes[indexes.len() - 1]].into_iter().filter(|_| *is_divided) {
+            let record = &batch.records[index];
+            id = derived_id(id, format!("{}-{}", record.partition, record.offset).as_bytes());
+        }
+        let (plan, id) = (&batch.plan, id as u64);
         format!(
             "{prefix}{}-{}-{:010}-{id:016x}{}",
             self.name,
@@ -216,31 +251,38 @@ impl Objects {
         }
         let mut rejections = Vec::new();
         let mut groups = layout.group(batch, &mut rejections).await;
-        groups.retain(|_, indexes| !progress.written.contains_key(&indexes[0]));
-        let mut groups = groups.into_iter();
+        let bytes_max = file_bytes_max(batch);
         let (mut writes, mut writing_bytes) = (FuturesUnordered::new(), 0);
         loop {
             if writes.len() < WRITES_MAX
                 && writing_bytes < WRITING_BYTES_MAX
-                && let Some((prefix, indexes)) = groups.next()
+                && let Some(mut group) = groups.pop()
             {
-                let (bytes, rejected) = layout.format.encode(&layout.payload, batch, &indexes).await?;
-                let (key, size) = (layout.key(batch, id, &prefix), bytes.len());
+                let first = group.indexes[0];
+                if let Some((records, _)) = progress.written.get(&first) {
+                    groups.extend(group.divide(*records));
+                    continue;
+                }
+                let File { bytes, records, rejections } =
+                    layout.format.encode(&layout.payload, batch, &group.indexes, bytes_max).await?;
+                groups.extend(group.divide(records));
+                let (key, size) = (layout.key(batch, id, &group), bytes.len());
                 writing_bytes += size;
                 writes.push(async move {
                     if size > 0 {
                         create(bucket, &key, bytes).await?;
                     }
-                    Ok::<_, Failure>((indexes[0], size, rejected))
+                    Ok::<_, Failure>((first, size, (records, rejections)))
                 });
                 continue;
             }
             let Some(written) = writes.next().await else { break };
-            let (first, size, rejected) = written?;
+            let (first, size, file) = written?;
             writing_bytes -= size;
-            progress.written.insert(first, rejected);
+            progress.written.insert(first, file);
         }
-        rejections.extend(std::mem::take(&mut progress.written).into_values().flatten());
+        rejections
+            .extend(std::mem::take(&mut progress.written).into_values().flat_map(|(_, rejected)| rejected));
         rejections.sort_by_key(|rejection| rejection.index);
         Ok(rejections)
     }

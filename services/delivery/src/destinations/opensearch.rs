@@ -41,6 +41,10 @@ const DOCUMENT_ERRORS: [&str; 8] = [
     "routing_missing_exception",
     "strict_dynamic_mapping_exception",
 ];
+/// The errors of an ingest pipeline for one document. They and `mapper_exception` may have the status 500.
+const PIPELINE_ERRORS: [&str; 2] = ["fail_processor_exception", "script_exception"];
+/// With some thousand, the server's thread dies and never responds.
+const PATH_PARTS_MAX: usize = 200;
 /// A document causes these only if it selects its index.
 const INDEX_ERRORS: [&str; 3] = ["index_closed_exception", "index_not_found_exception", "security_exception"];
 /// The reasons for an `illegal_argument_exception` that every document would get.
@@ -123,6 +127,22 @@ fn id_of(key: &Row<'_>) -> Result<String, RowError> {
     Ok(id)
 }
 
+/// Of the longest path. The server reads a dot in a name as nesting.
+fn path_parts(row: &Row<'_>) -> usize {
+    fn below(value: &Value<'_>) -> usize {
+        let longest = match value {
+            Value::Struct(fields) => Some(path_parts(fields)),
+            Value::List(items) => items.iter().map(below).max(),
+            Value::Map(entries) => {
+                entries.iter().map(|(key, it)| key.text().split('.').count() + below(it)).max()
+            }
+            _ => None,
+        };
+        longest.unwrap_or(0)
+    }
+    row.iter().map(|(name, value)| name.split('.').count() + below(value)).max().unwrap_or(0)
+}
+
 impl Documents {
     /// Appends the line with the action, and the line with the document, without the last line break.
     fn encode(&self, batch: &Batch, record: &Record, out: &mut Vec<u8>) -> Result<bool, RowError> {
@@ -148,6 +168,9 @@ impl Documents {
             }
             Change::Delete { key } => ("delete", id_of(&key)?, None),
         };
+        if row.as_ref().is_some_and(|row| path_parts(row) > PATH_PARTS_MAX) {
+            return Err(RowError(format!("the path of a field has more than {PATH_PARTS_MAX} parts")));
+        }
         let mut index = String::new();
         self.index.render(&batch.plan, record, row.as_ref().unwrap_or(&Row::new()), &mut index)?;
         if index.len() > INDEX_BYTES_MAX {
@@ -259,14 +282,17 @@ impl OpenSearch {
         let text = || self.endpoint.excerpt(&format!("{} {kind}: {reason}", item.status));
         let is_of_document = DOCUMENT_ERRORS.contains(&kind)
             && !SETUP_REASONS.iter().any(|it| reason.starts_with(it))
+            || PIPELINE_ERRORS.contains(&kind)
             || INDEX_ERRORS.contains(&kind) && self.documents.index.has_fields();
         match (item.status, kind) {
             // A deletion gets 404 if the document does not exist.
             (200..=299 | 404, "") | (409, "version_conflict_engine_exception") => Outcome::Done,
-            (429 | 500.., _) if kind != "mapper_exception" => Outcome::Failed(Failure::Unavailable(format!(
-                "{server} could not write a document ({})",
-                text()
-            ))),
+            (429 | 500.., _) if kind != "mapper_exception" && !PIPELINE_ERRORS.contains(&kind) => {
+                Outcome::Failed(Failure::Unavailable(format!(
+                    "{server} could not write a document ({})",
+                    text()
+                )))
+            }
             _ if is_of_document => {
                 Outcome::Rejected(format!("the server rejected the document ({})", text()))
             }

@@ -85,10 +85,11 @@ fn metadata<'a>(batch: &'a Batch, record: &'a Record) -> Result<Value<'a>, RowEr
         [(name, value)] if name == "key" => Value::String(value.text().into_owned().into()),
         _ => Value::String(Value::Struct(key).to_json().into()),
     });
+    let (partition, offset) = record.position_in_topic();
     let fields = [
         ("topic", Value::String(Cow::Borrowed(&batch.plan.topic))),
-        ("partition", Value::Long(record.partition.into())),
-        ("offset", Value::Long(record.offset)),
+        ("partition", Value::Long(partition.into())),
+        ("offset", Value::Long(offset)),
         ("timestamp_ms", Value::Long(record.timestamp_ms)),
         ("key", key),
         ("tombstone", Value::Boolean(record.value.is_none())),

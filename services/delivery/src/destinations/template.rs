@@ -91,7 +91,7 @@ impl Template {
             match part {
                 Part::Text(text) => name.push_str(text),
                 Part::Topic => (self.escape)(&plan.topic, name),
-                Part::Partition => name.push_str(&record.partition.to_string()),
+                Part::Partition => name.push_str(&record.position_in_topic().0.to_string()),
                 Part::Time(letters) => {
                     let time = *time.insert(time.map_or_else(|| time_of(plan, record), Ok)?);
                     write_time(time, letters, name);

@@ -210,7 +210,10 @@ impl Access {
         let name = &self.needs.dead_letter_topic;
         let created = match self.owner.topics(std::slice::from_ref(name)).await {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                admin::topics::create(&self.owner, name, 1, -1, &[]).await.map(drop)
+                // The cluster's default may be `compact`, which rejects records without a key.
+                admin::topics::create(&self.owner, name, 1, -1, &[("cleanup.policy", "delete")])
+                    .await
+                    .map(drop)
             }
             found => found.map(drop),
         };

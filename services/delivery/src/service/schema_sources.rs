@@ -34,8 +34,8 @@ fn built_in(owner: Client) -> RegistryClient {
     RegistryClient::local(move |request| {
         let (owner, call) = (owner.clone(), WorkerCall::Registry { path: request.uri().to_string() });
         async move {
-            let (status, body): (u16, String) =
-                admin::deliveries::call(&owner, &call).await.unwrap_or_else(|error| {
+            let (status, body) =
+                admin::deliveries::call(&owner, &call).await.map(hidden_as_unknown).unwrap_or_else(|error| {
                     let status = if error.kind() == ErrorKind::Forbidden { 403 } else { 503 };
                     (status, serde_json::json!({ "message": error.to_string() }).to_string())
                 });
@@ -44,4 +44,34 @@ fn built_in(owner: Client) -> RegistryClient {
             response
         }
     })
+}
+
+/// Who may read a topic may read its subjects. A hidden schema therefore belongs to another topic, and its records must
+/// become dead letters instead of stopping the delivery.
+fn hidden_as_unknown((status, body): (u16, String)) -> (u16, String) {
+    let message =
+        "the owner of the delivery may not read this schema: grant Describe on the topic of its subject";
+    match status {
+        403 => (404, serde_json::json!({ "error_code": 40403, "message": message }).to_string()),
+        _ => (status, body),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use schemas::framing::SchemaId;
+
+    use super::*;
+    use crate::decoding::LoadError;
+
+    #[test]
+    fn a_hidden_schema_is_unusable() {
+        let registry = RegistryClient::local(|_| {
+            let (status, body) = hidden_as_unknown((403, r#"{"error_code":40301}"#.to_owned()));
+            std::future::ready(Response::builder().status(status).body(Bytes::from(body)).unwrap())
+        });
+        let loaded = SchemaSource::schema(&registry, SchemaId::Number(1), "t-value").now_or_never().unwrap();
+        assert!(matches!(loaded, Err(LoadError::Unusable(why)) if why.contains("may not read")));
+    }
 }

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use client::consumer::Connections;
 use client::producer::{NewRecord, Producer, ProducerOptions};
+use protocol::Str;
 use protocol::batch::RecordHeader;
-use protocol::{Str, Uuid};
 
 use super::TaskError;
 use super::ledger::describe;
 use super::source::{Source, size_bytes};
-use crate::batch::{Batch, Record};
+use crate::batch::{Batch, Origin, Record};
 use crate::definition::Definition;
 use crate::destination::Rejection;
 
@@ -33,14 +33,6 @@ pub(super) fn producer_options() -> ProducerOptions {
     ProducerOptions { batch_bytes: BATCH_BYTES, buffer_bytes_max: 1 << 20, ..Default::default() }
 }
 
-/// Where a record was in the delivery's topic.
-#[derive(Clone, Copy)]
-pub(super) struct Origin {
-    pub(super) topic_id: Uuid,
-    pub(super) partition: i32,
-    pub(super) offset: i64,
-}
-
 pub(super) struct Letter<'a> {
     pub(super) record: &'a Record,
     pub(super) reason: &'a str,
@@ -48,16 +40,11 @@ pub(super) struct Letter<'a> {
 }
 
 impl<'a> Letter<'a> {
-    /// `origins` has those of the batch's records if they were dead letters before.
-    pub(super) fn new(batch: &'a Batch, rejection: &'a Rejection, origins: &[Origin]) -> Letter<'a> {
+    pub(super) fn new(batch: &'a Batch, rejection: &'a Rejection) -> Letter<'a> {
         let record = &batch.records[rejection.index];
         let own =
             Origin { topic_id: batch.plan.topic_id, partition: record.partition, offset: record.offset };
-        Letter {
-            record,
-            reason: &rejection.reason,
-            origin: origins.get(rejection.index).copied().unwrap_or(own),
-        }
+        Letter { record, reason: &rejection.reason, origin: record.origin.as_deref().copied().unwrap_or(own) }
     }
 }
 
@@ -122,8 +109,7 @@ pub(super) fn weight(letter: &Record) -> usize {
 }
 
 pub(super) enum Restored {
-    /// It has the partition and offset of the letter.
-    Record(Record, Origin),
+    Record(Record),
     /// The letter is truncated, and the topic no longer has its record.
     Deleted(Origin),
     /// Another delivery or producer has written it.
@@ -150,9 +136,10 @@ pub(super) async fn restore(
     let Some((origin, timestamp_ms, is_truncated)) = values_of(&letter).and_then(parse) else {
         return Ok(Restored::Foreign);
     };
+    letter.origin = Some(Box::new(origin));
     if !is_truncated {
         letter.headers.truncate(letter.headers.len() - HEADERS.len());
-        return Ok(Restored::Record(Record { timestamp_ms, ..letter }, origin));
+        return Ok(Restored::Record(Record { timestamp_ms, ..letter }));
     }
     let (topic_id, partitions) = describe(kafka, &of.topic).await?;
     if topic_id != origin.topic_id || origin.partition >= partitions {
@@ -161,8 +148,8 @@ pub(super) async fn restore(
     let mut source = Source::new(kafka, &of.topic, topic_id, 0);
     source.assign(origin.partition, origin.offset, Some(origin.offset + 1));
     Ok(match source.read_some(1, usize::MAX).await?.records.pop() {
-        Some(record) => {
-            Restored::Record(Record { partition: letter.partition, offset: letter.offset, ..record }, origin)
+        Some(Record { timestamp_ms, key, value, headers, .. }) => {
+            Restored::Record(Record { timestamp_ms, key, value, headers, ..letter })
         }
         None => Restored::Deleted(origin),
     })

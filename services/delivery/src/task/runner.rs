@@ -14,7 +14,7 @@ use protocol::Uuid;
 use wire::client::EARLIEST;
 
 use super::ledger::{Header, Input, Ledger, Progress, describe};
-use super::letters::{self, Letter, Origin, Restored};
+use super::letters::{self, Letter, Restored};
 use super::source::{Collected, Source};
 use super::{Step, Task, TaskError};
 use crate::batch::{Batch, Plan, Record};
@@ -247,8 +247,9 @@ impl Runner {
 
     async fn write(&mut self, Collected { mut records, ends, .. }: Collected) -> Result<(), TaskError> {
         self.enter(Step::Planning);
-        let origins =
-            if self.input.has_letters { Box::pin(self.restore(&mut records)).await? } else { Vec::new() };
+        if self.input.has_letters {
+            records = Box::pin(self.restore(records)).await?;
+        }
         let decoder = loop {
             match self.decoding.decoder(&records).await {
                 Ok(decoder) => break decoder,
@@ -274,28 +275,25 @@ impl Runner {
         };
         self.enter(Step::Committing);
         let rejections = rejections.iter().filter(|_| !self.task.broken.drops_dead_letters);
-        let letters: Vec<_> = rejections.map(|rejection| Letter::new(&batch, rejection, &origins)).collect();
+        let letters: Vec<_> = rejections.map(|rejection| Letter::new(&batch, rejection)).collect();
         self.commit(next, &letters).await?;
         self.note_delivered(batch.records.len(), letters.len());
         Ok(())
     }
 
-    /// Replaces dead letters with their records, and returns the origin of each.
-    async fn restore(&mut self, records: &mut Vec<Record>) -> Result<Vec<Origin>, TaskError> {
-        let mut origins = Vec::new();
-        for letter in std::mem::take(records) {
+    /// Replaces dead letters with their records.
+    async fn restore(&mut self, letters: Vec<Record>) -> Result<Vec<Record>, TaskError> {
+        let mut records = Vec::new();
+        for letter in letters {
             match letters::restore(&self.task.kafka, &self.task.definition, letter).await? {
-                Restored::Record(record, origin) => {
-                    records.push(record);
-                    origins.push(origin);
-                }
+                Restored::Record(record) => records.push(record),
                 Restored::Deleted(origin) => {
                     self.note_gap(origin.partition, origin.offset..origin.offset + 1)
                 }
                 Restored::Foreign => {}
             }
         }
-        Ok(origins)
+        Ok(records)
     }
 
     /// Opens a plan in `next`, unless it has one for the same settings and schemas.

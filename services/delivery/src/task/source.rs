@@ -221,6 +221,7 @@ impl Source {
                 key,
                 value,
                 headers,
+                origin: None,
             };
             into.bytes = into.bytes.saturating_add((self.weigh)(&record));
             into.records.push(record);

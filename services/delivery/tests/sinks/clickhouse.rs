@@ -127,6 +127,13 @@ async fn rows_on_which_a_key_or_an_index_fails_are_rejected() {
         }
     }
     assert_eq!(server.sql("SELECT p, s FROM own ORDER BY p"), "1|1\n2|1\n3|1\n4|2\n");
+    let table = "CREATE TABLE computed (n String, u String, a Int32 MATERIALIZED toInt32(n), b UUID MATERIALIZED toUUID(u)) \
+        ENGINE = MergeTree ORDER BY n SETTINGS non_replicated_deduplication_window = 100";
+    assert_eq!(server.sql(table), "");
+    let row = |n, u| format!(r#"{{"n":"{n}","u":"{u}"}}"#);
+    let id = "00112233-4455-6677-8899-aabbccddeeff";
+    let batch = batch_of(0, 0, &[&row("", id), &row("1", id), &row("1", "?")]);
+    assert_eq!(indexes(&server.open("computed", "append").write(&batch).await.unwrap()), [0, 2]);
 }
 
 #[tokio::test]
@@ -148,4 +155,13 @@ async fn debezium_replaces_and_deletes_rows() {
     let of_new_topic = vec![event(0, 1, "u", "f"), record(0, 1, Some(r#"{"the id":3}"#), None)];
     assert_eq!(destination.write(&later(2, batch(0, of_new_topic))).await, Ok(vec![]));
     assert_eq!(server.sql("SELECT `the id`, text FROM copy FINAL"), "1|f\n");
+    for (column, is_usable) in [("id", true), ("n", false)] {
+        let table = format!(
+            "CREATE TABLE by_{column} (id Int64, n Int64, _version UInt64, _deleted UInt8) \
+             ENGINE = ReplacingMergeTree(_version, _deleted) PARTITION BY {column} % 4 ORDER BY id \
+             SETTINGS non_replicated_deduplication_window = 100"
+        );
+        assert_eq!(server.sql(&table), "");
+        assert_eq!(server.open(&format!("by_{column}"), "debezium").test().await.is_ok(), is_usable);
+    }
 }

@@ -1,6 +1,7 @@
 //! Keys and values with schema ids.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use admin::registry::RegistryClient;
 use bytes::Bytes;
@@ -62,4 +63,21 @@ async fn a_key_without_a_schema_stays_text_or_bytes() {
     let decoder = decoding(Framing::None).decoder(&records).await.unwrap();
     let keys = records.each_ref().map(|record| decoder.key(record).unwrap().unwrap().remove(0).1);
     assert_eq!(keys, [Value::Bytes(b"\0\0\0\0\x04\xff"[..].into()), Value::String("1.0".into())]);
+}
+
+#[tokio::test]
+async fn binary_data_causes_a_limited_number_of_requests() {
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&requests);
+    let registry = RegistryClient::local(move |_| {
+        counter.fetch_add(1, Ordering::Relaxed);
+        let body = Bytes::from(r#"{"error_code":40403}"#);
+        std::future::ready(hyper::Response::builder().status(404).body(body).unwrap())
+    });
+    let with_id =
+        |id: u32| Record { value: Some([&[0][..], &id.to_be_bytes()].concat().into()), ..record(b"") };
+    let records: Vec<_> = (1..=5000).map(with_id).collect();
+    let mut decoding = Decoding::new("t", Framing::Values, None, Some(Arc::new(registry)));
+    assert_eq!(decoding.decoder(&records).await.unwrap().unusable_ids().count(), 5000);
+    assert_eq!(requests.load(Ordering::Relaxed), 1000);
 }

@@ -50,14 +50,14 @@ fn later(millis: i64, mut batch: Batch) -> Batch {
 
 type Requests = Arc<Mutex<Vec<(HeaderMap, String)>>>;
 
-/// Returns the URL of a server, and its requests. `respond` gets the path and the body.
+/// Returns the URL of a server, and its requests. `respond` gets the path with the query, and the body.
 async fn mock(respond: impl FnMut(&str, &str) -> (u16, String) + Send + 'static) -> (String, Requests) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (requests, respond) = (Requests::default(), Arc::new(Mutex::new(respond)));
     let seen = Arc::clone(&requests);
     let router = axum::Router::new().fallback(move |uri: hyper::Uri, headers: HeaderMap, body: String| {
-        let (status, text) = respond.lock().unwrap()(uri.path(), &body);
+        let (status, text) = respond.lock().unwrap()(&uri.to_string(), &body);
         seen.lock().unwrap().push((headers, body));
         std::future::ready((
             hyper::StatusCode::from_u16(status).unwrap(),

@@ -71,6 +71,39 @@ async fn rows_of_alternating_shapes_share_a_parquet_file() {
     assert_eq!(written(&settings, &batch_of(0, 0, &["{}"])).await, (vec![], vec![0]));
 }
 
+/// Turns each record into a row of 1 MiB, as a schema or an expression can.
+struct Growing;
+
+impl Decoder for Growing {
+    fn value<'a>(&'a self, record: &'a Record) -> Result<Decoded<'a>, RowError> {
+        let text = Value::String("x".repeat(1 << 20).into());
+        Ok(Decoded::Row {
+            row: vec![("n".into(), Value::Long(record.offset)), ("x".into(), text)],
+            columns: None,
+        })
+    }
+
+    fn key<'a>(&'a self, _: &'a Record) -> Result<Option<Row<'a>>, RowError> {
+        Ok(None)
+    }
+}
+
+#[tokio::test]
+async fn records_that_grow_fill_several_files_once() {
+    let batch = Batch { decoder: Box::new(Growing), ..batch_of(0, 0, &["{}"; 40]) };
+    let store = SimStore::new(1);
+    for _owner in 0..2 {
+        assert_eq!(open(objects::open, "s3://lake", &[], &simulated(&store)).write(&batch).await, Ok(vec![]));
+    }
+    let offsets = |file: &Bytes| -> Vec<u32> {
+        let lines = str::from_utf8(file).unwrap().lines();
+        lines.map(|line| line[5..line.find(',').unwrap()].parse().unwrap()).collect()
+    };
+    let mut files: Vec<_> = store.objects().values().map(offsets).collect();
+    files.sort();
+    assert_eq!(files, [0..16, 16..32, 32..40].map(Vec::from_iter));
+}
+
 #[tokio::test]
 async fn field_values_stay_text_in_a_prefix() {
     let long = format!(r#"{{"a":"{}"}}"#, "/".repeat(100));

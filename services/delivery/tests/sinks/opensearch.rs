@@ -94,3 +94,12 @@ async fn a_request_that_is_too_large_is_divided() {
     assert_eq!(indexes(&search.write(&batch_of(0, 0, &[r#"{"large":1}"#, "{}"])).await.unwrap()), [0]);
     assert!(requests.lock().unwrap()[2].1.contains(r#"{"@timestamp":"2024-05-06T07:08:09"#));
 }
+
+#[tokio::test]
+async fn documents_that_would_fail_without_end_are_rejected() {
+    let items = [(500, "fail_processor_exception"), (400, "script_exception"), (201, "")];
+    let (url, _) = mock(move |_, _| (200, response(&items))).await;
+    let dotted = format!(r#"{{"a":[{{"{}q":1}}]}}"#, "q.".repeat(3000));
+    let batch = batch_of(0, 0, &["{}", "{}", &dotted, r#"{"a.b":1}"#]);
+    assert_eq!(indexes(&open(opensearch::open, &url, &[], &local()).write(&batch).await.unwrap()), [0, 1, 2]);
+}

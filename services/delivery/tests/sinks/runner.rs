@@ -112,6 +112,20 @@ async fn dead_letters_of_any_size_are_sent_again_once() {
 }
 
 #[tokio::test]
+async fn a_record_that_is_sent_again_keeps_its_partition_and_offset() {
+    let node = Node::start(2, &[]).await;
+    node.produce(&[(1, r#"{"n":1}"#), (1, r#"{"n":"2"}"#)], true).await;
+    Running::start(node.task(&[("jq", "select(.n + 0 > 1)")])).until(|status| status.records == 2).await;
+    node.letters().await;
+    node.task(&[("metadata.field", "m"), ("prefix", "p=!{partition}/")]).resend().await.unwrap();
+    let (keys, lines) = (node.store.keys(), node.lines());
+    assert!(
+        keys[0].starts_with("p=1/") && lines[0].contains(r#""partition":1,"offset":1,"#),
+        "{keys:?} {lines:?}"
+    );
+}
+
+#[tokio::test]
 async fn outages_are_reported_and_lose_nothing() {
     let node = Node::start(1, &[]).await;
     node.store.set_outage(Some(Outage::Rejecting));

@@ -36,7 +36,7 @@ pub(crate) fn context(allowed: &[&str]) -> Context {
 pub(crate) fn record(partition: i32, offset: i64, key: Option<&str>, value: Option<&str>) -> Record {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let (key, value) = (key.map(bytes), value.map(bytes));
-    Record { partition, offset, timestamp_ms: TIME_MS, key, value, headers: Vec::new() }
+    Record { partition, offset, timestamp_ms: TIME_MS, key, value, ..Record::default() }
 }
 
 /// A batch of task 0 on the topic `events`, in plain JSON. Its plan covers exactly the records.

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rows::ParquetReader;
 
-use crate::Error;
 use crate::commit::Commit;
 use crate::deletes::Positions;
 use crate::manifest::{Content, DataFile};
@@ -13,6 +12,7 @@ use crate::partition::Partition;
 use crate::schema::Schema;
 use crate::storage::own_prefix;
 use crate::table::{Table, unreadable};
+use crate::{Error, share_thread};
 
 /// A partition is compacted when it has this many small files, or this many delete files.
 const FILES_MIN: usize = 8;
@@ -163,6 +163,7 @@ impl Table {
                     writer.push(&row, None).map_err(|why| unreadable(&file.path, why))?;
                 }
                 position += 1;
+                share_thread(position).await;
             }
             if position != file.rows {
                 return Err(unreadable(&file.path, "it has another number of rows than its manifest says"));

@@ -10,6 +10,9 @@ use crate::destinations::tables::cell::{Cell, EPOCH, Kind};
 pub(super) const VERSION: &str = "_version";
 pub(super) const DELETED: &str = "_deleted";
 
+/// The name of a type comes from the server, and is read recursively.
+const NESTING_MAX: usize = 100;
+
 pub(super) struct Types;
 
 /// A name in backticks, or a string in single quotes.
@@ -44,6 +47,9 @@ impl Dialect for Types {
     }
 
     fn kind(&self, sql_type: &str) -> Kind {
+        if sql_type.matches('(').count() > NESTING_MAX && !sql_type.starts_with("Enum") {
+            return Kind::Unwritable;
+        }
         let (head, rest) = sql_type.split_once('(').unwrap_or((sql_type, ")"));
         let inner = rest.strip_suffix(')').unwrap_or_default();
         let numbers: Vec<u8> = inner.split(',').filter_map(|it| it.trim().parse().ok()).collect();
@@ -168,5 +174,16 @@ pub(super) fn write(kind: &Kind, cell: &Cell<'_>, out: &mut Vec<u8>) {
             }
         }
         _ => unreachable!("no type of ClickHouse makes this cell"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_type_of_extreme_depth_is_unwritable() {
+        let nested = |depth| Types.kind(&format!("{}Bool{}", "Array(".repeat(depth), ")".repeat(depth)));
+        assert_eq!([nested(1), nested(100_000)], [Kind::Array(Box::new(Kind::Boolean)), Kind::Unwritable]);
     }
 }

@@ -88,7 +88,8 @@ impl Origin {
     pub(super) fn add_to(self, row: &mut Row<'_>, record: &Record) {
         let micros = record.timestamp_ms.checked_mul(1000).filter(|micros| *micros >= 0);
         let time = micros.map_or(Value::Null, |micros| Value::Timestamp { micros, has_zone: true });
-        let values = [Value::Long(record.partition.into()), Value::Long(record.offset), time];
+        let (partition, offset) = record.position_in_topic();
+        let values = [Value::Long(partition.into()), Value::Long(offset), time];
         for (at, value) in values.into_iter().enumerate().filter(|(at, _)| self.0[*at]) {
             row.push((ORIGIN[at].0.into(), value));
         }

@@ -57,14 +57,15 @@ impl Format {
         }
     }
 
-    /// The file is empty if it would have no records.
+    /// Encodes the first of these records, until the file takes `bytes_max` of memory.
     pub(super) async fn encode(
         self,
         payload: &Payload,
         batch: &Batch,
         indexes: &[usize],
-    ) -> Result<(Bytes, Vec<Rejection>), Failure> {
-        let mut source = Source { payload, batch, indexes, rejections: Vec::new() };
+        bytes_max: usize,
+    ) -> Result<File, Failure> {
+        let mut source = Source { payload, batch, indexes, bytes_max, records: 0, rejections: Vec::new() };
         let bytes = match self {
             Format::Json(codec) => source.compressed(codec, "\n").await.map_err(|why| why.to_string()),
             Format::Raw(codec, delimiter) => {
@@ -72,33 +73,47 @@ impl Format {
             }
             Format::Parquet(compression) => source.parquet(compression).await.map_err(|why| why.to_string()),
         };
-        Ok((
-            bytes.map_err(|why| Failure::Refused(format!("cannot encode a file: {why}")))?,
-            source.rejections,
-        ))
+        let bytes = bytes.map_err(|why| Failure::Refused(format!("cannot encode a file: {why}")))?;
+        Ok(File { bytes, records: source.records, rejections: source.rejections })
     }
+}
+
+pub(super) struct File {
+    /// Empty if no record has become a row.
+    pub(super) bytes: Bytes,
+    /// Includes those that were skipped or rejected.
+    pub(super) records: usize,
+    pub(super) rejections: Vec<Rejection>,
 }
 
 struct Source<'a> {
     payload: &'a Payload,
     batch: &'a Batch,
     indexes: &'a [usize],
+    bytes_max: usize,
+    records: usize,
     rejections: Vec<Rejection>,
 }
 
 impl Source<'_> {
+    fn next_index(&mut self, file_bytes: usize) -> Option<usize> {
+        let index = *self.indexes.get(self.records).filter(|_| file_bytes < self.bytes_max)?;
+        self.records += 1;
+        Some(index)
+    }
+
     async fn compressed(&mut self, codec: Codec, delimiter: &str) -> io::Result<Bytes> {
         let mut file = Vec::new();
         let count = match codec {
-            Codec::None => self.write(delimiter, &mut file).await?,
+            Codec::None => self.write(delimiter, &mut file, Vec::len).await?,
             Codec::Gzip => {
                 let mut encoder = GzEncoder::new(&mut file, flate2::Compression::new(3));
-                let count = self.write(delimiter, &mut encoder).await?;
+                let count = self.write(delimiter, &mut encoder, |it| it.get_ref().len()).await?;
                 encoder.finish().map(|_| count)?
             }
             Codec::Zstd => {
                 let mut encoder = zstd::Encoder::new(&mut file, 1)?;
-                let count = self.write(delimiter, &mut encoder).await?;
+                let count = self.write(delimiter, &mut encoder, |it| it.get_ref().len()).await?;
                 encoder.finish().map(|_| count)?
             }
         };
@@ -106,10 +121,15 @@ impl Source<'_> {
     }
 
     /// Returns the number of records that it has written.
-    async fn write(&mut self, delimiter: &str, out: &mut (dyn Write + Send)) -> io::Result<usize> {
+    async fn write<W: Write>(
+        &mut self,
+        delimiter: &str,
+        out: &mut W,
+        size_bytes: fn(&W) -> usize,
+    ) -> io::Result<usize> {
         let (mut piece, mut count) = (Vec::new(), 0);
-        for &index in self.indexes {
-            share_thread(index).await;
+        while let Some(index) = self.next_index(size_bytes(out)) {
+            share_thread(self.records).await;
             match self.payload.write(self.batch, &self.batch.records[index], &mut piece) {
                 Ok(false) => {}
                 Ok(true) => {
@@ -130,8 +150,8 @@ impl Source<'_> {
         let mut writer = ParquetWriter::growing(Columns::default(), compression);
         let mut accepted = Vec::new();
         let mut has_columns = false;
-        for &index in self.indexes {
-            share_thread(index).await;
+        while let Some(index) = self.next_index(writer.size_bytes()) {
+            share_thread(self.records).await;
             let pushed = self.payload.row(self.batch, &self.batch.records[index]).and_then(|typed| {
                 let Some((row, columns)) = typed else { return Ok(()) };
                 writer.push(&row, columns)?;

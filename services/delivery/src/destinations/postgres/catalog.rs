@@ -144,8 +144,11 @@ impl Catalog {
         let statement = if self.product == Product::Postgres { COLUMNS } else { REDSHIFT_COLUMNS };
         for row in self.table.query(connection, statement).await? {
             let [name, sql_type, has_default, rest @ ..] = &row[..] else { continue };
-            let (name, kind, has_default) =
+            let (name, mut kind, has_default) =
                 (name.clone(), self.product.kind(sql_type), has_default == "true");
+            if self.changes.mode() == Mode::Debezium {
+                kind = kind.with_json_as_text();
+            }
             let mut column =
                 TableColumn { name, sql_type: sql_type.clone(), kind, has_default, ..Default::default() };
             match (rest, &column.kind) {

@@ -1,6 +1,6 @@
 //! Writes the rows of a batch inside its transaction, and finds those that the server rejects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rows::RowError;
 
@@ -10,7 +10,7 @@ use super::types::{quoted, text};
 use crate::batch::{Batch, share_thread};
 use crate::changes::{Change, Mode};
 use crate::destination::{Failure, Rejection};
-use crate::destinations::tables::cell::Kind;
+use crate::destinations::tables::cell::{Cell, Kind};
 use crate::destinations::tables::search::Search;
 use crate::destinations::tables::{Table, TableColumn};
 
@@ -79,7 +79,7 @@ impl Load<'_> {
     /// Keys are reduced within the attempt, so that the change before a bad one still applies.
     async fn attempt(&self, indexes: &[usize]) -> Result<Vec<Rejection>, QueryError> {
         let (batch, changes) = (self.batch, &self.catalog.changes);
-        let (mut groups, mut bytes) = (Groups::new(), 0);
+        let (mut groups, mut keys, mut bytes) = (Groups::new(), BTreeSet::new(), 0);
         let is_append = changes.mode() == Mode::Append;
         let (latest, rejections) = match is_append {
             true => Default::default(),
@@ -90,14 +90,29 @@ impl Load<'_> {
         let resolved = latest.iter().map(|latest| changes.resolve(batch, latest));
         for (at, change) in appended.chain(resolved).enumerate() {
             share_thread(at).await;
-            bytes += self.encode(&change?, &mut groups)?;
-            if bytes >= PENDING_BYTES_MAX {
+            let change = change?;
+            let key = self.loose_key(&change)?;
+            // The statements of the groups do not keep the order of the changes.
+            if bytes >= PENDING_BYTES_MAX || key.as_ref().is_some_and(|key| keys.contains(key)) {
                 self.send(std::mem::take(&mut groups)).await?;
-                bytes = 0;
+                (keys, bytes) = (BTreeSet::new(), 0);
             }
+            keys.extend(key);
+            bytes += self.encode(&change, &mut groups)?;
         }
         self.send(groups).await?;
         Ok(rejections)
+    }
+
+    /// The same for all spellings that the server may take for one key, such as `1.5` and `1.50`.
+    fn loose_key(&self, change: &Change<'_>) -> Result<Option<Vec<String>>, RowError> {
+        let (Change::Upsert { key, .. } | Change::Delete { key }) = change else { return Ok(None) };
+        let cells = self.table.cells(&self.catalog.product, key)?.into_iter().flatten();
+        let loose = |cell| match cell {
+            Cell::Decimal(digits, _) => format!("{digits:?}"),
+            other => text(other).unwrap_or_default().trim_end().to_lowercase(),
+        };
+        Ok(Some(cells.map(loose).collect()))
     }
 
     /// Returns the memory that the row takes.

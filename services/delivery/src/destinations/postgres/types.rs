@@ -106,6 +106,8 @@ impl Dialect for Product {
 
     fn kind(&self, sql_type: &str) -> Kind {
         Kind::Nullable(Box::new(match sql_type.strip_suffix("[]") {
+            // The server's types have one pair of brackets for any number of dimensions.
+            Some(element) if element.ends_with("[]") => Kind::Unwritable,
             Some(element) => Kind::Array(Box::new(self.kind(element))),
             None => self.scalar_kind(sql_type),
         }))

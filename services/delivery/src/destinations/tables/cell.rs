@@ -51,6 +51,8 @@ pub(crate) enum Kind {
     },
     Uuid,
     Json,
+    /// Like `Json`, but a string is the text of the JSON, as Debezium sends it.
+    JsonText,
     Array(Box<Kind>),
     /// The server parses a string.
     Parsed,
@@ -94,6 +96,15 @@ const OTHER_TYPE: &str = "it has another type";
 const INEXACT: &str = "it would be rounded or is out of range";
 
 impl Kind {
+    pub(crate) fn with_json_as_text(self) -> Kind {
+        match self {
+            Kind::Json => Kind::JsonText,
+            Kind::Nullable(kind) => Kind::Nullable(Box::new(kind.with_json_as_text())),
+            Kind::Array(kind) => Kind::Array(Box::new(kind.with_json_as_text())),
+            other => other,
+        }
+    }
+
     pub(crate) fn cell<'a>(&self, value: &'a Value<'_>) -> Converted<Cell<'a>> {
         Ok(match (self, value) {
             (Kind::Nullable(_) | Kind::Unwritable, Value::Null) => Cell::Null,
@@ -130,7 +141,8 @@ impl Kind {
             (Kind::Timestamp { years, digits, .. }, _) => Cell::Timestamp(timestamp(value, years, *digits)?),
             (Kind::Uuid, Value::Uuid(bytes)) => Cell::Uuid(u128::from_be_bytes(*bytes)),
             (Kind::Uuid, Value::String(text)) => Cell::Uuid(uuid(text).ok_or("it is not a UUID")?),
-            (Kind::Json, _) => Cell::Text(value.to_json().into()),
+            (Kind::Parsed | Kind::JsonText, Value::String(text)) => Cell::Text(Cow::Borrowed(text)),
+            (Kind::Json | Kind::JsonText, _) => Cell::Text(value.to_json().into()),
             (Kind::Array(kind), Value::List(items)) => {
                 Cell::Array(items.iter().map(|item| kind.cell(item)).collect::<Converted<_>>()?)
             }
@@ -140,7 +152,6 @@ impl Kind {
             }
             (Kind::Address { is_v6 }, Value::String(text)) => address(text, *is_v6)?,
             (Kind::Map(kinds), _) => Cell::Map(map(value, kinds)?),
-            (Kind::Parsed, Value::String(text)) => Cell::Text(Cow::Borrowed(text)),
             _ => return Err(OTHER_TYPE),
         })
     }

@@ -145,8 +145,7 @@ impl Member<'_> {
             }
         };
         self.runner.enter(Step::Committing);
-        let letters: Vec<_> =
-            rejections.iter().map(|rejection| Letter::new(&batch, rejection, &[])).collect();
+        let letters: Vec<_> = rejections.iter().map(|rejection| Letter::new(&batch, rejection)).collect();
         let mut bytes_max = usize::MAX;
         while let Err(error) = Box::pin(self.send(&letters, bytes_max)).await {
             if let Some(lower) = letters::lower_limit(&letters, bytes_max, &error) {
