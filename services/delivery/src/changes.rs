@@ -100,7 +100,9 @@ impl Changes {
         };
         match self.mode {
             Mode::Append => Ok(Change::Append { row, columns }),
-            Mode::Upsert => self.upsert(decoder, record, row, columns, Vec::new()),
+            _ if columns.is_none() && connect::is_tombstone(&row) => self.tombstone(decoder, record),
+            Mode::Upsert if columns.is_some() => self.upsert(decoder, record, row, columns, Vec::new()),
+            Mode::Upsert => self.upsert(decoder, record, connect::payload(row)?, None, Vec::new()),
             Mode::Debezium => match debezium::event(connect::payload(row)?, columns)? {
                 debezium::Event::Upsert { row, columns, unchanged, before } => {
                     self.check_key_stays(&before, &row)?;
@@ -181,10 +183,7 @@ impl Changes {
     ) -> Result<Row<'a>, RowError> {
         let mut record_key = Row::new();
         if self.key_fields.is_empty() || self.key_fields.iter().any(|name| field(row, name).is_none()) {
-            record_key = decoder.key(record)?.unwrap_or_default();
-            if self.mode == Mode::Debezium {
-                record_key = connect::payload(record_key)?;
-            }
+            record_key = connect::payload(decoder.key(record)?.unwrap_or_default())?;
         }
         let mut key = Row::new();
         for name in &self.key_fields {

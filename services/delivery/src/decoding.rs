@@ -81,6 +81,10 @@ impl Framing {
         };
         let Some(data) = data else { return Ok(None) };
         let header = record.headers.iter().rfind(|(key, _)| key == name);
+        // Small integers from Java's serializers start like this, and no schema has the id 0.
+        if part == Part::Key && header.is_none() && data.get(..5).is_none_or(|start| start == [0; 5]) {
+            return Ok(None);
+        }
         match Framed::split(data, header.and_then(|(_, value)| value.as_deref())) {
             Ok(framed) => Ok(Some(framed)),
             Err(FramingError::NoId) => Ok(None),

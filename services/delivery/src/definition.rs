@@ -104,7 +104,7 @@ pub(crate) fn interval_of(text: &str) -> Result<Duration, String> {
     let ms = if text.is_empty() { Ok(60_000) } else { admin::moment::duration_ms(text) };
     let ms = ms.ok().filter(|ms| (1000..=3_600_000).contains(ms));
     Ok(Duration::from_millis(
-        ms.ok_or(format!("interval is {text:?}, but must be from 1s to 1h"))?.unsigned_abs(),
+        ms.ok_or(format!("interval is {text:?}, but must have a unit and be from 1s to 1h"))?.unsigned_abs(),
     ))
 }
 

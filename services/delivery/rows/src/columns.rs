@@ -73,6 +73,8 @@ struct Draft {
     name: String,
     id: Option<i32>,
     is_fixed: bool,
+    /// A schema has given it its type.
+    is_declared: bool,
     /// It holds an integer that a double cannot hold.
     has_large_integer: bool,
     shape: Shape,
@@ -199,6 +201,8 @@ impl Draft {
     fn is_natural(&self, kind: &Type, value: &Value) -> bool {
         match (kind, value) {
             (Type::Long, Value::Long(_)) => self.has_large_integer || value.exact_double().is_some(),
+            // JSON Schema counts 3.0 as an integer.
+            (Type::Long, Value::Number(_)) => self.is_declared && value.exact_double().is_some(),
             (Type::Int | Type::Double | Type::Decimal { .. }, Value::Long(_))
             | (Type::Double, Value::Float(_) | Value::Number(_))
             | (Type::Decimal { .. }, Value::Decimal { .. } | Value::Number(_))
@@ -336,6 +340,7 @@ impl Change {
     fn merge(&mut self, draft: &mut Draft, kind: &Type, depth: usize) -> Result<(), Fault> {
         if !draft.is_fixed {
             self.reshape(draft, Shape::of_type(kind), depth)?;
+            draft.is_declared = true;
         }
         match (&draft.shape, kind) {
             (Shape::Struct, Type::Struct(fields)) => {
@@ -371,6 +376,15 @@ impl Change {
     fn grow(&mut self, draft: &mut Draft, value: &Value, depth: usize) -> Result<(), Fault> {
         if value.is_null() || (matches!(draft.shape, Shape::Primitive(_)) && draft.holds(value)) {
             return Ok(());
+        }
+        // One time that is out of range must not turn the column of a new table into text.
+        if let (
+            Shape::Primitive(kind @ (Type::Time | Type::Timestamp { .. })),
+            Value::Long(_) | Value::Number(_),
+        ) = (&draft.shape, value)
+            && draft.is_declared
+        {
+            return Err(misfit(value, kind));
         }
         if !draft.is_fixed {
             self.reshape(draft, Shape::of_value(value), depth)?;

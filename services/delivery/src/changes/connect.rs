@@ -9,12 +9,19 @@ use rows::{Row, RowError, Value};
 
 use super::{field, take};
 
+fn is_envelope(row: &Row<'_>) -> bool {
+    row.len() == 2
+        && ["schema", "payload"].iter().all(|name| row.iter().any(|(it, _)| it == name))
+        && matches!(field(row, "schema"), None | Some(Value::Struct(_)))
+}
+
+pub(super) fn is_tombstone(row: &Row<'_>) -> bool {
+    is_envelope(row) && field(row, "payload").is_none()
+}
+
 /// The payload with the types of its schema. Returns any other row unchanged.
 pub(super) fn payload(mut row: Row<'_>) -> Result<Row<'_>, RowError> {
-    if row.len() != 2 || !["schema", "payload"].iter().all(|name| row.iter().any(|(it, _)| it == name)) {
-        return Ok(row);
-    }
-    if !matches!(field(&row, "schema"), None | Some(Value::Struct(_))) {
+    if !is_envelope(&row) {
         return Ok(row);
     }
     let mut payload = take(&mut row, "payload");

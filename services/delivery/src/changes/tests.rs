@@ -45,6 +45,15 @@ fn a_row_contains_its_key() {
 }
 
 #[test]
+fn upserts_read_the_json_of_kafka_connect() {
+    let (upsert, key) = ([("mode", "upsert")], Some(r#"{"schema":{"type":"struct"},"payload":{"id":1}}"#));
+    assert_eq!(change(&upsert, key, Some(r#"{"schema":{},"payload":{"a":2}}"#)), r#"upsert {"id":1,"a":2} "#);
+    for tombstone in [None, Some(r#"{"schema":null,"payload":null}"#)] {
+        assert_eq!(change(&upsert, key, tombstone), r#"delete {"id":1}"#);
+    }
+}
+
+#[test]
 fn every_form_of_the_placeholder_is_an_unchanged_field() {
     let event = r#"{"op":"u","after":{"id":1,"a":"__debezium_unavailable_value","b":["__debezium_unavailable_value"],
         "c":"X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==","d":["b68a35a7-17ad-35b3-af2a-ae46edb4545a"],"e":["x"]}}"#;

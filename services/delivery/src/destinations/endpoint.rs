@@ -153,7 +153,11 @@ impl Endpoint {
         let server = &self.server;
         // An error may quote a record several times.
         let bytes_max = RESPONSE_BYTES_MAX + 3 * body.len();
-        let request = Request::builder().method(method).uri(url);
+        let mut request = Request::builder().method(&method).uri(url);
+        if method == Method::POST && body.is_empty() {
+            // hyper leaves it out, and some load balancers then respond with 411.
+            request = request.header("content-length", "0");
+        }
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         let mut request = request
             .body(Full::new(body))

@@ -7,7 +7,7 @@ use std::time::Duration;
 use admin::deliveries::{Counts, Gap, State};
 use futures_util::FutureExt;
 use host::Backoff;
-use metadata::deliveries::PENDING;
+use metadata::deliveries::{PENDING, RESTORED};
 use tokio::sync::watch;
 
 use super::launch::{Access, Equipment, Launch, task_error};
@@ -90,11 +90,19 @@ impl RunningJob {
             start_offset: offsets.start,
             end_offset: offsets.end,
         };
+        // A restore creates a delivery before its topic and offsets, and a reset would discard those.
+        let is_restoring = state == State::Stopped && !self.assignment.stored.value(RESTORED).is_empty();
+        let advice =
+            if is_restoring { "wait until a minute after the restore; only if this remains: " } else { "" };
         Report {
             run_id: self.run_id,
             version: self.assignment.stored.version(),
             state,
-            error: status.error.as_ref().filter(|_| state != State::Starting).map(|it| short(it.to_string())),
+            error: status
+                .error
+                .as_ref()
+                .filter(|_| state != State::Starting)
+                .map(|it| short(format!("{advice}{it}"))),
             maintenance_error: status.maintenance_error.as_ref().map(|it| short(it.to_string())),
             oldest_undelivered_ms: status.oldest_undelivered_ms,
             counts: Counts { records, dead_letters, lost_offsets, changed_batches },

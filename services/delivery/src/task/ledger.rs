@@ -10,7 +10,7 @@ use client::consumer::Connections;
 use client::producer::{OffsetCommitter, Producer, ProducerOptions, TransactionOptions};
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
-use protocol::{Str, Uuid};
+use protocol::{ErrorCode, Str, Uuid};
 use serde::{Deserialize, Serialize};
 use wire::client::{ClusterError, CommittedOffset};
 
@@ -122,6 +122,9 @@ impl Progress {
 pub(super) async fn describe(kafka: &Connections, name: &str) -> Result<(Uuid, i32), TaskError> {
     let response = kafka.cluster.refresh(Some(&[name.into()])).await?;
     let topic = response.topics.first().ok_or_else(|| ClusterError::Incomplete("a broker".to_owned()))?;
+    if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+        return Err(TaskError::Stopped(format!("the topic {name} does not exist")));
+    }
     ClusterError::check(|| format!("topic {name}"), topic.error_code, None)?;
     Ok((topic.topic_id, topic.partitions.len() as i32))
 }

@@ -63,6 +63,10 @@ async fn a_key_without_a_schema_stays_text_or_bytes() {
     let decoder = decoding(Framing::None).decoder(&records).await.unwrap();
     let keys = records.each_ref().map(|record| decoder.key(record).unwrap().unwrap().remove(0).1);
     assert_eq!(keys, [Value::Bytes(b"\0\0\0\0\x04\xff"[..].into()), Value::String("1.0".into())]);
+    for number in [&b"\0\0\0\xff"[..], b"\0\0\0\0\0\0\0\xff"] {
+        let record = record(number);
+        assert_eq!(RecordDecoder::json().key(&record).unwrap().unwrap()[0].1, Value::Bytes(number.into()));
+    }
 }
 
 #[tokio::test]

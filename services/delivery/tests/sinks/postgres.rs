@@ -109,7 +109,7 @@ async fn a_real_server_stores_each_record_exactly_once() {
     an_existing_table_changes_no_value(&server).await;
     two_owners_and_a_lost_response_write_once(&server).await;
     debezium_keeps_unchanged_values(&server).await;
-    json_from_debezium_stays_json(&server).await;
+    json_and_bytes_from_debezium_are_decoded(&server).await;
     connect_schemas_give_columns_their_types(&server).await;
     redshift_copies_staged_objects(&server).await;
     empty_batches_count_and_restored_offsets_skip_nothing(&server).await;
@@ -434,12 +434,12 @@ async fn keys_of_any_type_replace_and_delete_rows(server: &Server) {
     assert_eq!(server.sql("TABLE links").await, "");
 }
 
-async fn json_from_debezium_stays_json(server: &Server) {
-    server.sql("CREATE TABLE documents (id int PRIMARY KEY, one jsonb, many json[])").await;
-    let event = r#"{"op":"c","after":{"id":1,"one":"{\"a\":2}","many":["[3]"]}}"#;
+async fn json_and_bytes_from_debezium_are_decoded(server: &Server) {
+    server.sql("CREATE TABLE documents (id int PRIMARY KEY, one jsonb, many json[], data bytea)").await;
+    let event = r#"{"op":"c","after":{"id":1,"one":"{\"a\":2}","many":["[3]"],"data":"AQID"}}"#;
     let mut destination = open(server.port, "documents", &[("mode", "debezium"), ("key.fields", "id")]);
     assert_eq!(destination.write(&batch_of(0, 0, &[event])).await, Ok(vec![]));
-    assert_eq!(server.sql("SELECT one ->> 'a', many[1] ->> 0 FROM documents").await, "2|3");
+    assert_eq!(server.sql("SELECT one ->> 'a', many[1] ->> 0, data FROM documents").await, r"2|3|\x010203");
 }
 
 async fn ten_thousand_names_and_a_changed_type_are_dead_letters(server: &Server) {

@@ -129,7 +129,13 @@ pub(super) async fn create(client: &Client, wanted: &[&Definition<'_>], remarks:
                 changes.remove(PENDING);
                 present.version
             }
-            Some(_) => {
+            Some(present) => {
+                if present.secrets.is_empty() && !definition.secrets.is_empty() {
+                    remarks.note(format!(
+                        "delivery {name} was resumed or changed, so it does not get its secrets; set them with \
+                         `weir delivery alter`"
+                    ));
+                }
                 kept.push(name);
                 continue;
             }

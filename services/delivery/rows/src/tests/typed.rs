@@ -129,6 +129,17 @@ fn a_json_schema_declares_columns_and_values_add_the_others() {
     assert_eq!(decoded(&prepare(Format::Json, text).1, payload.as_bytes()), (payload.into(), columns.into()));
 }
 
+#[test]
+fn an_unusual_value_does_not_change_the_type_of_a_schema() {
+    let decoder = prepare(Format::Json, r#"{"type":"object","properties":{"id":{"type":"integer"}}}"#).1;
+    assert_eq!(decoded(&decoder, br#"{"id":3.0}"#).1, "id:long");
+    let decoder = prepare(Format::Avro, r#"{"type":"long","logicalType":"timestamp-millis"}"#).1;
+    let (never, columns) = decoder.decode(b"\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01").unwrap();
+    assert_eq!(never.to_json(), "9223372036854775807000");
+    let error = Columns::default().add(&never.into_row("value"), Some(columns)).unwrap_err().0;
+    assert!(error.contains("timestamptz cannot hold"), "{error}");
+}
+
 proptest! {
     #![proptest_config(config())]
 
@@ -142,7 +153,8 @@ proptest! {
         let mut payload = schema.encode(text, Style::Readable, None).unwrap();
         let at = at % payload.len();
         payload[at] = byte;
-        if decoder.decode(&payload).is_ok() {
+        let fits = |(value, columns): (crate::Value, _)| Columns::default().add(&value.into_row("value"), Some(columns)).is_ok();
+        if decoder.decode(&payload).is_ok_and(fits) {
             super::value(&decoded(&decoder, &payload).0);
         }
     }

@@ -185,6 +185,11 @@ fn from_integer(logical: Option<Logical>, number: i64) -> Value<'static> {
     let micros = |unit: TimeUnit| number.checked_mul(unit.nanos() as i64 / 1000);
     let text =
         |format: fn(i128) -> Option<String>| format(number.into()).map(|text| Value::String(text.into()));
+    // JSON has every timestamp outside the years 1 to 9999 in microseconds. Only milliseconds can overflow.
+    let timestamp = |unit, has_zone| match micros(unit) {
+        Some(micros) => Value::Timestamp { micros, has_zone },
+        None => Value::Number(format!("{number}000").into()),
+    };
     let value = match logical {
         Some(Logical::Date) => Some(Value::Date { days: number as i32 }),
         Some(Logical::Time(TimeUnit::Nanos)) => text(temporal::format_time),
@@ -193,12 +198,8 @@ fn from_integer(logical: Option<Logical>, number: i64) -> Value<'static> {
         Some(Logical::Time(unit)) => micros(unit)
             .filter(|micros| (0..DAY_MICROS).contains(micros))
             .map(|micros| Value::Time { micros }),
-        Some(Logical::Timestamp(unit)) => {
-            micros(unit).map(|micros| Value::Timestamp { micros, has_zone: true })
-        }
-        Some(Logical::LocalTimestamp(unit)) => {
-            micros(unit).map(|micros| Value::Timestamp { micros, has_zone: false })
-        }
+        Some(Logical::Timestamp(unit)) => Some(timestamp(unit, true)),
+        Some(Logical::LocalTimestamp(unit)) => Some(timestamp(unit, false)),
         _ => None,
     };
     value.unwrap_or(Value::Long(number))

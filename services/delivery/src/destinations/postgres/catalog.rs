@@ -147,7 +147,7 @@ impl Catalog {
             let (name, mut kind, has_default) =
                 (name.clone(), self.product.kind(sql_type), has_default == "true");
             if self.changes.mode() == Mode::Debezium {
-                kind = kind.with_json_as_text();
+                kind = kind.for_debezium();
             }
             let mut column =
                 TableColumn { name, sql_type: sql_type.clone(), kind, has_default, ..Default::default() };

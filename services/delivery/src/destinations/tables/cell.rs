@@ -5,6 +5,8 @@ use std::fmt::LowerExp;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
@@ -37,6 +39,8 @@ pub(crate) enum Kind {
     Bytes {
         length: Option<usize>,
     },
+    /// Bytes, or a string with their Base64.
+    Base64,
     Date {
         years: RangeInclusive<i16>,
         bytes: usize,
@@ -51,7 +55,7 @@ pub(crate) enum Kind {
     },
     Uuid,
     Json,
-    /// Like `Json`, but a string is the text of the JSON, as Debezium sends it.
+    /// Like `Json`, but a string is the text of the JSON.
     JsonText,
     Array(Box<Kind>),
     /// The server parses a string.
@@ -96,11 +100,13 @@ const OTHER_TYPE: &str = "it has another type";
 const INEXACT: &str = "it would be rounded or is out of range";
 
 impl Kind {
-    pub(crate) fn with_json_as_text(self) -> Kind {
+    /// Debezium sends JSON as text, and in plain JSON it sends bytes as Base64.
+    pub(crate) fn for_debezium(self) -> Kind {
         match self {
+            Kind::Bytes { length: None } => Kind::Base64,
             Kind::Json => Kind::JsonText,
-            Kind::Nullable(kind) => Kind::Nullable(Box::new(kind.with_json_as_text())),
-            Kind::Array(kind) => Kind::Array(Box::new(kind.with_json_as_text())),
+            Kind::Nullable(kind) => Kind::Nullable(Box::new(kind.for_debezium())),
+            Kind::Array(kind) => Kind::Array(Box::new(kind.for_debezium())),
             other => other,
         }
     }
@@ -131,6 +137,10 @@ impl Kind {
                 (!is_long).then_some(Cell::Text(text)).ok_or("it is too long")?
             }
             (Kind::Bytes { length }, _) => Cell::Bytes(bytes(value, *length)?),
+            (Kind::Base64, Value::Bytes(bytes)) => Cell::Bytes(Cow::Borrowed(bytes)),
+            (Kind::Base64, Value::String(text)) => {
+                Cell::Bytes(STANDARD.decode(&**text).map_err(|_| "it is not Base64")?.into())
+            }
             (Kind::Date { years, .. }, _) => {
                 let time = timestamp(value, years, 0)?;
                 (time.time() == Time::midnight())
