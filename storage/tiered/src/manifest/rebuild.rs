@@ -15,6 +15,16 @@ impl RemoteSegment {
         (self.epochs.last().map(|(epoch, _)| *epoch), self.appended_ms.1, self.end_offset)
     }
 
+    /// The part before the first record that a log with these epochs contradicts.
+    fn part_agreeing_with(&self, epochs: &[(i32, i64)]) -> Option<RemoteSegment> {
+        let later = &epochs[epochs.partition_point(|(_, start)| *start <= self.base_offset)..];
+        let within = later.iter().take_while(|(_, start)| *start < self.end_offset);
+        let starts = self.epochs.iter().chain(within).map(|(_, start)| *start).chain([self.base_offset]);
+        let mut part = self.clone();
+        part.cut(starts.filter(|at| self.is_contradicted_before(at + 1, epochs)).min().unwrap_or(i64::MAX));
+        Some(part).filter(|part| part.base_offset < part.end_offset)
+    }
+
     /// Whether its records can come after those of `last`, or replace the end of it.
     fn can_follow(&self, last: &RemoteSegment) -> bool {
         if self.base_offset < last.end_offset {
@@ -36,14 +46,14 @@ impl Manifest {
         now_ms: i64,
     ) -> Manifest {
         let kept = self.abandoned.iter().chain(&self.expired).map(|(segment, _)| segment);
-        let mut all: Vec<&RemoteSegment> = self.segments.iter().chain(found).chain(kept).collect();
-        all.sort_by_key(|one| (one.base_offset, std::cmp::Reverse(one.recency())));
         let log_start = self.log_start.max(log.log_start);
+        // After old disks were restored, the history that was set aside may have the higher epochs.
+        let all = self.segments.iter().chain(found).chain(kept);
+        let mut usable: Vec<_> = all.filter_map(|one| one.part_agreeing_with(&log.epochs)).collect();
+        usable.retain(|one| one.end_offset > log_start);
+        usable.sort_by_key(|one| (one.base_offset, std::cmp::Reverse(one.recency())));
         let mut next = Manifest { log_start, epochs: Vec::new(), segments: Vec::new(), ..self.clone() };
-        let is_usable = |one: &&RemoteSegment| {
-            one.end_offset > log_start && !one.is_contradicted_before(one.base_offset + 1, &log.epochs)
-        };
-        for segment in chain(all.into_iter().filter(is_usable)) {
+        for segment in chain(usable) {
             // An empty log does not know its start.
             let is_start_unknown = next.segments.is_empty() && log.end == log.log_start;
             if segment.base_offset > next.end() && !is_start_unknown {
@@ -69,7 +79,7 @@ impl Manifest {
 }
 
 /// Selects segments that do not overlap. They are sorted by base offset, and then with the most recent first.
-fn chain<'a>(sorted: impl Iterator<Item = &'a RemoteSegment>) -> Vec<RemoteSegment> {
+fn chain(sorted: Vec<RemoteSegment>) -> Vec<RemoteSegment> {
     let mut chain: Vec<RemoteSegment> = Vec::new();
     for segment in sorted {
         if let Some(last) = chain.last_mut() {
@@ -78,7 +88,7 @@ fn chain<'a>(sorted: impl Iterator<Item = &'a RemoteSegment>) -> Vec<RemoteSegme
             }
             last.cut(segment.base_offset);
         }
-        chain.push(segment.clone());
+        chain.push(segment);
     }
     chain
 }

@@ -156,6 +156,27 @@ fn a_rebuilt_manifest_has_the_newest_history_and_keeps_the_other_one() {
 }
 
 #[test]
+fn a_rebuilt_manifest_follows_the_log_even_if_another_history_has_higher_epochs() {
+    let segment = |name: &str, offsets: std::ops::Range<i64>, epochs: &[(i32, i64)]| RemoteSegment {
+        name: name.to_owned(),
+        base_offset: offsets.start,
+        end_offset: offsets.end,
+        epochs: epochs.to_vec(),
+        ..Default::default()
+    };
+    let (old, last) = (segment("old", 0..10, &[(0, 0), (2, 5)]), segment("last", 10..20, &[(1, 10)]));
+    let log = LocalView { log_start: 0, local_start: 20, end: 30, epochs: vec![(0, 0), (1, 5)] };
+    for (new, expected) in [
+        (segment("new", 0..10, &[(0, 0), (1, 5)]), &[(0, 10), (10, 20)][..]),
+        (segment("new", 5..10, &[(1, 5)]), &[(0, 5), (5, 10), (10, 20)]),
+    ] {
+        let rebuilt = Manifest::default().rebuilt(&[old.clone(), new, last.clone()], &[], &log, 7);
+        assert_eq!(offsets(&rebuilt.segments), expected);
+        assert_eq!((&rebuilt.epochs, &rebuilt.abandoned[..]), (&log.epochs, &[(old.clone(), 7)][..]));
+    }
+}
+
+#[test]
 fn a_rebuilt_manifest_does_not_hide_a_missing_segment() {
     let mut found = three_segments().segments;
     found.remove(1);
