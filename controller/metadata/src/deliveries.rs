@@ -40,6 +40,7 @@ pub const STATE: [&str; 6] = [OWNER, OWNER_ADDRESS, VERSION, PREVIOUS_VERSION, P
 pub const DELIVERIES_MAX: usize = 1000;
 pub const TASKS_MAX: u32 = 256;
 pub const BATCH_BYTES_DEFAULT: u64 = 32 << 20;
+const GROUP_PREFIX: &str = "weir.delivery.";
 const SETTINGS_MAX: usize = 100;
 const SETTINGS_BYTES_MAX: usize = 64 << 10;
 
@@ -97,7 +98,12 @@ impl Delivery {
 
 /// The group that has the offsets of a delivery. Its ACLs also apply to the delivery itself.
 pub fn group_of(name: &str) -> String {
-    format!("weir.delivery.{name}")
+    format!("{GROUP_PREFIX}{name}")
+}
+
+/// Such offsets have the state of one cluster's tasks, so a mirror must not copy them over those of another.
+pub fn is_group(group: &str) -> bool {
+    group.starts_with(GROUP_PREFIX)
 }
 
 pub fn check_name(name: &str) -> Result<(), String> {

@@ -127,7 +127,7 @@ impl Mirror {
     }
 
     pub fn has_group(&self, name: &str) -> bool {
-        self.groups.has(name)
+        self.groups.has(name) && !crate::deliveries::is_group(name)
     }
 
     /// The configs of all mirrors in an image, by mirror name.
@@ -199,6 +199,7 @@ mod tests {
         let mirror = Mirror::parse("m", &values(&[])).unwrap();
         assert!(mirror.has_topic("anything") && !mirror.has_topic("__consumer_offsets"));
         assert!(mirror.has_group("g") && !mirror.has_group("connect-sink"));
+        assert!(!mirror.has_group(&crate::deliveries::group_of("d")));
         assert_eq!((mirror.bytes_per_second_max, mirror.on_divergence), (None, OnDivergence::Fail));
     }
 

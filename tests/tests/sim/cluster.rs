@@ -8,11 +8,11 @@ mod unclean_recovery;
 
 use std::collections::BTreeMap;
 
-use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, run};
+use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, Outcome, run, run_with_failed_syncs};
 use tests::sim::{Broken, seeds};
 
 const SEEDS: u64 = 200;
-/// An injected bug must show within this many seeds. The rarest one shows in about one of 500.
+/// An injected bug must show within this many seeds.
 const SEEDS_TO_FIND_A_BUG: u64 = 2000;
 /// So many seeds show each kind of fault, and whatever else must happen.
 const SEEDS_THAT_SHOW_ALL: usize = 100;
@@ -46,6 +46,10 @@ fn sim_cluster_keeps_its_promises() {
 
 /// Asserts that some seed detects the injected bug through the expected invariant.
 fn find(broken: Broken, promise: &str) {
+    find_with(run, broken, promise);
+}
+
+fn find_with(run: fn(u64, Broken) -> Outcome, broken: Broken, promise: &str) {
     let mut others = Vec::new();
     for seed in 0..SEEDS_TO_FIND_A_BUG {
         let violations = seeds::outcome(run, seed, broken).broken;
@@ -100,7 +104,12 @@ fn sim_finds_lost_records_after_a_total_power_loss_without_flushes() {
 
 #[test]
 fn sim_finds_lost_records_if_the_page_cache_is_trusted_after_a_failed_sync() {
-    find(Broken { believes_cache: true, ..Default::default() }, LOST);
+    find_with(run_with_failed_syncs, Broken { believes_cache: true, ..Default::default() }, LOST);
+}
+
+#[test]
+fn sim_failed_syncs_and_power_losses_lose_no_record() {
+    seeds::check(run_with_failed_syncs, 4, &[ACKNOWLEDGED], 1);
 }
 
 #[test]

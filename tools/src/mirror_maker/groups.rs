@@ -45,6 +45,7 @@ impl Groups {
         let mut wanted: BTreeSet<Str> = groups
             .iter()
             .filter(|group| group.has_offsets() && flow.groups.has(&group.name))
+            .filter(|group| !metadata::deliveries::is_group(&group.name))
             .map(|group| Str::from(group.name.as_str()))
             .collect();
         if !flow.finds_groups {

@@ -230,6 +230,9 @@ impl Endpoint {
             let in_json = serde_json::Value::from(secret.as_str()).to_string();
             text.replace(secret, "[hidden]").replace(&in_json[1..in_json.len() - 1], "[hidden]")
         });
-        text.trim().chars().take(EXCERPT_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
+        // The ranges separate lines, or change the direction of text.
+        let is_control =
+            |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        text.trim().chars().take(EXCERPT_CHARS_MAX).map(|c| if is_control(c) { ' ' } else { c }).collect()
     }
 }

@@ -208,6 +208,7 @@ impl Runner {
                 due = Some(due_at(self.now(), started, self.closed_at, interval));
             }
             self.note_oldest(&collected.records[known..]);
+            self.note_undelivered(source.blocked_since_ms());
         }
         self.close(&mut collected);
         Ok(collected)
@@ -457,10 +458,13 @@ impl Runner {
     }
 
     fn note_oldest(&self, records: &[Record]) {
-        let times = records.iter().map(|record| record.timestamp_ms).filter(|ms| *ms >= 0);
-        self.task
-            .status
-            .send_modify(|it| it.oldest_undelivered_ms = times.chain(it.oldest_undelivered_ms).min());
+        self.note_undelivered(records.iter().map(|record| record.timestamp_ms).filter(|ms| *ms >= 0).min());
+    }
+
+    fn note_undelivered(&self, time_ms: Option<i64>) {
+        self.task.status.send_modify(|it| {
+            it.oldest_undelivered_ms = time_ms.into_iter().chain(it.oldest_undelivered_ms).min()
+        });
     }
 
     fn note_gap(&self, partition: i32, offsets: Range<i64>) {

@@ -63,6 +63,8 @@ pub(super) struct Source {
     arena: BytesMut,
     /// The partitions that are unavailable. The others continue.
     failing: BTreeMap<i32, TaskError>,
+    /// Since when an open transaction holds back the records of a partition, in milliseconds.
+    blocked: BTreeMap<i32, i64>,
     /// The size with which a record counts for a batch.
     pub(super) weigh: fn(&Record) -> usize,
 }
@@ -94,6 +96,7 @@ impl Source {
             rest: None,
             arena: BytesMut::new(),
             failing: BTreeMap::new(),
+            blocked: BTreeMap::new(),
             weigh: size_bytes,
         }
     }
@@ -139,6 +142,10 @@ impl Source {
         self.failing.values().next().cloned()
     }
 
+    pub(super) fn blocked_since_ms(&self) -> Option<i64> {
+        self.blocked.values().min().copied()
+    }
+
     /// Whether all partitions have reached their limits.
     pub(super) fn is_finished(&self) -> bool {
         self.positions.is_empty()
@@ -181,7 +188,12 @@ impl Source {
                     self.advance(index, offset, into);
                 }
             }
-            Event::Idle { partition, .. } => drop(self.failing.remove(&partition.1)),
+            Event::Idle { partition: (_, index), high_watermark } => {
+                self.failing.remove(&index);
+                if self.positions.get(&index).is_some_and(|position| *position < high_watermark) {
+                    self.blocked.entry(index).or_insert(self.kafka.host.clock().wall_ms());
+                }
+            }
             Event::Failed { partition, error } if error.is_retriable() => {
                 self.failing.insert(partition.1, error.into());
                 self.consumer.resume(&partition);
@@ -250,6 +262,7 @@ impl Source {
         self.failing.remove(&partition);
         if self.positions.insert(partition, offset) != Some(offset) {
             into.ends.insert(partition, offset.min(limit));
+            self.blocked.remove(&partition);
         }
         if offset >= limit {
             self.positions.remove(&partition);

@@ -202,7 +202,7 @@ async fn a_late_or_second_response_does_not_confirm_the_next_request() {
 
 #[tokio::test]
 async fn a_secret_query_is_sent_and_appears_in_no_error() {
-    let (url, _) = mock(|target, _| (401, format!("denied: {target}"))).await;
+    let (url, _) = mock(|target, _| (401, format!("denied:\u{202e}{target}"))).await;
     let mut webhook =
         open(http::open, &format!("{url}/in?v=1"), &[("secret.query", "sig=s3cret\n")], &local());
     let error = webhook.write(&batch_of(0, 0, &["{}"])).await.unwrap_err().to_string();

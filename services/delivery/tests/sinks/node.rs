@@ -224,6 +224,17 @@ impl Node {
 
     /// Writes one transaction of values with their partitions.
     pub(crate) async fn produce<V: AsRef<[u8]>>(&self, values: &[(i32, V)], commits: bool) {
+        let (kafka, mut producer) = (self.kafka(), self.begin(values).await);
+        if commits { producer.commit().await } else { producer.abort().await }.unwrap();
+        // The markers are written when the next producer gets its id.
+        let transaction = Some(TransactionOptions { transactional_id: "app".into(), timeout: LIMIT });
+        Producer::new(&kafka.host, &kafka.cluster, ProducerOptions { transaction, ..Default::default() })
+            .await
+            .unwrap();
+    }
+
+    /// Leaves the transaction open.
+    pub(crate) async fn begin<V: AsRef<[u8]>>(&self, values: &[(i32, V)]) -> Producer {
         let kafka = self.kafka();
         let transaction = Some(TransactionOptions { transactional_id: "app".into(), timeout: LIMIT });
         let options = ProducerOptions { transaction, ..Default::default() };
@@ -237,12 +248,7 @@ impl Node {
             let record = NewRecord { timestamp_ms: crate::support::TIME_MS, key, value, headers: &headers };
             producer.send(&"t".into(), *partition, record).await.unwrap();
         }
-        if commits { producer.commit().await } else { producer.abort().await }.unwrap();
-        // The markers are written when the next producer gets its id.
-        let transaction = Some(TransactionOptions { transactional_id: "app".into(), timeout: LIMIT });
-        Producer::new(&kafka.host, &kafka.cluster, ProducerOptions { transaction, ..Default::default() })
-            .await
-            .unwrap();
+        producer
     }
 
     /// The lines of all objects, sorted.

@@ -126,6 +126,16 @@ async fn a_record_that_is_sent_again_keeps_its_partition_and_offset() {
 }
 
 #[tokio::test]
+async fn the_wait_for_an_open_transaction_counts_as_a_backlog() {
+    let node = Node::start(1, &[]).await;
+    let mut producer = node.begin(&rows(0..1, 1)).await;
+    let mut running = Running::start(node.task(&[]));
+    assert_eq!(running.until(|status| status.oldest_undelivered_ms.is_some()).await.records, 0);
+    producer.commit().await.unwrap();
+    running.until(|status| status.records == 1 && status.oldest_undelivered_ms.is_none()).await;
+}
+
+#[tokio::test]
 async fn outages_are_reported_and_lose_nothing() {
     let node = Node::start(1, &[]).await;
     node.store.set_outage(Some(Outage::Rejecting));

@@ -376,7 +376,9 @@ pub async fn delete(client: &Client, name: &str) -> Result<(Description, Vec<Str
     let mut notes = Vec::new();
     for group in [group_of(name), resend_group_of(name)] {
         match groups::delete(client, &group).await {
-            Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => notes.push(error.to_string()),
+            Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => {
+                notes.push(format!("the offsets in group {group} stay until they expire: {error}"));
+            }
             _ => {}
         }
     }
