@@ -107,8 +107,9 @@ impl FillRate {
         (rate > 0.0).then(|| (free_bytes as f64 / rate) as i64)
     }
 
+    /// The limit is beyond any volume, and leaves room for sums and percentages.
     fn bytes_in(rate: f64, ms: i64) -> u64 {
-        (rate.max(0.0) * ms as f64) as u64
+        ((rate.max(0.0) * ms as f64) as u64).min(u64::MAX / 200)
     }
 }
 

@@ -165,7 +165,9 @@ fn records_that_reuse_lost_offsets_are_delivered() {
         lose_the_end(&share, 0, &[(1, 7)]).await;
         share.produce(2).await;
         for _ in 0..2 {
-            assert_eq!(share.member("a").await.fetch().await, [(0, 0, 1), (3, 4, 1)]);
+            // A connection that closed before the election would release the records, and count their delivery.
+            let mut a = share.member("a").await;
+            assert_eq!(a.fetch().await, [(0, 0, 1), (3, 4, 1)]);
             for leader in [-1, 1] {
                 elect(&share.rig, &share.replica("t"), leader).await;
             }

@@ -151,3 +151,15 @@ fn a_volume_grows_to_the_size_that_is_wanted_by_now_and_no_further_than_it_may()
     assert_eq!(decided(196 * GIB, 200 * GIB, 1 << 40), GrowthDecision::Stay, "the file system has the rest");
     assert_eq!(decided(u64::MAX, 200 * GIB, 1 << 40), GrowthDecision::Stay);
 }
+
+#[test]
+fn the_longest_cooldown_grows_a_filling_volume_by_the_largest_step() {
+    let policy = GrowthPolicy { target_percent: 1, cooldown_ms: i64::MAX, ..POLICY };
+    let volume = Volume { total_bytes: 100 * GIB, free_bytes: 50 * GIB };
+    let rate = FillRate { last: None, short: 10.0, long: 10.0 };
+    let to_bytes = volume.total_bytes * GROWTH_FACTOR_MAX;
+    assert_eq!(
+        decide(&policy, &volume, &rate, None),
+        GrowthDecision::Grow { to_bytes, reason: GrowthReason::Target }
+    );
+}
