@@ -20,6 +20,7 @@ mod equipment;
 pub(crate) mod process;
 
 pub(crate) const ALLOWED: &str = "weir.delivery.allowed.destinations";
+const LOG_TARGET: &str = "tools::server::deliveries";
 const DEV_DIR: &str = "deliveries";
 const REFUSED_WAIT: Duration = Duration::from_secs(10);
 const WATCH_TIME: Duration = Duration::from_secs(86_400);
@@ -132,7 +133,7 @@ async fn work(worker: Option<(host::Host, Worker)>) {
     let Some((host, mut worker)) = worker else { return };
     loop {
         let error = worker.run().await;
-        tracing::warn!(%error, "this broker cannot run deliveries; retrying");
+        tracing::warn!(target: LOG_TARGET, %error, "this broker cannot run deliveries; retrying");
         host.clock().sleep(REFUSED_WAIT).await;
     }
 }

@@ -7,6 +7,7 @@ use delivery::service::{Worker, WorkerContext};
 use gateway::{Bootstrap, Links};
 use metadata::Image;
 
+use super::LOG_TARGET;
 use super::equipment::{POLL_WAIT, Workplace};
 use crate::Failure;
 
@@ -39,7 +40,7 @@ pub async fn run_delivery_worker(client: admin::Client, options: WorkerOptions) 
     let machine =
         || format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), std::process::id());
     let name = options.name.unwrap_or_else(machine);
-    tracing::info!(name, "the worker waits for deliveries");
+    tracing::info!(target: LOG_TARGET, name, "the worker waits for deliveries");
     let mut worker = Worker::new(WorkerContext {
         client: Arc::new(Links::new(&client.host, security::DELIVERY_CLIENT_ID, bootstrap, security))
             .own_client(&Image::default(), POLL_WAIT),
@@ -55,7 +56,7 @@ pub async fn run_delivery_worker(client: admin::Client, options: WorkerOptions) 
         signal = host::real::until_stopped() => signal.map_err(|e| format!("cannot install signal handlers: {e}"))?,
         error = worker.run() => return Err(error.into()),
     };
-    tracing::info!(signal, "stopping");
+    tracing::info!(target: LOG_TARGET, signal, "stopping");
     worker.leave().await;
     Ok(())
 }
