@@ -27,14 +27,23 @@ fn instructions_stay_within_their_limits() {
     let (nodes, mut rows, mut exceeded) = (callgrind::start(1, ""), Vec::new(), Vec::new());
     for (work, limit, parts) in LIMITS {
         let mut step = work.prepare(Address(nodes[0].port, None), &[]);
-        // Background tasks and pauses of inline disk jobs only ever add to the total.
-        let profiles = (0..if is_full() { 5 } else { 1 }).map(|_| Profile::of(&nodes, &mut step));
-        let profile = profiles.min_by(|a, b| a.total().total_cmp(&b.total())).unwrap();
-        rows.push(format!("{} | all | {:.0} | {limit}", work.name(), profile.total()));
-        exceeded.extend((is_full() && profile.total() > limit).then_some((work, "all")));
+        // Background tasks, pauses of inline disk jobs and the log's notes of the time only ever add instructions.
+        let mut profiles = vec![Profile::of(&nodes, &mut step)];
+        let least = |profiles: &[Profile], function: &str| {
+            profiles.iter().map(|it| it.within(function)).fold(f64::MAX, f64::min)
+        };
+        while profiles.len() < 5
+            && (is_full() || parts.iter().any(|(name, max)| least(&profiles, name) > *max))
+        {
+            profiles.push(Profile::of(&nodes, &mut step));
+        }
+        let total = profiles.iter().map(Profile::total).fold(f64::MAX, f64::min);
+        rows.push(format!("{} | all | {total:.0} | {limit}", work.name()));
+        exceeded.extend((is_full() && total > limit).then_some((work, "all")));
         for (function, limit) in parts {
-            rows.push(format!(" | `{function}` | {:.0} | {limit}", profile.within(function)));
-            exceeded.extend((profile.within(function) > *limit).then_some((work, *function)));
+            let count = least(&profiles, function);
+            rows.push(format!(" | `{function}` | {count:.0} | {limit}"));
+            exceeded.extend((count > *limit).then_some((work, *function)));
         }
     }
     print_table("step | part | instructions | limit", &rows);
