@@ -285,6 +285,22 @@ fn every_dependency_has_an_allowed_licence() {
     assert!(!is_allowed("GPL-3.0-only", &allowed) && !is_allowed("MIT AND GPL-2.0-only", &allowed));
 }
 
+/// A feature that only a test enables makes cargo compile its crate, and all that use it, a second time.
+#[test]
+fn tests_use_the_libraries_that_were_compiled_for_the_binary() {
+    let features = |selection: &[&str]| -> BTreeSet<String> {
+        let arguments = ["tree", "--locked", "--offline", "--prefix", "none", "--format", "{p} [{f}]"];
+        let out =
+            Command::new(env!("CARGO")).args(arguments).args(selection).current_dir(root()).output().unwrap();
+        assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
+        String::from_utf8(out.stdout).unwrap().lines().map(|line| line.replace(" (*)", "")).collect()
+    };
+    let (of_binary, of_tests) =
+        (features(&["-p", "tools", "--edges", "normal,build"]), features(&["--workspace"]));
+    let changed: Vec<_> = of_binary.difference(&of_tests).collect();
+    assert!(of_binary.len() > 100 && changed.is_empty(), "tests enable further features of {changed:#?}");
+}
+
 /// Two screens of so many lines, each of so many characters; a longer line counts as several.
 const README_LINES_MAX: usize = 120;
 const COLUMNS: usize = 120;
