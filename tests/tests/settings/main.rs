@@ -114,7 +114,8 @@ fn is_to_be_written() -> bool {
 #[test]
 fn the_list_of_settings_without_effect_matches_the_source_code() {
     let (path, expected) = (root().join(LIST), without_effect());
-    if is_to_be_written() {
+    // A new time of this file makes cargo compile everything again.
+    if is_to_be_written() && std::fs::read_to_string(&path).ok().as_ref() != Some(&expected) {
         std::fs::write(&path, &expected).unwrap();
     }
     let listed = std::fs::read_to_string(&path).unwrap_or_default();
