@@ -238,7 +238,7 @@ impl Node {
         let kafka = self.kafka();
         let transaction = Some(TransactionOptions { transactional_id: "app".into(), timeout: LIMIT });
         let options = ProducerOptions { transaction, ..Default::default() };
-        let mut producer = Producer::new(&kafka.host, &kafka.cluster, options).await.unwrap();
+        let producer = Producer::new(&kafka.host, &kafka.cluster, options).await.unwrap();
         let partitions: BTreeMap<_, _> =
             values.iter().map(|(index, _)| (*index, ("t".into(), *index))).collect();
         producer.add_to_transaction(&partitions.into_values().collect::<Vec<_>>()).await.unwrap();
