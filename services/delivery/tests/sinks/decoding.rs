@@ -83,5 +83,6 @@ async fn binary_data_causes_a_limited_number_of_requests() {
     let records: Vec<_> = (1..=5000).map(with_id).collect();
     let mut decoding = Decoding::new("t", Framing::Values, None, Some(Arc::new(registry)));
     assert_eq!(decoding.decoder(&records).await.unwrap().unusable_ids().count(), 5000);
-    assert_eq!(requests.load(Ordering::Relaxed), 1000);
+    // The client asks with the subject, and then without it.
+    assert_eq!(requests.load(Ordering::Relaxed), 2 * 1000);
 }

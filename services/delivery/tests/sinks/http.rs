@@ -212,6 +212,6 @@ async fn a_secret_query_is_sent_and_appears_in_no_error() {
 #[tokio::test]
 async fn an_empty_post_has_a_length() {
     let (url, requests) = mock(|_, _| (400, r#"{"code":5}"#.into())).await;
-    open(splunk::open, &url, &[("secret.token", "t")], &local()).test().await.unwrap();
+    open(splunk::open, &url, &[("secret.token", "t"), ("acks", "false")], &local()).test().await.unwrap();
     assert_eq!(requests.lock().unwrap()[0].0["content-length"], "0");
 }

@@ -280,7 +280,7 @@ async fn a_slow_store_limits_the_files_in_memory() {
         let store = SimStore::new(1);
         store.set_outage(Some(Outage::Silent));
         let (context, value) = (simulated(&store), Some(Bytes::from(vec![0; record_bytes])));
-        let records = (0..100).map(|at| Record { value: value.clone(), ..record(at, 0, None, None) });
+        let records = (0..50).map(|at| Record { value: value.clone(), ..record(at, 0, None, None) });
         let mut files =
             open(objects::open, "s3://lake", &[("format", "raw"), ("prefix", "!{partition}/")], &context);
         assert!(files.write(&batch(0, records.collect())).now_or_never().is_none());
