@@ -86,18 +86,6 @@ struct Chaos {
 
 /// Runs a seed.
 pub fn run(seed: u64, broken: Broken) -> Outcome {
-    run_with(seed, broken, Chaos::fault)
-}
-
-/// Only fails syncs and cuts the power. Among all faults, a bug that needs both shows in one of many hundred seeds.
-pub fn run_with_failed_syncs(seed: u64, broken: Broken) -> Outcome {
-    // These seeds have three brokers that flush before they acknowledge.
-    let mut outcome = run_with(12 * seed + 6, broken, Chaos::fail_syncs_or_cut_power);
-    outcome.happened.retain(|what, _| *what == ACKNOWLEDGED);
-    outcome
-}
-
-fn run_with(seed: u64, broken: Broken, fault: fn(&mut Chaos)) -> Outcome {
     let changes_voters = seed % 2 == 1;
     let layout = Layout {
         controllers: if changes_voters { 4 } else { 3 },
@@ -132,16 +120,16 @@ fn run_with(seed: u64, broken: Broken, fault: fn(&mut Chaos)) -> Outcome {
     let members = Some(Members::start(group, protocol));
     let (witness, stopped, struck) = Default::default();
     let mut chaos = Chaos { cluster, client, members, witness, stopped, struck };
-    chaos.go(fault)
+    chaos.go()
 }
 
 impl Chaos {
-    fn go(&mut self, fault: fn(&mut Chaos)) -> Outcome {
+    fn go(&mut self) -> Outcome {
         let topic_id = self.client.promises().topics[TOPIC];
         let writers = self.start_clients(topic_id);
         self.let_pass(SECOND);
         for _ in 0..FAULTS_OF_A_SEED {
-            fault(self);
+            self.fault();
             let passing = self.millis(900);
             self.let_pass(passing);
         }

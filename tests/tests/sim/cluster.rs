@@ -3,12 +3,13 @@
 //! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG` enables the nodes' logs, whose timestamps are not simulated time.
 //! `WEIR_SIM_SEEDS` sets the number of seeds (default 200; `make sim` runs 5,000).
 
+mod failed_syncs;
 mod stalled_disks;
 mod unclean_recovery;
 
 use std::collections::BTreeMap;
 
-use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, Outcome, run, run_with_failed_syncs};
+use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, run};
 use tests::sim::{Broken, seeds};
 
 const SEEDS: u64 = 200;
@@ -46,10 +47,6 @@ fn sim_cluster_keeps_its_promises() {
 
 /// Asserts that some seed detects the injected bug through the expected invariant.
 fn find(broken: Broken, promise: &str) {
-    find_with(run, broken, promise);
-}
-
-fn find_with(run: fn(u64, Broken) -> Outcome, broken: Broken, promise: &str) {
     let mut others = Vec::new();
     for seed in 0..SEEDS_TO_FIND_A_BUG {
         let violations = seeds::outcome(run, seed, broken).broken;
@@ -100,16 +97,6 @@ fn sim_finds_lost_records_if_a_broker_is_trusted_after_an_unclean_shutdown() {
 #[test]
 fn sim_finds_lost_records_after_a_total_power_loss_without_flushes() {
     find(Broken { never_flushes: true, ..Default::default() }, LOST);
-}
-
-#[test]
-fn sim_finds_lost_records_if_the_page_cache_is_trusted_after_a_failed_sync() {
-    find_with(run_with_failed_syncs, Broken { believes_cache: true, ..Default::default() }, LOST);
-}
-
-#[test]
-fn sim_failed_syncs_and_power_losses_lose_no_record() {
-    seeds::check(run_with_failed_syncs, 4, &[ACKNOWLEDGED], 1);
 }
 
 #[test]

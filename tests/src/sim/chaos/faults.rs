@@ -124,16 +124,6 @@ impl Chaos {
         }
     }
 
-    pub(super) fn fail_syncs_or_cut_power(&mut self) {
-        while self.bring_back() {}
-        self.let_pass(super::SECOND);
-        match self.below(3) {
-            0 => self.fail_syncs(),
-            1 => self.cut_power_of_several(),
-            _ => false,
-        };
-    }
-
     fn a_broker(&self) -> i32 {
         11 + self.below(self.cluster.brokers.len() as u64) as i32
     }
