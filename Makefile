@@ -82,7 +82,8 @@ frameworks: build test-deps ## run the long tests of Kafka Streams, Connect, Mir
 	FRAMEWORKS=long cargo test --release --locked --workspace --test frameworks -- --include-ignored
 
 deliveries: build test-deps ## test deliveries with all real destinations and readers (the first run installs them)
-	cargo test --release --locked --no-fail-fast -p rows -p iceberg -p delivery -- --include-ignored --skip bench
+	cargo test --release --locked --workspace --no-fail-fast --test sinks --test iceberg -- --include-ignored
+	cargo test --release --locked --workspace --lib pyarrow -- --ignored
 
 console: build test-deps ## run the long browser tests of the console
 	CONSOLE=long tests/console/run.sh test
