@@ -153,9 +153,12 @@ proptest! {
         let mut payload = schema.encode(text, Style::Readable, None).unwrap();
         let at = at % payload.len();
         payload[at] = byte;
-        let fits = |(value, columns): (crate::Value, _)| Columns::default().add(&value.into_row("value"), Some(columns)).is_ok();
-        if decoder.decode(&payload).is_ok_and(fits) {
-            super::value(&decoded(&decoder, &payload).0);
+        if let Ok((value, columns)) = decoder.decode(&payload) {
+            match Columns::default().add(&value.into_row("value"), Some(columns)) {
+                Ok(_) => drop(super::value(&decoded(&decoder, &payload).0)),
+                // Only a time that is out of range may decode and still have no column.
+                Err(error) => prop_assert!(error.0.contains("timestamptz cannot hold"), "{error}"),
+            }
         }
     }
 }
