@@ -17,6 +17,7 @@ mod fetcher;
 mod group;
 mod job;
 mod member;
+mod offsets;
 mod old_records;
 mod partition;
 mod pieces;
@@ -38,6 +39,7 @@ pub use self::fetch::{Fetch, Outcome, Outcomes, Wanted, start_offsets};
 use self::fetcher::Fetcher;
 use self::group::Group;
 pub use self::member::GroupMetadata;
+pub use self::offsets::{commit_before_joining, fetch_committed};
 pub use self::old_records::OldMessage;
 pub use self::pieces::{Piece, pieces};
 pub use self::reader::{PartitionReader, Step, is_other_topic};
@@ -73,6 +75,11 @@ pub struct ConsumerOptions {
     pub buffer_bytes_max: usize,
     /// `metadata.max.age.ms`. It limits how long the consumer stays with a leader that is cut off from its cluster.
     pub metadata_age_max: Duration,
+    /// `max.poll.interval.ms`: how long the group waits for revoked partitions.
+    pub rebalance_timeout: Duration,
+    /// The application fences the former owner of a partition and then reads its offset. An assignment therefore does
+    /// not wait for offsets that an open transaction is committing.
+    pub fences_writers: bool,
 }
 
 impl Default for ConsumerOptions {
@@ -85,6 +92,8 @@ impl Default for ConsumerOptions {
             partition_bytes_max: 1 << 20,
             buffer_bytes_max: 32 << 20,
             metadata_age_max: Duration::from_secs(30),
+            rebalance_timeout: Duration::from_secs(300),
+            fences_writers: false,
         }
     }
 }
@@ -111,6 +120,20 @@ pub enum Event {
     Lost(Vec<NamedPartition>),
 }
 
+impl Event {
+    /// None for a change of the assignment.
+    pub fn partition(&self) -> Option<&NamedPartition> {
+        match self {
+            Event::Records(records) => Some(&records.partition),
+            Event::Idle { partition, .. }
+            | Event::Reset { partition, .. }
+            | Event::Truncated { partition, .. }
+            | Event::Failed { partition, .. } => Some(partition),
+            Event::Assigned(_) | Event::Revoked(_) | Event::Lost(_) => None,
+        }
+    }
+}
+
 /// Reads any number of partitions. Methods that name a partition ignore one that is not assigned.
 pub struct Consumer {
     fetcher: Fetcher,
@@ -123,14 +146,14 @@ impl Consumer {
         Consumer { fetcher: Fetcher::new(connections, options), group: None }
     }
 
-    /// Joins a consumer group (KIP-848) in the background. Call `close` to leave it.
+    /// Joins a consumer group in the background. Call `close` to leave it.
     pub fn subscribe(
         connections: Connections,
         options: ConsumerOptions,
         group: &str,
         topics: &[Str],
     ) -> Consumer {
-        let group = Group::join(connections.clone(), group, topics, options.read_committed);
+        let group = Group::join(connections.clone(), group, topics, &options);
         Consumer { fetcher: Fetcher::new(connections, options), group: Some(group) }
     }
 
@@ -193,6 +216,16 @@ impl Consumer {
     /// Continues after `pause` or `Event::Failed`.
     pub fn resume(&mut self, partition: &NamedPartition) {
         self.fetcher.resume(partition);
+    }
+
+    /// Stops or continues the fetches of a partition. Unlike `pause`, it discards nothing, so events may still follow.
+    pub fn set_held(&mut self, partition: &NamedPartition, is_held: bool) {
+        self.fetcher.set_held(partition, is_held);
+    }
+
+    /// While it is true, polls do not hand over the partitions of the last `Event::Revoked`. `Event::Lost` ends that.
+    pub fn keep_revoked(&mut self, keeps: bool) {
+        self.group.iter_mut().for_each(|group| group.keeps_revoked = keeps);
     }
 
     pub fn assignment(&self) -> impl Iterator<Item = &NamedPartition> {

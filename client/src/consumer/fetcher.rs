@@ -9,6 +9,7 @@
 mod results;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -23,6 +24,9 @@ use super::job::Job;
 use super::partition::{Partition, Request, Route};
 use super::{ConsumerOptions, Event, OffsetReset};
 use crate::{ClientError, ErrorKind};
+
+/// The longest wait of a fetch that omits a held partition. That partition cannot be fetched before the response.
+const HELD_WAIT_MAX: Duration = Duration::from_millis(50);
 
 pub(super) struct Fetcher {
     connections: Connections,
@@ -89,7 +93,11 @@ impl Fetcher {
     pub(super) fn seek(&mut self, partition: &NamedPartition, offset: i64) {
         self.discard_events(partition);
         if let Some(state) = self.partitions.get_mut(partition) {
-            *state = Partition { is_paused: state.is_paused, ..Partition::at(Some(offset), -1) };
+            *state = Partition {
+                is_paused: state.is_paused,
+                is_held: state.is_held,
+                ..Partition::at(Some(offset), -1)
+            };
         }
     }
 
@@ -108,10 +116,17 @@ impl Fetcher {
         }
     }
 
+    pub(super) fn set_held(&mut self, partition: &NamedPartition, is_held: bool) {
+        if let Some(state) = self.partitions.get_mut(partition) {
+            state.is_held = is_held;
+            self.is_dirty |= !is_held;
+        }
+    }
+
     fn discard_events(&mut self, partition: &NamedPartition) {
         self.is_dirty = true;
         self.events.retain(|event| {
-            if partition_of(event) != Some(partition) {
+            if event.partition() != Some(partition) {
                 return true;
             }
             if let Event::Records(records) = event {
@@ -124,7 +139,7 @@ impl Fetcher {
     /// Takes the next event, and moves the position past it.
     pub(super) fn next_event(&mut self) -> Option<Event> {
         let event = self.events.pop_front()?;
-        let state = partition_of(&event).and_then(|partition| self.partitions.get_mut(partition));
+        let state = event.partition().and_then(|partition| self.partitions.get_mut(partition));
         let state = state.expect("only assigned partitions have events");
         match &event {
             Event::Records(records) => {
@@ -290,13 +305,16 @@ impl Fetcher {
                 state.request = Some(Request { ticket: one.ticket, delays: None });
             }
         }
+        let is_any_held = self.partitions.values().any(|state| state.is_held);
+        let max_wait =
+            self.options.fetch_wait_max.min(if is_any_held { HELD_WAIT_MAX } else { Duration::MAX });
         let address = &view.brokers[&leader];
         let node = self.nodes.entry(address.clone()).or_insert_with(|| self.connections.fetch_node(address));
         let fetch = Fetch {
             node: node.clone(),
             wanted,
             options: FetchOptions {
-                max_wait: self.options.fetch_wait_max,
+                max_wait,
                 min_bytes: 1,
                 max_bytes: size_limit(bytes),
                 read_committed: self.options.read_committed,
@@ -339,15 +357,4 @@ impl Fetcher {
 
 fn size_limit(bytes: usize) -> i32 {
     i32::try_from(bytes).unwrap_or(i32::MAX)
-}
-
-fn partition_of(event: &Event) -> Option<&NamedPartition> {
-    match event {
-        Event::Records(records) => Some(&records.partition),
-        Event::Idle { partition, .. }
-        | Event::Reset { partition, .. }
-        | Event::Truncated { partition, .. }
-        | Event::Failed { partition, .. } => Some(partition),
-        Event::Assigned(_) | Event::Revoked(_) | Event::Lost(_) => None,
-    }
 }

@@ -4,21 +4,15 @@
 //! new target -> Event::Revoked -> next poll: release -> OffsetFetch for added partitions -> Event::Assigned
 //! ```
 
-use std::collections::BTreeMap;
-
-use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use protocol::messages::{
-    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
-};
 use protocol::{ErrorCode, Str, Uuid};
-use wire::client::{ClusterError, CommittedOffset, NamedPartition};
+use wire::client::{ClusterError, NamedPartition};
 
 use super::connections::Connections;
 use super::fetcher::Fetcher;
 use super::job::Job;
 use super::member::{Assignment, Member, Protocol, is_fenced};
-use super::{Event, Positions};
+use super::offsets::{commit_request, fetch_committed, send_commit};
+use super::{ConsumerOptions, Event, Positions};
 use crate::{ClientError, ErrorKind};
 
 pub(super) struct Group {
@@ -28,6 +22,8 @@ pub(super) struct Group {
     require_stable: bool,
     /// The partitions of the last `Event::Revoked`, until the next poll.
     revoked: Vec<NamedPartition>,
+    /// The application is still working on them.
+    pub(super) keeps_revoked: bool,
     /// The last target whose revocations are complete.
     version: u64,
     /// Reads the committed offsets of the partitions that this target adds.
@@ -36,12 +32,19 @@ pub(super) struct Group {
 }
 
 impl Group {
-    pub(super) fn join(connections: Connections, group: &str, topics: &[Str], require_stable: bool) -> Group {
-        let member = Member::join(connections.clone(), Protocol::Consumer, group, topics);
+    pub(super) fn join(
+        connections: Connections,
+        group: &str,
+        topics: &[Str],
+        options: &ConsumerOptions,
+    ) -> Group {
+        let member =
+            Member::join(connections.clone(), Protocol::Consumer, group, topics, options.rebalance_timeout);
         Group {
             member,
             connections,
-            require_stable,
+            require_stable: options.read_committed && !options.fences_writers,
+            keeps_revoked: false,
             revoked: Vec::new(),
             version: 0,
             lookup: None,
@@ -64,6 +67,13 @@ impl Group {
             self.committed = result.ok();
         }
         let mut state = self.member.state();
+        let was_keeping = self.keeps_revoked;
+        self.keeps_revoked &= !state.is_lost && !self.revoked.is_empty();
+        if self.keeps_revoked {
+            return state.error.take().map_or(Ok(None), Err);
+        }
+        // After a lost session, `Event::Lost` also names the revoked partitions.
+        self.revoked.retain(|_| !(was_keeping && state.is_lost));
         for partition in self.revoked.drain(..) {
             fetcher.unassign(&partition);
             state.held.remove(&partition);
@@ -156,41 +166,13 @@ impl Group {
             ClientError::local(ErrorKind::Fenced, group.as_str(), message)
         };
         let _suspended = self.member.suspend_heartbeats().await;
-        let request = self.commit_request(positions).ok_or_else(fenced)?;
-        let code_of = |response: &OffsetCommitResponse| {
-            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.map(|partition| partition.error_code).find(|code| *code != 0).unwrap_or_default()
-        };
-        let code = code_of(&self.connections.cluster.call_coordinator(group, &request, code_of).await?);
+        let metadata = self.member.metadata().ok_or_else(fenced)?;
+        let request = commit_request(metadata, positions, |it| self.topic_id(it)).ok_or_else(fenced)?;
+        let code = send_commit(&self.connections, &request).await?;
         if is_fenced(ErrorCode::from_code(code)) {
             return Err(fenced());
         }
         Ok(ClusterError::check(what, code, None)?)
-    }
-
-    /// None if the member has no session, or does not hold all partitions.
-    fn commit_request(&self, positions: &Positions) -> Option<OffsetCommitRequest> {
-        let metadata = self.member.metadata()?;
-        let mut topics: BTreeMap<&Str, OffsetCommitRequestTopic> = BTreeMap::new();
-        for (partition, position) in positions {
-            let topic = topics.entry(&partition.0).or_default();
-            topic.name = partition.0.clone();
-            topic.topic_id = self.topic_id(partition)?;
-            topic.partitions.push(OffsetCommitRequestPartition {
-                partition_index: partition.1,
-                committed_offset: position.offset,
-                committed_leader_epoch: position.leader_epoch,
-                committed_metadata: Some(position.metadata.clone()),
-                ..Default::default()
-            });
-        }
-        Some(OffsetCommitRequest {
-            group_id: metadata.group_id,
-            member_id: metadata.member_id,
-            generation_id_or_member_epoch: metadata.generation,
-            topics: topics.into_values().collect(),
-            ..Default::default()
-        })
     }
 }
 
@@ -199,50 +181,4 @@ fn difference(all: &Assignment, other: &Assignment) -> Assignment {
     let mut rest = all.clone();
     rest.retain(|partition, topic_id| other.get(partition) != Some(topic_id));
     rest
-}
-
-async fn fetch_committed(
-    connections: &Connections,
-    group: &Str,
-    partitions: &Assignment,
-    require_stable: bool,
-) -> Result<Positions, ClusterError> {
-    let mut topics: BTreeMap<Uuid, OffsetFetchRequestTopics> = BTreeMap::new();
-    for ((name, index), topic_id) in partitions {
-        let topic = topics.entry(*topic_id).or_default();
-        topic.name = name.clone();
-        topic.topic_id = *topic_id;
-        topic.partition_indexes.push(*index);
-    }
-    let wanted = OffsetFetchRequestGroup {
-        group_id: group.clone(),
-        topics: Some(topics.values().cloned().collect()),
-        ..Default::default()
-    };
-    let request = OffsetFetchRequest { groups: vec![wanted], require_stable, ..Default::default() };
-    let code_of =
-        |response: &OffsetFetchResponse| response.groups.first().map_or(0, |group| group.error_code);
-    let response = connections.cluster.call_coordinator(group, &request, code_of).await?;
-    ClusterError::check(|| format!("group {group}"), code_of(&response), None)?;
-    let Some(found) = response.groups.first() else {
-        return Err(ClusterError::Incomplete(format!("the coordinator of group {group}")));
-    };
-    let mut positions = Positions::new();
-    for topic in &found.topics {
-        // Depending on its version, the response has either names or ids.
-        let name = topics.get(&topic.topic_id).map_or(&topic.name, |wanted| &wanted.name);
-        for partition in &topic.partitions {
-            let index = partition.partition_index;
-            ClusterError::check(|| format!("{name}-{index}"), partition.error_code, None)?;
-            if partition.committed_offset >= 0 {
-                let position = CommittedOffset {
-                    offset: partition.committed_offset,
-                    leader_epoch: partition.committed_leader_epoch,
-                    metadata: Str::default(),
-                };
-                positions.insert((name.clone(), index), position);
-            }
-        }
-    }
-    Ok(positions)
 }

@@ -3,6 +3,8 @@
 //! **Invariant:** a heartbeat reports every partition that the consumer holds or may still take. The coordinator
 //! therefore gives a partition to another member only after the consumer has released it.
 
+mod classic;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -19,8 +21,6 @@ use crate::ClientError;
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
-/// The default of `max.poll.interval.ms` in Kafka's consumer.
-const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 /// The heartbeat interval of a member that waits for partitions. It is short, so that a consumer starts quickly.
 pub(super) const UNASSIGNED_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -47,6 +47,8 @@ pub(super) enum Protocol {
 #[derive(Default)]
 pub(super) struct State {
     epoch: i32,
+    /// The member id that the coordinator has issued, if the group uses the classic protocol.
+    classic_id: Option<Str>,
     pub(super) interval: Duration,
     /// The coordinator's assignment.
     pub(super) target: Assignment,
@@ -80,6 +82,7 @@ struct Shared {
     group: Str,
     id: Str,
     topics: Vec<Str>,
+    rebalance_timeout: Duration,
     state: Mutex<State>,
     /// Held during a heartbeat or a commit, so that the epoch does not change under a commit.
     request: tokio::sync::Mutex<()>,
@@ -98,12 +101,19 @@ struct Response {
 }
 
 impl Member {
-    pub(super) fn join(connections: Connections, protocol: Protocol, group: &str, topics: &[Str]) -> Member {
+    pub(super) fn join(
+        connections: Connections,
+        protocol: Protocol,
+        group: &str,
+        topics: &[Str],
+        rebalance_timeout: Duration,
+    ) -> Member {
         let shared = Arc::new(Shared {
             protocol,
             group: Str::from(group),
             id: Str::from(Uuid::from_random(|| connections.host.entropy().u128()).to_string()),
             topics: topics.to_vec(),
+            rebalance_timeout,
             state: Mutex::new(State { interval: UNASSIGNED_INTERVAL, ..State::default() }),
             request: tokio::sync::Mutex::new(()),
             wake_consumer: Notify::new(),
@@ -130,8 +140,8 @@ impl Member {
     /// None while the member has no session.
     pub(super) fn metadata(&self) -> Option<GroupMetadata> {
         let generation = self.state().epoch;
-        let metadata =
-            GroupMetadata { group_id: self.group().clone(), member_id: self.id().clone(), generation };
+        let member_id = self.state().classic_id.clone().unwrap_or_else(|| self.id().clone());
+        let metadata = GroupMetadata { group_id: self.group().clone(), member_id, generation };
         (generation != JOIN_EPOCH).then_some(metadata)
     }
 
@@ -153,7 +163,10 @@ impl Member {
         // A heartbeat in flight may be the one that joins.
         let _request = self.shared.request.lock().await;
         drop(self.heartbeats);
-        if self.shared.state().epoch != JOIN_EPOCH {
+        let classic_id = self.shared.state().classic_id.clone();
+        if let Some(member_id) = classic_id {
+            Box::pin(self.shared.leave_classic(member_id)).await;
+        } else if self.shared.state().epoch != JOIN_EPOCH {
             // After an error, the coordinator removes the member when its session expires.
             let _ = self.shared.send(LEAVE_EPOCH, &PartitionsById::new()).await;
         }
@@ -163,6 +176,36 @@ impl Member {
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("the lock is not poisoned")
+    }
+
+    fn rebalance_timeout_ms(&self) -> i32 {
+        i32::try_from(self.rebalance_timeout.as_millis()).unwrap_or(i32::MAX)
+    }
+
+    fn may_become_classic(&self) -> bool {
+        matches!(self.protocol, Protocol::Consumer) && self.state().epoch == JOIN_EPOCH
+    }
+
+    fn report(&self, error: ClusterError) {
+        self.state().error = Some(error.into());
+        self.wake_consumer.notify_one();
+    }
+
+    fn publish(&self, state: &mut State, target: Assignment) {
+        if target != state.target {
+            state.target = target;
+            state.version += 1;
+            self.wake_consumer.notify_one();
+        }
+    }
+
+    fn lose_session(&self) {
+        let mut state = self.state();
+        state.epoch = JOIN_EPOCH;
+        state.target.clear();
+        state.version += 1;
+        state.is_lost = true;
+        self.wake_consumer.notify_one();
     }
 
     async fn run(self: Arc<Shared>) {
@@ -176,9 +219,11 @@ impl Shared {
             }
             let reported = match self.heartbeat(&mut unresolved).await {
                 Ok(reported) => reported,
+                Err(error) if self.may_become_classic() && classic::is_needed_after(&error) => {
+                    match Box::pin(self.run_classic()).await {}
+                }
                 Err(error) => {
-                    self.state().error = Some(error.into());
-                    self.wake_consumer.notify_one();
+                    self.report(error);
                     clock.sleep(UNASSIGNED_INTERVAL + backoff.next_wait()).await;
                     continue;
                 }
@@ -204,12 +249,7 @@ impl Shared {
         let response = self.send(epoch, &owned).await?;
         if is_fenced(ErrorCode::from_code(response.error_code)) && epoch != JOIN_EPOCH {
             *unresolved = None;
-            let mut state = self.state();
-            state.epoch = JOIN_EPOCH;
-            state.target.clear();
-            state.version += 1;
-            state.is_lost = true;
-            self.wake_consumer.notify_one();
+            self.lose_session();
             return Ok(owned);
         }
         let what = || format!("cannot join group {}", self.group);
@@ -245,11 +285,7 @@ impl Shared {
             }
         }
         let is_complete = assignment.iter().all(|(id, _)| names.contains_key(id));
-        if target != state.target {
-            state.target = target;
-            state.version += 1;
-            self.wake_consumer.notify_one();
-        }
+        self.publish(&mut state, target);
         is_complete
     }
 
@@ -267,7 +303,7 @@ impl Shared {
                     member_id: self.id.clone(),
                     member_epoch,
                     subscribed_topic_names: Some(self.topics.clone()),
-                    rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
+                    rebalance_timeout_ms: self.rebalance_timeout_ms(),
                     topic_partitions: Some(owned.collect()),
                     ..Default::default()
                 };
@@ -307,5 +343,11 @@ impl Shared {
 
 /// Whether the member has lost its partitions, for example because its process stalled for a whole session.
 pub(super) fn is_fenced(code: ErrorCode) -> bool {
-    matches!(code, ErrorCode::FencedMemberEpoch | ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId)
+    matches!(
+        code,
+        ErrorCode::FencedMemberEpoch
+            | ErrorCode::StaleMemberEpoch
+            | ErrorCode::UnknownMemberId
+            | ErrorCode::IllegalGeneration
+    )
 }

@@ -23,6 +23,8 @@ pub(super) struct Partition {
     pub(super) topic_id: Option<Uuid>,
     pub(super) readable_end: Option<i64>,
     pub(super) is_paused: bool,
+    /// The application has enough records for now.
+    pub(super) is_held: bool,
     /// An `Event::Failed` is queued.
     pub(super) has_failed: bool,
     /// The request in flight. The results of other requests are ignored.
@@ -68,7 +70,7 @@ impl Partition {
     }
 
     pub(super) fn is_active(&self) -> bool {
-        !self.is_paused && !self.has_failed
+        !self.is_paused && !self.is_held && !self.has_failed
     }
 
     /// Returns to the position. The caller must discard the queued events.

@@ -1,6 +1,8 @@
 //! Decodes the records of a fetch response as a consumer sees them.
 
-use protocol::batch::{Batch, BatchError, BatchHeader, Record, RecordIter, batches};
+use protocol::batch::{
+    Batch, BatchError, BatchHeader, Compression, Record, RecordIter, TimestampType, batches, decompress,
+};
 use protocol::bounds::DECOMPRESSED_BATCH_BYTES_MAX;
 use wire::client::{Fetched, NamedPartition};
 
@@ -123,6 +125,7 @@ pub struct PartitionRecords {
     pub partition: NamedPartition,
     pieces: std::vec::IntoIter<Piece>,
     current: Option<RecordIter>,
+    decompressed_bytes: usize,
     /// The rest of a legacy message, in place of `current`.
     old_records: std::vec::IntoIter<Record>,
     fetch_offset: i64,
@@ -130,6 +133,8 @@ pub struct PartitionRecords {
     /// The item that `next_offset` has read ahead.
     peeked: Option<Result<Record, ClientError>>,
     has_failed: bool,
+    /// That of the record that the iterator has returned last.
+    pub timestamp_type: TimestampType,
     /// The offset after the last batch, including hidden ones.
     pub(super) end_offset: i64,
     /// The leader epoch of that batch.
@@ -155,15 +160,22 @@ impl PartitionRecords {
             partition: partition.clone(),
             pieces: batches.pieces.into_iter(),
             current: None,
+            decompressed_bytes: 0,
             old_records: Vec::new().into_iter(),
             fetch_offset,
             next_offset: fetch_offset,
             peeked: None,
             has_failed: false,
+            timestamp_type: TimestampType::CreateTime,
             end_offset: batches.end_offset,
             end_epoch: batches.end_epoch,
             size_bytes: fetched.records.len() as usize,
         }))
+    }
+
+    /// The size of the fetched batches, and of the one that is decompressed.
+    pub fn memory_bytes(&self) -> usize {
+        self.size_bytes + self.decompressed_bytes
     }
 
     /// The offset to commit after the records returned so far. It also passes the hidden batches that follow them.
@@ -187,8 +199,10 @@ impl PartitionRecords {
             }
             self.current = None;
             match self.pieces.next() {
-                Some(Piece::Batch(batch)) => {
+                Some(Piece::Batch(mut batch)) => {
                     self.next_offset = self.next_offset.max(batch.header.base_offset.0);
+                    self.timestamp_type = batch.header.attributes.timestamp_type();
+                    self.decompressed_bytes = decompress_in_place(&mut batch)?;
                     self.current = Some(batch.records(DECOMPRESSED_BATCH_BYTES_MAX)?);
                 }
                 Some(Piece::Old(old)) => self.old_records = old.into_records()?.into_iter(),
@@ -206,6 +220,17 @@ impl PartitionRecords {
             None => self.old_records.next().map(Ok),
         }
     }
+}
+
+/// Returns the bytes that this has allocated.
+fn decompress_in_place(batch: &mut Batch) -> Result<usize, BatchError> {
+    let compression = batch.header.compression()?;
+    if compression == Compression::None {
+        return Ok(0);
+    }
+    batch.payload = decompress(compression, &batch.payload, DECOMPRESSED_BATCH_BYTES_MAX)?.into();
+    batch.header.attributes = batch.header.attributes.with_compression(Compression::None);
+    Ok(batch.payload.len())
 }
 
 impl Iterator for PartitionRecords {

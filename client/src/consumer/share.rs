@@ -45,7 +45,7 @@ impl ShareConsumer {
     /// Joins the group in the background. Call `close` to leave it.
     pub fn subscribe(connections: Connections, group: &str, topics: &[Str]) -> ShareConsumer {
         ShareConsumer {
-            member: Member::join(connections.clone(), Protocol::Share, group, topics),
+            member: Member::join(connections.clone(), Protocol::Share, group, topics, Duration::ZERO),
             connections,
             assignment: Assignment::new(),
             version: 0,
@@ -67,7 +67,7 @@ impl ShareConsumer {
     /// If it is cancelled, the records of the response stay locked until their lock expires or the consumer closes.
     pub async fn poll(&mut self, records_max: usize) -> Result<SharePoll, ClientError> {
         if self.follow_assignment()? {
-            self.close_sessions().await;
+            self.release_all().await;
             return Ok(SharePoll::NotReady);
         }
         let clock = self.connections.host.clock().clone();
@@ -86,7 +86,7 @@ impl ShareConsumer {
         };
         let now = clock.now();
         let failing_for = now - *self.failing_since.get_or_insert(now);
-        self.close_sessions().await;
+        self.release_all().await;
         if !self.connections.may_retry(&error, failing_for) {
             self.failing_since = None;
             return Err(error.into());
@@ -109,9 +109,23 @@ impl ShareConsumer {
         Ok(result?)
     }
 
+    /// How long the leaders lock an acquired record. None before their first response.
+    pub fn lock_duration(&self) -> Option<Duration> {
+        self.sessions.iter().filter_map(|session| session.lock_duration).min()
+    }
+
+    /// Extends the locks of all records that the consumer holds (KIP-1222).
+    pub async fn renew(&mut self) -> Result<(), ClientError> {
+        let mut result = Ok(());
+        for session in &mut self.sessions {
+            result = result.and(session.renew(&self.member).await);
+        }
+        Ok(result?)
+    }
+
     /// Sends the remaining acknowledgements, releases the other records, and leaves the group.
     pub async fn close(mut self) {
-        self.close_sessions().await;
+        self.release_all().await;
         self.member.leave().await;
     }
 
@@ -146,7 +160,8 @@ impl ShareConsumer {
         Ok(())
     }
 
-    async fn close_sessions(&mut self) {
+    /// Releases the records that are not acknowledged, without counting their delivery.
+    pub async fn release_all(&mut self) {
         for session in std::mem::take(&mut self.sessions) {
             session.close(&self.member).await;
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use protocol::batch::{BatchError, Record};
+use protocol::batch::{BatchError, Record, TimestampType};
 use protocol::bounds::DECOMPRESSED_BATCH_BYTES_MAX;
 use protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
@@ -25,6 +25,8 @@ const FETCH_BYTES_MAX: i32 = 4 << 20;
 const RECORD_LIMIT: i8 = 1;
 /// The acknowledgement type of an offset without a data record.
 const GAP: i8 = 0;
+/// The acknowledgement type that extends a lock.
+const RENEW: i8 = 4;
 
 /// The result of processing a record, with its number in the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,7 @@ pub struct AcquiredRecords {
 #[derive(Debug)]
 pub struct AcquiredRecord {
     pub record: Record,
+    pub timestamp_type: TimestampType,
     /// 1 for the first delivery.
     pub delivery_count: i16,
 }
@@ -86,6 +89,26 @@ impl Held {
         true
     }
 
+    /// Extends the locks of all records.
+    fn renewals(&mut self) -> Vec<AcknowledgementBatch> {
+        let mut batches: Vec<AcknowledgementBatch> = Vec::new();
+        for held in self.0.values() {
+            let (first_offset, last_offset) = held.span.clone().into_inner();
+            match batches.last_mut() {
+                Some(last) if first_offset <= last.last_offset.saturating_add(1) => {
+                    last.last_offset = last.last_offset.max(last_offset);
+                }
+                _ => batches.push(AcknowledgementBatch {
+                    first_offset,
+                    last_offset,
+                    acknowledge_types: vec![RENEW],
+                    ..Default::default()
+                }),
+            }
+        }
+        batches
+    }
+
     /// Removes the acknowledged records. Adjacent offsets of the same type share a batch.
     fn take_batches(&mut self) -> Vec<AcknowledgementBatch> {
         let mut batches: Vec<AcknowledgementBatch> = Vec::new();
@@ -123,13 +146,22 @@ pub(super) struct ShareSession {
     names: BTreeMap<Uuid, Str>,
     held: BTreeMap<NamedPartition, Held>,
     epoch: i32,
+    /// None before the first response.
+    pub(super) lock_duration: Option<Duration>,
 }
 
 impl ShareSession {
     /// The first fetch opens the session.
     pub(super) fn new(leader: Node, partitions: Assignment) -> ShareSession {
         let names = partitions.iter().map(|((name, _), id)| (*id, name.clone())).collect();
-        ShareSession { leader, partitions, names, held: BTreeMap::new(), epoch: OPEN_EPOCH }
+        ShareSession {
+            leader,
+            partitions,
+            names,
+            held: BTreeMap::new(),
+            epoch: OPEN_EPOCH,
+            lock_duration: None,
+        }
     }
 
     fn take_epoch(&mut self) -> i32 {
@@ -165,6 +197,9 @@ impl ShareSession {
         let response = self.leader.call(&request).await?;
         let what = || format!("group {}", member.group());
         ClusterError::check(what, response.error_code, response.error_message.as_ref())?;
+        if response.acquisition_lock_timeout_ms > 0 {
+            self.lock_duration = Some(Duration::from_millis(response.acquisition_lock_timeout_ms as u64));
+        }
         let mut result = ShareResponse { acquired: Vec::new(), error: None };
         for topic in response.responses {
             let Some(name) = self.names.get(&topic.topic_id).cloned() else { continue };
@@ -199,12 +234,17 @@ impl ShareSession {
         let mut records = Vec::new();
         for acquired in data.acquired_records {
             let range = acquired.first_offset..=acquired.last_offset;
-            let first = all.partition_point(|record| record.offset.0 < acquired.first_offset);
+            let first = all.partition_point(|(record, _)| record.offset.0 < acquired.first_offset);
             let mut offsets = Vec::new();
-            for record in all[first..].iter().take_while(|record| range.contains(&record.offset.0)) {
+            for (record, timestamp_type) in
+                all[first..].iter().take_while(|it| range.contains(&it.0.offset.0))
+            {
                 offsets.push(record.offset.0);
-                records
-                    .push(AcquiredRecord { record: record.clone(), delivery_count: acquired.delivery_count });
+                records.push(AcquiredRecord {
+                    record: record.clone(),
+                    timestamp_type: *timestamp_type,
+                    delivery_count: acquired.delivery_count,
+                });
             }
             held.add(range, &offsets);
         }
@@ -221,26 +261,37 @@ impl ShareSession {
     }
 
     pub(super) async fn commit(&mut self, member: &Member) -> Result<(), ClusterError> {
-        let topics = self.take_acknowledgements();
+        let topics = self.acknowledgements(Held::take_batches);
         if topics.is_empty() {
             return Ok(());
         }
-        self.send_acknowledgements(member, topics).await
+        self.send_acknowledgements(member, topics, false).await
+    }
+
+    pub(super) async fn renew(&mut self, member: &Member) -> Result<(), ClusterError> {
+        let topics = self.acknowledgements(Held::renewals);
+        if topics.is_empty() {
+            return Ok(());
+        }
+        self.send_acknowledgements(member, topics, true).await
     }
 
     /// Releases the records that are not acknowledged, without counting their delivery.
     pub(super) async fn close(mut self, member: &Member) {
         if std::mem::replace(&mut self.epoch, CLOSE_EPOCH) != OPEN_EPOCH {
-            let topics = self.take_acknowledgements();
+            let topics = self.acknowledgements(Held::take_batches);
             // After an error, the session ends with its connection.
-            let _ = self.send_acknowledgements(member, topics).await;
+            let _ = self.send_acknowledgements(member, topics, false).await;
         }
     }
 
-    fn take_acknowledgements(&mut self) -> Vec<AcknowledgeTopic> {
+    fn acknowledgements(
+        &mut self,
+        select: fn(&mut Held) -> Vec<AcknowledgementBatch>,
+    ) -> Vec<AcknowledgeTopic> {
         let mut topics: BTreeMap<Uuid, AcknowledgeTopic> = BTreeMap::new();
         for (partition, held) in &mut self.held {
-            let acknowledgement_batches = held.take_batches();
+            let acknowledgement_batches = select(held);
             if !acknowledgement_batches.is_empty() {
                 let topic_id = self.partitions[partition];
                 let topic = topics.entry(topic_id).or_default();
@@ -259,11 +310,13 @@ impl ShareSession {
         &mut self,
         member: &Member,
         topics: Vec<AcknowledgeTopic>,
+        is_renew_ack: bool,
     ) -> Result<(), ClusterError> {
         let request = ShareAcknowledgeRequest {
             group_id: Some(member.group().clone()),
             member_id: Some(member.id().clone()),
             share_session_epoch: self.take_epoch(),
+            is_renew_ack,
             topics,
             ..Default::default()
         };
@@ -284,12 +337,12 @@ impl ShareSession {
     }
 }
 
-fn decode(fetched: &Fetched) -> Result<Vec<Record>, BatchError> {
+fn decode(fetched: &Fetched) -> Result<Vec<(Record, TimestampType)>, BatchError> {
     let mut records = Vec::new();
     for batch in data_batches(fetched, false)?.0 {
         batch.check_crc()?;
         for record in batch.records(DECOMPRESSED_BATCH_BYTES_MAX)? {
-            records.push(record?);
+            records.push((record?, batch.header.attributes.timestamp_type()));
         }
     }
     Ok(records)
