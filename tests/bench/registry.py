@@ -13,6 +13,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 WEIR = os.environ.get("WEIR", str(Path(__file__).resolve().parents[2] / "target/release/weir"))
@@ -33,18 +34,23 @@ def request(path: str, body: str | None = None) -> bytes:
     return f"{head}Content-Length: {len(body or '')}\r\n\r\n{body or ''}".encode()
 
 
-def send_all(requests: list[bytes]) -> None:
-    """Sends one request at a time, and fails unless all succeed."""
-    with socket.create_connection(("127.0.0.1", PORT + 2)) as connection, connection.makefile("rb") as reader:
-        for one in requests:
-            connection.sendall(one)
-            status, length = reader.readline(), 0
-            while (line := reader.readline()).strip():
-                if line.startswith(b"content-length:"):
-                    length = int(line.split(b":")[1])
-            body = reader.read(length)
-            if b" 200 " not in status:
-                raise ValueError(f"{status!r} {body!r}")
+def send_all(requests: list[bytes], clients: int = 1) -> None:
+    """Each client has one request in flight. Fails unless all succeed."""
+    with ExitStack() as stack:
+        connections = [stack.enter_context(socket.create_connection(("127.0.0.1", PORT + 2))) for _ in range(clients)]
+        readers = [stack.enter_context(connection.makefile("rb")) for connection in connections]
+        for at in range(0, len(requests), clients):
+            turn = requests[at : at + clients]
+            for connection, one in zip(connections, turn, strict=False):
+                connection.sendall(one)
+            for reader in readers[: len(turn)]:
+                status, length = reader.readline(), 0
+                while (line := reader.readline()).strip():
+                    if line.startswith(b"content-length:"):
+                        length = int(line.split(b":")[1])
+                body = reader.read(length)
+                if b" 200 " not in status:
+                    raise ValueError(f"{status!r} {body!r}")
 
 
 def start(directory: str, path: str) -> tuple[subprocess.Popen[bytes], float]:
@@ -91,10 +97,12 @@ def fill() -> None:
     subprocess.run(produce, input="\n".join(lines).encode(), check=True, stdout=subprocess.DEVNULL)
 
 
-def measure(node: subprocess.Popen[bytes], name: str, count: int, make: Callable[[int], bytes]) -> None:
+def measure(
+    node: subprocess.Popen[bytes], name: str, count: int, make: Callable[[int], bytes], clients: int = 1
+) -> None:
     requests = [make(random.randint(1, COUNT)) for _ in range(count)]
     before = cpu_seconds(node)
-    send_all(requests)
+    send_all(requests, clients)
     print(f"{name}: {count / (cpu_seconds(node) - before):,.0f} per CPU second")
 
 
@@ -115,6 +123,7 @@ def main() -> None:
             print(f"{COUNT:,} schemas with {text / MIB:.1f} MiB of text; ready after {seconds:.2f} s")
             n = COUNT // 2
             measure(node, "look-ups by id", n, lambda i: request(f"/schemas/ids/{i}"))
+            measure(node, "by id, 16 clients", n, lambda i: request(f"/schemas/ids/{i}"), 16)
             measure(node, "by stored text", n, lambda i: with_schema(f"/subjects/topic{i}-value", schema(i)))
             measure(node, "by other text", n, lambda i: with_schema(f"/subjects/topic{i}-value", schema(i, True)))
             measure(node, "latest version", n // 2, lambda i: request(f"/subjects/topic{i}-value/versions/latest"))

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use client::consumer::{Batches, Epochs, PartitionReader, Step};
+use client::consumer::{Batches, Epochs, PartitionReader, Piece, Step};
+use futures_util::future::try_join_all;
 use host::{Host, Instant, WarningLimiter};
 use protocol::Uuid;
 use protocol::batch::Record;
@@ -23,8 +24,9 @@ const RETRY_WAIT: Duration = Duration::from_millis(50);
 /// After this time without a read, compaction may have removed tombstones that this node has not seen.
 const GAP_MAX: Duration = Duration::from_secs(3600);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const SHARED_BYTES_MIN: usize = 128 << 10;
 const FETCH: FetchOptions =
-    FetchOptions { max_wait: Duration::ZERO, min_bytes: 1, max_bytes: 1 << 20, read_committed: false };
+    FetchOptions { max_wait: Duration::ZERO, min_bytes: 1, max_bytes: 2 << 20, read_committed: false };
 /// The number of records that are applied under one lock.
 const RECORDS_PER_LOCK: usize = 256;
 
@@ -37,6 +39,7 @@ pub(crate) struct Follower {
     cluster: Cluster,
     state: SharedState,
     worker: Workers,
+    decoders: Workers,
     warnings: WarningLimiter,
     start: Once,
     requests: AtomicU64,
@@ -61,6 +64,7 @@ impl Follower {
         Follower {
             host: host.clone(),
             worker: Workers::new(host, context.threads, 1),
+            decoders: Workers::new(host, context.threads, 2),
             context: Arc::clone(context),
             cluster,
             state: state.clone(),
@@ -191,18 +195,26 @@ impl Follower {
 
     /// `end_offset` follows the last batch.
     async fn apply(&self, batches: Batches, end_offset: i64) -> Result<(), RegistryError> {
-        let state = self.state.clone();
-        let unreadable = self.worker.run(move || {
-            let mut records = Vec::new();
-            for piece in batches.pieces {
-                records.extend(piece.into_records().map_err(RegistryError::store)?);
+        let (state, Batches { mut pieces, fetch_offset, size_bytes, .. }) = (self.state.clone(), batches);
+        // Most of the time of a start goes into decoding, so two threads share that.
+        let parts = match pieces.len() > 1 && size_bytes >= SHARED_BYTES_MIN {
+            true => {
+                let later = pieces.split_off(pieces.len() / 2);
+                let halves = [std::mem::take(&mut pieces), later];
+                try_join_all(halves.map(|half| self.decoders.run(move || Part::decode(half, fetch_offset))))
+                    .await?
             }
-            records.retain(|record| record.offset.0 >= batches.fetch_offset);
+            false => Vec::new(),
+        };
+        let unreadable = self.worker.run(move || {
             let mut unreadable = Vec::new();
-            for chunk in records.chunks(RECORDS_PER_LOCK) {
-                let decoded: Vec<_> = chunk.iter().map(|record| decode(record, &mut unreadable)).collect();
-                let mut state = state.write();
-                chunk.iter().zip(decoded).for_each(|(record, decoded)| state.apply(record, decoded));
+            for part in parts.into_iter().chain([Part::decode(pieces, fetch_offset)?]) {
+                let mut decoded = part.decoded.into_iter();
+                for chunk in part.records.chunks(RECORDS_PER_LOCK) {
+                    let mut state = state.write();
+                    chunk.iter().zip(&mut decoded).for_each(|(record, decoded)| state.apply(record, decoded));
+                }
+                unreadable.extend(part.unreadable);
             }
             state.write().offset = end_offset;
             Ok(unreadable)
@@ -213,6 +225,26 @@ impl Follower {
             }
         }
         Ok(())
+    }
+}
+
+/// Consecutive records, and the meaning of each.
+#[derive(Default)]
+struct Part {
+    records: Vec<Record>,
+    decoded: Vec<Option<Decoded>>,
+    unreadable: Vec<(i64, String)>,
+}
+
+impl Part {
+    fn decode(pieces: Vec<Piece>, first_offset: i64) -> Result<Part, RegistryError> {
+        let mut part = Part::default();
+        for piece in pieces {
+            part.records.extend(piece.into_records().map_err(RegistryError::store)?);
+        }
+        part.records.retain(|record| record.offset.0 >= first_offset);
+        part.decoded = part.records.iter().map(|record| decode(record, &mut part.unreadable)).collect();
+        Ok(part)
     }
 }
 
