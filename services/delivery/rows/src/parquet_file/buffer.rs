@@ -230,8 +230,18 @@ impl Buffer {
             self.ends.push(data.len().try_into().ok()?);
             return Some(());
         }
-        match (&mut self.data, value.fit_primitive(kind)?) {
-            (Data::Boolean(data), Value::Boolean(value)) => data.push(value),
+        match (&mut self.data, kind, value) {
+            (Data::Long(data), Type::Long, Value::Long(value)) => data.push(*value),
+            (Data::Int(data), Type::Int, Value::Long(value)) => data.push((*value).try_into().ok()?),
+            (Data::Boolean(data), _, Value::Boolean(value)) => data.push(*value),
+            (Data::Double(data), _, _) => data.push(value.exact_double()?),
+            _ => return self.push_converted(value),
+        }
+        Some(())
+    }
+
+    fn push_converted(&mut self, value: &Value) -> Option<()> {
+        match (&mut self.data, value.fit_primitive(&self.column.kind)?) {
             (Data::Int(data), Value::Long(value)) => data.push(value.try_into().ok()?),
             (Data::Int(data), Value::Date { days }) => data.push(days),
             (Data::Int(data), Value::Decimal { unscaled, .. }) => data.push(unscaled.try_into().ok()?),
@@ -239,7 +249,6 @@ impl Buffer {
             (Data::Long(data), Value::Time { micros } | Value::Timestamp { micros, .. }) => data.push(micros),
             (Data::Long(data), Value::Decimal { unscaled, .. }) => data.push(unscaled.try_into().ok()?),
             (Data::Float(data), Value::Float(value)) => data.push(value),
-            (Data::Double(data), Value::Double(value)) => data.push(value),
             _ => return None,
         }
         Some(())

@@ -14,7 +14,7 @@ use super::buffer::{self, Buffer, Levels};
 use super::{ParquetError, ParquetReader, Statistics, statistics};
 use crate::{Column, Columns, Row, RowError, Type};
 
-const GROUP_BYTES_MAX: usize = 16 << 20;
+const GROUP_BYTES_MAX: usize = 12 << 20;
 const GROUP_ROWS_MAX: u32 = 1 << 20;
 /// A column continues without its dictionary when that has this size.
 const DICTIONARY_BYTES_MAX: usize = 512 << 10;

@@ -64,7 +64,7 @@ impl ValidColumns {
 }
 
 fn is_origin(name: &str) -> bool {
-    ORIGIN.iter().any(|(it, _)| *it == name)
+    name.as_bytes().first() == Some(&b'_') && ORIGIN.iter().any(|(it, _)| *it == name)
 }
 
 fn with_origin_columns(mut columns: Vec<Column>) -> Vec<Column> {
