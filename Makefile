@@ -56,7 +56,7 @@ chart: ## test the Helm chart without a cluster: lint, schemas of two Kubernetes
 	@tests/k8s/chart.sh
 
 ##@ Long tests
-.PHONY: sim properties extremes transaction-search fuzz faults frameworks deliveries console mirror-long differential-random k8s kernel-tls
+.PHONY: sim properties extremes transaction-search fuzz faults frameworks deliveries functions console mirror-long differential-random k8s kernel-tls
 
 sim: deps ## run the simulations with SEEDS=5000 seeds, or replay SEED=n
 	OPTIMIZE_TESTS=true WEIR_SIM_SEED=$(SEED) WEIR_SIM_SEEDS=$(SEEDS) cargo test --release --locked --workspace --lib --test sim --test scale sim -- --nocapture
@@ -85,6 +85,9 @@ deliveries: build test-deps ## test deliveries with all real destinations and re
 	cargo test --release --locked --workspace --no-fail-fast --test sinks --test iceberg -- --include-ignored
 	cargo test --release --locked --workspace --lib pyarrow -- --ignored
 
+functions: build test-deps ## test functions, with 50 kills of runners, handlers and brokers
+	FUNCTION_KILLS=50 cargo test --release --locked --workspace --test deliveries functions::
+
 console: build test-deps ## run the long browser tests of the console
 	CONSOLE=long tests/console/run.sh test
 
@@ -102,7 +105,7 @@ kernel-tls: ## run host/tests/tls.rs in a virtual machine with kernel TLS
 	tests/kernel_tls.sh "$$(cargo test --release --locked -p host --test tls --no-run --message-format=json | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"
 
 ##@ Measure
-.PHONY: bench scale bench-transactions bench-groups bench-streams bench-tiered bench-commands bench-registry bench-delivery bench-mirror bench-tls bench-shared bench-console
+.PHONY: bench scale bench-transactions bench-groups bench-streams bench-tiered bench-commands bench-registry bench-delivery bench-function bench-mirror bench-tls bench-shared bench-console
 
 bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
 	OPTIMIZE_TESTS=true COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC cargo test --release --locked --workspace --test costs -- --test-threads 1
@@ -132,6 +135,9 @@ bench-registry: build test-deps ## measure the schema registry with 100,000 sche
 
 bench-delivery: build test-deps ## measure a delivery to Iceberg, beside Iceberg's Kafka Connect sink
 	tests/bench/delivery.sh
+
+bench-function: build test-deps ## measure the CPU time, memory and latency of `weir function run`
+	tests/bench/function.sh
 
 bench-mirror: build ## measure the cost of mirroring a topic, beside MirrorMaker 2
 	tests/bench/mirror.sh 1000000

@@ -8,6 +8,7 @@
 #                                        NAME-transactions reads commands: java, java-2.8, java-2.1, librdkafka, franz-go
 #                                        NAME-share reads commands: java, java-4.3, java-4.2, librdkafka, franz-go
 #   tests/runtimes.sh serializers LANGUAGE URL write|read   Confluent's serializers for python, go or javascript
+#   tests/runtimes.sh handler RUNTIME NAME   becomes a Lambda handler on python, go or java; `invoke NAME PORT` serves one
 #   tests/runtimes.sh avro               compares pairs of schemas with Apache Avro's Java library
 #   tests/runtimes.sh kafka TOOL ARG...  runs one of Kafka's tools, e.g. kafka topics --list ...
 #   tests/runtimes.sh kafka-tools        runs many of them in one JVM, as kafka_tools/Driver.java says
@@ -37,6 +38,7 @@ MINIO_VERSION=2025.01.20.14.49.07
 AVRO_VERSION=1.12.2
 avro_jars=$cache/avro-$AVRO_VERSION
 serializers=$here/clients/serializers
+handlers=$here/clients/handlers
 
 say() { echo "runtimes: $*" >&2; }
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
@@ -55,7 +57,7 @@ install_packages() {
   python3 -c 'import venv, ensurepip' 2>/dev/null || want+=(python3-venv)
   command -v curl >/dev/null || want+=(curl)
   command -v npm >/dev/null || want+=(nodejs npm)
-  { has_kafka && [ -e "$old_jars/.done" ] && [ -e "$avro_jars/.done" ] && has_java_clients; } || command -v mvn >/dev/null || want+=(maven)
+  { has_kafka && [ -e "$old_jars/.done" ] && [ -e "$avro_jars/.done" ] && has_java_clients && has_handlers; } || command -v mvn >/dev/null || want+=(maven)
   # tests/faults cuts links, fails disks and sets clocks wrong.
   command -v iptables >/dev/null || want+=(iptables)
   command -v ip >/dev/null || want+=(iproute2)
@@ -248,12 +250,41 @@ build_go_client() {
   fi
 }
 
+handler_sources() { cat "$handlers"/{go.mod,handler.go,pom.xml,Handler.java,requirements.txt}; }
+has_handlers() { handler_sources | cmp -s - "$clients/handlers/.done"; }
+
+build_handlers() {
+  local built=$clients/handlers
+  has_handlers && return
+  pip_install "$handlers/requirements.txt" "$built/python" "AWS's Lambda runtimes"
+  cp "$handlers/pom.xml" "$built/"
+  rm -rf "$built/libs"
+  mvn -q -B -f "$built/pom.xml" dependency:copy-dependencies -DoutputDirectory="$built/libs" >&2
+  javac -Xlint:all,-path -Werror -cp "$built/libs/*" -d "$built/classes" "$handlers/Handler.java"
+  PATH=$("$here/go.sh"):$PATH
+  (cd "$handlers" && go vet . && go build -buildvcs=false -o "$built/handler" .)
+  handler_sources > "$built/.done"
+}
+
+run_handler() {
+  local built=$clients/handlers
+  export AWS_EC2_METADATA_DISABLED=true AWS_ACCESS_KEY_ID=dummy AWS_SECRET_ACCESS_KEY=dummy AWS_ENDPOINT_URL=http://127.0.0.1:1
+  cd "$handlers"
+  case $1 in
+    python) exec "$built/python/bin/python" -B -m awslambdaric "app.$2" ;;
+    invoke) exec "$built/python/bin/python" -B invoke_server.py "$2" "$3" ;;
+    go) exec "$built/handler" "$2" ;;
+    java) class_path="$built/classes:$built/libs/*" jvm com.amazonaws.services.lambda.runtime.api.client.AWSLambda "Handler::$2" ;;
+    *) say "no Lambda runtime for $1"; exit 2 ;;
+  esac
+}
+
 # A step that fails does not stop the others. Each runs in a subshell outside of a condition, where `set -e` applies.
 install_all() {
   local step failed=()
   set +e
   for step in install_packages fetch_kafka fetch_old_kafka fetch_java_clients fetch_avro fetch_python_clients \
-    fetch_javascript_clients build_go_client build_go_serializers fetch_minio fetch_promtool; do
+    fetch_javascript_clients build_go_client build_go_serializers build_handlers fetch_minio fetch_promtool; do
     (set -e; "$step")
     [ $? = 0 ] || failed+=("$step")
   done
@@ -338,6 +369,7 @@ case ${1:-} in
       franz-go) [ -e "$clients/go/.done" ] ;;
       kafkajs) [ -e "$clients/javascript/.done" ] ;;
       serializers-*) [ -e "$clients/$2/.done" ] ;;
+      handlers) has_handlers ;;
       avro) command -v javac >/dev/null && [ -e "$avro_jars/.done" ] ;;
       *) exit 2 ;;
     esac
@@ -347,6 +379,7 @@ case ${1:-} in
   kafka-node) kafka_node "$2" ;;
   client) shift; run_client "$@" ;;
   serializers) shift; run_serializers "$@" ;;
+  handler) shift; run_handler "$@" ;;
   avro) class_path="$avro_jars/libs/*" jvm "$serializers/AvroOracle.java" ;;
   old-kafka)
     exec java -Xms64m -Xmx384m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dzookeeper.jmx.log4j.disable=true -Dzookeeper.admin.enableServer=false \
@@ -357,5 +390,5 @@ case ${1:-} in
   s3-curl) shift; s3_curl "$@" ;;
   java) shift; jvm "$@" ;;
   python) shift; exec "$clients/python/bin/python" "$@" ;;
-  *) sed -n '2,21p' "$0" >&2; exit 2 ;;
+  *) sed -n '2,22p' "$0" >&2; exit 2 ;;
 esac

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
@@ -235,5 +235,50 @@ impl Drop for Tools {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+}
+
+/// Kafka 2.1 with its ZooKeeper.
+pub struct OldKafka(Child);
+
+impl Drop for OldKafka {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl OldKafka {
+    pub fn start(dir: &Path, port: u16) -> OldKafka {
+        let (zookeeper, at) = (free_port(), |name: &str| dir.join(name).display().to_string());
+        let of_zookeeper = format!(
+            "dataDir={}\nclientPort={zookeeper}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\n",
+            at("zookeeper")
+        );
+        let of_kafka = format!(
+            "broker.id=0\nzookeeper.connect=127.0.0.1:{zookeeper}\nlisteners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={}\n\
+             offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n\
+             offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n",
+            at("data")
+        );
+        std::fs::write(at("zookeeper.properties"), of_zookeeper).expect("the directory is usable");
+        std::fs::write(at("server.properties"), of_kafka).expect("the directory is usable");
+        let log = std::fs::File::create(at("log")).expect("the directory is usable");
+        let mut command = crate::process::runtimes::script();
+        command.args(["old-kafka", &at("zookeeper.properties"), &at("server.properties")]);
+        command.stdin(Stdio::null()).stdout(log.try_clone().expect("the directory is usable")).stderr(log);
+        let kafka = OldKafka(command.spawn().expect("the script runs"));
+        let bootstrap = format!("127.0.0.1:{port}");
+        Wait::up_to(READY_WITHIN).until("the old Kafka answers", || {
+            match crate::command::weir(&bootstrap, &["topic", "list"]) {
+                output if output.code == 0 => Ok(()),
+                output => Err(format!(
+                    "{}\n{}",
+                    output.err,
+                    std::fs::read_to_string(at("log")).expect("the directory is usable")
+                )),
+            }
+        });
+        kafka
     }
 }

@@ -306,7 +306,7 @@ const README_LINES_MAX: usize = 120;
 const COLUMNS: usize = 120;
 const REASONS: &str = "\n## Why it is so\n";
 
-/// `2026-11-24`, but not the time in an example of a command, `2026-11-24T10:00:00Z`.
+/// `2026-11-24`, but not the time in an example of a command, `2026-11-24T10:00:00Z`, or the version in a URL.
 fn has_date(line: &str) -> bool {
     let is_date = |bytes: &[u8]| {
         bytes.starts_with(b"20")
@@ -316,7 +316,10 @@ fn has_date(line: &str) -> bool {
             })
     };
     let bytes = line.as_bytes();
-    bytes.windows(10).enumerate().any(|(at, ten)| is_date(ten) && bytes.get(at + 10) != Some(&b'T'))
+    bytes
+        .windows(10)
+        .enumerate()
+        .any(|(at, ten)| is_date(ten) && !matches!(bytes.get(at + 10), Some(b'T' | b'/')))
 }
 
 /// `seed 35`, `seeds 1179, 1983`.

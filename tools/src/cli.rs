@@ -13,6 +13,7 @@ mod cluster;
 mod config;
 mod controller;
 mod delivery;
+mod function;
 mod group;
 mod mirror;
 mod partition;
@@ -33,6 +34,7 @@ pub use cluster::{ClusterArgs, ClusterCommand, FeaturesCommand, RebalanceArgs, R
 pub use config::{ConfigArgs, ConfigCommand, EntityArg};
 pub use controller::{ControllerArgs, ControllerCommand};
 pub use delivery::{DeliveryArgs, DeliveryCommand, DeliveryDefinitionArgs, DeliveryWorkerArgs};
+pub use function::{FunctionCommand, FunctionRunArgs};
 pub use group::{GroupArgs, GroupCommand, GroupDescribeArgs, ResetArgs};
 pub use mirror::{
     MirrorAccessArgs, MirrorArgs, MirrorCommand, MirrorCreateArgs, MirrorCutoverArgs, MirrorRollbackArgs,
@@ -85,6 +87,9 @@ pub enum Command {
     Mirror(MirrorArgs),
     /// Deliver topics to object stores, Iceberg tables, search indexes, databases and HTTP endpoints
     Delivery(Box<DeliveryArgs>),
+    /// Run unchanged AWS Lambda handlers on topics
+    #[command(subcommand)]
+    Function(FunctionCommand),
     /// Show and change configs of topics, brokers, groups, client metrics and mirrors
     Config(ConfigArgs),
     /// Inspect, rebalance and restart the cluster, and set feature levels

@@ -23,6 +23,17 @@ pub fn of_file(path: &Path) -> Result<ClientConfig, String> {
     of(&Target { bootstrap: None, command_config, format: Format::Table, timeout: None })
 }
 
+/// Like `of_file`, but the file must name its brokers.
+pub(crate) fn of_other_cluster(path: &Path) -> Result<ClientConfig, String> {
+    let command_config = Some(path.to_owned());
+    let (config, values) =
+        with_values(&Target { bootstrap: None, command_config, format: Format::Table, timeout: None })?;
+    values
+        .contains_key("bootstrap.servers")
+        .then_some(config)
+        .ok_or(format!("{} has no bootstrap.servers", path.display()))
+}
+
 /// Combines the command-line options with the `--command-config` file.
 pub fn of(target: &Target) -> Result<ClientConfig, String> {
     with_values(target).map(|(config, _)| config)
@@ -120,7 +131,7 @@ fn read(path: &Path) -> Result<File, String> {
         None => None,
     };
     let security = ClientSecurity::of(&given.values).map_err(|error| given.useless(&error))?;
-    let bootstrap = given.values.remove("bootstrap.servers");
+    let bootstrap = given.values.get("bootstrap.servers").cloned();
     Ok(File {
         timeout,
         security,

@@ -9,6 +9,7 @@ pub mod config;
 pub mod consume;
 pub mod controller;
 pub mod delivery;
+pub(crate) mod function;
 pub mod group;
 pub mod mirror;
 pub mod partition;

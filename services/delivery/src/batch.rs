@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use protocol::Uuid;
+use protocol::batch::TimestampType;
 use rows::{Column, Row, RowError};
 
 /// What a task commits before it writes. Its successor repeats the batch with the same plan and the same records,
@@ -46,6 +47,8 @@ pub struct Record {
     pub partition: i32,
     pub offset: i64,
     pub timestamp_ms: i64,
+    /// Whether the broker has set the timestamp.
+    pub has_append_time: bool,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<(String, Option<Bytes>)>,
@@ -62,6 +65,29 @@ pub struct Origin {
 }
 
 impl Record {
+    /// `keep` may copy a field out of its fetch response.
+    pub(crate) fn new(
+        partition: i32,
+        read: protocol::batch::Record,
+        timestamp_type: TimestampType,
+        mut keep: impl FnMut(Bytes) -> Bytes,
+    ) -> Record {
+        let headers = read
+            .headers
+            .into_iter()
+            .map(|it| (String::from_utf8_lossy(&it.key).into_owned(), it.value.map(&mut keep)));
+        Record {
+            partition,
+            offset: read.offset.0,
+            timestamp_ms: read.timestamp,
+            has_append_time: timestamp_type == TimestampType::LogAppendTime,
+            headers: headers.collect(),
+            key: read.key.map(&mut keep),
+            value: read.value.map(keep),
+            origin: None,
+        }
+    }
+
     /// The partition and offset that users see in the destination.
     pub fn position_in_topic(&self) -> (i32, i64) {
         self.origin.as_ref().map_or((self.partition, self.offset), |it| (it.partition, it.offset))

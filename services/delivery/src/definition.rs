@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::deliveries::operations::group_in;
 use metadata::deliveries::{self, BATCH_BYTES_DEFAULT, TASKS_MAX};
 use protocol::InternalTopic;
 use rows::Expression;
@@ -16,7 +17,9 @@ use crate::options::Options;
 /// during an outage therefore repeats no record.
 const WITHOUT_EFFECT_ON_OUTPUT: &str = "from interval batch.bytes paused dead.letter.topic secret credentials user aws azure \
     google iam ssl catalog.aws catalog.client catalog.oauth catalog.vended schema.registry request.timeout ack.timeout \
-    maintenance snapshots";
+    maintenance snapshots transform";
+
+const NOT_FOR_FUNCTIONS: [&str; 5] = ["interval", "jq", "schemas", "schema.registry.url", "transform"];
 
 /// Not `Debug`, because it contains secrets.
 #[derive(Clone)]
@@ -26,6 +29,8 @@ pub struct Definition {
     pub to: String,
     /// A time in milliseconds, `EARLIEST` or `LATEST`. Only a reset uses it.
     pub from: i64,
+    /// The offsets of this group come before `from`.
+    pub from_group: Option<String>,
     pub interval: Duration,
     pub batch_bytes: usize,
     pub tasks: u32,
@@ -51,13 +56,22 @@ impl Definition {
                 "dead.letter.topic must differ from topic, and from the cluster's own topics".to_owned()
             );
         }
-        let from = match options.text("from").as_deref() {
+        let (to, from) = (options.required("to")?, options.text("from"));
+        let is_function = crate::function::is_url(&to);
+        if let Some(name) = NOT_FOR_FUNCTIONS.into_iter().find(|it| is_function && options.text(it).is_some())
+        {
+            return Err(format!(
+                "{name} has no effect on a function, which has the settings window and filter"
+            ));
+        }
+        let from_group = from.as_deref().and_then(group_in).map(str::to_owned);
+        let from = match from.as_deref() {
+            _ if from_group.is_some() => EARLIEST,
             None | Some("latest") => LATEST,
             Some("earliest") => EARLIEST,
-            Some(time) => admin::moment::time_ms(time)
-                .ok()
-                .filter(|ms| *ms >= 0)
-                .ok_or_else(|| format!("from is {time:?}, but must be earliest, latest or a time"))?,
+            Some(time) => admin::moment::time_ms(time).ok().filter(|ms| *ms >= 0).ok_or_else(|| {
+                format!("from is {time:?}, but must be earliest, latest, a time or group:NAME")
+            })?,
         };
         let compile =
             |text: String| Expression::compile(&text).map_err(|error| format!("jq is invalid: {error}"));
@@ -69,16 +83,17 @@ impl Definition {
         Ok(Definition {
             name: name.to_owned(),
             topic,
-            to: options.required("to")?,
+            to,
             from,
+            from_group,
             interval: interval_of(&options.text("interval").unwrap_or_default())?,
-            batch_bytes: number(&mut options, "batch.bytes", BATCH_BYTES_DEFAULT, (1 << 10, 1 << 30))?
+            batch_bytes: options.number_in("batch.bytes", 1 << 10..=1 << 30)?.unwrap_or(BATCH_BYTES_DEFAULT)
                 as usize,
-            tasks: number(&mut options, "tasks", 1, (1, TASKS_MAX.into()))? as u32,
+            tasks: options.number_in("tasks", 1..=TASKS_MAX.into())?.unwrap_or(1) as u32,
             expression: options.text("jq").map(compile).transpose()?.map(Arc::new),
-            framing: options.choice("schemas", &framings)?,
+            framing: if is_function { Framing::None } else { options.choice("schemas", &framings)? },
             dead_letter_topic,
-            is_paused: options.choice("paused", &[("false", false), ("true", true)])?,
+            is_paused: options.flag("paused")?,
             options,
             output_settings: serde_json::json!(output).to_string(),
         })
@@ -106,14 +121,6 @@ pub(crate) fn interval_of(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_millis(
         ms.ok_or(format!("interval is {text:?}, but must have a unit and be from 1s to 1h"))?.unsigned_abs(),
     ))
-}
-
-fn number(options: &mut Options, name: &str, default: u64, (min, max): (u64, u64)) -> Result<u64, String> {
-    let value = options.number(name)?.unwrap_or(default);
-    (min..=max)
-        .contains(&value)
-        .then_some(value)
-        .ok_or(format!("{name} is {value}, but must be from {min} to {max}"))
 }
 
 #[cfg(test)]

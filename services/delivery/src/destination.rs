@@ -9,6 +9,7 @@ use host::Host;
 
 use crate::allowed::AllowedDestinations;
 use crate::batch::Batch;
+use crate::function::Function;
 
 /// Encodes, sends and classifies the result. The runner batches, retries, writes dead letters and commits.
 pub trait Destination: Send {
@@ -22,6 +23,11 @@ pub trait Destination: Send {
     /// Work between batches, such as compaction. The runner calls it about once a minute.
     fn maintain(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// The runner calls a function for each partition separately, and uses `write` only to resend dead letters.
+    fn function(&self) -> Option<Arc<Function>> {
+        None
     }
 }
 

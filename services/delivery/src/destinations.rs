@@ -13,6 +13,7 @@ pub mod splunk;
 mod tables;
 mod template;
 
+pub(crate) use self::payload::guid;
 use crate::definition::Definition;
 use crate::destination::{Context, Destination};
 
@@ -29,7 +30,7 @@ pub fn open(definition: &Definition, context: &Context) -> Result<Box<dyn Destin
         ("splunk", _) => splunk::open,
         _ => {
             return Err("to must start with s3://, gs://, az://, file://, http://, https://, postgres://, \
-                        redshift://, iceberg+, opensearch+, elasticsearch+, clickhouse+ or splunk+"
+                        redshift://, iceberg+, opensearch+, elasticsearch+, clickhouse+, splunk+, lambda+ or function+"
                 .to_owned());
         }
     };

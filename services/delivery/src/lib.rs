@@ -1,13 +1,15 @@
-//! Deliveries: reads topics and writes their records to object stores, tables, search indexes, databases and HTTP
-//! endpoints.
+//! Deliveries: reads topics and writes their records to object stores, tables, search indexes, databases, HTTP
+//! endpoints and functions.
 
 pub mod allowed;
+mod background;
 pub mod batch;
 pub mod changes;
 pub mod decoding;
 pub mod definition;
 pub mod destination;
 pub mod destinations;
+pub mod function;
 pub mod options;
 pub mod service;
 pub mod task;

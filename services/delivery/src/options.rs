@@ -1,6 +1,10 @@
 //! The settings of a delivery as text. Each part takes those that it knows, and any other is an error.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use metadata::deliveries::SECRET_PREFIX;
 
 /// Not `Debug`, because it contains secrets.
 #[derive(Clone, Default)]
@@ -40,6 +44,65 @@ impl Options {
             value.trim().parse().map_err(|_| format!("{name} is {value:?}, but must be a whole number"))
         };
         self.text(name).map(parse).transpose()
+    }
+
+    pub fn number_in(&mut self, name: &str, range: RangeInclusive<u64>) -> Result<Option<u64>, String> {
+        match self.number(name)? {
+            Some(value) if !range.contains(&value) => {
+                Err(format!("{name} is {value}, but must be from {} to {}", range.start(), range.end()))
+            }
+            value => Ok(value),
+        }
+    }
+
+    /// The default is false.
+    pub fn flag(&mut self, name: &str) -> Result<bool, String> {
+        self.choice(name, &[("false", false), ("true", true)])
+    }
+
+    /// A number without a unit is in seconds, as in AWS's settings.
+    pub fn duration_in(
+        &mut self,
+        name: &str,
+        range: RangeInclusive<Duration>,
+    ) -> Result<Option<Duration>, String> {
+        let Some(text) = self.text(name) else { return Ok(None) };
+        let (text, with_unit) =
+            (text.trim(), |text: &str| u64::try_from(admin::moment::duration_ms(text).ok()?).ok());
+        let ms = match text.strip_suffix("ms") {
+            Some(number) => number.parse().ok(),
+            None => with_unit(text).or_else(|| with_unit(&format!("{text}s"))),
+        };
+        let invalid = || {
+            format!(
+                "{name} is {text:?}, but must be from {}s to {}s",
+                range.start().as_secs(),
+                range.end().as_secs()
+            )
+        };
+        ms.map(Duration::from_millis).filter(|it| range.contains(it)).map(Some).ok_or_else(invalid)
+    }
+
+    /// A setting whose value is a JSON object of texts.
+    pub fn pairs(&mut self, name: &str) -> Result<BTreeMap<String, String>, String> {
+        let text = self.text(name).unwrap_or_else(|| "{}".to_owned());
+        serde_json::from_str(&text)
+            .map_err(|_| format!("{name} must be a JSON object whose values are strings"))
+    }
+
+    /// For a value that means "not set".
+    pub fn remove_if(&mut self, name: &str, value: &str) {
+        self.0.retain(|own, text| (own.as_str(), text.trim()) != (name, value));
+    }
+
+    /// Takes `PREFIX.NAME` and `secret.PREFIX.NAME`, and returns them as `NAME` and `secret.NAME`.
+    pub fn part(&mut self, prefix: &str) -> Options {
+        let prefix = format!("{prefix}.");
+        let taken = self.0.extract_if(.., |name, _| {
+            name.strip_prefix(SECRET_PREFIX).unwrap_or(name).starts_with(&prefix)
+                && !name.starts_with(&format!("{prefix}{SECRET_PREFIX}"))
+        });
+        Options(taken.map(|(name, value)| (name.replacen(&prefix, "", 1), value)).collect())
     }
 
     /// Fails if a setting was not taken, because it would have no effect.

@@ -1,29 +1,32 @@
 //! What a node or a command does with a delivery: run a task, reset it, send dead letters again, and try it out.
 
 mod ledger;
-mod letters;
+pub(crate) mod letters;
+mod preview;
 mod runner;
 mod source;
+mod staging;
+pub(crate) mod topics;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use admin::{AdminError, Client};
 use client::consumer::Connections;
 use client::{ClientError, ErrorKind};
-use rows::RowError;
 use tokio::sync::watch;
-use wire::client::{ClusterError, EARLIEST, LATEST};
+use wire::client::ClusterError;
 
+pub(crate) use self::ledger::describe;
 pub use self::ledger::restored_metadata;
-use self::ledger::{Header, Input, Ledger, describe};
+use self::ledger::{Header, Input, Ledger};
+pub use self::preview::{Preview, dry_run};
 use self::runner::Runner;
-use self::source::{Collected, Source};
-use crate::batch::{Decoded, Decoder};
-use crate::decoding::{Decoding, SchemaSource};
+use crate::decoding::SchemaSource;
 use crate::definition::Definition;
 use crate::destination::{Destination, Failure};
-
-const DRY_RUN_BYTES_MAX: usize = 1 << 20;
+use crate::function::transform::Transform;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TaskError {
@@ -32,17 +35,52 @@ pub enum TaskError {
     /// A person must act. The task keeps trying.
     #[error("{0}")]
     Stopped(String),
-    #[error("a dead letter is too large for its topic: {0}")]
+    /// For the topic to which it is written.
+    #[error("{0}")]
     TooLarge(String),
     #[error("another process has taken over the task, or its transaction has timed out")]
     Fenced,
+}
+
+impl TaskError {
+    /// Puts `context` before the text.
+    pub(crate) fn after(&self, context: &str) -> TaskError {
+        match self {
+            TaskError::Unavailable(_) | TaskError::Fenced => {
+                TaskError::Unavailable(format!("{context}: {self}"))
+            }
+            TaskError::Stopped(_) | TaskError::TooLarge(_) => {
+                TaskError::Stopped(format!("{context}: {self}"))
+            }
+        }
+    }
+}
+
+impl From<TaskError> for Failure {
+    fn from(error: TaskError) -> Failure {
+        match error {
+            TaskError::Stopped(text) | TaskError::TooLarge(text) => Failure::Refused(text),
+            error => Failure::Unavailable(error.to_string()),
+        }
+    }
+}
+
+impl From<AdminError> for TaskError {
+    fn from(error: AdminError) -> TaskError {
+        match error.is_retriable() {
+            true => TaskError::Unavailable(error.to_string()),
+            false => TaskError::Stopped(error.to_string()),
+        }
+    }
 }
 
 impl From<ClientError> for TaskError {
     fn from(error: ClientError) -> TaskError {
         match error.kind() {
             ErrorKind::Fenced => TaskError::Fenced,
-            ErrorKind::TooLarge => TaskError::TooLarge(error.to_string()),
+            ErrorKind::TooLarge => TaskError::TooLarge(format!(
+                "a record is too large for its topic (max.message.bytes): {error}"
+            )),
             ErrorKind::Unavailable | ErrorKind::TimedOut | ErrorKind::Throttled | ErrorKind::Conflict => {
                 TaskError::Unavailable(error.to_string())
             }
@@ -103,6 +141,11 @@ pub struct Broken {
     pub skips_plan: bool,
     pub commits_before_write: bool,
     pub drops_dead_letters: bool,
+    pub transforms_again: bool,
+}
+
+pub fn connections(client: &Client) -> Connections {
+    Connections { host: client.host.clone(), cluster: client.cluster.clone() }
 }
 
 /// Sets the offsets to `from`, under a new delivery id. A new delivery needs this once. Stop the tasks before it, and
@@ -119,6 +162,7 @@ pub async fn reset_at(
 ) -> Result<(), TaskError> {
     let input = Input::records(definition);
     let header = Header { version: version.unwrap_or(0), ..Header::new(kafka, &input).await? };
+    let given = offsets_of_group(kafka, definition).await?;
     for task in 0..input.tasks {
         let mut ledger = Ledger::open(kafka, &input, task).await?;
         match (ledger.load(kafka).await, version) {
@@ -126,10 +170,27 @@ pub async fn reset_at(
                 return Err(TaskError::Fenced);
             }
             (Err(error @ TaskError::Unavailable(_)), _) => return Err(error),
-            _ => ledger.start(kafka, header.clone(), definition.from).await?,
+            _ => ledger.start(kafka, header.clone(), definition.from, &given).await?,
         };
     }
     Ok(())
+}
+
+/// The offsets that `from=group:NAME` selects.
+pub(crate) async fn offsets_of_group(
+    kafka: &Connections,
+    of: &Definition,
+) -> Result<BTreeMap<i32, i64>, TaskError> {
+    let Some(group) = &of.from_group else { return Ok(BTreeMap::new()) };
+    let mut committed = kafka.cluster.committed_offsets(&group.as_str().into()).await?;
+    committed.retain(|(topic, _), _| topic.as_str() == of.topic);
+    if committed.is_empty() {
+        return Err(TaskError::Stopped(format!(
+            "group {group} has no offsets of topic {}; change from",
+            of.topic
+        )));
+    }
+    Ok(committed.into_iter().map(|((_, index), it)| (index, it.offset)).collect())
 }
 
 /// Fails if the topic is missing, or has fewer partitions than the delivery has tasks.
@@ -149,40 +210,10 @@ pub fn check_resend(definition: &Definition) -> Result<(), TaskError> {
     Ok(())
 }
 
-/// What a record becomes before the destination encodes it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Preview {
-    /// As JSON.
-    Row(String),
-    Tombstone,
-    Filtered,
-    DeadLetter(String),
-}
-
-/// Decodes up to `count` records or 1 MiB, with their partition and offset. It changes nothing. For `from=latest` it
-/// reads the earliest records, because there are no later ones yet.
-pub async fn dry_run(
-    kafka: &Connections,
-    definition: &Definition,
-    schemas: Option<Arc<dyn SchemaSource>>,
-    count: usize,
-) -> Result<Vec<(i32, i64, Preview)>, TaskError> {
-    let Definition { topic, from, framing, expression, .. } = definition;
-    let (topic_id, partitions) = describe(kafka, topic).await?;
-    let from = if *from == LATEST { EARLIEST } else { *from };
-    let starts = source::offsets_at(kafka, topic, 0..partitions, from).await?;
-    let mut source = Source::new(kafka, topic, topic_id, DRY_RUN_BYTES_MAX);
-    source.assign_to_end(&starts).await?;
-    let Collected { mut records, .. } = source.read_some(count, DRY_RUN_BYTES_MAX).await?;
-    records.truncate(count);
-    let decoder = Decoding::new(topic, *framing, expression.clone(), schemas).decoder(&records).await?;
-    let preview = |record| match decoder.value(record) {
-        Ok(Decoded::Row { row, .. }) => Preview::Row(rows::Value::Struct(row).to_json()),
-        Ok(Decoded::Tombstone) => Preview::Tombstone,
-        Ok(Decoded::Filtered) => Preview::Filtered,
-        Err(RowError(reason)) => Preview::DeadLetter(reason),
-    };
-    Ok(records.iter().map(|record| (record.partition, record.offset, preview(record))).collect())
+#[derive(Clone, Copy)]
+pub enum Group<'a> {
+    Consumer(&'a str),
+    Share(&'a str),
 }
 
 /// One task of a delivery. It has the permissions of `kafka`. Dropping one of its futures is safe at any time, because
@@ -195,6 +226,7 @@ pub struct Task {
     /// Below `Definition::tasks`.
     pub index: u32,
     pub destination: Box<dyn Destination>,
+    pub transform: Option<Transform>,
     pub schemas: Option<Arc<dyn SchemaSource>>,
     pub status: watch::Sender<Status>,
     pub broken: Broken,
@@ -207,12 +239,19 @@ impl Task {
         Box::pin(Runner::new(self, input).run()).await;
     }
 
-    /// Takes the partitions from a consumer group, and commits the group's offsets after each batch. It needs no reset:
-    /// a partition without an offset starts at `from`. Records and dead letters arrive at least once, because a successor
-    /// does not repeat plans. When `stops` becomes true, it finishes the batch if it can, leaves the group and returns.
-    pub async fn run_in_group(self, group: &str, stops: watch::Receiver<bool>) {
-        let input = Input { group: group.to_owned(), tasks: 1, ..Input::records(&self.definition) };
-        Box::pin(Runner::new(self, input).run_in_group(stops)).await;
+    /// Takes the records from a group, whose members share the work. It needs no reset. When `stops` becomes true, it
+    /// finishes the running calls, commits and leaves the group.
+    pub async fn run_in_group(self, group: Group<'_>, stops: watch::Receiver<bool>) -> Result<(), TaskError> {
+        let function = self
+            .destination
+            .function()
+            .ok_or(TaskError::Stopped("only a function can join a group".to_owned()))?;
+        let (Group::Consumer(name) | Group::Share(name)) = group;
+        let input = Input { group: name.to_owned(), ..Input::records(&self.definition) };
+        match group {
+            Group::Consumer(_) => Box::pin(Runner::new(self, input).run_in_group(function, stops)).await,
+            Group::Share(_) => Box::pin(Runner::new(self, input).run_in_share_group(function, stops)).await,
+        }
     }
 
     /// Delivers the dead letters that exist now and were not sent again before. Those that are rejected become new dead

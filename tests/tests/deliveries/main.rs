@@ -1,8 +1,9 @@
-//! Tests of deliveries in a cluster of real processes: failover, workers, owners and credentials. The crate `delivery`
-//! tests the destinations.
+//! Tests of deliveries in a cluster of real processes: failover, workers, owners, credentials and functions. The crate
+//! `delivery` tests the destinations.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stderr, clippy::unwrap_used)]
 
 mod access;
 mod failover;
+mod functions;
 mod node;
 mod support;

@@ -1,6 +1,8 @@
 //! Runs the tasks of a delivery in the simulated cluster. Each round produces records, starts a new owner, and strikes it
 //! at the start of a step or within it: with a crash, a pause, lost responses, a broker's crash, or only its successor.
 
+mod functions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +13,7 @@ use client::producer::{NewRecord, Producer, ProducerOptions, TransactionOptions}
 use delivery::allowed::AllowedDestinations;
 use delivery::definition::Definition;
 use delivery::destination::Context;
+use delivery::function::transform::Transform;
 use delivery::task::{self, Status, Step, Task};
 use host::Host;
 use host::sim::{CrashKind, Node};
@@ -66,6 +69,7 @@ fn prepare(seed: u64, layout: Layout) -> Cluster {
     let prepared = async move {
         assert!(admin.create_topic("t", 3, replication, LIMIT).await);
         assert!(admin.create_topic("d.dead-letters", 1, replication, LIMIT).await);
+        assert!(admin.create_topic("d.transformed", 1, replication, LIMIT).await);
         task::reset(&kafka, &definition()).await.unwrap();
     };
     cluster.world.block_on(LIMIT, prepared).unwrap();
@@ -91,22 +95,40 @@ fn produce(cluster: &Cluster, values: &[String], commits: bool) {
     cluster.world.block_on(LIMIT, produced).unwrap();
 }
 
-fn start(cluster: &Cluster, host: &Host, broken: task::Broken) -> watch::Receiver<Status> {
-    let (status, receiver) = watch::channel(Status::default());
+fn context(cluster: &Cluster, host: &Host) -> Context {
     let bucket = cluster.store.bucket(host);
-    let context = Context {
+    Context {
         host: host.clone(),
         name: "d".to_owned(),
         allowed: Arc::new(AllowedDestinations::parse(&["s3://lake"]).unwrap()),
         tls: None,
         open_bucket: Arc::new(move |_, _| Ok(bucket.clone())),
-    };
+    }
+}
+
+fn impatient() -> ClusterOptions {
     let mut options = ClusterOptions { retry_max: Duration::from_secs(3), ..ClusterOptions::default() };
     options.node.request_timeout = Duration::from_secs(2);
     options.node.connect_timeout = Duration::from_secs(1);
-    let (kafka, definition) = (connect(cluster, host, options), definition());
-    let destination = delivery::destinations::open(&definition, &context).unwrap();
-    let task = Task { kafka, definition, version: 0, index: 0, destination, schemas: None, status, broken };
+    options
+}
+
+fn start(cluster: &Cluster, host: &Host, broken: task::Broken, transforms: bool) -> watch::Receiver<Status> {
+    let (status, receiver) = watch::channel(Status::default());
+    let (kafka, definition) = (connect(cluster, host, impatient()), definition());
+    let destination = delivery::destinations::open(&definition, &context(cluster, host)).unwrap();
+    let transform = transforms.then(|| functions::random_transform(host));
+    let task = Task {
+        kafka,
+        definition,
+        version: 0,
+        index: 0,
+        destination,
+        transform,
+        schemas: None,
+        status,
+        broken,
+    };
     drop(host.spawn("delivery", task.run()));
     receiver
 }
@@ -176,8 +198,22 @@ struct Violations {
     aborted: usize,
 }
 
+impl Violations {
+    fn of(cluster: &Cluster, expected: &BTreeSet<String>) -> Violations {
+        let all = delivered(cluster);
+        let found: BTreeSet<_> = all.iter().cloned().collect();
+        let (lost, aborted) = (expected.difference(&found).count(), found.difference(expected).count());
+        Violations { lost, repeated: all.len() - found.len(), aborted }
+    }
+}
+
 /// Also counts the rounds that have reached their step.
-fn run(seed: u64, broken: task::Broken, struck: &mut BTreeMap<String, usize>) -> Violations {
+fn run(
+    seed: u64,
+    broken: task::Broken,
+    transforms: bool,
+    struck: &mut BTreeMap<String, usize>,
+) -> Violations {
     let cluster = prepare(seed, Layout { controllers: 1, brokers: 3, ..Layout::default() });
     let (world, mut expected, mut paused) = (&cluster.world, BTreeSet::new(), Vec::<Node>::new());
     cluster.store.set_faults(Faults { reset_after: Some(Duration::from_secs(1)), ..Faults::all(30_000) });
@@ -192,7 +228,7 @@ fn run(seed: u64, broken: task::Broken, struck: &mut BTreeMap<String, usize>) ->
         produce(&cluster, &values[3..], true);
         expected.extend(values.into_iter().skip(3));
         let machine = world.node(&format!("w{round}"));
-        let status = start(&cluster, &machine.host(), broken);
+        let status = start(&cluster, &machine.host(), broken, transforms);
         // Otherwise the fault would nearly always strike the repetition of a plan.
         let records_min = if step == Step::Starting { 0 } else { world.random() % 2 };
         let is_reached = reach(&cluster, &status, move |it| it.step == step && it.records >= records_min);
@@ -206,33 +242,37 @@ fn run(seed: u64, broken: task::Broken, struck: &mut BTreeMap<String, usize>) ->
     }
     paused.iter().for_each(Node::resume);
     cluster.store.set_faults(Faults::default());
-    let mut status = start(&cluster, &world.host(), broken);
+    let mut status = start(&cluster, &world.host(), broken, transforms);
     for _ in 0..45 {
         world.run_for(Duration::from_secs(1));
         // A node also starts its task again if a former owner has fenced it.
         if status.has_changed().is_err() {
-            status = start(&cluster, &world.host(), broken);
+            status = start(&cluster, &world.host(), broken, transforms);
         }
     }
-    let all = delivered(&cluster);
-    let found: BTreeSet<_> = all.iter().cloned().collect();
-    let (lost, aborted) = (expected.difference(&found).count(), found.difference(&expected).count());
     println!("seed {seed}: {:?} after {:?}", *status.borrow(), world.now());
-    Violations { lost, repeated: all.len() - found.len(), aborted }
+    Violations::of(&cluster, &expected)
 }
 
 #[test]
 fn sim_each_committed_record_is_delivered_or_rejected_exactly_once() {
     let (seeds, mut struck) = (seeds::selected(SEEDS), BTreeMap::new());
     for seed in seeds.clone() {
-        assert_eq!(run(seed, task::Broken::default(), &mut struck), Violations::default(), "seed {seed}");
+        assert_eq!(
+            run(seed, task::Broken::default(), false, &mut struck),
+            Violations::default(),
+            "seed {seed}"
+        );
     }
     let count = seeds.count();
     assert!(count < SEEDS as usize || struck.values().all(|times| *times >= count), "{struck:#?}");
 }
 
 fn find(broken: task::Broken, is_expected: fn(Violations) -> bool) {
-    assert!((0..SEEDS).any(|seed| is_expected(run(seed, broken, &mut BTreeMap::new()))), "{broken:?}");
+    assert!(
+        (0..SEEDS).any(|seed| is_expected(run(seed, broken, broken.transforms_again, &mut BTreeMap::new()))),
+        "{broken:?}"
+    );
 }
 
 #[test]
@@ -262,7 +302,7 @@ fn a_lone_record_arrives_within_the_interval_and_an_idle_task_keeps_its_offsets(
     let cluster = prepare(0, Layout { controllers: 1, brokers: 1, settings, ..Layout::default() });
     let (world, values) = (&cluster.world, [r#"{"n":1}"#.to_owned(), r#"{"n":2}"#.to_owned()]);
     for (count, idle_minutes) in [(1, 8), (2, 0)] {
-        let status = start(&cluster, &world.host(), task::Broken::default());
+        let status = start(&cluster, &world.host(), task::Broken::default(), false);
         world.run_for(Duration::from_secs(5));
         produce(&cluster, &values[count - 1..count], true);
         world.run_for(definition().interval + Duration::from_millis(500));

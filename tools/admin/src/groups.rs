@@ -1,6 +1,7 @@
 //! Groups of all four types: classic, consumer, share and streams.
 
 pub mod describe;
+pub mod function_errors;
 pub mod in_flight;
 pub mod lag;
 pub mod offsets;

@@ -94,8 +94,8 @@ pub struct AclChangeArgs {
     /// The operations that a consumer needs on --topic and --group
     #[arg(long)]
     pub consumer: bool,
-    /// The operations that the owner of this delivery needs on --topic, its groups, its transactional ids and its
-    /// dead-letter topic
+    /// The operations that the owner of this delivery needs on --topic, its groups, its transactional ids, its
+    /// dead-letter topic and NAME.transformed
     #[arg(long, value_name = "NAME", requires = "topics", conflicts_with_all = ["deny_principals", "operations"])]
     pub delivery: Option<String>,
     /// With --delivery: its dead-letter topic. Default: NAME.dead-letters

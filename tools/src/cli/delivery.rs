@@ -54,7 +54,7 @@ pub enum DeliveryCommand {
     Reset {
         /// Name of the delivery
         name: String,
-        /// New position: earliest, latest, or a time (2026-11-24T10:00:00Z)
+        /// New position: earliest, latest, a time (2026-11-24T10:00:00Z), or group:NAME
         #[arg(long, value_name = "POSITION")]
         from: String,
         /// Reset the delivery
@@ -111,12 +111,16 @@ pub struct DeliveryDefinitionArgs {
     /// How long a batch waits after its first record, from 1s to 1h. Default: 60s
     #[arg(long, value_name = "DURATION")]
     pub interval: Option<String>,
-    /// Where a new or reset delivery starts: earliest, latest, or a time (2026-11-24T10:00:00Z). Default: latest
+    /// Where a new or reset delivery starts: earliest, latest, a time (2026-11-24T10:00:00Z), or group:NAME for the
+    /// offsets of a consumer group. Default: latest
     #[arg(long, value_name = "POSITION")]
     pub from: Option<String>,
     /// A jq expression that filters and reshapes the values
     #[arg(long, value_name = "EXPRESSION")]
     pub jq: Option<String>,
+    /// A function that changes the values first, as in Firehose: lambda+URL or function+URL
+    #[arg(long, value_name = "URL")]
+    pub transform: Option<String>,
     /// Number of tasks, which share the partitions. Default: 1
     #[arg(long, value_name = "COUNT")]
     pub tasks: Option<u32>,

@@ -7,7 +7,7 @@ use admin::acls::{
     principal_of, rules,
 };
 use admin::client::{Client, check_code};
-use admin::deliveries::operations::{default_dead_letter_topic, resend_group_of};
+use admin::deliveries::operations::{default_dead_letter_topic, resend_group_of, transformed_topic};
 use admin::pasted;
 use metadata::acls::{self, Acl, MATCH, Requester, WILDCARD};
 use metadata::deliveries;
@@ -165,6 +165,7 @@ fn rights_of_delivery(args: &AclChangeArgs) -> Result<Rights, String> {
         ((ResourceType::TransactionalId, format!("{group}."), prefixed), [Write].into()),
         ((ResourceType::Group, group, literal), [Read, AlterConfigs, Delete].into()),
         ((ResourceType::Group, resend_group_of(name), literal), [Read, Delete].into()),
+        ((ResourceType::Topic, transformed_topic(name), literal), [Read, Write, Create].into()),
         ((ResourceType::Topic, letters, literal), [Read, Write, Create].into()),
     ]))
 }

@@ -5,7 +5,7 @@
 mod decoder;
 mod group;
 mod printer;
-mod share;
+pub(crate) mod share;
 
 use ::client::ClientError;
 use ::client::consumer::{Connections, Consumer, ConsumerOptions, Event, OffsetReset, start_offsets};
@@ -55,7 +55,7 @@ async fn without_group(
         }
     }
     let mut consumer = Consumer::new(connections(client), options(args));
-    let starts = offsets_at(client, args, &partitions, &args.from).await?;
+    let starts = offsets_at(client, args.read_committed, &partitions, &args.from).await?;
     let mut ends = None;
     let mut expected = None;
     if args.exit_at_end {
@@ -107,7 +107,7 @@ fn options(args: &ConsumeArgs) -> ConsumerOptions {
 /// The offsets that a value of `--from` selects.
 async fn offsets_at(
     client: &Client,
-    args: &ConsumeArgs,
+    read_committed: bool,
     partitions: &[NamedPartition],
     from: &str,
 ) -> Result<Offsets, String> {
@@ -119,7 +119,7 @@ async fn offsets_at(
     }
     let timestamp = topic::timestamp(from)
         .map_err(|why| format!("--from must be earliest, latest, an offset or a time: {why}"))?;
-    let found = start_offsets(&client.cluster, partitions.to_vec(), timestamp, args.read_committed).await;
+    let found = start_offsets(&client.cluster, partitions.to_vec(), timestamp, read_committed).await;
     found.into_iter().map(|(partition, offset)| Ok((partition, offset.map_err(to_message)?))).collect()
 }
 

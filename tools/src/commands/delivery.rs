@@ -9,7 +9,7 @@ use metadata::deliveries::TOPIC;
 use crate::cli::{DeliveryCommand, DeliveryDefinitionArgs};
 use crate::output::{Output, printable};
 
-mod settings;
+pub(crate) mod settings;
 mod show;
 pub(crate) mod worker;
 
@@ -62,6 +62,12 @@ async fn execute(client: &Client, limit: WaitLimit, command: DeliveryCommand) ->
             output.row(vec![name.into(), true.into()]);
             output.remarks.notes = notes;
             output.note(format!("the dead-letter topic {} was not deleted", before.dead_letter_topic()));
+            if before.settings.contains_key("transform") {
+                output.note(format!(
+                    "the topic {} is no longer needed",
+                    operations::transformed_topic(&before.name)
+                ));
+            }
             Ok(output)
         }
     }

@@ -26,6 +26,20 @@ const RESPONSE_BYTES_MAX: usize = 8 << 20;
 /// Below the five seconds after which many servers close an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const EXCERPT_CHARS_MAX: usize = 400;
+const HEADERS_MAX: usize = 32;
+/// These decide where a request goes, where it ends and what it means.
+const RESERVED_HEADERS: [&str; 10] = [
+    "host",
+    "connection",
+    "content-",
+    "expect",
+    "idempotency-key",
+    "proxy-",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+    "x-amz-firehose-",
+];
 
 /// A server and the credentials for it. Not `Debug`, because it contains secrets.
 pub struct Endpoint {
@@ -38,8 +52,10 @@ pub struct Endpoint {
     /// The scheme, host and port, for messages. The path of a webhook may be a secret.
     server: String,
     headers: HeaderMap,
-    secrets: Vec<String>,
-    timeout: Duration,
+    pub(crate) secrets: Vec<String>,
+    pub(crate) timeout: Duration,
+    /// None for a limit that grows with the request.
+    pub(crate) response_bytes_max: Option<usize>,
 }
 
 impl Endpoint {
@@ -61,7 +77,7 @@ impl Endpoint {
         }
         let pool = ClientOptions {
             tls: context.tls.clone(),
-            idle_connections_max: 2,
+            idle_connections_max: 32,
             idle_timeout: IDLE_TIMEOUT,
             ..Default::default()
         };
@@ -76,6 +92,7 @@ impl Endpoint {
             server: format!("{scheme}://{authority}"),
             headers: HeaderMap::from_iter([(USER_AGENT, agent)]),
             secrets: Vec::new(),
+            response_bytes_max: None,
             timeout: Duration::from_millis(timeout_ms),
         };
         endpoint.take_credentials(options)?;
@@ -111,6 +128,22 @@ impl Endpoint {
         let values = secret.split('&').map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
         self.secrets.extend(values.filter(|value| !value.is_empty()).map(str::to_owned));
         self.query = Some(self.query.as_deref().into_iter().chain([secret]).collect::<Vec<_>>().join("&"));
+        Ok(())
+    }
+
+    /// Takes the setting `secret.headers`.
+    pub(crate) fn take_headers(&mut self, options: &mut Options) -> Result<(), String> {
+        let headers = options.pairs("secret.headers")?;
+        if headers.len() > HEADERS_MAX {
+            return Err(format!("secret.headers has more than {HEADERS_MAX} headers"));
+        }
+        for (name, value) in headers {
+            let name = HeaderName::try_from(name).map_err(|_| "secret.headers has an invalid name")?;
+            if RESERVED_HEADERS.iter().any(|reserved| name.as_str().starts_with(reserved)) {
+                return Err(format!("secret.headers must not set {name}"));
+            }
+            self.set_secret(name, "", &value, "secret.headers")?;
+        }
         Ok(())
     }
 
@@ -152,7 +185,7 @@ impl Endpoint {
         self.allowed.check(&url).map_err(Failure::Refused)?;
         let server = &self.server;
         // An error may quote a record several times.
-        let bytes_max = RESPONSE_BYTES_MAX + 3 * body.len();
+        let bytes_max = self.response_bytes_max.unwrap_or(RESPONSE_BYTES_MAX + 3 * body.len());
         let mut request = Request::builder().method(&method).uri(url);
         if method == Method::POST && body.is_empty() {
             // hyper leaves it out, and some load balancers then respond with 411.
@@ -188,6 +221,15 @@ impl Endpoint {
     ) -> Result<Bytes, Failure> {
         let response = self.send(method, target, headers, body).await?;
         if response.status().is_success() { Ok(response.into_body()) } else { Err(self.failure(&response)) }
+    }
+
+    /// Checks that the server responds. Many endpoints reject HEAD with 403, 404, 405 or 501.
+    pub(crate) async fn test_server(&self, target: &str) -> Result<(), Failure> {
+        let response = self.send(Method::HEAD, target, &[], Bytes::new()).await?;
+        match response.status().as_u16() {
+            300..=399 | 401 | 502..=504 => Err(self.failure(&response)),
+            _ => Ok(()),
+        }
     }
 
     fn url_of(&self, target: &str) -> String {
@@ -230,9 +272,14 @@ impl Endpoint {
             let in_json = serde_json::Value::from(secret.as_str()).to_string();
             text.replace(secret, "[hidden]").replace(&in_json[1..in_json.len() - 1], "[hidden]")
         });
-        // The ranges separate lines, or change the direction of text.
-        let is_control =
-            |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        text.trim().chars().take(EXCERPT_CHARS_MAX).map(|c| if is_control(c) { ' ' } else { c }).collect()
+        one_line(&text)
     }
+}
+
+/// Makes a text of another program fit for a message.
+pub(crate) fn one_line(text: &str) -> String {
+    // The ranges separate lines, or change the direction of text.
+    let is_control =
+        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.trim().chars().take(EXCERPT_CHARS_MAX).map(|c| if is_control(c) { ' ' } else { c }).collect()
 }

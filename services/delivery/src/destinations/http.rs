@@ -3,8 +3,6 @@
 //! **Invariant:** the id of a request derives from the plan and from the offsets in the request, so a repeated request
 //! has the same id, and two requests with different records never do.
 
-use std::collections::BTreeMap;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -24,20 +22,6 @@ const RECORDS_DEFAULT: u64 = 500;
 const BYTES_DEFAULT: u64 = 4 << 20;
 const FIREHOSE_RECORD_BYTES_MAX: usize = 1_024_000;
 const FIREHOSE_KEY_BYTES_MAX: usize = 4096;
-const HEADERS_MAX: usize = 32;
-/// These decide where a request goes, where it ends and what it means.
-const RESERVED_HEADERS: [&str; 10] = [
-    "host",
-    "connection",
-    "content-",
-    "expect",
-    "idempotency-key",
-    "proxy-",
-    "trailer",
-    "transfer-encoding",
-    "upgrade",
-    "x-amz-firehose-",
-];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Protocol {
@@ -70,7 +54,7 @@ pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<d
         return Err("request.records.max must be 1 with protocol=single".to_owned());
     }
     let records_max = if protocol == Single { 1 } else { RECORDS_DEFAULT };
-    take_headers(options, &mut endpoint)?;
+    endpoint.take_headers(options)?;
     let firehose_headers =
         if is_firehose { firehose_headers(&context.name, options, &mut endpoint)? } else { Vec::new() };
     let statuses = options.text("reject.statuses");
@@ -93,27 +77,6 @@ fn parse_statuses(list: &str) -> Result<Vec<u16>, String> {
         .ok_or("reject.statuses must list statuses from 400 to 599, or be none".into())
 }
 
-/// A setting whose value is a JSON object of texts.
-fn pairs(options: &mut Options, name: &str) -> Result<BTreeMap<String, String>, String> {
-    let text = options.text(name).unwrap_or_else(|| "{}".to_owned());
-    serde_json::from_str(&text).map_err(|_| format!("{name} must be a JSON object whose values are strings"))
-}
-
-fn take_headers(options: &mut Options, endpoint: &mut Endpoint) -> Result<(), String> {
-    let headers = pairs(options, "secret.headers")?;
-    if headers.len() > HEADERS_MAX {
-        return Err(format!("secret.headers has more than {HEADERS_MAX} headers"));
-    }
-    for (name, value) in headers {
-        let name = HeaderName::try_from(name).map_err(|_| "secret.headers has an invalid name")?;
-        if RESERVED_HEADERS.iter().any(|reserved| name.as_str().starts_with(reserved)) {
-            return Err(format!("secret.headers must not set {name}"));
-        }
-        endpoint.set_secret(name, "", &value, "secret.headers")?;
-    }
-    Ok(())
-}
-
 fn firehose_headers(
     delivery: &str,
     options: &mut Options,
@@ -134,7 +97,7 @@ fn firehose_headers(
     }
     let mut headers =
         vec![("x-amz-firehose-protocol-version", "1.0".into()), ("x-amz-firehose-source-arn", arn)];
-    let attributes = pairs(options, "attributes")?;
+    let attributes = options.pairs("attributes")?;
     let fits = |(name, value): (&String, &String)| (1..=256).contains(&name.len()) && value.len() <= 1024;
     if attributes.len() > 50 || !attributes.iter().all(fits) {
         return Err("attributes may have 50 names of 1 to 256 bytes, with values of 1024 bytes".to_owned());
@@ -232,15 +195,9 @@ impl Http {
 }
 
 impl Destination for Http {
-    /// Neither protocol has a request without records. Many endpoints reject HEAD with 403, 404, 405 or 501.
+    /// Neither protocol has a request without records.
     fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
-        Box::pin(async move {
-            let response = self.endpoint.send(Method::HEAD, "", &[], Bytes::new()).await?;
-            match response.status().as_u16() {
-                300..=399 | 401 | 502..=504 => Err(self.endpoint.failure(&response)),
-                _ => Ok(()),
-            }
-        })
+        Box::pin(self.endpoint.test_server(""))
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {

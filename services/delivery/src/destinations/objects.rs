@@ -229,13 +229,20 @@ impl Layout {
     }
 }
 
-async fn create(bucket: &Bucket, key: &str, bytes: Bytes) -> Result<(), Failure> {
+pub(crate) async fn create(bucket: &Bucket, key: &str, bytes: Bytes) -> Result<(), Failure> {
     match bucket.put(key, bytes, Condition::Absent).await {
         Ok(_) => Ok(()),
         // S3 also reports a conflict while another write of the key is running, and that write may still fail.
         Err(StoreError::Changed(_)) => bucket.get_range(key, 0..1).await.map(drop).map_err(unavailable),
         Err(error) => Err(unavailable(error)),
     }
+}
+
+pub(crate) async fn test(bucket: &Bucket, entropy: &Entropy) -> Result<(), Failure> {
+    let key = format!("_weir-test-{:016x}", entropy.u64());
+    create(bucket, &key, Bytes::from_static(b"\n")).await?;
+    let read = bucket.get_range(&key, 0..1).await.map(drop);
+    read.and(bucket.delete(&[key]).await).map_err(unavailable)
 }
 
 fn unavailable(error: StoreError) -> Failure {
@@ -290,12 +297,7 @@ impl Objects {
 
 impl Destination for Objects {
     fn test(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
-        Box::pin(async move {
-            let key = format!("_weir-test-{:016x}", self.entropy.u64());
-            create(&self.bucket, &key, Bytes::from_static(b"\n")).await?;
-            let read = self.bucket.get_range(&key, 0..1).await.map(drop);
-            read.and(self.bucket.delete(&[key]).await).map_err(unavailable)
-        })
+        Box::pin(test(&self.bucket, &self.entropy))
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {

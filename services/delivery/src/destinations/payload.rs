@@ -116,7 +116,7 @@ pub(super) fn derived_id(id: u128, part: &[u8]) -> u128 {
 }
 
 /// In the form of a random UUID.
-pub(super) fn guid(id: u128) -> String {
+pub(crate) fn guid(id: u128) -> String {
     let hex = format!("{id:032x}");
     format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
 }

@@ -142,7 +142,7 @@ impl Dispatcher {
                 }
             })),
             Ok(WorkerCall::Check(needs)) => {
-                let exists = (self.context.image)().topics.by_name(&needs.dead_letter_topic).is_some();
+                let exists = |name: &str| (self.context.image)().topics.by_name(name).is_some();
                 encode(Ok(permissions::missing(&needs, exists, |operation, it| cx.allowed(operation, it))))
             }
             Ok(WorkerCall::Registry { path }) => encode(self.read_registry(cx, &path).await),

@@ -10,7 +10,7 @@ use host::Backoff;
 use metadata::deliveries::{PENDING, RESTORED};
 use tokio::sync::watch;
 
-use super::launch::{Access, Equipment, Launch, task_error};
+use super::launch::{Access, Equipment, Launch};
 use super::messages::{Report, Role, Stored};
 use crate::task::{self, Broken, Status, Step, Task, TaskError};
 
@@ -165,14 +165,15 @@ impl Run {
     /// Returns without an error if it must start again with new credentials.
     async fn attempt(&self) -> Result<(), TaskError> {
         let Assignment { stored, allowed } = &*self.assignment;
-        let Launch { access, definition, destination, schemas } =
+        let Launch { access, definition, destination, transform, schemas } =
             Launch::prepare(&self.equipment, stored, allowed).await.map_err(TaskError::Stopped)?;
         access.check_permissions().await?;
-        access.create_dead_letter_topic().await?;
+        access.create_topics().await?;
         self.status.send_modify(|status| status.error = None);
         let (kafka, version, status) = (access.kafka(), stored.version(), self.status.clone());
         let (schemas, broken) = (Some(schemas), Broken::default());
-        let task = Task { kafka, definition, version, index: 0, destination, schemas, status, broken };
+        let task =
+            Task { kafka, definition, version, index: 0, destination, transform, schemas, status, broken };
         let work = async {
             match self.role {
                 Role::Task(index) => {
@@ -198,7 +199,7 @@ impl Run {
         let result = admin::deliveries::store(&access.owner, &stored.name, stored.version(), &changes).await;
         // It also fails if a user has just changed the definition, which is no error to report.
         self.equipment.host.clock().sleep(ACCESS_CHECK_INTERVAL / 2).await;
-        result.map_err(task_error)?;
+        result?;
         std::future::pending().await
     }
 
@@ -213,7 +214,7 @@ impl Run {
             if let Err(error @ TaskError::Stopped(_)) = access.check_permissions().await {
                 return Err(error);
             }
-            if let Err(error @ TaskError::Stopped(_)) = access.create_dead_letter_topic().await {
+            if let Err(error @ TaskError::Stopped(_)) = access.create_topics().await {
                 return Err(error);
             }
         }

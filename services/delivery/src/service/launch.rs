@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use admin::Client;
 use admin::deliveries::{Outcome, Preview, TRIAL_TIME_MAX, Trial};
-use admin::{AdminError, Client, ErrorKind};
 use bucket::Bucket;
 use client::consumer::Connections;
 use host::Host;
-use metadata::deliveries::{OWNER, OWNER_ADDRESS, PENDING, RESEND, RESTORED, STATE};
+use metadata::deliveries::{OWNER, OWNER_ADDRESS, PENDING, RESEND, RESET, RESTORED, STATE};
 use wire::Principal;
 
 use super::grant::Grant;
@@ -20,7 +20,8 @@ use crate::allowed::AllowedDestinations;
 use crate::decoding::SchemaSource;
 use crate::definition::Definition;
 use crate::destination::{Context, Destination};
-use crate::task::{self, TaskError};
+use crate::function::{self, transform::Transform};
+use crate::task::{self, TaskError, topics};
 
 const CREDENTIALS: &str = "credentials";
 
@@ -54,6 +55,7 @@ pub(super) struct Launch {
     pub(super) access: Access,
     pub(super) definition: Definition,
     pub(super) destination: Box<dyn Destination>,
+    pub(super) transform: Option<Transform>,
     pub(super) schemas: Arc<dyn SchemaSource>,
 }
 
@@ -67,13 +69,6 @@ pub(super) struct Access {
     /// It is paused after a restore, which may still have to create its dead-letter topic.
     is_restored: bool,
     equipment: Arc<Equipment>,
-}
-
-pub(super) fn task_error(error: AdminError) -> TaskError {
-    match error.is_retriable() {
-        true => TaskError::Unavailable(error.to_string()),
-        false => TaskError::Stopped(error.to_string()),
-    }
 }
 
 impl Launch {
@@ -101,7 +96,13 @@ impl Launch {
         let owner = (equipment.connect)(principal.clone(), address)?;
         let schemas = schema_sources::open(&mut definition.options, &allowed, &owner)?;
         let context = context(equipment, &stored.name, allowed, grant.as_ref().map(|(_, grant)| grant));
-        let destination = crate::destinations::open(&definition, &context).map_err(|why| match &grant {
+        let opened = Transform::open(&mut definition.options, &context).and_then(|transform| {
+            match function::is_url(&definition.to) {
+                true => Ok((transform, function::open(&definition, &context, &owner)?)),
+                false => Ok((transform, crate::destinations::open(&definition, &context)?)),
+            }
+        });
+        let (transform, destination) = opened.map_err(|why| match &grant {
             Some((name, _)) => {
                 format!("{why} (with the granted credentials {name}, which have their own destinations)")
             }
@@ -111,28 +112,37 @@ impl Launch {
             name: stored.name.clone(),
             topic: definition.topic.clone(),
             dead_letter_topic: definition.dead_letter_topic.clone(),
+            has_transform: transform.is_some(),
             tasks: definition.tasks,
             pending: stored.value(PENDING).to_owned(),
         };
         let is_restored =
             definition.is_paused && needs.pending.is_empty() && !stored.value(RESTORED).is_empty();
         let access = Access { owner, principal, needs, grant, is_restored, equipment: Arc::clone(equipment) };
-        Ok(Launch { access, definition, destination, schemas })
+        Ok(Launch { access, definition, destination, transform, schemas })
     }
 
     /// Changes nothing.
     pub(super) async fn try_out(mut self, rows: usize) -> Result<Trial, String> {
         let (kafka, clock) = (self.access.kafka(), self.access.owner.host.clock().clone());
         let deadline = clock.now() + TRIAL_TIME_MAX;
+        let function = self.destination.function();
+        let functions = (function.as_deref(), self.transform.as_ref());
         let read = async {
             self.access.check_permissions().await?;
             task::check_topic(&kafka, &self.definition).await?;
             if self.access.needs.pending == RESEND {
                 task::check_resend(&self.definition)?;
             }
+            if self.access.needs.pending == RESET {
+                task::offsets_of_group(&kafka, &self.definition).await?;
+            }
             match rows {
                 0 => Ok(Vec::new()),
-                _ => task::dry_run(&kafka, &self.definition, Some(Arc::clone(&self.schemas)), rows).await,
+                _ => {
+                    task::dry_run(&kafka, &self.definition, Some(Arc::clone(&self.schemas)), functions, rows)
+                        .await
+                }
             }
         };
         let read = clock
@@ -140,7 +150,13 @@ impl Launch {
             .await
             .map_err(|_| "the topic cannot be read in time")?;
         let previews = read.map_err(|error| error.to_string())?.into_iter().map(preview).collect();
-        let destination_error = match clock.timeout_at(deadline, self.destination.test()).await {
+        let tested = async {
+            if let Some(transform) = &self.transform {
+                transform.test().await?;
+            }
+            self.destination.test().await
+        };
+        let destination_error = match clock.timeout_at(deadline, tested).await {
             Ok(result) => result.err().map(|failure| failure.to_string()),
             Err(_) => Some(format!("the destination has not answered within {} s", TRIAL_TIME_MAX.as_secs())),
         };
@@ -180,12 +196,12 @@ fn context(
 
 impl Access {
     pub(super) fn kafka(&self) -> Connections {
-        Connections { host: self.owner.host.clone(), cluster: self.owner.cluster.clone() }
+        task::connections(&self.owner)
     }
 
     pub(super) async fn check_permissions(&self) -> Result<(), TaskError> {
         let call = WorkerCall::Check(self.needs.clone());
-        let missing: Vec<String> = admin::deliveries::call(&self.owner, &call).await.map_err(task_error)?;
+        let missing: Vec<String> = admin::deliveries::call(&self.owner, &call).await?;
         match missing.is_empty() {
             true => Ok(()),
             false => {
@@ -203,22 +219,13 @@ impl Access {
             .is_ok_and(|now| now == *grant)
     }
 
-    pub(super) async fn create_dead_letter_topic(&self) -> Result<(), TaskError> {
+    pub(super) async fn create_topics(&self) -> Result<(), TaskError> {
         if self.is_restored {
             return Ok(());
         }
-        let name = &self.needs.dead_letter_topic;
-        let created = match self.owner.topics(std::slice::from_ref(name)).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                // The cluster's default may be `compact`, which rejects records without a key.
-                admin::topics::create(&self.owner, name, 1, -1, &[("cleanup.policy", "delete")])
-                    .await
-                    .map(drop)
-            }
-            found => found.map(drop),
-        };
-        created.or_else(|error| {
-            if error.kind() == ErrorKind::AlreadyExists { Ok(()) } else { Err(task_error(error)) }
-        })
+        for (name, configs) in self.needs.own_topics() {
+            topics::create_if_missing(&self.owner, &name, configs).await?;
+        }
+        Ok(())
     }
 }

@@ -5,10 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use admin::deliveries::operations::transformed_topic;
 use admin::deliveries::{Counts, Gap, State, Trial};
 use metadata::configs::Values;
 use metadata::deliveries::{Delivery, PENDING, RESEND, RESET, VERSION};
 use serde::{Deserialize, Serialize};
+
+use crate::task::topics;
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum WorkerCall {
@@ -133,7 +136,17 @@ pub(super) struct Needs {
     pub(super) name: String,
     pub(super) topic: String,
     pub(super) dead_letter_topic: String,
+    pub(super) has_transform: bool,
     pub(super) tasks: u32,
     /// The value of the setting `pending`.
     pub(super) pending: String,
+}
+
+impl Needs {
+    /// The topics that the delivery creates and writes, with their configs.
+    pub(super) fn own_topics(&self) -> Vec<(String, &'static [(&'static str, &'static str)])> {
+        let mut own = vec![(self.dead_letter_topic.clone(), &topics::OF_DEAD_LETTERS[..])];
+        own.extend(self.has_transform.then(|| (transformed_topic(&self.name), &topics::OF_TRANSFORM[..])));
+        own
+    }
 }

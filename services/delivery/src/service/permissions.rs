@@ -1,6 +1,7 @@
 //! The permissions that the owner of a delivery needs. Brokers enforce them for each request; this check only names all
 //! missing ones at once.
 
+use admin::deliveries::operations::transformed_topic;
 use metadata::deliveries::{RESEND, TASKS_MAX, group_of};
 use wire::{Operation, Resource};
 
@@ -8,7 +9,7 @@ use super::messages::Needs;
 
 pub(super) fn missing(
     needs: &Needs,
-    has_dead_letter_topic: bool,
+    exists: impl Fn(&str) -> bool,
     is_allowed: impl Fn(Operation, Resource<'_>) -> bool,
 ) -> Vec<String> {
     let mut missing = Vec::new();
@@ -34,13 +35,18 @@ pub(super) fn missing(
         need(Operation::Read, Resource::group(&format!("{group}.resend")), "group");
         need(Operation::Write, Resource::transactional_id(&format!("{group}.resend.0")), "transactional id");
     }
+    if needs.has_transform {
+        need(Operation::Read, Resource::topic(&transformed_topic(&needs.name)), "topic");
+    }
+    let mut absent = needs.own_topics();
     // Without Write, the owner must not learn whether the topic exists.
-    if need(Operation::Write, letters, "topic")
-        && !has_dead_letter_topic
-        && !is_allowed(Operation::Create, letters)
-        && !is_allowed(Operation::Create, Resource::CLUSTER)
-    {
-        missing.push(format!("Create on the topic {}, which does not exist", letters.name));
+    absent.retain(|(name, _)| need(Operation::Write, Resource::topic(name), "topic") && !exists(name));
+    for (name, _) in absent {
+        if !is_allowed(Operation::Create, Resource::topic(&name))
+            && !is_allowed(Operation::Create, Resource::CLUSTER)
+        {
+            missing.push(format!("Create on the topic {name}, which does not exist"));
+        }
     }
     missing
 }

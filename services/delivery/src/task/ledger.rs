@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use aws_lc_rs::digest::SHA256;
 use client::consumer::Connections;
 use client::producer::{OffsetCommitter, Producer, ProducerOptions, TransactionOptions};
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -16,6 +17,7 @@ use wire::client::{ClusterError, CommittedOffset};
 
 use super::TaskError;
 use super::source::offsets_at;
+use super::staging::Staged;
 use crate::definition::Definition;
 
 /// The coordinator writes the offsets of a request as one record batch.
@@ -58,6 +60,9 @@ pub(super) struct Header {
     pub(super) number: u64,
     /// The time of the open plan, and a digest of the settings and schemas that decide its result.
     pub(super) plan: Option<(i64, u64)>,
+    /// The results of the transform for the open plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) staged: Option<Staged>,
     /// The earliest time of a further plan.
     pub(super) time_ms_min: i64,
 }
@@ -82,6 +87,22 @@ struct Metadata {
     header: Option<Header>,
     #[serde(skip_serializing_if = "Option::is_none")]
     end: Option<i64>,
+    /// `admin::groups::function_errors` reads it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    function_error: Option<String>,
+}
+
+/// An offset of a function in a consumer group, with the reason why it does not advance.
+pub(super) fn position(offset: i64, function_error: Option<String>) -> CommittedOffset {
+    let metadata = function_error.is_some().then(|| Metadata { function_error, ..Metadata::default() });
+    let metadata = metadata.map(|it| serde_json::to_string(&it).expect("it has no maps"));
+    CommittedOffset { offset, leader_epoch: -1, metadata: metadata.unwrap_or_default().into() }
+}
+
+pub(super) fn digest(bytes: &[u8]) -> u64 {
+    u64::from_be_bytes(
+        *aws_lc_rs::digest::digest(&SHA256, bytes).as_ref().first_chunk().expect("a digest has 32 bytes"),
+    )
 }
 
 /// The metadata of a saved offset for a restored cluster. `topic_ids` are the former id of the topic and the new one.
@@ -97,9 +118,10 @@ pub fn restored_metadata(saved: &str, delivery_id: Uuid, topic_ids: (Uuid, Uuid)
         partitions: saved.partitions.min(partitions),
         number: 0,
         plan: None,
+        staged: None,
         ..saved
     });
-    serde_json::to_string(&Metadata { header, end: None }).expect("it has no maps")
+    serde_json::to_string(&Metadata { header, ..Metadata::default() }).expect("it has no maps")
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -109,17 +131,27 @@ pub(super) struct Progress {
     pub(super) offsets: BTreeMap<i32, i64>,
     /// The ends of the open plan.
     pub(super) ends: BTreeMap<i32, i64>,
+    /// Why a function does not finish the records of a partition.
+    pub(super) errors: BTreeMap<i32, String>,
 }
 
 impl Progress {
     pub(super) fn finish_plan(&mut self) {
         self.offsets.append(&mut self.ends);
         (self.header.number, self.header.plan) = (self.header.number + 1, None);
+        self.header.staged = None;
+        self.errors.clear();
+    }
+
+    /// Under the old id, a destination would take the next batch for one that it has.
+    pub(super) fn change_id(&mut self, kafka: &Connections) {
+        self.header.delivery_id = Uuid::from_random(|| kafka.host.entropy().u128()).0;
+        (self.header.number, self.header.plan) = (0, None);
     }
 }
 
 /// The id and the number of partitions.
-pub(super) async fn describe(kafka: &Connections, name: &str) -> Result<(Uuid, i32), TaskError> {
+pub(crate) async fn describe(kafka: &Connections, name: &str) -> Result<(Uuid, i32), TaskError> {
     let response = kafka.cluster.refresh(Some(&[name.into()])).await?;
     let topic = response.topics.first().ok_or_else(|| ClusterError::Incomplete("a broker".to_owned()))?;
     if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
@@ -164,15 +196,17 @@ impl Ledger {
         (self.task..partitions).step_by(self.tasks as usize)
     }
 
-    /// Replaces the progress with the offsets at a time, `EARLIEST` or `LATEST`.
+    /// Replaces the progress with the offsets at a time, `EARLIEST` or `LATEST`, unless they are `given`.
     pub(super) async fn start(
         &mut self,
         kafka: &Connections,
         header: Header,
         from: i64,
+        given: &BTreeMap<i32, i64>,
     ) -> Result<Progress, TaskError> {
-        let offsets = offsets_at(kafka, &self.topic, self.own(header.partitions), from).await?;
-        let progress = Progress { header, offsets, ends: BTreeMap::new() };
+        let mut offsets = offsets_at(kafka, &self.topic, self.own(header.partitions), from).await?;
+        offsets.iter_mut().for_each(|(index, offset)| *offset = given.get(index).copied().unwrap_or(*offset));
+        let progress = Progress { header, offsets, ..Progress::default() };
         self.commit(&Progress::default(), &progress).await?;
         Ok(progress)
     }
@@ -235,6 +269,7 @@ impl Ledger {
             let Some((offset, metadata)) = found.get(&partition) else { return Ok(None) };
             progress.offsets.insert(partition, *offset);
             progress.ends.extend(metadata.end.map(|end| (partition, end)));
+            progress.errors.extend(metadata.function_error.clone().map(|error| (partition, error)));
         }
         Ok(Some(progress))
     }
@@ -245,10 +280,13 @@ impl Ledger {
         for (&partition, &offset) in &next.offsets {
             let header = (partition == self.task).then(|| next.header.clone());
             let end = next.ends.get(&partition).copied();
-            let before = (stored.offsets.get(&partition), stored.ends.get(&partition));
-            if header.is_some() || before != (Some(&offset), end.as_ref()) {
-                let metadata =
-                    serde_json::to_string(&Metadata { header, end }).expect("it has no maps").into();
+            let function_error = next.errors.get(&partition).cloned();
+            let before =
+                (stored.offsets.get(&partition), stored.ends.get(&partition), stored.errors.get(&partition));
+            if header.is_some() || before != (Some(&offset), end.as_ref(), function_error.as_ref()) {
+                let metadata = serde_json::to_string(&Metadata { header, end, function_error })
+                    .expect("it has no maps")
+                    .into();
                 let committed = CommittedOffset { offset, leader_epoch: -1, metadata };
                 changed.push(((self.topic.clone(), partition), committed));
             }

@@ -1,17 +1,18 @@
 //! Writes rejected records to the dead-letter topic, and turns dead letters into records again.
 
+use admin::Client;
 use bytes::Bytes;
 use client::consumer::Connections;
 use client::producer::{NewRecord, Producer, ProducerOptions};
-use protocol::Str;
 use protocol::batch::RecordHeader;
+use protocol::{Str, Uuid};
 
-use super::TaskError;
 use super::ledger::describe;
 use super::source::{Source, size_bytes};
-use crate::batch::{Batch, Origin, Record};
+use super::{TaskError, connections, topics};
+use crate::batch::{Origin, Record};
 use crate::definition::Definition;
-use crate::destination::Rejection;
+use crate::function::writer::Writer;
 
 /// A larger letter has a record batch of its own. The dead-letter topic must accept twice this size.
 const BATCH_BYTES: usize = 16 << 10;
@@ -40,12 +41,43 @@ pub(super) struct Letter<'a> {
 }
 
 impl<'a> Letter<'a> {
-    pub(super) fn new(batch: &'a Batch, rejection: &'a Rejection) -> Letter<'a> {
-        let record = &batch.records[rejection.index];
-        let own =
-            Origin { topic_id: batch.plan.topic_id, partition: record.partition, offset: record.offset };
-        Letter { record, reason: &rejection.reason, origin: record.origin.as_deref().copied().unwrap_or(own) }
+    pub(super) fn new(topic_id: Uuid, record: &'a Record, reason: &'a str) -> Letter<'a> {
+        let own = Origin { topic_id, partition: record.partition, offset: record.offset };
+        Letter { record, reason, origin: record.origin.as_deref().copied().unwrap_or(own) }
     }
+}
+
+/// Writes letters outside of a transaction, and creates their topic if it is missing.
+pub(crate) async fn write(
+    client: &Client,
+    writer: &Writer,
+    of: &Definition,
+    records: &[Record],
+    reason: &str,
+) -> Result<(), TaskError> {
+    topics::create_if_missing(client, &of.dead_letter_topic, &topics::OF_DEAD_LETTERS).await?;
+    let (kafka, mut bytes_max) = (connections(client), usize::MAX);
+    let (topic_id, _) = describe(&kafka, &of.topic).await?;
+    let letters: Vec<_> = records.iter().map(|record| Letter::new(topic_id, record, reason)).collect();
+    // A letter that may be too large is sent alone, so that the next attempt repeats no other.
+    for letters in letters.chunk_by(|a, b| size_bytes(a.record).max(size_bytes(b.record)) <= BATCH_BYTES) {
+        while let Err(error) = write_once(&kafka, writer, of, letters, bytes_max).await {
+            bytes_max = lower_limit(letters, bytes_max, &error).ok_or(error)?;
+        }
+    }
+    Ok(())
+}
+
+async fn write_once(
+    kafka: &Connections,
+    writer: &Writer,
+    of: &Definition,
+    letters: &[Letter<'_>],
+    bytes_max: usize,
+) -> Result<(), TaskError> {
+    let producer = writer.take_producer().await?;
+    send(kafka, &producer, of, letters, bytes_max).await?;
+    Ok(producer.flush().await.map(|()| writer.keep(producer))?)
 }
 
 /// The `bytes_max` for the next attempt, if that can help. Reading the topic's limit would need a further permission.

@@ -3,24 +3,31 @@
 //! **Invariant:** a destination sees a batch only after its plan is committed, so a successor repeats it exactly.
 
 mod member;
+mod queue;
+mod tracks;
+mod transformed;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use host::{Backoff, Instant};
 use protocol::Uuid;
 use wire::client::EARLIEST;
 
-use super::ledger::{Header, Input, Ledger, Progress, describe};
+use self::tracks::Tracks;
+use self::transformed::Transformed;
+use super::ledger::{Header, Input, Ledger, Progress, describe, digest};
 use super::letters::{self, Letter, Restored};
 use super::source::{Collected, Source};
 use super::{Step, Task, TaskError};
 use crate::batch::{Batch, Plan, Record};
 use crate::decoding::{Decoding, RecordDecoder};
 use crate::definition::Definition;
-use crate::destination::Failure;
+use crate::destination::{Failure, Rejection};
+use crate::function::Function;
 
 const RETRY_WAIT_MIN: Duration = Duration::from_millis(100);
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -97,6 +104,9 @@ impl Runner {
         if self.task.definition.is_paused {
             return self.pause().await;
         }
+        if let Some(function) = self.task.destination.function() {
+            return Box::pin(self.call(function)).await;
+        }
         self.repeat_plan().await?;
         let mut source = self.source();
         self.stored.offsets.iter().for_each(|(partition, offset)| source.assign(*partition, *offset, None));
@@ -104,6 +114,19 @@ impl Runner {
             let collected = self.collect(&mut source, true).await?;
             self.write(collected).await?;
         }
+    }
+
+    /// The offsets advance without plans, so no other destination can continue under the same delivery id.
+    async fn call(&mut self, function: Arc<Function>) -> Result<Infallible, TaskError> {
+        let mut next = Progress { ends: BTreeMap::new(), ..self.stored.clone() };
+        next.finish_plan();
+        next.change_id(&self.task.kafka);
+        self.commit(next, &[]).await?;
+        let topic = (Uuid(self.stored.header.topic_id), self.stored.offsets.len() as i32);
+        let mut source = Source::of_tracks(&self.task.kafka, &self.task.definition, topic, None);
+        let (_never, stops) = tokio::sync::watch::channel(false);
+        self.check_at = self.now();
+        Err(Tracks::new(self, function, &mut source, None).run(stops).await.expect_err("nothing stops it"))
     }
 
     /// Keeps the offsets, and reads only enough to report the age of the backlog.
@@ -216,7 +239,7 @@ impl Runner {
 
     fn close(&mut self, collected: &mut Collected) {
         self.closed_at = self.now();
-        collected.records.sort_unstable_by_key(|record| (record.partition, record.offset));
+        collected.records.sort_by_cached_key(|record| (record.partition, record.offset));
         for (partition, offsets) in collected.gaps.drain(..) {
             self.note_gap(partition, offsets);
         }
@@ -251,6 +274,18 @@ impl Runner {
         if self.input.has_letters {
             records = Box::pin(self.restore(records)).await?;
         }
+        match self.task.transform.is_some() && !records.is_empty() {
+            true => Box::pin(self.write_transformed(records, ends)).await,
+            false => self.write_batch(records, ends, Transformed::default()).await,
+        }
+    }
+
+    async fn write_batch(
+        &mut self,
+        records: Vec<Record>,
+        ends: BTreeMap<i32, i64>,
+        Transformed { staged, originals, failed, dropped }: Transformed,
+    ) -> Result<(), TaskError> {
         let decoder = loop {
             match self.decoding.decoder(&records).await {
                 Ok(decoder) => break decoder,
@@ -258,6 +293,7 @@ impl Runner {
             }
         };
         let mut next = Progress { ends, ..self.stored.clone() };
+        next.header.staged = staged;
         let plan = self.plan(&mut next, &decoder);
         if next != self.stored && !self.task.broken.skips_plan {
             self.commit(next.clone(), &[]).await?;
@@ -276,9 +312,14 @@ impl Runner {
         };
         self.enter(Step::Committing);
         let rejections = rejections.iter().filter(|_| !self.task.broken.drops_dead_letters);
-        let letters: Vec<_> = rejections.map(|rejection| Letter::new(&batch, rejection)).collect();
+        let rejected = rejections.map(|Rejection { index, reason }| {
+            (originals.get(*index).unwrap_or(&batch.records[*index]), reason)
+        });
+        let all = failed.iter().map(|(record, reason)| (record, reason)).chain(rejected);
+        let letters: Vec<_> =
+            all.map(|(record, reason)| Letter::new(batch.plan.topic_id, record, reason)).collect();
         self.commit(next, &letters).await?;
-        self.note_delivered(batch.records.len(), letters.len());
+        self.note_delivered(batch.records.len() + failed.len() + dropped, letters.len());
         Ok(())
     }
 
@@ -301,12 +342,11 @@ impl Runner {
     fn plan(&self, next: &mut Progress, decoder: &RecordDecoder) -> Plan {
         let Task { kafka, definition, .. } = &self.task;
         let unusable: Vec<String> = decoder.unusable_ids().map(|id| id.to_string()).collect();
-        let inputs = digest(&SHA256, (unusable.join(",") + &definition.output_settings).as_bytes());
-        let inputs = u64::from_be_bytes(*inputs.as_ref().first_chunk().expect("a digest has 32 bytes"));
+        let of_transform = next.header.staged.as_ref().map_or(0, |staged| staged.digest);
+        let inputs = digest((unusable.join(",") + &definition.output_settings).as_bytes()) ^ of_transform;
         if next.header.plan.is_some_and(|(_, planned)| planned != inputs) {
-            // Under the old id, the destination would skip the batch, including records that it had rejected.
-            next.header.delivery_id = Uuid::from_random(|| kafka.host.entropy().u128()).0;
-            (next.header.number, next.header.plan) = (0, None);
+            // The destination must not skip the batch, because it may have rejected some of its records.
+            next.change_id(kafka);
             tracing::warn!(
                 delivery = definition.name,
                 "settings or schemas of a batch changed; it may appear twice"
@@ -347,7 +387,9 @@ impl Runner {
             Some(progress) if progress.header.version > self.task.version => return Err(TaskError::Fenced),
             Some(progress) => progress,
             None if self.input.has_letters => {
-                ledger.start(kafka, Header::new(kafka, &self.input).await?, EARLIEST).await?
+                ledger
+                    .start(kafka, Header::new(kafka, &self.input).await?, EARLIEST, &BTreeMap::new())
+                    .await?
             }
             None => {
                 return Err(TaskError::Stopped(format!(

@@ -1,6 +1,6 @@
 //! Reads the committed records of a task's partitions into batches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -16,6 +16,10 @@ use crate::definition::Definition;
 
 /// How long `read_some` waits without progress.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// The batches of one partition keep the whole response in memory.
+const HELD_FETCH_BYTES_MIN: usize = 128 << 10;
+/// A revoked partition first finishes its call, which may take 15 minutes.
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(1000);
 
 /// The offsets at a time, at `EARLIEST`, or at `LATEST`, which is the last stable offset.
 pub(super) async fn offsets_at(
@@ -46,8 +50,28 @@ pub(super) struct Collected {
     pub(super) bytes: usize,
     /// Offsets that the log no longer has.
     pub(super) gaps: Vec<(i32, Range<i64>)>,
-    /// The last event, if a consumer group has changed the assignment.
-    pub(super) rebalance: Option<Event>,
+}
+
+/// Records are copied here, because a slice would keep its whole fetch response in memory. Its blocks start small, and
+/// serve one partition, so that a few waiting records keep little memory.
+#[derive(Default)]
+struct Arena {
+    block: BytesMut,
+    copied_bytes: usize,
+}
+
+impl Arena {
+    fn copy(&mut self, field: &[u8]) -> Bytes {
+        if field.len() > 8 << 10 {
+            return Bytes::copy_from_slice(field);
+        }
+        if self.block.capacity() < field.len() {
+            self.block = BytesMut::with_capacity((self.copied_bytes / 4).clamp(field.len(), 64 << 10));
+        }
+        self.copied_bytes += field.len();
+        self.block.extend_from_slice(field);
+        self.block.split().freeze()
+    }
 }
 
 pub(super) struct Source {
@@ -57,10 +81,11 @@ pub(super) struct Source {
     positions: BTreeMap<i32, i64>,
     /// Where to stop, for example at the ends of a plan that is being repeated.
     limits: BTreeMap<i32, i64>,
-    /// The records of a fetch that did not fit the previous batch.
-    rest: Option<PartitionRecords>,
-    /// Records are copied here, because a slice would keep its whole fetch response in memory.
-    arena: BytesMut,
+    /// Events that have left the consumer, such as the records of a fetch that did not fit the previous batch.
+    ready: VecDeque<Event>,
+    /// The same for each held partition.
+    held: BTreeMap<i32, VecDeque<Event>>,
+    held_bytes_max: usize,
     /// The partitions that are unavailable. The others continue.
     failing: BTreeMap<i32, TaskError>,
     /// Since when an open transaction holds back the records of a partition, in milliseconds.
@@ -79,11 +104,29 @@ impl Source {
         Source::with(Consumer::new(kafka.clone(), options(batch_bytes)), kafka, topic, topic_id)
     }
 
-    /// The caller must `seek` in each partition that the group assigns.
-    pub(super) fn in_group(kafka: &Connections, group: &str, of: &Definition, topic_id: Uuid) -> Source {
-        let topics = [of.topic.as_str().into()];
-        let consumer = Consumer::subscribe(kafka.clone(), options(of.batch_bytes), group, &topics);
-        Source::with(consumer, kafka, &of.topic, topic_id)
+    /// For a function. Each partition may keep a fetch, so their size depends on the number of partitions.
+    ///
+    /// A group comes with whether it commits in transactions. The caller must `seek` in each partition that it assigns.
+    pub(super) fn of_tracks(
+        kafka: &Connections,
+        of: &Definition,
+        (topic_id, partitions): (Uuid, i32),
+        group: Option<(&str, bool)>,
+    ) -> Source {
+        let options = ConsumerOptions {
+            partition_bytes_max: (of.batch_bytes / 4 / partitions.max(1) as usize).clamp(16 << 10, 1 << 20),
+            fetch_bytes_max: 2 << 20,
+            rebalance_timeout: REBALANCE_TIMEOUT,
+            fences_writers: group.is_some_and(|(_, is_transactional)| is_transactional),
+            ..options(of.batch_bytes)
+        };
+        let consumer = match group {
+            Some((group, _)) => {
+                Consumer::subscribe(kafka.clone(), options, group, &[of.topic.as_str().into()])
+            }
+            None => Consumer::new(kafka.clone(), options),
+        };
+        Source { held_bytes_max: of.batch_bytes / 2, ..Source::with(consumer, kafka, &of.topic, topic_id) }
     }
 
     fn with(consumer: Consumer, kafka: &Connections, topic: &str, topic_id: Uuid) -> Source {
@@ -93,8 +136,9 @@ impl Source {
             topic: (topic.into(), topic_id),
             positions: BTreeMap::new(),
             limits: BTreeMap::new(),
-            rest: None,
-            arena: BytesMut::new(),
+            ready: VecDeque::new(),
+            held: BTreeMap::new(),
+            held_bytes_max: 0,
             failing: BTreeMap::new(),
             blocked: BTreeMap::new(),
             weigh: size_bytes,
@@ -107,10 +151,60 @@ impl Source {
         self.limits.extend(limit.map(|limit| (partition, limit)));
     }
 
+    pub(super) fn topic_id(&self) -> Uuid {
+        self.topic.1
+    }
+
+    /// Also continues after an error.
     pub(super) fn seek(&mut self, partition: i32, offset: i64) {
-        self.consumer.seek(&(self.topic.0.clone(), partition), offset);
+        let named = (self.topic.0.clone(), partition);
+        self.consumer.seek(&named, offset);
+        self.consumer.resume(&named);
         self.positions.insert(partition, offset);
-        self.rest.take_if(|rest| rest.partition.1 == partition);
+        self.ready.retain(|event| event.partition() != Some(&named));
+        self.held.entry(partition).and_modify(VecDeque::clear);
+    }
+
+    /// A held partition has no events. It keeps what is already fetched, if there is room.
+    pub(super) fn set_held(&mut self, partition: i32, is_held: bool) {
+        if is_held != self.held.contains_key(&partition) {
+            self.consumer.set_held(&(self.topic.0.clone(), partition), is_held);
+            match self.held.remove(&partition) {
+                Some(events) => self.ready.extend(events),
+                None => {
+                    let (own, others) = self
+                        .ready
+                        .drain(..)
+                        .partition(|it| it.partition().is_some_and(|it| it.1 == partition));
+                    self.ready = others;
+                    self.held.insert(partition, own);
+                    self.limit_held(partition);
+                }
+            }
+        }
+    }
+
+    /// Drops the fetches of this partition if the others have used up the room. It reads them again later.
+    fn limit_held(&mut self, partition: i32) {
+        let bytes = |event: &Event| {
+            if let Event::Records(records) = event {
+                records.memory_bytes().max(HELD_FETCH_BYTES_MIN)
+            } else {
+                0
+            }
+        };
+        let own: usize = self.held[&partition].iter().map(bytes).sum();
+        if own > 0 && self.held.values().flatten().map(bytes).sum::<usize>() - own > self.held_bytes_max {
+            self.seek(partition, self.positions[&partition]);
+        }
+    }
+
+    /// For a partition that the group takes away.
+    pub(super) fn forget(&mut self, partition: i32) {
+        self.set_held(partition, true);
+        self.held.remove(&partition);
+        self.failing.remove(&partition);
+        self.blocked.remove(&partition);
     }
 
     /// Reads from these offsets to the present ends of their partitions.
@@ -158,17 +252,45 @@ impl Source {
         bytes_max: usize,
         until: Instant,
     ) -> Result<bool, TaskError> {
-        let event = match self.rest.take() {
-            Some(records) => Event::Records(records),
-            None => match self.kafka.host.clock().timeout_at(until, self.consumer.poll()).await {
-                Ok(event) => event?,
-                Err(_) => return Ok(false),
-            },
-        };
-        let (name, id) = &self.topic;
-        if self.kafka.cluster.view().topics.get(name).is_some_and(|topic| topic.id != *id) {
-            return Err(TaskError::Stopped(format!("topic {name} was created again; reset the delivery")));
+        let Some(event) = self.next_event(until).await? else { return Ok(false) };
+        self.check_topic()?;
+        self.apply(event, into, bytes_max).map(|()| true)
+    }
+
+    /// None at the deadline. An error concerns the group. Cancellation is safe, as for `Consumer::poll`.
+    pub(super) async fn next_event(&mut self, until: Instant) -> Result<Option<Event>, TaskError> {
+        if let Some(event) = self.ready.pop_front() {
+            return Ok(Some(event));
         }
+        while let Ok(event) = self.kafka.host.clock().timeout_at(until, self.consumer.poll()).await {
+            let event = event?;
+            let Some(index) = event.partition().map(|it| it.1).filter(|it| self.held.contains_key(it)) else {
+                return Ok(Some(event));
+            };
+            self.held.entry(index).or_default().push_back(event);
+            self.limit_held(index);
+        }
+        Ok(None)
+    }
+
+    pub(super) fn check_topic(&self) -> Result<(), TaskError> {
+        let (name, id) = &self.topic;
+        match self.kafka.cluster.view().topics.get(name) {
+            Some(topic) if topic.id != *id => {
+                Err(TaskError::Stopped(format!("topic {name} was created again; reset the delivery")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// An error concerns the partition of the event.
+    pub(super) fn apply(
+        &mut self,
+        event: Event,
+        into: &mut Collected,
+        bytes_max: usize,
+    ) -> Result<(), TaskError> {
+        let name = &self.topic.0;
         match event {
             Event::Records(records) => self.take(records, into, bytes_max)?,
             Event::Reset { partition: (_, index), offset }
@@ -199,13 +321,9 @@ impl Source {
                 self.consumer.resume(&partition);
             }
             Event::Failed { error, .. } => return Err(error.into()),
-            Event::Revoked(ref partitions) | Event::Lost(ref partitions) => {
-                self.failing.retain(|index, _| partitions.iter().all(|it| it.1 != *index));
-                into.rebalance = Some(event);
-            }
-            Event::Assigned(_) => into.rebalance = Some(event),
+            Event::Assigned(_) | Event::Revoked(_) | Event::Lost(_) => {}
         }
-        Ok(true)
+        Ok(())
     }
 
     fn take(
@@ -216,25 +334,13 @@ impl Source {
     ) -> Result<(), TaskError> {
         let partition = records.partition.1;
         let limit = self.limits.get(&partition).copied().unwrap_or(i64::MAX);
-        for record in records.by_ref() {
+        let mut arena = Arena::default();
+        while let Some(record) = records.next() {
             let record = record?;
             if record.offset.0 >= limit {
                 break;
             }
-            let mut headers = Vec::with_capacity(record.headers.len());
-            for header in record.headers {
-                headers.push((String::from_utf8_lossy(&header.key).into_owned(), self.copy(header.value)));
-            }
-            let (key, value) = (self.copy(record.key), self.copy(record.value));
-            let record = Record {
-                partition,
-                offset: record.offset.0,
-                timestamp_ms: record.timestamp,
-                key,
-                value,
-                headers,
-                origin: None,
-            };
+            let record = Record::new(partition, record, records.timestamp_type, |field| arena.copy(&field));
             into.bytes = into.bytes.saturating_add((self.weigh)(&record));
             into.records.push(record);
             if into.bytes >= bytes_max {
@@ -243,18 +349,9 @@ impl Source {
         }
         self.advance(partition, records.next_offset(), into);
         if into.bytes >= bytes_max && self.positions.contains_key(&partition) {
-            self.rest = Some(records);
+            self.ready.push_front(Event::Records(records));
         }
         Ok(())
-    }
-
-    fn copy(&mut self, field: Option<Bytes>) -> Option<Bytes> {
-        let field = field?;
-        if self.arena.capacity() < field.len() {
-            self.arena = BytesMut::with_capacity(if field.len() > 8 << 10 { field.len() } else { 64 << 10 });
-        }
-        self.arena.extend_from_slice(&field);
-        Some(self.arena.split().freeze())
     }
 
     fn advance(&mut self, partition: i32, offset: i64, into: &mut Collected) {

@@ -3,7 +3,6 @@
 
 mod clickhouse;
 mod decoding;
-mod groups;
 mod http;
 mod node;
 mod objects;

@@ -55,8 +55,7 @@ fn launch(data: &Path) -> (Process, String) {
          weir.http.address= offsets.topic.num.partitions=1 transaction.state.log.num.partitions=1 \
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
          allow.everyone.if.no.acl.found=true log.initial.task.delay.ms=0 log.retention.check.interval.ms=200 \
-         log.retention.ms=-1 remote.log.manager.task.interval.ms=200 group.consumer.assignment.interval.ms=0 \
-         group.consumer.heartbeat.interval.ms=200 group.consumer.min.heartbeat.interval.ms=200 \
+         log.retention.ms=-1 remote.log.manager.task.interval.ms=200 \
          remote.log.storage.system.enable=true"
     );
     let mut command = Command::new(binary());
@@ -111,17 +110,6 @@ impl Running {
     pub(crate) fn start(task: Task) -> Running {
         let (status, host) = (task.status.subscribe(), task.kafka.host.clone());
         Running { task: host.spawn("delivery", task.run()), status }
-    }
-
-    /// Runs the task in the group `g`, until the returned sender has the value true.
-    pub(crate) fn in_group(task: Task) -> (Running, watch::Sender<bool>) {
-        let (status, host, (stop, stops)) =
-            (task.status.subscribe(), task.kafka.host.clone(), watch::channel(false));
-        (Running { task: host.spawn("delivery", task.run_in_group("g", stops)), status }, stop)
-    }
-
-    pub(crate) async fn until_ended(&mut self) {
-        until(async || self.status.has_changed().is_err()).await;
     }
 
     pub(crate) async fn until(&mut self, condition: impl Fn(&Status) -> bool) -> Status {
@@ -211,7 +199,20 @@ impl Node {
         let inner = delivery::destinations::open(&definition, &self.context).unwrap();
         let destination = Box::new(Watched { inner, plans: Arc::clone(&self.plans), is_held });
         let (kafka, status, broken) = (self.kafka(), watch::Sender::default(), Broken::default());
-        (Task { kafka, definition, version: 0, index: 0, destination, schemas: None, status, broken }, hold)
+        (
+            Task {
+                kafka,
+                definition,
+                version: 0,
+                index: 0,
+                destination,
+                transform: None,
+                schemas: None,
+                status,
+                broken,
+            },
+            hold,
+        )
     }
 
     pub(crate) fn task(&self, settings: &[(&str, &str)]) -> Task {

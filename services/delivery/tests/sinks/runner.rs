@@ -216,9 +216,9 @@ async fn revoked_permissions_stop_the_delivery() {
 async fn a_dry_run_shows_the_first_rows() {
     let node = Node::start(1, &[]).await;
     let definition = definition(&[("from", "latest"), ("jq", "select(.n > 0) | {m: .n}")]);
-    assert_eq!(task::dry_run(&node.kafka(), &definition, None, 3).await, Ok(Vec::new()));
+    assert_eq!(task::dry_run(&node.kafka(), &definition, None, (None, None), 3).await, Ok(Vec::new()));
     node.produce(&[(0, row(0)), (0, row(1)), (0, "bad".to_owned()), (0, row(2))], true).await;
-    let previews = task::dry_run(&node.kafka(), &definition, None, 3).await.unwrap();
+    let previews = task::dry_run(&node.kafka(), &definition, None, (None, None), 3).await.unwrap();
     assert_eq!(previews[..2], [(0, 0, Preview::Filtered), (0, 1, Preview::Row(r#"{"m":1}"#.to_owned()))]);
     assert!(matches!(previews[2..], [(0, 2, Preview::DeadLetter(_))]));
 }

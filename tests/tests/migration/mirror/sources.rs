@@ -1,51 +1,11 @@
 //! Tests mirroring from Kafka 2.1, the oldest version whose clients Kafka 4 supports. Mirroring waits at records in
 //! older message formats.
 
-use std::path::Path;
-use std::process::{Child, Stdio};
-
 use super::{WAIT, copies, end, is_copied, make_groups, offsets, source_file, start_writer, until_written};
 use tests::command::{weir, weir_json};
+use tests::kafka::OldKafka;
 use tests::process::{Node, free_port, runtimes};
 use tests::wait::ensure;
-
-/// Ends with the test.
-struct OldKafka(Child);
-
-impl Drop for OldKafka {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl OldKafka {
-    fn start(dir: &Path, port: u16) -> OldKafka {
-        let (zookeeper, at) = (free_port(), |name: &str| dir.join(name).display().to_string());
-        let of_zookeeper = format!(
-            "dataDir={}\nclientPort={zookeeper}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\n",
-            at("zookeeper")
-        );
-        let of_kafka = format!(
-            "broker.id=0\nzookeeper.connect=127.0.0.1:{zookeeper}\nlisteners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={}\n\
-             offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n",
-            at("data")
-        );
-        std::fs::write(at("zookeeper.properties"), of_zookeeper).unwrap();
-        std::fs::write(at("server.properties"), of_kafka).unwrap();
-        let log = std::fs::File::create(at("log")).unwrap();
-        let mut command = runtimes::script();
-        command.args(["old-kafka", &at("zookeeper.properties"), &at("server.properties")]);
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        let kafka = OldKafka(command.spawn().unwrap());
-        let bootstrap = format!("127.0.0.1:{port}");
-        WAIT.until("the old Kafka answers", || match weir(&bootstrap, &["topic", "list"]) {
-            output if output.code == 0 => Ok(()),
-            output => Err(format!("{}\n{}", output.err, std::fs::read_to_string(at("log")).unwrap())),
-        });
-        kafka
-    }
-}
 
 #[test]
 fn kafka_2_1_is_mirrored_and_older_message_formats_wait() {

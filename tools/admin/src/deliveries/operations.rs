@@ -89,6 +89,16 @@ pub fn default_dead_letter_topic(name: &str) -> String {
     format!("{name}.dead-letters")
 }
 
+/// The topic in which a delivery with a transform keeps the results of its open batches.
+pub fn transformed_topic(name: &str) -> String {
+    format!("{name}.transformed")
+}
+
+/// The group whose offsets a value of `from` selects.
+pub fn group_in(from: &str) -> Option<&str> {
+    from.strip_prefix("group:").filter(|group| !group.is_empty())
+}
+
 /// The group with the offsets in the dead-letter topic.
 pub fn resend_group_of(name: &str) -> String {
     format!("{}.{RESEND}", group_of(name))
@@ -100,11 +110,14 @@ pub fn reset_effect(from: &str) -> Result<String, AdminError> {
     match from {
         "latest" => Ok("Records that have not been delivered yet are skipped.".to_owned()),
         "earliest" => Ok(format!("All records in the topic {REPEATED}.")),
+        _ if group_in(from).is_some() => Ok(format!(
+            "Records after the group's offsets {REPEATED}. Undelivered records before them are skipped."
+        )),
         time if moment::time_ms(time).is_ok_and(|ms| ms >= 0) => {
             Ok(format!("Records since {time} {REPEATED}. Undelivered records before that time are skipped."))
         }
         _ => Err(invalid(format!(
-            "from is {from:?}, but must be earliest, latest or a time such as 2026-11-24T10:00:00Z"
+            "from is {from:?}, but must be earliest, latest or a time such as 2026-11-24T10:00:00Z, or group:NAME"
         ))),
     }
 }

@@ -48,7 +48,7 @@ pub(super) async fn run(
 ) -> Result<(), String> {
     let mut ends = None;
     if args.exit_at_end {
-        let mut found = offsets_at(client, args, partitions, "latest").await?;
+        let mut found = offsets_at(client, args.read_committed, partitions, "latest").await?;
         let starts = at(client, partitions, EARLIEST).await?;
         found.retain(|partition, end| *end > starts[partition]);
         ends = Some(found);
@@ -135,7 +135,7 @@ impl GroupPrinter<'_> {
         }
         let mut new = partitions.to_vec();
         new.retain(|partition| self.consumer.position(partition).is_none());
-        let defaults = offsets_at(self.client, self.args, &new, &self.args.from).await?;
+        let defaults = offsets_at(self.client, self.args.read_committed, &new, &self.args.from).await?;
         let earliest = at(self.client, partitions, EARLIEST).await?;
         let latest = at(self.client, partitions, LATEST).await?;
         for partition in partitions {

@@ -38,7 +38,7 @@ pub(super) async fn run(
     let group = Str::from(group);
     // With `latest`, the group's `share.auto.offset.reset` applies, which has the same default.
     if args.from != "latest" {
-        set_missing_starts(client, args, &group, partitions).await?;
+        set_missing_starts(client, &args.from, &group, partitions).await?;
     }
     let ends = if args.exit_at_end { Some(offsets::at(client, partitions, LATEST).await?) } else { None };
     let printer = Printer::until_signal(&client.host, args, decoder);
@@ -50,16 +50,16 @@ pub(super) async fn run(
 }
 
 /// Applies `--from` to the partitions without a start offset. Brokers allow that only for a group without members.
-async fn set_missing_starts(
+pub(crate) async fn set_missing_starts(
     client: &Client,
-    args: &ConsumeArgs,
+    from: &str,
     group: &Str,
     partitions: &[NamedPartition],
 ) -> Result<(), String> {
     let known = share_offsets::read(client, group).await?;
     let mut missing = partitions.to_vec();
     missing.retain(|partition| !known.contains_key(partition));
-    let starts = offsets_at(client, args, &missing, &args.from).await?;
+    let starts = offsets_at(client, false, &missing, from).await?;
     if starts.is_empty() {
         return Ok(());
     }

@@ -27,6 +27,7 @@ pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String]) -> Result<Ch
         ("interval", args.interval.clone()),
         (FROM, args.from.clone()),
         ("jq", args.jq.clone()),
+        ("transform", args.transform.clone()),
         (TASKS, args.tasks.map(|count| count.to_string())),
         ("batch.bytes", args.batch_bytes.map(|bytes| bytes.to_string())),
         (DEAD_LETTER_TOPIC, args.dead_letter_topic.clone()),
@@ -105,7 +106,7 @@ fn secret_setting(text: &str) -> Result<(String, String), String> {
     let malformed = || format!("--secret expects {SECRET_FORMS}, never the secret itself");
     let (name, source) = split(text).ok_or_else(malformed)?;
     let value = match (source.strip_prefix('@'), source.strip_prefix("env:")) {
-        (Some(path), _) => read_secret(path).map_err(|why| format!("its file cannot be read: {why}")),
+        (Some(path), _) => read_text(path).map_err(|why| format!("its file cannot be read: {why}")),
         (_, Some(variable)) => std::env::var(variable).map_err(|_| "its variable is not set".to_owned()),
         _ => return Err(malformed()),
     };
@@ -118,7 +119,7 @@ fn secret_setting(text: &str) -> Result<(String, String), String> {
 
 /// Accepts UTF-8, and UTF-16 with a byte-order mark.
 #[allow(clippy::disallowed_methods, clippy::disallowed_types)] // Reads the user's file or standard input.
-fn read_secret(path: &str) -> Result<String, String> {
+pub(crate) fn read_text(path: &str) -> Result<String, String> {
     let source: Box<dyn Read> = match path {
         "-" => Box::new(std::io::stdin()),
         path => Box::new(std::fs::File::open(path).map_err(|error| error.to_string())?),

@@ -19,16 +19,16 @@ pub(crate) async fn run(client: Client, target: Target, args: DeliveryWorkerArgs
     node::run_delivery_worker(client, options).await
 }
 
-/// A worker outlasts its certificates. A file that is a pipe can be read only once.
+/// A long command outlasts its certificates. A file that is a pipe can be read only once.
 #[allow(clippy::disallowed_methods)] // Commands are not simulated.
-async fn renew_security(client: Client, target: Target) {
+pub(crate) async fn renew_security(client: Client, target: Target) {
     let Some(security) = &client.cluster.options().node.security else { return };
     while target.command_config.as_ref().is_some_and(|path| path.is_file()) {
         client.host.clock().sleep(RENEWAL_INTERVAL).await;
         match client_config::of(&target) {
             Ok(config) => config.security.iter().for_each(|renewed| security.renew(renewed)),
             Err(why) => {
-                tracing::warn!(why, "cannot read the certificates again; the worker keeps its current ones")
+                tracing::warn!(why, "cannot read the certificates again; keeping the current ones")
             }
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use admin::client::Client;
 use admin::groups::lag::{self, FINE, Total, explain, records};
-use admin::groups::{Listing, not_found};
+use admin::groups::{Listing, function_errors, not_found};
 use protocol::messages::list_groups_response::ListedGroup;
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ use crate::output::Output;
 
 pub(super) async fn run(client: &Client, names: &[String], why: bool) -> Result<Output, String> {
     let Listing { groups, missing } = Listing::read(client, &lag::request(names)).await?;
-    let groups: Vec<ListedGroup> = groups.into_iter().map(|(_, group)| group).collect();
+    let mut groups: Vec<ListedGroup> = groups.into_iter().map(|(_, group)| group).collect();
     if !groups.iter().all(lag::is_reported) {
         return Err(
             "the brokers of this cluster do not report lag as age; `weir group describe` shows the lag in \
@@ -22,8 +22,10 @@ pub(super) async fn run(client: &Client, names: &[String], why: bool) -> Result<
                 .to_owned(),
         );
     }
+    let unchecked = if why { function_errors::add(client, &mut groups).await } else { Vec::new() };
     let found: BTreeSet<&str> = groups.iter().map(|group| group.group_id.as_str()).collect();
     let mut output = if why { partitions(&groups) } else { overview(&groups) };
+    output.remarks.notes.extend(unchecked);
     let absent: Vec<&String> = names.iter().filter(|name| !found.contains(name.as_str())).collect();
     if names.is_empty() || !absent.is_empty() {
         output.remarks.notes.extend(admin::groups::offline_coordinators(client).await);

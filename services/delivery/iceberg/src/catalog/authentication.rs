@@ -24,7 +24,7 @@ pub struct AwsKeys {
     pub secret: String,
     pub session_token: Option<String>,
     pub region: String,
-    /// `glue` or `s3tables`.
+    /// `glue`, `s3tables` or `lambda`.
     pub service: String,
 }
 
@@ -47,11 +47,12 @@ fn sha256(bytes: &[u8]) -> String {
 }
 
 impl AwsKeys {
-    /// The headers of a signed request. The URL has at most one parameter, which is encoded with `ESCAPED`.
-    pub(super) fn sign(
+    /// Signs `headers`, and adds its own. The URL has at most one parameter, in its canonical encoding.
+    pub fn sign(
         &self,
         method: &str,
         url: &hyper::Uri,
+        mut headers: Vec<(&'static str, String)>,
         body: &[u8],
         now_ms: i64,
     ) -> Vec<(&'static str, String)> {
@@ -60,8 +61,9 @@ impl AwsKeys {
         let digits: String = time.chars().filter(char::is_ascii_digit).chain(['0'; 14]).collect();
         let (day, time) = (&digits[..8], format!("{}T{}Z", &digits[..8], &digits[8..14]));
         let host = url.authority().map(ToString::to_string).unwrap_or_default();
-        let mut headers = vec![("host", host), ("x-amz-date", time.clone())];
+        headers.extend([("host", host), ("x-amz-date", time.clone())]);
         headers.extend(self.session_token.clone().map(|token| ("x-amz-security-token", token)));
+        headers.sort();
         let names = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
         let lines: String = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
         // Every service except S3 encodes the path a second time.
@@ -98,8 +100,13 @@ mod tests {
             region: "us-east-1".to_owned(),
             service: "service".to_owned(),
         };
-        let headers =
-            keys.sign("GET", &"https://example.amazonaws.com/".parse().unwrap(), b"", 1_440_938_160_000);
+        let headers = keys.sign(
+            "GET",
+            &"https://example.amazonaws.com/".parse().unwrap(),
+            Vec::new(),
+            b"",
+            1_440_938_160_000,
+        );
         assert_eq!(headers[1].1, "20150830T123600Z");
         assert!(headers[2].1.ends_with("=5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31"));
     }

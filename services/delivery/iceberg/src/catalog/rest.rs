@@ -180,7 +180,7 @@ impl Rest {
                 vec![("authorization", format!("Bearer {token}"))]
             }
             (Authentication::Aws(keys), _) => {
-                keys.sign(method.as_str(), &url, &body, self.environment.host.clock().wall_ms())
+                keys.sign(method.as_str(), &url, Vec::new(), &body, self.environment.host.clock().wall_ms())
             }
             _ => Vec::new(),
         };

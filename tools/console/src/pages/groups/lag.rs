@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use admin::Remarks;
-use admin::groups::GroupType;
 use admin::groups::describe::Described;
 use admin::groups::lag::{self, Total};
 use admin::groups::positions::{self, Position, Positions};
+use admin::groups::{GroupType, function_errors};
 use protocol::access::{Operation, Resource};
 use protocol::history::Measure;
 use protocol::messages::list_groups_response::{ListedGroup, PartitionLag};
@@ -32,7 +32,11 @@ pub(super) async fn show(visit: Visit) -> Outcome {
         visit.part("Chart", async { Ok::<_, String>(History::read(client, &queries).await) }),
         visit.part("Lag", lag::of_group(client, &group)),
     );
-    let (history, report) = (history.unwrap_or_default(), report.unwrap_or_default());
+    let (history, mut report) = (history.unwrap_or_default(), report.unwrap_or_default());
+    let added = async {
+        function_errors::add(client, std::slice::from_mut(&mut report)).await.pop().map_or(Ok(()), Err)
+    };
+    visit.part("Failing batches", added).await;
     history.missing.iter().for_each(|why| visit.missing("Chart", why));
     let line = history.line("Unread messages", Measure::GroupLag, &group.name);
     page(&visit, &group).refreshing().body(html! {

@@ -1,0 +1,188 @@
+//! Stores the records that a function gives up: as dead letters, or as Lambda's failure records in a topic or a bucket.
+
+use admin::Client;
+use bucket::Bucket;
+use host::Host;
+use protocol::InternalTopic;
+use serde_json::json;
+
+use super::Function;
+use super::event::function_arn;
+use super::writer::{Outgoing, Writer};
+use crate::batch::Record;
+use crate::definition::Definition;
+use crate::destination::{Context, Failure};
+use crate::destinations::objects;
+use crate::options::Options;
+use crate::task::{TaskError, connections, letters};
+
+const SETTING: &str = "on.failure";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    RetryAttemptsExhausted,
+    RecordAgeExceeded,
+    MaximumPayloadSizeExceeded,
+}
+
+/// Why records are given up.
+pub(super) struct Cause {
+    pub(super) condition: Condition,
+    pub(super) reason: String,
+    pub(super) request_id: String,
+    pub(super) calls: u64,
+}
+
+pub(super) enum FailureStore {
+    DeadLetters(Writer),
+    Topic(Writer),
+    Bucket(Bucket),
+}
+
+impl FailureStore {
+    pub(super) fn open(
+        client: &Client,
+        of: &Definition,
+        options: &mut Options,
+        context: &Context,
+    ) -> Result<FailureStore, String> {
+        let Some(url) = options.text(SETTING) else {
+            return Ok(FailureStore::DeadLetters(Writer::new(connections(client), &of.dead_letter_topic)));
+        };
+        let url = url.strip_prefix("arn:aws:s3:::").map_or(url.clone(), |bucket| format!("s3://{bucket}"));
+        match url.split_once("://") {
+            Some(("kafka", topic)) if topic == of.topic || InternalTopic::of(topic).is_some() => {
+                Err(format!("{SETTING} must differ from topic, and from the cluster's own topics"))
+            }
+            Some(("kafka", topic)) => {
+                metadata::topic_name::check(topic).map_err(|why| format!("{SETTING}: {why}"))?;
+                Ok(FailureStore::Topic(Writer::new(connections(client), topic)))
+            }
+            Some(("s3" | "gs" | "az" | "file", _)) => {
+                let mut own = options.part(SETTING);
+                let credentials = objects::credentials(&mut own);
+                own.finish().map_err(|why| format!("{SETTING}: {why}"))?;
+                (context.open_bucket)(&url, &credentials)
+                    .map(FailureStore::Bucket)
+                    .map_err(|why| format!("{SETTING}: {why}"))
+            }
+            _ => Err(format!(
+                "{SETTING} must start with kafka://, s3://, gs://, az:// or file://; SQS and SNS are not supported"
+            )),
+        }
+    }
+
+    /// As on AWS, a failure destination limits the retries.
+    pub(super) fn default_retries(&self) -> Option<u64> {
+        (!matches!(self, FailureStore::DeadLetters(_))).then_some(10)
+    }
+
+    pub(super) fn name(&self) -> &str {
+        match self {
+            FailureStore::DeadLetters(writer) | FailureStore::Topic(writer) => &writer.topic,
+            FailureStore::Bucket(_) => "the bucket",
+        }
+    }
+
+    /// A topic gets a failure record for each record, with its key.
+    pub(super) fn records_per_write(&self) -> usize {
+        if matches!(self, FailureStore::Topic(_)) { 1 } else { usize::MAX }
+    }
+
+    pub(super) async fn test(&self, host: &Host) -> Result<(), Failure> {
+        match self {
+            FailureStore::DeadLetters(_) => Ok(()),
+            FailureStore::Topic(writer) => Ok(writer.partitions().await.map(drop)?),
+            FailureStore::Bucket(bucket) => objects::test(bucket, host.entropy()).await,
+        }
+    }
+}
+
+/// A time outside of the years -9999 to 9999 becomes the start of 1970.
+fn time(ms: i64) -> jiff::Timestamp {
+    jiff::Timestamp::from_millisecond(ms).unwrap_or_default()
+}
+
+fn iso(ms: i64) -> String {
+    format!("{:.3}", time(ms))
+}
+
+impl Function {
+    /// Takes up to `records_per_write` records of one partition.
+    pub(super) async fn store_failure(&self, records: &[Record], cause: &Cause) -> Result<(), TaskError> {
+        match &self.failures {
+            FailureStore::DeadLetters(writer) => {
+                letters::write(&self.client, writer, &self.definition, records, &cause.reason).await
+            }
+            FailureStore::Topic(writer) => self.write_failure_record(writer, &records[0], cause).await,
+            FailureStore::Bucket(bucket) => {
+                let now = time(self.client.host.clock().wall_ms())
+                    .strftime("%Y/%m/%d/%Y-%m-%dT%H.%M.%S")
+                    .to_string();
+                let key = format!("aws/lambda/{}/{now}-{}", self.definition.name, cause.request_id);
+                Ok(objects::create(bucket, &key, self.failure_record(records, cause, true).into()).await?)
+            }
+        }
+    }
+
+    /// If it is too large for the topic, it has only the position of the record.
+    async fn write_failure_record(
+        &self,
+        writer: &Writer,
+        record: &Record,
+        cause: &Cause,
+    ) -> Result<(), TaskError> {
+        let (partitions, mut result) = (writer.partitions().await?, Ok(()));
+        for (key, has_payload) in [(&record.key, true), (&record.key, false), (&None, false)] {
+            let value = self.failure_record(std::slice::from_ref(record), cause, has_payload);
+            result = writer
+                .write(&[Outgoing::new(key.clone(), Some(value.into()), record.partition, partitions)])
+                .await;
+            if !matches!(result, Err(TaskError::TooLarge(_))) {
+                break;
+            }
+        }
+        result
+    }
+
+    fn failure_record(&self, records: &[Record], cause: &Cause, has_payload: bool) -> String {
+        let (envelope, first, last) = (self.envelope(), &records[0], &records[records.len() - 1]);
+        let payload = envelope.encode(records);
+        let mut json = json!({
+            "version": "1.0",
+            "timestamp": iso(self.client.host.clock().wall_ms()),
+            "requestContext": {
+                "requestId": cause.request_id,
+                "functionArn": function_arn(&self.definition.name),
+                "condition": format!("{:?}", cause.condition),
+                "approximateInvokeCount": cause.calls,
+            },
+            "KafkaBatchInfo": {
+                "batchSize": records.len(),
+                "bootstrapServers": envelope.servers,
+                "payloadSize": payload.len(),
+                "recordsInfo": {
+                    format!("{}-{}", envelope.topic, first.partition): {
+                        "firstRecordOffset": first.offset,
+                        "lastRecordOffset": last.offset,
+                        "firstRecordTimestamp": iso(first.timestamp_ms),
+                        "lastRecordTimestamp": iso(last.timestamp_ms),
+                    },
+                },
+            },
+            "reason": cause.reason,
+        });
+        if let Some(arn) = envelope.arn {
+            json["KafkaBatchInfo"]["eventSourceArn"] = arn.into();
+        }
+        if cause.condition == Condition::RetryAttemptsExhausted {
+            json["responseContext"] =
+                json!({"statusCode": 200, "executedVersion": "$LATEST", "functionError": "Unhandled"});
+        }
+        match has_payload {
+            true => json["payload"] = payload.into(),
+            false => json["payloadOmitted"] = true.into(),
+        }
+        json.to_string()
+    }
+}

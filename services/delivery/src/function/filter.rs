@@ -1,0 +1,223 @@
+//! Lambda's filter criteria for Kafka.
+//!
+//! A pattern that expects another format than the record has does not exclude it, as on AWS.
+
+mod rule;
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use self::rule::Rule;
+use super::event::timestamp_type;
+use crate::batch::Record;
+
+const PATTERNS_MAX: usize = 10;
+const PATTERN_BYTES_MAX: usize = 4096;
+const FIELDS: [&str; 7] = ["value", "key", "topic", "partition", "offset", "timestamp", "timestampType"];
+/// How far a search follows arrays inside of arrays.
+const ARRAY_DEPTH_MAX: usize = 8;
+
+/// A record passes if there is no pattern, or if one matches.
+pub(super) struct Filter(Vec<Pattern>);
+
+/// All fields must match, and one alternative if there are any.
+#[derive(Default)]
+struct Pattern {
+    fields: Vec<(String, Expectation)>,
+    alternatives: Vec<Pattern>,
+}
+
+enum Expectation {
+    /// One must hold.
+    Rules(Vec<Rule>),
+    Object(Pattern),
+}
+
+/// Only the fields that a pattern names are parsed further.
+type Object<'a> = BTreeMap<String, &'a RawValue>;
+
+impl Filter {
+    /// Reads a pattern, AWS's `FilterCriteria`, or a list of either.
+    pub(super) fn parse(text: &str) -> Result<Filter, String> {
+        let mut filter = Filter(Vec::new());
+        filter.add(&text.into())?;
+        Ok(filter)
+    }
+
+    fn add(&mut self, json: &Value) -> Result<(), String> {
+        let is_alone = json.as_object().is_some_and(|fields| fields.len() == 1);
+        match (json, json.get("Filters").or(json.get("Pattern")).filter(|_| is_alone)) {
+            (_, Some(inner)) => self.add(inner),
+            (Value::Array(items), _) => items.iter().try_for_each(|item| self.add(item)),
+            (Value::String(text), _) => {
+                self.add(&serde_json::from_str(text).map_err(|why| format!("is not JSON: {why}"))?)
+            }
+            _ if self.0.len() == PATTERNS_MAX || json.to_string().len() > PATTERN_BYTES_MAX => {
+                Err(format!("may have {PATTERNS_MAX} patterns of {PATTERN_BYTES_MAX} bytes"))
+            }
+            _ => Pattern::parse(json, true).map(|pattern| self.0.push(pattern)),
+        }
+    }
+
+    pub(super) fn passes(&self, topic: &str, record: &Record) -> bool {
+        let (partition, offset) = record.position_in_topic();
+        let has_field = |name: &str, expected: &Expectation| match name {
+            "value" => expected.accepts_bytes(record.value.as_deref()),
+            "key" => expected.accepts_bytes(record.key.as_deref()),
+            "topic" => expected.accepts_leaf(Some(&topic.into())),
+            "partition" => expected.accepts_leaf(Some(&partition.into())),
+            "offset" => expected.accepts_leaf(Some(&offset.into())),
+            "timestamp" => expected.accepts_leaf(Some(&record.timestamp_ms.into())),
+            _ => expected.accepts_leaf(Some(&timestamp_type(record).into())),
+        };
+        self.0.is_empty() || self.0.iter().any(|pattern| pattern.matches(&has_field))
+    }
+}
+
+impl Pattern {
+    fn parse(json: &Value, is_of_record: bool) -> Result<Pattern, String> {
+        let fields = json.as_object().filter(|fields| !fields.is_empty());
+        let mut pattern = Pattern::default();
+        for (name, value) in
+            fields.ok_or_else(|| format!("has {json} where it needs an object with fields"))?
+        {
+            let expected = match value {
+                Value::Array(items) if name == "$or" && !items.is_empty() => {
+                    pattern.alternatives =
+                        items.iter().map(|it| Pattern::parse(it, is_of_record)).collect::<Result<_, _>>()?;
+                    continue;
+                }
+                _ if is_of_record && !FIELDS.contains(&name.as_str()) => {
+                    return Err(format!("names {name:?}, but a record has only {}", FIELDS.join(", ")));
+                }
+                Value::Array(items) if !items.is_empty() => {
+                    Expectation::Rules(items.iter().map(Rule::parse).collect::<Result<_, _>>()?)
+                }
+                Value::Object(_) if !is_of_record || name == "value" || name == "key" => {
+                    Expectation::Object(Pattern::parse(value, false)?)
+                }
+                _ => return Err(format!(r#"needs a list of values for {name:?}, such as ["a"]"#)),
+            };
+            pattern.fields.push((name.clone(), expected));
+        }
+        Ok(pattern)
+    }
+
+    fn matches(&self, has_field: &dyn Fn(&str, &Expectation) -> bool) -> bool {
+        self.fields.iter().all(|(name, expected)| has_field(name, expected))
+            && (self.alternatives.is_empty() || self.alternatives.iter().any(|it| it.matches(has_field)))
+    }
+
+    fn matches_object(&self, object: &Object<'_>) -> bool {
+        self.matches(&|name, expected| match object.get(name) {
+            Some(json) => expected.accepts_json(json.get(), ARRAY_DEPTH_MAX),
+            None => expected.accepts_leaf(None),
+        })
+    }
+}
+
+impl Expectation {
+    fn accepts_bytes(&self, bytes: Option<&[u8]>) -> bool {
+        let Ok(text) = bytes.map(str::from_utf8).transpose() else { return true };
+        match (self, text.and_then(|text| serde_json::from_str::<Object<'_>>(text).ok())) {
+            (Expectation::Object(pattern), Some(object)) => pattern.matches_object(&object),
+            (Expectation::Rules(rules), None) if text.is_none() => {
+                rules.iter().any(|rule| rule.holds(None) || matches!(rule, Rule::Equals(Value::Null)))
+            }
+            (Expectation::Rules(_), None) => self.accepts_leaf(text.map(Value::from).as_ref()),
+            _ => true,
+        }
+    }
+
+    /// An array matches if one of its items does.
+    fn accepts_json(&self, json: &str, depth_left: usize) -> bool {
+        match (self, json.as_bytes().first()) {
+            (_, Some(b'[')) if depth_left > 0 => {
+                match &serde_json::from_str::<Vec<&RawValue>>(json).unwrap_or_default()[..] {
+                    [] => self.accepts_leaf(None),
+                    items => items.iter().any(|item| self.accepts_json(item.get(), depth_left - 1)),
+                }
+            }
+            (Expectation::Object(pattern), Some(b'{')) => {
+                pattern.matches_object(&serde_json::from_str(json).unwrap_or_default())
+            }
+            (_, Some(b'[' | b'{')) => self.accepts_leaf(None),
+            _ => self.accepts_leaf(serde_json::from_str(json).ok().as_ref()),
+        }
+    }
+
+    /// None stands for a missing field.
+    fn accepts_leaf(&self, leaf: Option<&Value>) -> bool {
+        match self {
+            Expectation::Rules(rules) => rules.iter().any(|rule| rule.holds(leaf)),
+            Expectation::Object(pattern) => pattern.matches_object(&Object::new()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn passes(filter: &str, value: &[u8]) -> bool {
+        let record = Record { partition: 2, value: Some(value.to_vec().into()), ..Record::default() };
+        Filter::parse(filter).unwrap().passes("t", &record)
+    }
+
+    #[test]
+    fn each_operator_accepts_and_excludes() {
+        for (rule, accepted, excluded) in [
+            (r#""a","b""#, r#""b""#, r#""B""#),
+            ("5", "5.0", r#""5""#),
+            ("9007199254740993", "9007199254740993", "9007199254740992"),
+            ("null", "null", r#""""#),
+            ("true", "[false,[true]]", "[]"),
+            (r#"{"prefix":"ab"}"#, r#""abc""#, r#""cab""#),
+            (r#"{"suffix":{"equals-ignore-case":".PNG"}}"#, r#""a.png""#, r#""png""#),
+            (r#"{"equals-ignore-case":"É"}"#, r#""é""#, r#""e""#),
+            (r#"{"anything-but":["a",1]}"#, r#""b""#, "1"),
+            (r#"{"anything-but":{"prefix":["a","b"]}}"#, r#""ca""#, r#""ba""#),
+            (r#"{"numeric":[">",1,"<=",2]}"#, "2", "1"),
+            (r#"{"exists":true}"#, "null", r#"{"b":1}"#),
+            (r#"{"exists":false}"#, "[]", "0"),
+        ] {
+            let filter = format!(r#"{{"value":{{"o":{{"a":[{rule}]}}}}}}"#);
+            let with = |value| passes(&filter, format!(r#"{{"o": {{"a": {value}}}}}"#).as_bytes());
+            assert_eq!((with(accepted), with(excluded)), (true, false), "{rule}");
+            assert_eq!(passes(&filter, b"{}"), rule.contains("false"), "{rule}");
+        }
+    }
+
+    #[test]
+    fn fields_are_combined_with_and_and_patterns_with_or() {
+        let either = r#"{"value":{"c":[1],"$or":[{"a":[1]},{"b":[1]}]}}"#;
+        assert!(
+            passes(either, br#"{"b":1,"c":1}"#)
+                && !passes(either, br#"{"b":1}"#)
+                && !passes(either, br#"{"c":1}"#)
+        );
+        let criteria = r#"{"Filters":[{"Pattern":"{\"partition\":[1]}"},{"Pattern":"{\"value\":[\"a\"]}"}]}"#;
+        assert!(passes(criteria, b"a") && !passes(criteria, b"b"));
+    }
+
+    #[test]
+    fn a_record_in_another_format_is_judged_only_by_its_other_fields() {
+        assert!(passes(r#"{"value":{"a":[1]}}"#, b"text") && passes(r#"{"value":["a"]}"#, b"{}"));
+        assert!(
+            passes(r#"{"value":["a"],"partition":[2]}"#, b"\xff")
+                && !passes(r#"{"value":["a"],"partition":[3]}"#, b"\xff")
+        );
+        assert!(Filter::parse(r#"{"value":[null]}"#).unwrap().passes("t", &Record::default()));
+        let deep = format!(r#"{{"a":{}1{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
+        assert!(!passes(r#"{"value":{"a":[1]}}"#, deep.as_bytes()));
+    }
+
+    #[test]
+    fn a_pattern_that_could_never_match_is_refused() {
+        let invalid = r#"{} {"data":["a"]} {"value":"a"} {"value":[]} {"value":[{"wildcard":"*"}]} {"topic":{"a":[1]}}
+            {"value":[{"numeric":[">"]}]} {"value":[[1]]} {"$or":[{"a":[1]}]} {"value":[{"prefix":1}]}"#;
+        invalid.split_whitespace().for_each(|text| assert!(Filter::parse(text).is_err(), "{text}"));
+    }
+}

@@ -1,0 +1,350 @@
+//! A pass: the batches of one partition that run at the same time, until each of their records is finished.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use client::producer::partition_for_key;
+use futures_util::future::{BoxFuture, join_all};
+use host::Backoff;
+use tokio::sync::watch;
+
+use super::event::{RECORDS_BYTES_MAX, size_bytes_max};
+use super::failures::{Cause, Condition};
+use super::reply::Reply;
+use super::writer::Outgoing;
+use super::{Function, Mapping};
+use crate::batch::Record;
+use crate::task::TaskError;
+
+const RETRY_WAIT_MIN: Duration = Duration::from_millis(100);
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(10);
+/// A prime. The keys of one partition have the same hash modulo the number of partitions.
+const KEY_GROUPS: usize = 1_000_003;
+
+/// Takes records from the front until one batch is full. Records with the same key are in the same batch.
+pub(crate) fn take_batches(queue: &mut VecDeque<Record>, mapping: &Mapping) -> Vec<Vec<Record>> {
+    let mut batches: Vec<(Vec<Record>, usize)> = vec![Default::default(); mapping.parallel];
+    while let Some(record) = queue.front() {
+        let group = match &record.key {
+            Some(key) if mapping.parallel > 1 => partition_for_key(key, KEY_GROUPS) as usize,
+            _ => queue.len(),
+        };
+        let (batch, bytes) = &mut batches[group % mapping.parallel];
+        *bytes += size_bytes_max(record);
+        if batch.len() == mapping.batch_size || *bytes > RECORDS_BYTES_MAX && !batch.is_empty() {
+            break;
+        }
+        batch.extend(queue.pop_front());
+    }
+    batches.into_iter().map(|(batch, _)| batch).filter(|batch| !batch.is_empty()).collect()
+}
+
+/// The runner's view of a pass. Dropping it stops the pass.
+pub(crate) struct Pass {
+    progress: Arc<Mutex<Vec<Progress>>>,
+    stops: watch::Sender<bool>,
+}
+
+/// Of one batch.
+#[derive(Clone, Default)]
+struct Progress {
+    /// The offset and the timestamp of the first record that is not finished.
+    unfinished: Option<(i64, i64)>,
+    error: Option<TaskError>,
+}
+
+#[derive(Default)]
+pub(crate) struct Outcome {
+    pub(crate) records: usize,
+    pub(crate) given_up: usize,
+    /// For the runner's transaction.
+    pub(crate) output: Vec<Outgoing>,
+}
+
+/// The pass has ended before its records were finished.
+pub(crate) struct Stopped;
+
+fn lock(progress: &Mutex<Vec<Progress>>) -> MutexGuard<'_, Vec<Progress>> {
+    progress.lock().expect("the lock is not poisoned")
+}
+
+fn first_of(records: &[Record]) -> Option<(i64, i64)> {
+    records.first().map(|record| (record.offset, record.timestamp_ms))
+}
+
+impl Pass {
+    /// Also returns the work, which the caller runs. No batch is empty.
+    pub(crate) fn new(
+        function: &Arc<Function>,
+        batches: Vec<Vec<Record>>,
+    ) -> (Pass, BoxFuture<'static, Result<Outcome, Stopped>>) {
+        let progress = batches.iter().map(|batch| Progress { unfinished: first_of(batch), error: None });
+        let pass =
+            Pass { progress: Arc::new(Mutex::new(progress.collect())), stops: watch::Sender::new(false) };
+        let runs = join_all(batches.into_iter().enumerate().map(|(index, batch)| {
+            let run = Run {
+                function: Arc::clone(function),
+                progress: Arc::clone(&pass.progress),
+                index,
+                partition: batch[0].partition,
+                stops: pass.stops.subscribe(),
+                backoff: Backoff::new(function.client.host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX),
+                outcome: Outcome { records: batch.len(), ..Outcome::default() },
+            };
+            run.finish(batch)
+        }));
+        let work = async move {
+            let mut all = Outcome::default();
+            for outcome in runs.await {
+                let Outcome { records, given_up, output } = outcome?;
+                all.records += records;
+                all.given_up += given_up;
+                all.output.extend(output);
+            }
+            Ok(all)
+        };
+        (pass, Box::pin(work))
+    }
+
+    /// Calls that are running are finished, and no further one starts.
+    pub(crate) fn stop(&self) {
+        self.stops.send_replace(true);
+    }
+
+    /// The offset and the timestamp of the first record that is not finished.
+    pub(crate) fn unfinished(&self) -> Option<(i64, i64)> {
+        lock(&self.progress).iter().filter_map(|batch| batch.unfinished).min()
+    }
+
+    pub(crate) fn error(&self) -> Option<TaskError> {
+        lock(&self.progress).iter().find_map(|batch| batch.error.clone())
+    }
+}
+
+/// What follows a call in which records have failed.
+#[derive(Debug, PartialEq, Eq)]
+enum Next {
+    Bisect,
+    Retry,
+    GiveUp,
+}
+
+/// `attempts` includes the call that has just failed.
+fn decide_next(mapping: &Mapping, records: usize, attempts: u64) -> Next {
+    match mapping.retries {
+        _ if mapping.bisects && records > 1 => Next::Bisect,
+        Some(retries) if attempts > retries => Next::GiveUp,
+        _ => Next::Retry,
+    }
+}
+
+/// The work on one batch.
+struct Run {
+    function: Arc<Function>,
+    progress: Arc<Mutex<Vec<Progress>>>,
+    /// In `progress`.
+    index: usize,
+    partition: i32,
+    stops: watch::Receiver<bool>,
+    backoff: Backoff,
+    outcome: Outcome,
+}
+
+impl Run {
+    async fn finish(mut self, batch: Vec<Record>) -> Result<Outcome, Stopped> {
+        // The last part has the lowest offsets.
+        let mut parts = vec![batch];
+        while let Some(mut records) = parts.pop() {
+            self.backoff.reset();
+            self.call_until_decided(&mut records).await?;
+            if !records.is_empty() {
+                parts.push(records.split_off(records.len() / 2));
+                parts.push(records);
+            }
+            let unfinished = parts.last().and_then(|part| first_of(part));
+            lock(&self.progress)[self.index].unfinished = unfinished;
+        }
+        lock(&self.progress)[self.index].error = None;
+        Ok(self.outcome)
+    }
+
+    /// Removes the finished records. Those that remain must be bisected.
+    async fn call_until_decided(&mut self, records: &mut Vec<Record>) -> Result<(), Stopped> {
+        let mut attempts = 0;
+        loop {
+            self.remove_unfit(records, attempts).await?;
+            if records.is_empty() {
+                return Ok(());
+            }
+            let request_id = self.function.new_request_id();
+            let Reply { failed, reason, output } = match self.call(&request_id, records).await? {
+                Ok(reply) => reply,
+                Err(error) => {
+                    self.wait_after(error).await?;
+                    continue;
+                }
+            };
+            self.write(output).await?;
+            records.retain(|record| failed.contains(&record.offset));
+            if records.is_empty() {
+                return Ok(());
+            }
+            lock(&self.progress)[self.index].unfinished = first_of(records);
+            // A service manager may have sent its signal to the handler too.
+            if *self.stops.borrow() {
+                return Err(Stopped);
+            }
+            attempts += 1;
+            match decide_next(&self.function.mapping, records.len(), attempts) {
+                Next::Bisect => {
+                    let (function, partition) = (&self.function.definition.name, self.partition);
+                    tracing::info!(function, partition, offset = records[0].offset, error = ?reason, "a batch has failed; bisecting it");
+                    self.report(&TaskError::Unavailable(reason));
+                    return Ok(());
+                }
+                Next::Retry => self.wait_after(TaskError::Unavailable(reason)).await?,
+                Next::GiveUp => {
+                    let cause = Cause {
+                        condition: Condition::RetryAttemptsExhausted,
+                        reason,
+                        request_id,
+                        calls: attempts,
+                    };
+                    return self.give_up(&std::mem::take(records), &cause).await;
+                }
+            }
+        }
+    }
+
+    async fn call(
+        &mut self,
+        request_id: &str,
+        records: &[Record],
+    ) -> Result<Result<Reply, TaskError>, Stopped> {
+        let (function, has_failed) = (&self.function, lock(&self.progress)[self.index].error.is_some());
+        let permits = async {
+            (function.repeated_calls.acquire_many(has_failed.into()).await, function.calls.acquire().await)
+        };
+        let _permits = tokio::select! {
+            biased;
+            () = until_stopped(&mut self.stops) => return Err(Stopped),
+            permits = permits => permits,
+        };
+        Ok(self.function.attempt(request_id, records).await)
+    }
+
+    /// Gives up the records that are too old or too large. A large record is alone in its batch.
+    async fn remove_unfit(&mut self, records: &mut Vec<Record>, calls: u64) -> Result<(), Stopped> {
+        let (condition, reason, unfit) = if let Err(reason) = self.function.check_size(&records[0]) {
+            (Condition::MaximumPayloadSizeExceeded, reason, vec![records.remove(0)])
+        } else if let Some(age) = self.function.mapping.record_age_max {
+            let expired = 0..self.function.client.host.clock().wall_ms() - age.as_millis() as i64;
+            let old = records.extract_if(.., |record| expired.contains(&record.timestamp_ms)).collect();
+            (Condition::RecordAgeExceeded, format!("the record is older than {} s", age.as_secs()), old)
+        } else {
+            return Ok(());
+        };
+        if unfit.is_empty() {
+            return Ok(());
+        }
+        self.give_up(&unfit, &Cause { condition, reason, request_id: self.function.new_request_id(), calls })
+            .await
+    }
+
+    async fn give_up(&mut self, records: &[Record], cause: &Cause) -> Result<(), Stopped> {
+        for part in records.chunks(self.function.failures.records_per_write()) {
+            while let Err(error) = Box::pin(self.function.store_failure(part, cause)).await {
+                self.wait_after(error.after(&format!("{}, and the failure cannot be stored", cause.reason)))
+                    .await?;
+            }
+        }
+        let (function, partition) = (&self.function.definition.name, self.partition);
+        let (offset, count, stored_in) = (records[0].offset, records.len(), self.function.failures.name());
+        tracing::warn!(function, partition, offset, count, stored_in, error = ?cause.reason, "records were given up");
+        self.outcome.given_up += count;
+        Ok(())
+    }
+
+    async fn write(&mut self, output: Vec<Outgoing>) -> Result<(), Stopped> {
+        if self.function.is_transactional || output.is_empty() {
+            self.outcome.output.extend(output);
+            return Ok(());
+        }
+        while let Some(writer) = &self.function.output
+            && let Err(error) = Box::pin(writer.write(&output)).await
+        {
+            self.wait_after(error.after("cannot write the output")).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the offset of the batch if the error is new.
+    fn report(&self, error: &TaskError) -> Option<i64> {
+        let progress = &mut lock(&self.progress)[self.index];
+        let (offset, _) = progress.unfinished.unwrap_or_default();
+        let before = progress.error.replace(error.after(&format!("the batch at offset {offset} has failed")));
+        (before != progress.error).then_some(offset)
+    }
+
+    async fn wait_after(&mut self, error: TaskError) -> Result<(), Stopped> {
+        let (function, partition) = (&self.function.definition.name, self.partition);
+        if let Some(offset) = self.report(&error) {
+            tracing::warn!(function, partition, offset, error = ?error.to_string(), "a batch has failed; retrying");
+        }
+        let clock = self.function.client.host.clock();
+        clock
+            .timeout(self.backoff.next_wait(), until_stopped(&mut self.stops))
+            .await
+            .map_or(Ok(()), |()| Err(Stopped))
+    }
+}
+
+/// Also completes if the sender is dropped.
+pub(crate) async fn until_stopped(stops: &mut watch::Receiver<bool>) {
+    let _ = stops.wait_for(|stops| *stops).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::Options;
+
+    fn mapping(settings: &[(&str, &str)]) -> Mapping {
+        Mapping::parse(&mut Options::new(settings.iter().copied()), 1).unwrap()
+    }
+
+    #[test]
+    fn the_keys_of_one_partition_spread_over_parallel_batches_and_stay_together() {
+        let keys: Vec<_> =
+            (0..200).map(|n| n.to_string()).filter(|it| partition_for_key(it.as_bytes(), 4) == 0).collect();
+        let record = |(key, offset): (&String, _)| Record {
+            offset,
+            key: Some(key.clone().into()),
+            ..Record::default()
+        };
+        let mut queue = keys.iter().cycle().zip(0..1000).map(record).collect();
+        let batches = take_batches(&mut queue, &mapping(&[("parallel", "4")]));
+        assert_eq!((batches.len(), batches.iter().map(Vec::len).max()), (4, Some(100)));
+        assert_eq!(batches.concat().len() as i64, queue[0].offset);
+        for record in batches.concat() {
+            assert_eq!(batches.iter().filter(|batch| batch.iter().any(|it| it.key == record.key)).count(), 1);
+        }
+    }
+
+    #[test]
+    fn the_payload_limit_ends_a_batch_and_a_larger_record_is_alone() {
+        let record = |mib: usize| Record { value: Some(vec![0; mib << 20].into()), ..Record::default() };
+        let mut queue = [2, 2, 2, 9, 0].map(record).into();
+        assert_eq!([(); 4].map(|()| take_batches(&mut queue, &mapping(&[]))[0].len()), [2, 1, 1, 1]);
+    }
+
+    #[test]
+    fn retries_exclude_the_first_call_and_a_split_is_not_an_attempt() {
+        let limited = mapping(&[("retries", "1"), ("bisect", "true")]);
+        let next =
+            [(2, 9), (1, 1), (1, 2)].map(|(records, attempts)| decide_next(&limited, records, attempts));
+        assert_eq!(next, [Next::Bisect, Next::Retry, Next::GiveUp]);
+        assert_eq!(decide_next(&mapping(&[]), 2, u64::MAX), Next::Retry);
+    }
+}

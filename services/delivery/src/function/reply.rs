@@ -1,0 +1,242 @@
+//! Reads what a handler returns: the records that have failed, and those for the output topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use protocol::batch::RecordHeader;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::writer::Outgoing;
+use crate::batch::Record;
+
+#[derive(Debug, Default)]
+pub(super) struct Reply {
+    /// The offsets of the records that need another attempt.
+    pub(super) failed: BTreeSet<i64>,
+    pub(super) reason: String,
+    pub(super) output: Vec<Outgoing>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ItemFailure {
+    item_identifier: ItemIdentifier,
+}
+
+#[derive(Deserialize)]
+struct ItemIdentifier {
+    partition: String,
+    offset: i64,
+}
+
+/// A record of an event is valid here too. A misspelled `value` must not become a tombstone.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Returned {
+    key: Option<String>,
+    value: Option<String>,
+    key_text: Option<String>,
+    value_text: Option<String>,
+    headers: Option<Vec<BTreeMap<String, Value>>>,
+    timestamp: Option<i64>,
+    partition: Option<i32>,
+    #[serde(rename = "topic")]
+    _topic: Option<IgnoredAny>,
+    /// That of the input, which may have failed.
+    offset: Option<i64>,
+    #[serde(rename = "timestampType")]
+    _timestamp_type: Option<IgnoredAny>,
+}
+
+/// The error that a runtime reports. None if the body is something else.
+pub(super) fn error_in(body: &[u8]) -> Option<String> {
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(body).ok()?;
+    let text = |name: &str| serde_json::from_str::<String>(fields.get(name)?.get()).ok();
+    match (text("errorType"), text("errorMessage")) {
+        (Some(kind), Some(message)) => Some(format!("{kind}: {message}")),
+        (kind, message) => kind.or(message).filter(|_| fields.contains_key("stackTrace")),
+    }
+}
+
+impl Reply {
+    pub(super) fn all_failed(records: &[Record], reason: String) -> Reply {
+        Reply { failed: offsets(records), reason, output: Vec::new() }
+    }
+
+    /// An error fails the whole batch. Without `output_partitions` and partial failures, the body has no meaning.
+    pub(super) fn read(
+        body: &[u8],
+        topic: &str,
+        records: &[Record],
+        has_partial_failures: bool,
+        output_partitions: Option<i32>,
+    ) -> Result<Reply, String> {
+        let mut reply = Reply::default();
+        if !has_partial_failures && output_partitions.is_none() {
+            return Ok(reply);
+        }
+        let fields: BTreeMap<String, &RawValue> = match body.trim_ascii() {
+            b"" | b"null" | b"\"\"" | b"[]" => BTreeMap::new(),
+            body => serde_json::from_slice(body)
+                .map_err(|why| format!("the handler's response is not a valid JSON object: {why}"))?,
+        };
+        let (partition, _) = records[0].position_in_topic();
+        if let Some(list) = fields.get("batchItemFailures") {
+            reply.failed = read_failures(list, &format!("{topic}-{partition}"), &offsets(records))?;
+            reply.reason = "the handler has listed the record in batchItemFailures".to_owned();
+        }
+        if !has_partial_failures && !reply.failed.is_empty() {
+            return Err(
+                "the handler has returned batchItemFailures, which needs --partial-failures".to_owned()
+            );
+        }
+        if let Some(partitions) = output_partitions.filter(|_| reply.failed.len() < records.len()) {
+            let missing =
+                r#"the handler's response has no records; return {"records": []} if there is no output"#;
+            reply.output =
+                read_output(fields.get("records").ok_or(missing)?, partition, partitions, &reply.failed)
+                    .map_err(|why| format!("the handler has returned an invalid record: {why}"))?;
+        }
+        Ok(reply)
+    }
+}
+
+fn offsets(records: &[Record]) -> BTreeSet<i64> {
+    records.iter().map(|record| record.position_in_topic().1).collect()
+}
+
+fn read_failures(list: &RawValue, name: &str, known: &BTreeSet<i64>) -> Result<BTreeSet<i64>, String> {
+    let items: Option<Vec<ItemFailure>> = serde_json::from_str(list.get()).map_err(|why| {
+        format!(r#"batchItemFailures must list {{"itemIdentifier": {{"partition": "{name}", "offset": NUMBER}}}}: {why}"#)
+    })?;
+    let check = |ItemIdentifier { partition, offset }| match partition == name && known.contains(&offset) {
+        true => Ok(offset),
+        false => Err(format!(
+            "batchItemFailures names offset {offset} of {partition:?}, which is not in the batch"
+        )),
+    };
+    items.into_iter().flatten().map(|item| check(item.item_identifier)).collect()
+}
+
+/// Reads a list, or lists by partition as in an event.
+fn read_output(
+    json: &RawValue,
+    source: i32,
+    partitions: i32,
+    failed: &BTreeSet<i64>,
+) -> Result<Vec<Outgoing>, String> {
+    let lists: Vec<&RawValue> = serde_json::from_str(json.get())
+        .map_or(vec![json], |lists: BTreeMap<String, _>| lists.into_values().collect());
+    let mut output = Vec::new();
+    for list in lists {
+        let records: Option<Vec<Returned>> =
+            serde_json::from_str(list.get()).map_err(|why| why.to_string())?;
+        for record in
+            records.into_iter().flatten().filter(|it| it.offset.is_none_or(|it| !failed.contains(&it)))
+        {
+            output.push(record.into_outgoing(source, partitions)?);
+        }
+    }
+    Ok(output)
+}
+
+impl Returned {
+    fn into_outgoing(self, source: i32, partitions: i32) -> Result<Outgoing, String> {
+        if let Some(index) = self.partition.filter(|index| !(0..partitions).contains(index)) {
+            return Err(format!("the output topic has no partition {index}; leave out the field partition"));
+        }
+        if self.timestamp.is_some_and(|ms| ms < -1) {
+            return Err("timestamp is negative".to_owned());
+        }
+        let (key, value) =
+            (field("key", self.key, self.key_text)?, field("value", self.value, self.value_text)?);
+        let headers = self.headers.into_iter().flatten().flatten().map(header).collect::<Option<_>>();
+        let headers = headers.ok_or("the value of a header must be a list of bytes, a text or null")?;
+        let placed = Outgoing::new(key, value, source, partitions);
+        let partition = self.partition.unwrap_or(placed.partition);
+        Ok(Outgoing { partition, timestamp_ms: self.timestamp, headers, ..placed })
+    }
+}
+
+fn field(name: &str, base64: Option<String>, text: Option<String>) -> Result<Option<Bytes>, String> {
+    match (base64, text) {
+        (None, text) => Ok(text.map(Bytes::from)),
+        (Some(base64), None) => match STANDARD.decode(base64) {
+            Ok(bytes) => Ok(Some(bytes.into())),
+            Err(_) => Err(format!("{name} is not base64; use {name}Text for text")),
+        },
+        _ => Err(format!("it has both {name} and {name}Text")),
+    }
+}
+
+fn header((key, value): (String, Value)) -> Option<RecordHeader> {
+    let byte = |json: &Value| json.as_i64().filter(|number| (-128..256).contains(number)).map(|it| it as u8);
+    let value = match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.into()),
+        other => Some(other.as_array()?.iter().map(byte).collect::<Option<Vec<u8>>>()?.into()),
+    };
+    Some(RecordHeader { key: key.into(), value })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(body: &str, has_partial_failures: bool, partitions: Option<i32>) -> Result<Reply, String> {
+        let records = [1, 2].map(|offset| Record { partition: 4, offset, ..Record::default() });
+        Reply::read(body.as_bytes(), "t", &records, has_partial_failures, partitions)
+    }
+
+    #[test]
+    fn each_partial_response_has_the_effect_that_it_has_on_aws() {
+        let failed = |body: &str| read(body, true, None).map(|reply| Vec::from_iter(reply.failed));
+        for body in
+            ["", "null", r#""""#, "[]", "{}", r#"{"batchItemFailures":[]}"#, r#"{"batchItemFailures":null}"#]
+        {
+            assert_eq!(failed(body), Ok(vec![]), "{body}");
+        }
+        let listing = |id: &str| format!(r#"{{"batchItemFailures":[{{"itemIdentifier":{id}}}]}}"#);
+        assert_eq!(failed(&listing(r#"{"partition":"t-4","offset":2}"#)), Ok(vec![2]));
+        let ids =
+            ["null", r#""""#, "{}", r#"{"partition":"t-4","offset":3}"#, r#"{"partition":"t-0","offset":2}"#];
+        for body in ids.map(listing).iter().map(String::as_str).chain([r#"{"batchItemFailures":[{}]}"#, "{"])
+        {
+            assert!(failed(body).is_err(), "{body}");
+            assert!(read(body, false, None).unwrap().failed.is_empty());
+        }
+    }
+
+    #[test]
+    fn returned_records_have_base64_or_text() {
+        let body = r#"{"records":[{"valueText":"é","headers":[{"a":[-61,169]},{"b":"x"}]},{"key":"aw==","partition":2}]}"#;
+        let output = read(body, false, Some(3)).unwrap().output;
+        assert_eq!((output[0].partition, &output[0].value), (1, &Some("é".into())));
+        assert_eq!(output[0].headers[0].value, Some("é".into()));
+        assert_eq!((output[1].partition, &output[1].key, &output[1].value), (2, &Some("k".into()), &None));
+    }
+
+    #[test]
+    fn the_result_of_a_failed_record_is_not_written() {
+        let body = r#"{"records":{"t-4":[{"offset":1},{"offset":2}]},
+            "batchItemFailures":[{"itemIdentifier":{"partition":"t-4","offset":2}}]}"#;
+        assert_eq!(read(body, true, Some(1)).unwrap().output.len(), 1);
+    }
+
+    #[test]
+    fn an_unclear_output_fails_the_batch() {
+        let records = r#"{"vaule":"aw=="} {"value":"{}"} {"value":"","valueText":""} {"partition":3} {"timestamp":-2}
+            {"headers":[{"a":[256]}]} 1"#;
+        for body in
+            records.split_whitespace().map(|it| format!(r#"{{"records":[{it}]}}"#)).chain(["null".into()])
+        {
+            assert!(read(&body, false, Some(3)).is_err(), "{body}");
+        }
+        assert!(read(r#"{"records":null}"#, false, Some(3)).unwrap().output.is_empty());
+    }
+}

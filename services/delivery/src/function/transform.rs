@@ -1,0 +1,240 @@
+//! Passes the values of a delivery through a function, with the contract of Amazon Data Firehose.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use client::consumer::Connections;
+use host::Backoff;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::event::{PAYLOAD_BYTES_MAX, RECORDS_BYTES_MAX, REGION, arn, cluster_arn};
+use super::remote::Remote;
+use super::{CallError, Handler};
+use crate::batch::Record;
+use crate::destination::{Context, Failure};
+use crate::destinations::guid;
+use crate::options::Options;
+
+const SETTING: &str = "transform";
+/// The names, the id and the metadata of a record.
+const RECORD_OVERHEAD_BYTES: usize = 256;
+
+/// What the function makes of a record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Value(Bytes),
+    /// A tombstone, which the contract cannot express.
+    Unchanged,
+    Dropped,
+    Failed(String),
+}
+
+impl Verdict {
+    /// The record for the destination, None if it is dropped, or the reason for a dead letter.
+    pub(crate) fn apply(self, original: &Record) -> Result<Option<Record>, String> {
+        match self {
+            Verdict::Value(value) if original.value.as_ref() != Some(&value) => {
+                let mut record = Record { value: Some(value), ..original.clone() };
+                // That header names the schema of the former value.
+                record.headers.retain(|(key, _)| key != schemas::framing::VALUE_HEADER);
+                Ok(Some(record))
+            }
+            Verdict::Value(_) | Verdict::Unchanged => Ok(Some(original.clone())),
+            Verdict::Dropped => Ok(None),
+            Verdict::Failed(reason) => Err(reason),
+        }
+    }
+}
+
+pub struct Transform {
+    handler: Box<dyn Handler>,
+    name: String,
+    /// The values are in `kafkaRecordValue` instead of `data`.
+    has_msk_events: bool,
+    event_bytes: usize,
+    retries: u64,
+}
+
+#[derive(Deserialize)]
+struct Response {
+    records: Vec<Returned>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Returned {
+    record_id: String,
+    result: String,
+    data: Option<String>,
+    kafka_record_value: Option<String>,
+}
+
+impl Returned {
+    fn verdict(self) -> Verdict {
+        match (self.result.as_str(), self.kafka_record_value.or(self.data).map(|it| STANDARD.decode(it))) {
+            ("Ok", Some(Ok(value))) => Verdict::Value(value.into()),
+            ("Ok", _) => failed("has returned Ok without data in base64"),
+            ("Dropped", _) => Verdict::Dropped,
+            ("ProcessingFailed", _) => failed("has returned ProcessingFailed"),
+            _ => failed("has returned a result other than Ok, Dropped and ProcessingFailed"),
+        }
+    }
+}
+
+fn failed(what: &str) -> Verdict {
+    Verdict::Failed(format!("the transform {what}"))
+}
+
+fn size_bytes(record: &Record) -> usize {
+    RECORD_OVERHEAD_BYTES + record.value.as_ref().map_or(0, |value| value.len() / 3 * 4)
+}
+
+fn record_id(record: &Record) -> String {
+    format!("{:010}{:019}", record.partition, record.offset)
+}
+
+/// By record id.
+fn read_verdicts(body: &[u8]) -> Result<BTreeMap<String, Verdict>, CallError> {
+    let response: Response = serde_json::from_slice(body).map_err(|why| {
+        CallError::Failed(format!(
+            "its response is not JSON with records, recordId and result (column {})",
+            why.column()
+        ))
+    })?;
+    let mut verdicts = BTreeMap::new();
+    for record in response.records {
+        let entry = verdicts.entry(record.record_id.clone());
+        entry.and_modify(|it| *it = failed("has returned the recordId twice")).or_insert(record.verdict());
+    }
+    Ok(verdicts)
+}
+
+impl Transform {
+    /// Takes the setting `transform`, and those that start with it. It does no I/O.
+    pub fn open(options: &mut Options, context: &Context) -> Result<Option<Transform>, String> {
+        let Some(url) = options.text(SETTING) else { return Ok(None) };
+        let mut own = options.part(SETTING);
+        let opened = Remote::open(&url, &mut own, context)
+            .and_then(|it| Transform::new(&context.name, Box::new(it), own));
+        opened.map(Some).map_err(|why| format!("{SETTING}: {why}"))
+    }
+
+    /// The names in `options` lack the prefix.
+    pub fn new(name: &str, handler: Box<dyn Handler>, mut options: Options) -> Result<Transform, String> {
+        let transform = Transform {
+            handler,
+            name: name.to_owned(),
+            has_msk_events: options.choice("event", &[("direct", false), ("msk", true)])?,
+            event_bytes: options.number_in("bytes", 1024..=3 << 20)?.unwrap_or(1 << 20) as usize,
+            retries: options.number_in("retries", 0..=300)?.unwrap_or(3),
+        };
+        options.finish().map(|()| transform)
+    }
+
+    pub(crate) async fn test(&self) -> Result<(), Failure> {
+        self.handler.test().await
+    }
+
+    /// Returns the verdicts of as many records from the start as fit one event, but at least one.
+    pub(crate) async fn apply_to_first(
+        &self,
+        kafka: &Connections,
+        records: &[Record],
+    ) -> Result<Vec<Verdict>, Failure> {
+        let mut bytes = size_bytes(&records[0]);
+        if bytes > RECORDS_BYTES_MAX {
+            return Ok(vec![failed(&format!(
+                "takes no record that exceeds {PAYLOAD_BYTES_MAX} bytes in base64"
+            ))]);
+        }
+        let further = records[1..].iter().take_while(|record| {
+            bytes += size_bytes(record);
+            bytes <= self.event_bytes
+        });
+        let records = &records[..=further.count()];
+        let (mut verdicts, missing) = match self.call(kafka, records).await {
+            Ok(verdicts) => (verdicts, failed("has not returned the recordId")),
+            Err(CallError::Failed(reason)) => (BTreeMap::new(), failed(&format!("has failed: {reason}"))),
+            Err(CallError::Unreachable(failure)) => return Err(failure),
+        };
+        let verdict = |record: &Record| match record.value {
+            Some(_) => verdicts.remove(&record_id(record)).unwrap_or_else(|| missing.clone()),
+            None => Verdict::Unchanged,
+        };
+        Ok(records.iter().map(verdict).collect())
+    }
+
+    async fn call(
+        &self,
+        kafka: &Connections,
+        records: &[Record],
+    ) -> Result<BTreeMap<String, Verdict>, CallError> {
+        if records.iter().all(|record| record.value.is_none()) {
+            return Ok(BTreeMap::new());
+        }
+        let mut backoff =
+            Backoff::new(kafka.host.entropy(), Duration::from_millis(200), Duration::from_secs(10));
+        let mut retries = 0..self.retries;
+        loop {
+            let id = guid(kafka.host.entropy().u128());
+            let event = self.event(&id, cluster_arn(&kafka.cluster.view()), records);
+            match self.handler.call(&id, event.into()).await.and_then(|body| read_verdicts(&body)) {
+                Err(CallError::Failed(_)) if retries.next().is_some() => {
+                    kafka.host.clock().sleep(backoff.next_wait()).await
+                }
+                result => return result,
+            }
+        }
+    }
+
+    fn event(&self, id: &str, source_arn: String, records: &[Record]) -> String {
+        let encode = |record: &Record| {
+            let (value, time_ms) = (STANDARD.encode(record.value.as_ref()?), record.timestamp_ms);
+            let mut json = json!({"recordId": record_id(record), "approximateArrivalTimestamp": time_ms});
+            json[if self.has_msk_events { "kafkaRecordValue" } else { "data" }] = value.into();
+            if self.has_msk_events {
+                let (partition, offset) = record.position_in_topic();
+                json["mskRecordMetadata"] = json!({
+                    "offset": offset.to_string(),
+                    "partitionId": partition.to_string(),
+                    "approximateArrivalTimestamp": time_ms,
+                });
+            }
+            Some(json)
+        };
+        let stream_arn = arn("firehose", &format!("deliverystream/{}", self.name));
+        let mut event = json!({"invocationId": id, "deliveryStreamArn": stream_arn, "region": REGION});
+        event["records"] = records.iter().filter_map(encode).collect::<Value>();
+        if self.has_msk_events {
+            event["sourceMSKArn"] = source_arn.into();
+        }
+        event.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_single_ok_with_base64_gives_a_value() {
+        let body = json!({"records": [
+            {"recordId": "a", "result": "Ok", "data": "aw==", "metadata": {}},
+            {"recordId": "b", "result": "Ok", "kafkaRecordValue": "aw=="},
+            {"recordId": "c", "result": "Dropped"},
+            {"recordId": "d", "result": "ProcessingFailed", "data": "aw=="},
+            {"recordId": "e", "result": "Ok", "data": "{}"},
+            {"recordId": "f", "result": "OK", "data": "aw=="},
+            {"recordId": "g", "result": "Dropped"},
+            {"recordId": "g", "result": "Dropped"},
+        ]});
+        let verdicts: Vec<_> = read_verdicts(body.to_string().as_bytes()).unwrap().into_values().collect();
+        assert_eq!(verdicts[..3], [Verdict::Value("k".into()), Verdict::Value("k".into()), Verdict::Dropped]);
+        assert_eq!(verdicts.iter().filter(|it| matches!(it, Verdict::Failed(_))).count(), 4);
+        assert!(read_verdicts(b"null").is_err());
+    }
+}

@@ -1,0 +1,110 @@
+//! Writes the output and the failure records of a function to a topic.
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::consumer::Connections;
+use client::producer::{NewRecord, Producer, ProducerOptions, partition_for_key};
+use host::Instant;
+use protocol::Str;
+use protocol::batch::RecordHeader;
+
+use crate::task::{TaskError, describe};
+
+const METADATA_AGE_MAX: Duration = Duration::from_secs(30);
+/// A topic with a low `max.message.bytes` must accept a full batch.
+const BATCH_BYTES: usize = 64 << 10;
+
+#[derive(Debug)]
+pub(crate) struct Outgoing {
+    pub(crate) partition: i32,
+    /// None stands for the time of the write.
+    pub(super) timestamp_ms: Option<i64>,
+    pub(super) key: Option<Bytes>,
+    pub(super) value: Option<Bytes>,
+    pub(super) headers: Vec<RecordHeader>,
+}
+
+impl Outgoing {
+    /// Without a key, the partition of the input decides, which keeps the order.
+    pub(super) fn new(key: Option<Bytes>, value: Option<Bytes>, source: i32, partitions: i32) -> Outgoing {
+        let partition =
+            key.as_ref().map_or(source % partitions, |key| partition_for_key(key, partitions as usize));
+        Outgoing { partition, timestamp_ms: None, key, value, headers: Vec::new() }
+    }
+
+    pub(crate) fn size_bytes(&self) -> usize {
+        let headers = self.headers.iter().flat_map(|it| it.value.iter().chain([&it.key]));
+        size_of::<Outgoing>() + headers.chain(&self.key).chain(&self.value).map(Bytes::len).sum::<usize>()
+    }
+}
+
+pub(crate) fn producer_options() -> ProducerOptions {
+    ProducerOptions { batch_bytes: BATCH_BYTES, buffer_bytes_max: 2 << 20, ..Default::default() }
+}
+
+pub(crate) struct Writer {
+    kafka: Connections,
+    pub(crate) topic: Str,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// With the time at which the count expires.
+    partitions: Option<(i32, Instant)>,
+    /// Each write has a producer to itself, so that a rejected record fails no other batch.
+    idle: Vec<Producer>,
+}
+
+impl Writer {
+    pub(super) fn new(kafka: Connections, topic: &str) -> Writer {
+        Writer { kafka, topic: topic.into(), state: Mutex::default() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("the lock is not poisoned")
+    }
+
+    pub(super) async fn partitions(&self) -> Result<i32, TaskError> {
+        let now = self.kafka.host.clock().now();
+        if let Some((count, _)) = self.state().partitions.filter(|(_, expires_at)| now < *expires_at) {
+            return Ok(count);
+        }
+        let count = Box::pin(describe(&self.kafka, &self.topic)).await?.1.max(1);
+        self.state().partitions = Some((count, now + METADATA_AGE_MAX));
+        Ok(count)
+    }
+
+    /// Queues the records in `producer`, and waits until all replicas have them.
+    pub(crate) async fn send(&self, producer: &Producer, records: &[Outgoing]) -> Result<(), TaskError> {
+        let now_ms = self.kafka.host.clock().wall_ms();
+        for Outgoing { partition, timestamp_ms, key, value, headers } in records {
+            let (timestamp_ms, key, value) =
+                (timestamp_ms.unwrap_or(now_ms), key.as_deref(), value.as_deref());
+            producer.send(&self.topic, *partition, NewRecord { timestamp_ms, key, value, headers }).await?;
+        }
+        Ok(producer.flush().await?)
+    }
+
+    /// Return it with `keep` unless it has failed. Brokers remember each producer for a day.
+    pub(crate) async fn take_producer(&self) -> Result<Producer, TaskError> {
+        let idle = self.state().idle.pop();
+        let options = ProducerOptions { stops_at_failure: true, ..producer_options() };
+        match idle {
+            Some(producer) => Ok(producer),
+            None => Ok(Box::pin(Producer::new(&self.kafka.host, &self.kafka.cluster, options)).await?),
+        }
+    }
+
+    pub(crate) fn keep(&self, producer: Producer) {
+        self.state().idle.push(producer);
+    }
+
+    /// Writes without a transaction. After an error, some of the records may be written.
+    pub(super) async fn write(&self, records: &[Outgoing]) -> Result<(), TaskError> {
+        let producer = self.take_producer().await?;
+        self.send(&producer, records).await.map(|()| self.keep(producer))
+    }
+}

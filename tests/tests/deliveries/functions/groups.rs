@@ -1,0 +1,91 @@
+//! How copies of a function share the records: consumer groups of both protocols, parallel batches, and share groups.
+
+use std::collections::BTreeSet;
+
+use tests::kafka::OldKafka;
+use tests::process::{free_port, runtimes};
+
+use super::{Rig, numbers, sorted};
+
+const ASSIGNED: &str = "partitions were assigned";
+
+/// A second copy joins while both partitions are in a call.
+fn hand_over(rig: &Rig, options: &str) {
+    (0..2).for_each(|partition| rig.produce(partition, &["wait"]));
+    let mut first = rig.run(options);
+    first.await_lines("WAITING ", 2);
+    let second = rig.run(options);
+    first.await_lines("partitions were revoked", 1);
+    rig.touch("wait");
+    second.await_lines(ASSIGNED, 1);
+    (0..2).for_each(|partition| rig.produce(partition, &["shared"]));
+    assert_eq!(first.await_seen(3), ["wait", "wait", "shared"]);
+    first.stop();
+    (0..2).for_each(|partition| rig.produce(partition, &["tail"]));
+    assert_eq!(sorted(second.await_seen(3)), ["shared", "tail", "tail"]);
+}
+
+#[test]
+fn copies_share_the_partitions_and_hand_them_over_without_repetitions() {
+    let Some(rig) = Rig::start(&[]) else { return };
+    hand_over(&rig, "");
+}
+
+#[test]
+fn copies_with_an_output_work_against_kafka_2_1() {
+    if !runtimes::have("old-kafka") || !runtimes::have("handlers") {
+        return;
+    }
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let _kafka = OldKafka::start(dir.path(), port);
+    let rig = Rig::on(format!("127.0.0.1:{port}"), Vec::new());
+    hand_over(&rig, "--output out");
+    assert_eq!(rig.await_values("out", 3).iter().filter(|it| *it == "wait").count(), 2);
+    let mut plain = rig.run("--group plain");
+    plain.await_seen(6);
+    plain.stop();
+    rig.produce(0, &["new"]);
+    assert_eq!(rig.run("--group plain").await_seen(1), ["new"]);
+}
+
+#[test]
+fn latest_applies_only_once_and_never_to_an_added_partition() {
+    for options in ["--from latest", "--from latest --share"] {
+        let Some(rig) = Rig::start(&[]) else { return };
+        rig.produce(0, &["old"]);
+        let mut function = rig.run(options);
+        function.await_lines("joining the group", 1);
+        function.stop();
+        rig.cli.run("topic alter t --partitions 3").out();
+        rig.cli.await_rows("topic offsets t", &["partition"], &serde_json::json!([[0], [1], [2]]));
+        (0..3).for_each(|partition| rig.produce(partition, &["new"]));
+        assert_eq!(rig.run(options).await_seen(3), ["new"; 3]);
+    }
+}
+
+#[test]
+fn parallel_batches_of_one_partition_keep_the_order_of_each_key() {
+    let Some(rig) = Rig::start(&[]) else { return };
+    rig.produce(0, &(0..600).map(|n| format!("{0}=wait {0:02} {n:03}", n % 30)).collect::<Vec<_>>());
+    let function = rig.run("--parallel 3 --batch-size 20");
+    assert_eq!(BTreeSet::from_iter(function.await_lines("WAITING ", 3)).len(), 3);
+    rig.touch("wait");
+    rig.await_offsets("f", [600, 0]);
+    let mut seen = function.await_seen(600);
+    seen.sort_by_key(|line| line[..7].to_owned());
+    assert!(seen.len() == 600 && seen.is_sorted());
+}
+
+#[test]
+fn a_share_group_gives_one_partition_to_all_processes_and_passes_a_failing_record() {
+    let Some(rig) = Rig::start(&[]) else { return };
+    rig.produce(0, &["fail", "wait", "wait", "wait"]);
+    rig.produce(0, &numbers(0..50));
+    let mut function = rig.run("--share --concurrency 3 --batch-size 1 --output out");
+    assert_eq!(BTreeSet::from_iter(function.await_lines("WAITING ", 3)).len(), 3);
+    rig.touch("wait");
+    assert_eq!(sorted(rig.await_values("out", 53))[..50], numbers(0..50));
+    function.stop();
+    rig.touch("fail");
+    assert_eq!(rig.run("--share").await_seen(1), ["fail"]);
+}
