@@ -24,7 +24,7 @@ pub struct FunctionRunArgs {
     #[arg(long)]
     pub topic: String,
     /// Group whose members share the records. Default: the name of the function
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub group: Option<String>,
     /// Where a group without offsets starts: earliest, latest, or a time (2026-11-24T10:00:00Z)
     #[arg(long, value_name = "POSITION", default_value = "latest")]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use admin::Client;
+use admin::configs::{self, EntityKind};
 use admin::groups::share_offsets;
 use cloud::StoreSettings;
 use delivery::definition::Definition;
@@ -154,7 +155,10 @@ async fn prepare(
         function.set_output(open_output(client, args, output).await?);
     }
     let mut destination = function.into_destination();
-    destination.test().await.map_err(|failure| failure.to_string())?;
+    destination
+        .test()
+        .await
+        .map_err(|failure| failure.to_string().replace("weir.remote.storage.url", "--on-failure"))?;
     if args.share {
         let partitions: Vec<_> =
             topic.partitions.iter().map(|it| (args.topic.as_str().into(), it.partition_index)).collect();
@@ -169,6 +173,11 @@ async fn prepare(
             &partitions,
         )
         .await?;
+        // The group's default would skip the first records of a topic that is created again.
+        let change = [("share.auto.offset.reset", Some("earliest"))];
+        if let Err(error) = configs::change(client, EntityKind::Group, &group, &change).await {
+            tracing::warn!(%error, "cannot set share.auto.offset.reset=earliest; new partitions may start at their end");
+        }
     }
     Ok(destination)
 }

@@ -69,7 +69,7 @@ pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<d
     }))
 }
 
-fn parse_statuses(list: &str) -> Result<Vec<u16>, String> {
+pub(crate) fn parse_statuses(list: &str) -> Result<Vec<u16>, String> {
     let statuses = list.split(',').map(str::trim).filter(|_| list != "none");
     let statuses = statuses.map(|text| text.parse().ok().filter(|status| (400..600).contains(status)));
     statuses

@@ -15,6 +15,7 @@ use super::{CallError, Handler, is_url};
 use crate::allowed::without_kind;
 use crate::destination::{Context, Failure};
 use crate::destinations::endpoint::Endpoint;
+use crate::destinations::http::parse_statuses;
 use crate::options::Options;
 
 /// Lambda's own time-out must come first, and a cold start adds to it.
@@ -25,6 +26,8 @@ pub(super) struct Remote {
     clock: Clock,
     url: Uri,
     is_lambda: bool,
+    /// The statuses with which the function itself fails.
+    reject_statuses: Vec<u16>,
     keys: Option<AwsKeys>,
     timeout: Duration,
 }
@@ -72,13 +75,24 @@ impl Remote {
         }
         let default = if is_lambda { CALL_TIMEOUT_MAX + LAMBDA_MARGIN } else { Duration::from_secs(60) };
         let (timeout, keys) = (call_timeout(options, default)?, take_keys(&url, options)?);
+        let statuses = options.text("reject.statuses");
+        let reject_statuses =
+            parse_statuses(statuses.as_deref().unwrap_or(if is_lambda { "413" } else { "400,413,422,500" }))?;
         let mut endpoint = Endpoint::open(to, options, context)?;
         endpoint.take_headers(options)?;
         (endpoint.timeout, endpoint.response_bytes_max) = (2 * timeout, Some(RESPONSE_BYTES_MAX));
         endpoint
             .secrets
             .extend(keys.iter().flat_map(|it| it.session_token.iter().chain([&it.secret])).cloned());
-        Ok(Remote { endpoint, clock: context.host.clock().clone(), url, is_lambda, keys, timeout })
+        Ok(Remote {
+            endpoint,
+            clock: context.host.clock().clone(),
+            url,
+            is_lambda,
+            reject_statuses,
+            keys,
+            timeout,
+        })
     }
 
     /// AWS's emulator serves only this name, and crashes at a second concurrent call.
@@ -110,8 +124,7 @@ impl Remote {
             200..=299 | 502 if let Some(error) = error_in(body) => failed(&error),
             200..=299 if body.starts_with(b"Task timed out after") => failed(&String::from_utf8_lossy(body)),
             200..=299 => Ok(response.into_body()),
-            413 => failed(&self.endpoint.describe(&response)),
-            400 | 422 | 500 if !self.is_lambda => failed(&self.endpoint.describe(&response)),
+            status if self.reject_statuses.contains(&status) => failed(&self.endpoint.describe(&response)),
             _ => Err(CallError::Unreachable(self.endpoint.failure(&response))),
         }
     }

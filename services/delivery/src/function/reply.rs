@@ -150,16 +150,13 @@ impl Returned {
         if let Some(index) = self.partition.filter(|index| !(0..partitions).contains(index)) {
             return Err(format!("the output topic has no partition {index}; leave out the field partition"));
         }
-        if self.timestamp.is_some_and(|ms| ms < -1) {
-            return Err("timestamp is negative".to_owned());
-        }
         let (key, value) =
             (field("key", self.key, self.key_text)?, field("value", self.value, self.value_text)?);
         let headers = self.headers.into_iter().flatten().flatten().map(header).collect::<Option<_>>();
         let headers = headers.ok_or("the value of a header must be a list of bytes, a text or null")?;
         let placed = Outgoing::new(key, value, source, partitions);
         let partition = self.partition.unwrap_or(placed.partition);
-        Ok(Outgoing { partition, timestamp_ms: self.timestamp, headers, ..placed })
+        Ok(Outgoing { partition, timestamp_ms: self.timestamp.map(|ms| ms.max(-1)), headers, ..placed })
     }
 }
 
@@ -214,9 +211,10 @@ mod tests {
 
     #[test]
     fn returned_records_have_base64_or_text() {
-        let body = r#"{"records":[{"valueText":"é","headers":[{"a":[-61,169]},{"b":"x"}]},{"key":"aw==","partition":2}]}"#;
+        let body = r#"{"records":[{"valueText":"é","headers":[{"a":[-61,169]},{"b":"x"}]},{"key":"aw==","partition":2,"timestamp":-5}]}"#;
         let output = read(body, false, Some(3)).unwrap().output;
         assert_eq!((output[0].partition, &output[0].value), (1, &Some("é".into())));
+        assert_eq!(output[1].timestamp_ms, Some(-1));
         assert_eq!(output[0].headers[0].value, Some("é".into()));
         assert_eq!((output[1].partition, &output[1].key, &output[1].value), (2, &Some("k".into()), &None));
     }
@@ -230,7 +228,7 @@ mod tests {
 
     #[test]
     fn an_unclear_output_fails_the_batch() {
-        let records = r#"{"vaule":"aw=="} {"value":"{}"} {"value":"","valueText":""} {"partition":3} {"timestamp":-2}
+        let records = r#"{"vaule":"aw=="} {"value":"{}"} {"value":"","valueText":""} {"partition":3}
             {"headers":[{"a":[256]}]} 1"#;
         for body in
             records.split_whitespace().map(|it| format!(r#"{{"records":[{it}]}}"#)).chain(["null".into()])

@@ -89,3 +89,15 @@ fn a_share_group_gives_one_partition_to_all_processes_and_passes_a_failing_recor
     rig.touch("fail");
     assert_eq!(rig.run("--share").await_seen(1), ["fail"]);
 }
+
+#[test]
+fn an_idle_function_reads_a_recreated_topic_from_its_start() {
+    let Some(rig) = Rig::start(&[]) else { return };
+    let (plain, shared) = (rig.run("--from latest"), rig.run("--from latest --share --group shared"));
+    plain.await_lines(ASSIGNED, 1);
+    shared.await_lines("joining the group", 1);
+    rig.cli.run("topic delete t").out();
+    rig.cli.create("t", 1);
+    rig.produce(0, &["first"]);
+    assert_eq!([plain.await_seen(1), shared.await_seen(1)], [["first"]; 2]);
+}

@@ -61,6 +61,16 @@ fn calls_of_lambda_are_signed_and_throttling_is_not_an_attempt() {
     std::fs::remove_file(rig.state.path().join("throttle")).unwrap();
     assert_eq!(server.await_seen(2), ["a", "b"]);
     assert_eq!(rig.await_values("d.dead-letters", 1), ["fail"]);
+    rig.await_offsets("weir.delivery.d", [3, 0]);
+    rig.cli
+        .run(&format!(
+            "delivery alter d --set reject.statuses=429 --secret aws.secret.access.key=@{}",
+            secret.display()
+        ))
+        .out();
+    rig.touch("throttle");
+    rig.produce(0, &["c"]);
+    assert_eq!(rig.await_values("d.dead-letters", 2), ["fail", "c"]);
 }
 
 #[test]

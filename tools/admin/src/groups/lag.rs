@@ -115,7 +115,9 @@ pub fn explain(group: &ListedGroup) -> Option<String> {
 
 /// The partitions that have the verdict of the group. The members are not the cause if one stalls at an obstacle.
 fn causes(group: &ListedGroup) -> impl Iterator<Item = &PartitionLag> {
-    let is_explained = |lag: &PartitionLag| lag.verdict == *"stalled" && !lag.obstacle.is_empty();
+    // The tasks of a delivery are not members of its group.
+    let stalled = if metadata::deliveries::is_group(&group.group_id) { "stopped" } else { "stalled" };
+    let is_explained = move |lag: &PartitionLag| lag.verdict == *stalled && !lag.obstacle.is_empty();
     group.lags.iter().filter(move |lag| lag.verdict == group.verdict && !is_explained(lag))
 }
 

@@ -29,10 +29,12 @@ impl Runner {
         function: Arc<Function>,
         mut stops: watch::Receiver<bool>,
     ) -> Result<(), TaskError> {
-        let mut starts = None;
+        let (mut starts, mut is_first) = (None, true);
         while let Err(error) = Box::pin(self.join(&function, &mut starts, stops.clone())).await {
             if *stops.borrow()
-                || matches!(error, TaskError::Stopped(_)) && self.task.status.borrow().records == 0
+                || std::mem::take(&mut is_first)
+                    && matches!(error, TaskError::Stopped(_))
+                    && self.task.status.borrow().records == 0
             {
                 return Err(error);
             }

@@ -109,13 +109,13 @@ impl<'a> Tracks<'a> {
                 }
                 event = self.source.next_event(wake_at) => match event {
                     Ok(Some(event)) => {
-                        self.source.check_topic()?;
+                        self.check_topic()?;
                         self.apply_event(event);
                         self.tracks.values_mut().filter(|_| is_stopping).for_each(stop);
                         tokio::task::yield_now().await;
                     }
                     Ok(None) => {}
-                    Err(error @ TaskError::Stopped(_)) if self.tracks.is_empty() => return Err(error),
+                    Err(error @ TaskError::Stopped(_)) if self.last_serial == 0 => return Err(error),
                     Err(error) => {
                         self.note_cluster_error(Some(error));
                         self.runner.task.kafka.host.clock().sleep(GROUP_RETRY_WAIT).await;
@@ -123,6 +123,13 @@ impl<'a> Tracks<'a> {
                 },
             }
         }
+    }
+
+    /// A delivery waits for a reset. A member of a group joins again.
+    fn check_topic(&self) -> Result<(), TaskError> {
+        let recreated =
+            || TaskError::Unavailable("the topic was created again; starting at its first record".to_owned());
+        self.source.check_topic().map_err(|error| if self.starts.is_some() { recreated() } else { error })
     }
 
     /// A member that may not use its transactional ids must not keep its partitions.
