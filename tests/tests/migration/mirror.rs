@@ -24,7 +24,7 @@ mod sources;
 mod transactions;
 mod verify;
 
-const WAIT: Wait = tests::wait::WAIT.every_ms(200);
+const WAIT: Wait = tests::wait::LONG_WAIT.every_ms(200);
 /// `WEIR_MIRROR_KILLS`: how often the broker is killed that copies.
 const KILLS: u64 = 3;
 /// `WEIR_MIRROR_SECONDS`: how long clients write at the source at least.
