@@ -72,9 +72,9 @@ pub struct FunctionRunArgs {
     /// The eventSourceArn of events. Default: one with the id of the cluster
     #[arg(long, value_name = "ARN")]
     pub source_arn: Option<String>,
-    /// Memory for the waiting records of all partitions. Default: 33554432
-    #[arg(long, value_name = "BYTES", conflicts_with = "share")]
-    pub batch_bytes: Option<String>,
+    /// Memory for the waiting records of all partitions
+    #[arg(long, value_name = "BYTES", default_value_t = 12 << 20, conflicts_with = "share")]
+    pub batch_bytes: u64,
     /// Client properties file of another cluster that has the topic of --output
     #[arg(long, value_name = "FILE", requires = "output")]
     pub output_config: Option<PathBuf>,

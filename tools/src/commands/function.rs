@@ -91,7 +91,7 @@ fn settings(args: &FunctionRunArgs) -> Result<BTreeMap<String, String>, String> 
         ("to", Some("function+process".to_owned())),
         ("from", Some(args.from.clone())),
         ("batch.size", args.batch_size.clone()),
-        ("batch.bytes", args.batch_bytes.clone()),
+        ("batch.bytes", Some(args.batch_bytes.to_string())),
         ("window", args.window.clone()),
         ("filter", Some(serde_json::json!(filters).to_string())),
         ("call.timeout", args.call_timeout.clone()),
