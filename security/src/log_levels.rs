@@ -10,9 +10,8 @@ use protocol::ErrorCode;
 use tracing::level_filters::LevelFilter;
 
 const ROOT: &str = "root";
-const CRATES: [&str; 17] = [
+const CRATES: [&str; 16] = [
     "admin",
-    "aws",
     "broker",
     "cloud",
     "console",

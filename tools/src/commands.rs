@@ -6,7 +6,6 @@ pub mod broker;
 pub mod cluster;
 pub mod completions;
 pub mod config;
-pub mod configuration;
 pub mod consume;
 pub mod controller;
 pub mod delivery;

@@ -86,8 +86,6 @@ impl Mounts {
 pub struct Listener {
     socket: host::Listener,
     server: Arc<Server>,
-    /// Further connections from an address are closed.
-    pub connections_per_address_max: usize,
 }
 
 /// What the connections of a listener share.
@@ -103,11 +101,7 @@ impl Listener {
         let socket = host.net().listen_in_family(address).await?;
         let handshakes = Semaphore::new(HANDSHAKES_MAX);
         let server = Server { host: host.clone(), options, mounts: Mounts::default(), handshakes };
-        Ok(Listener {
-            socket,
-            server: Arc::new(server),
-            connections_per_address_max: slots::CONNECTIONS_PER_ADDRESS_MAX,
-        })
+        Ok(Listener { socket, server: Arc::new(server) })
     }
 
     pub fn local_addr(&self) -> SocketAddr {
@@ -134,7 +128,7 @@ impl Listener {
                 }
             };
             let address = address.ip();
-            let Some(slot) = slots.take(address, self.connections_per_address_max) else {
+            let Some(slot) = slots.take(address) else {
                 tracing::debug!(
                     target: LOG_TARGET, %address, "closed an HTTP connection because its address has too many"
                 );

@@ -11,7 +11,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::{Host, Instant};
-use metadata::{ConfigResource, Image};
 use protocol::config::Configs;
 use protocol::header::decode_response_header;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -22,7 +21,6 @@ use wire::Context;
 
 use crate::cluster::controller_link::ControllerLink;
 use crate::cluster::envelope::envelope;
-use crate::cluster::metadata_cache::MetadataCache;
 
 /// The most topics that one heartbeat of a streams group requests, so that it leaves room for other clients.
 const STREAMS_TOPICS_MAX: usize = bounds::AUTO_CREATIONS_MAX / 4;
@@ -31,7 +29,6 @@ const STREAMS_TOPICS_MAX: usize = bounds::AUTO_CREATIONS_MAX / 4;
 pub struct AutoCreation {
     host: Host,
     server: Arc<Configs>,
-    metadata: Arc<MetadataCache>,
     link: Arc<ControllerLink>,
     pending: Mutex<BTreeSet<Str>>,
     /// Internal topics that could not be created, and why. Their clients retry many times a second and see only a
@@ -42,17 +39,11 @@ pub struct AutoCreation {
 }
 
 impl AutoCreation {
-    pub(crate) fn new(
-        host: &Host,
-        server: &Arc<Configs>,
-        metadata: &Arc<MetadataCache>,
-        link: &Arc<ControllerLink>,
-    ) -> AutoCreation {
+    pub(crate) fn new(host: &Host, server: Arc<Configs>, link: Arc<ControllerLink>) -> AutoCreation {
         AutoCreation {
             host: host.clone(),
-            server: Arc::clone(server),
-            metadata: Arc::clone(metadata),
-            link: Arc::clone(link),
+            server,
+            link,
             pending: Mutex::default(),
             refused: Mutex::default(),
             failures: Mutex::default(),
@@ -61,8 +52,7 @@ impl AutoCreation {
 
     /// Sends a CreateTopics request to the controller. Returns immediately.
     pub fn start(self: &Arc<Self>, requester: &Requester<'_>, names: Vec<Str>) {
-        let image = self.metadata.current();
-        self.spawn(requester, names.iter().map(|name| shape(&image, &self.server, &name.detached())));
+        self.spawn(requester, names.iter().map(|name| shape(&self.server, &name.detached())));
     }
 
     /// Starts to create the repartition and changelog topics of a streams group, as many as fit one request. Returns
@@ -194,16 +184,12 @@ pub enum Requester<'a> {
 }
 
 /// The creation request for this topic, according to the configuration.
-pub(crate) fn shape(image: &Image, server: &Configs, name: &Str) -> CreatableTopic {
-    let number = |setting: &str| {
-        let applied = image.configs.value(&ConfigResource::cluster_default(), setting);
-        applied.and_then(|text| text.parse().ok()).unwrap_or_else(|| server.int(setting))
-    };
+pub(crate) fn shape(server: &Configs, name: &Str) -> CreatableTopic {
     let Some(internal) = InternalTopic::of(name) else {
         return CreatableTopic {
             name: name.clone(),
-            num_partitions: number("num.partitions"),
-            replication_factor: number("default.replication.factor") as i16,
+            num_partitions: server.int("num.partitions"),
+            replication_factor: server.int("default.replication.factor") as i16,
             ..Default::default()
         };
     };

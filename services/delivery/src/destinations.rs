@@ -2,7 +2,6 @@
 
 pub mod clickhouse;
 pub mod endpoint;
-mod error_output;
 pub mod http;
 pub mod iceberg;
 pub mod objects;
@@ -37,8 +36,6 @@ pub fn open(definition: &Definition, context: &Context) -> Result<Box<dyn Destin
     };
     let mut options = definition.options.clone();
     let destination = open(&definition.to, &mut options, context)?;
-    let destination =
-        error_output::ErrorOutput::add(destination, &mut options, definition.options.clone(), context)?;
     options.finish()?;
     Ok(destination)
 }

@@ -3,7 +3,6 @@
 mod access;
 mod audit;
 mod brokers;
-mod configurations;
 mod deliveries;
 mod groups;
 mod messages;
@@ -25,7 +24,6 @@ pub(crate) fn routes() -> Vec<Route> {
         topics::routes(),
         schemas::routes(),
         brokers::routes(),
-        configurations::routes(),
         groups::routes(),
         mirrors::routes(),
         deliveries::routes(),

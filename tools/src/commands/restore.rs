@@ -7,7 +7,6 @@ mod access;
 pub(crate) mod cluster;
 pub(crate) mod deleted_topic;
 mod deliveries;
-mod documents;
 mod groups;
 mod point;
 mod report;

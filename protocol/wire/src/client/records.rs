@@ -133,12 +133,7 @@ impl Cluster {
         records: Records,
         fresh: bool,
     ) -> Result<(), ClusterError> {
-        let data = PartitionProduceData {
-            index,
-            records: Some(records),
-            expected_offset: offset,
-            ..Default::default()
-        };
+        let data = PartitionProduceData { index, records: Some(records), expected_offset: offset };
         self.produce_once(topic, data, -1, fresh).await.map(drop)
     }
 

@@ -150,13 +150,7 @@ impl Documents {
             Change::Skip => return Ok(false),
             Change::Append { row, .. } => (
                 "create",
-                format!(
-                    "{}-{}-{}{}",
-                    batch.plan.topic_id,
-                    record.partition,
-                    record.offset,
-                    record.part_suffix()
-                ),
+                format!("{}-{}-{}", batch.plan.topic_id, record.partition, record.offset),
                 Some(row),
             ),
             Change::Upsert { unchanged, .. } if !unchanged.is_empty() => {
