@@ -186,6 +186,8 @@ pub struct Node {
     pub dir: tempfile::TempDir,
     /// The program for the next start. An upgrade test begins with an earlier release.
     pub binary: PathBuf,
+    /// The working directory for the next start.
+    pub working_dir: PathBuf,
     child: Option<Child>,
     settings: Vec<String>,
 }
@@ -275,6 +277,7 @@ impl Node {
             http_port: free_port(),
             dir: tempfile::tempdir().expect("a temporary directory"),
             binary: weir_binary(),
+            working_dir: PathBuf::from("."),
             child: None,
             settings: settings.iter().map(|s| (*s).to_owned()).collect(),
         }
@@ -308,7 +311,7 @@ impl Node {
     /// The command that starts this node, for tests that want to see it fail.
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.binary);
-        command.arg("server");
+        command.current_dir(&self.working_dir).arg("server");
         self.configure(&mut command);
         command
     }

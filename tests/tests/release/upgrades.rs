@@ -6,6 +6,7 @@
 
 mod groups;
 mod log_ins;
+mod services;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -67,6 +68,8 @@ const KINDS: &[Kind] = &[
     Kind { name: "tiered", end: Node::kill, is_tiered: true, ..STOPPED },
     Kind { name: "sessions", end: Node::kill, is_tiered: true, has_sessions: true, ..STOPPED },
 ];
+/// It has other contents than `KINDS`, so the module `services` writes and checks it.
+const SERVICES: Kind = Kind { name: "services", end: Node::kill, is_tiered: true, ..STOPPED };
 
 #[test]
 fn directories_of_released_versions_open_whole() {
@@ -81,6 +84,19 @@ fn buckets_of_released_versions_restore_a_lost_cluster() {
     for kind in KINDS.iter().filter(|kind| kind.is_tiered) {
         releases_with(kind).iter().for_each(|release| restore(release, kind));
     }
+}
+
+#[test]
+fn directories_of_released_services_open_whole() {
+    match std::env::var("RELEASED") {
+        Ok(release) => services::write(&root().join("tests/released").join(release)),
+        Err(_) => releases_with(&SERVICES).iter().for_each(|release| services::open(release)),
+    }
+}
+
+#[test]
+fn buckets_of_released_services_restore_a_lost_cluster() {
+    releases_with(&SERVICES).iter().for_each(|release| services::restore(release));
 }
 
 fn releases_with(kind: &Kind) -> Vec<PathBuf> {
@@ -182,7 +198,6 @@ fn finalize(node: &Node) {
 }
 
 fn write(release: &Path, kind: &Kind) {
-    std::fs::create_dir_all(release).expect("it can be made");
     let all = tempfile::tempdir().expect("a temporary directory");
     let bucket = all.path().join("bucket");
     std::fs::create_dir(&bucket).expect("it is new");
@@ -202,17 +217,23 @@ fn write(release: &Path, kind: &Kind) {
     });
     let mut contents = contents(&nodes[0]);
     contents.as_object_mut().expect("an object").extend(sessions.map(|it| ("sessions".to_owned(), it)));
-    let contents = serde_json::to_string_pretty(&contents).expect("it is JSON");
+    save(release, kind, &contents, &mut nodes, all.path());
+}
+
+/// Ends the nodes, and writes the description and the archive. The directory `all` contains the bucket.
+fn save(release: &Path, kind: &Kind, contents: &Value, nodes: &mut [Node], all: &Path) {
+    std::fs::create_dir_all(release).expect("it can be made");
+    let contents = serde_json::to_string_pretty(contents).expect("it is JSON");
     std::fs::write(release.join(format!("{}.json", kind.name)), contents + "\n").expect("it can be written");
     nodes.iter_mut().for_each(kind.end);
-    for node in &nodes {
-        let to = all.path().join(format!("node-{}", node.id()));
+    for node in nodes {
+        let to = all.join(format!("node-{}", node.id()));
         std::fs::create_dir(&to).expect("it is new");
         // RocksDB's messages name the temporary directory.
         drop(std::fs::remove_file(node.data().join("__cluster_metadata-0/weir/LOG")));
         std::fs::rename(node.data(), to.join("data")).expect("both are temporary directories");
     }
-    pack(all.path(), &archive(release, kind));
+    pack(all, &archive(release, kind));
 }
 
 /// Returns after a whole backup that began after the call.

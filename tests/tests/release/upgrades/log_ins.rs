@@ -6,8 +6,8 @@ use tests::process::{CLUSTER_ID, Node, free_port};
 use wire::client::{NodeOptions, Target};
 use wire::{EnvelopeSender, Principal};
 
-const USER: &str = "archived-user";
-const PASSWORD: &str = "secret";
+pub(super) const USER: &str = "archived-user";
+pub(super) const PASSWORD: &str = "secret";
 /// Starts the messages between a console and a broker.
 const MAGIC: &[u8] = b"\xffconsole1";
 const CENTURY_MS: i64 = 100 * 365 * 86_400_000;
