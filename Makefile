@@ -4,6 +4,7 @@ SEED ?=
 SEEDS ?= 5000
 SECONDS_PER_TARGET ?= 60
 PREFIX ?= /usr/local
+FROM ?= 55b9c6e3
 
 ##@ Build and run
 .PHONY: help run demo examples build deps install package clean-data
@@ -64,7 +65,7 @@ chart: ## test the Helm chart without a cluster: lint, schemas of two Kubernetes
 	@tests/k8s/chart.sh
 
 ##@ Long tests
-.PHONY: sim properties extremes transaction-search fuzz faults frameworks deliveries functions aws console mirror-long differential-random k8s kernel-tls
+.PHONY: sim properties extremes transaction-search fuzz faults frameworks deliveries functions aws console mirror-long upgrade differential-random k8s kernel-tls
 
 sim: deps ## run the simulations with SEEDS=5000 seeds, or replay SEED=n
 	OPTIMIZE_TESTS=true WEIR_SIM_SEED=$(SEED) WEIR_SIM_SEEDS=$(SEEDS) cargo test --release --locked --workspace --lib --test sim --test scale sim -- --nocapture
@@ -105,6 +106,17 @@ console: build test-deps ## run the long browser tests of the console
 
 mirror-long: build test-deps ## mirror a Kafka under load for ten minutes, with 50 broker kills and 50 connection failures
 	WEIR_MIRROR_KILLS=50 WEIR_MIRROR_SECONDS=600 WEIR_MIRROR_CUTS=50 cargo test --release --locked --workspace --test migration -- --nocapture kafka_is_mirrored_exactly repeated_disconnects
+
+upgrade: build test-deps target/released/$(FROM)/weir ## upgrade three nodes under load from the commit FROM=55b9c6e3, and roll back (the first run builds it)
+	RELEASED_WEIR="$(CURDIR)/target/released/$(FROM)/weir" cargo test --release --locked --workspace --test release rolling_upgrade -- --ignored --nocapture
+
+target/released/%/weir: | deps
+	mkdir -p $(@D)/source
+	git archive --output $(@D)/source.tar $*
+	tar -xf $(@D)/source.tar -C $(@D)/source
+	cd $(@D)/source && CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --target-dir target -p tools
+	mv $(@D)/source/target/debug/weir $@
+	rm -rf $(@D)/source $(@D)/source.tar
 
 differential-random: build test-deps ## compare Kafka and Weir on REQUESTS=20000 random requests, with SEED=n
 	DIFFERENTIAL=kafka DIFFERENTIAL_REQUESTS=$(or $(REQUESTS),20000) DIFFERENTIAL_SEED=$(or $(SEED),1) cargo test --release --locked --workspace --test differential

@@ -2,5 +2,6 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stdout, clippy::unwrap_used)]
 
 mod package;
+mod rolling_upgrade;
 mod tutorial;
 mod upgrades;
