@@ -4,10 +4,12 @@
 
 pub(crate) mod escape;
 mod parser;
+mod plain_text;
 
 use std::fmt::{self, Display, Write};
 
 pub use parser::{Comments, SyntaxError, parse};
+pub use plain_text::plain_length;
 
 /// `Display` prints compact JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,23 +22,6 @@ pub enum Value {
     Array(Vec<Value>),
     /// The parser returns each key once, at its first position and with its last value, as Jackson does.
     Object(Vec<(String, Value)>),
-}
-
-/// The number of bytes before the first quote, backslash or control character. It tests eight bytes in one step.
-#[inline(always)]
-pub fn plain_length(bytes: &[u8]) -> usize {
-    const ONES: u64 = u64::MAX / 255;
-    let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word & (ONES << 7);
-    let mut rest = bytes;
-    while let Some((chunk, after)) = rest.split_first_chunk() {
-        let word = u64::from_le_bytes(*chunk);
-        let found = below(word, 0x20) | below(word ^ (ONES * 0x22), 1) | below(word ^ (ONES * 0x5c), 1);
-        if found != 0 {
-            return bytes.len() - rest.len() + found.trailing_zeros() as usize / 8;
-        }
-        rest = after;
-    }
-    bytes.len() - rest.len() + rest.iter().take_while(|byte| !matches!(byte, ..0x20 | b'"' | b'\\')).count()
 }
 
 impl Value {
