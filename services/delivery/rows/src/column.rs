@@ -120,9 +120,28 @@ pub fn assign_ids(columns: &mut [Column], last_id: &mut i32) {
 }
 
 /// Searches from `next` and moves it behind the match, because the fields of most rows have the order of the columns.
-#[inline]
+#[inline(always)]
 pub(crate) fn find_from<T>(items: &[T], next: &mut usize, is_wanted: impl Fn(&T) -> bool) -> Option<usize> {
-    let found = (*next..items.len()).chain(0..*next).find(|at| is_wanted(&items[*at]))?;
+    let found = match items.get(*next) {
+        Some(item) if is_wanted(item) => *next,
+        _ => (*next..items.len()).chain(0..*next).find(|at| is_wanted(&items[*at]))?,
+    };
     *next = found + 1;
     Some(found)
+}
+
+/// Compares a short name by its two ends, which is faster than a call of `memcmp`.
+#[inline(always)]
+pub(crate) fn is_same_name(left: &str, right: &str) -> bool {
+    fn have_same_ends<const N: usize>(left: &[u8], right: &[u8]) -> bool {
+        left.first_chunk::<N>() == right.first_chunk() && left.last_chunk::<N>() == right.last_chunk()
+    }
+    let (left, right) = (left.as_bytes(), right.as_bytes());
+    match left.len() {
+        length if length != right.len() => false,
+        2..4 => have_same_ends::<2>(left, right),
+        4..8 => have_same_ends::<4>(left, right),
+        8..=16 => have_same_ends::<8>(left, right),
+        _ => left == right,
+    }
 }

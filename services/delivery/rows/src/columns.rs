@@ -3,7 +3,7 @@
 //! A column of the table is fixed: it can at most be widened, and a value that does not fit rejects its row. A new
 //! column is open: it moves to a type that holds all of its values, and `Json` holds any.
 
-use crate::column::{COLUMNS_MAX, NESTING_MAX, PRECISION_MAX, find_from};
+use crate::column::{COLUMNS_MAX, NESTING_MAX, PRECISION_MAX, find_from, is_same_name};
 use crate::fault::{Fault, shown};
 use crate::fit::{misfit, no_column, null_key};
 use crate::number::{DOUBLE_INTEGER_MAX, is_short};
@@ -134,7 +134,7 @@ fn fields_hold(fields: &[Draft], row: &Row) -> bool {
     let mut next = 0;
     row.iter().all(|(name, value)| {
         value.is_null()
-            || find_from(fields, &mut next, |field| field.name == *name)
+            || find_from(fields, &mut next, |field| is_same_name(&field.name, name))
                 .is_some_and(|at| fields[at].holds(value))
     })
 }

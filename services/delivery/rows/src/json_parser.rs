@@ -15,7 +15,8 @@ pub fn parse_json(text: &[u8]) -> Result<Value<'_>, RowError> {
         .map_err(|error| RowError(format!("invalid JSON at byte {}: expected UTF-8", error.valid_up_to())))?;
     let at = if text.starts_with('\u{feff}') { 3 } else { 0 };
     let mut parser = Parser { text, at, values_left: VALUES_MAX };
-    let value = parser.value(0)?;
+    let mut value = Value::Null;
+    parser.value(0, &mut value)?;
     parser.peek();
     if parser.at < text.len() {
         return Err(parser.expected("the end of the text").into());
@@ -44,21 +45,27 @@ impl<'a> Parser<'a> {
     /// Skips white space.
     #[inline(always)]
     fn peek(&mut self) -> u8 {
-        while matches!(self.byte(), b' ' | b'\n' | b'\r' | b'\t') {
+        loop {
+            let byte = self.byte();
+            if byte > b' ' || !matches!(byte, b' ' | b'\n' | b'\r' | b'\t') {
+                return byte;
+            }
             self.at += 1;
         }
-        self.byte()
     }
 
     #[inline(always)]
     fn take(&mut self, wanted: u8) -> bool {
-        let is_found = self.peek() == wanted;
-        self.at += usize::from(is_found);
-        is_found
+        if self.byte() != wanted && self.peek() != wanted {
+            return false;
+        }
+        self.at += 1;
+        true
     }
 
+    /// Replaces the null in `into`. Returning the value would copy it several times.
     #[inline(always)]
-    fn value(&mut self, depth: usize) -> Result<Value<'a>, Fault> {
+    fn value(&mut self, depth: usize, into: &mut Value<'a>) -> Result<(), Fault> {
         if self.values_left == 0 {
             return Err(too_many_values());
         }
@@ -66,39 +73,43 @@ impl<'a> Parser<'a> {
         match self.peek() {
             b'"' => {
                 self.at += 1;
-                self.string().map(Value::String)
+                fill(into, Value::String(self.string()?));
             }
-            b'-' | b'0'..=b'9' => self.number(),
-            b'{' | b'[' if depth == DEPTH_MAX => Err(too_deep()),
-            b'{' => self.object(depth + 1),
-            b'[' => self.array(depth + 1),
-            b't' => self.word("true", Value::Boolean(true)),
-            b'f' => self.word("false", Value::Boolean(false)),
-            _ => self.word("null", Value::Null),
+            b'-' | b'0'..=b'9' => self.number(into)?,
+            b'{' | b'[' if depth == DEPTH_MAX => return Err(too_deep()),
+            b'{' => fill(into, Value::Struct(self.object(depth + 1)?)),
+            b'[' => fill(into, Value::List(self.array(depth + 1)?)),
+            b't' => self.word(b"true").map(|()| fill(into, Value::Boolean(true)))?,
+            b'f' => self.word(b"false").map(|()| fill(into, Value::Boolean(false)))?,
+            _ => self.word(b"null")?,
         }
+        Ok(())
     }
 
-    fn word(&mut self, word: &str, value: Value<'a>) -> Result<Value<'a>, Fault> {
-        if !self.text[self.at..].starts_with(word) {
+    #[inline(always)]
+    fn word(&mut self, word: &[u8]) -> Result<(), Fault> {
+        if !self.text.as_bytes()[self.at..].starts_with(word) {
             return Err(self.expected("a value"));
         }
         self.at += word.len();
-        Ok(value)
+        Ok(())
     }
 
-    fn array(&mut self, depth: usize) -> Result<Value<'a>, Fault> {
+    fn array(&mut self, depth: usize) -> Result<Vec<Value<'a>>, Fault> {
         self.at += 1;
         let mut items = Vec::new();
         while !self.take(b']') {
             if !items.is_empty() && !self.take(b',') {
                 return Err(self.expected("a comma or ]"));
             }
-            items.push(self.value(depth).map_err(|fault| fault.in_item(items.len()))?);
+            let index = items.len();
+            items.push(Value::Null);
+            self.value(depth, &mut items[index]).map_err(|fault| fault.in_item(index))?;
         }
-        Ok(Value::List(items))
+        Ok(items)
     }
 
-    fn object(&mut self, depth: usize) -> Result<Value<'a>, Fault> {
+    fn object(&mut self, depth: usize) -> Result<Row<'a>, Fault> {
         /// Larger objects are sorted to find a repeated name.
         const SCANNED_MAX: usize = 32;
         self.at += 1;
@@ -121,27 +132,32 @@ impl<'a> Parser<'a> {
                 return Err(repeated(&name));
             }
             seen |= bit;
-            let value = self.value(depth).map_err(|fault| fault.in_field(&name))?;
-            row.push((name, value));
+            // Unlike `push`, this builds the field in its place.
+            row.resize_with(row.len() + 1, || (Cow::Borrowed(""), Value::Null));
+            let field = row.last_mut().expect("it was just added");
+            field.0 = name;
+            self.value(depth, &mut field.1).map_err(|fault| fault.in_field(&field.0))?;
         }
         if row.len() > SCANNED_MAX {
             check_unique(row.iter().map(|(name, _)| &**name))?;
         }
-        Ok(Value::Struct(row))
+        Ok(row)
     }
 
     /// Returns the value of the digits, which is only right for up to 19.
     #[inline(always)]
     fn digits(&mut self) -> Result<u64, Fault> {
-        let (start, mut sum) = (self.at, 0_u64);
-        while let digit @ b'0'..=b'9' = self.byte() {
+        let (rest, mut count, mut sum) = (&self.text.as_bytes()[self.at..], 0, 0_u64);
+        while let Some(digit @ b'0'..=b'9') = rest.get(count) {
             sum = sum.wrapping_mul(10).wrapping_add((digit - b'0').into());
-            self.at += 1;
+            count += 1;
         }
-        if self.at == start { Err(self.expected("a digit")) } else { Ok(sum) }
+        self.at += count;
+        if count == 0 { Err(self.expected("a digit")) } else { Ok(sum) }
     }
 
-    fn number(&mut self) -> Result<Value<'a>, Fault> {
+    #[inline(always)]
+    fn number(&mut self, into: &mut Value<'a>) -> Result<(), Fault> {
         let (start, is_negative) = (self.at, self.byte() == b'-');
         self.at += usize::from(is_negative);
         let first = self.at;
@@ -166,9 +182,11 @@ impl<'a> Parser<'a> {
             && !(is_negative && size == 0)
             && let Ok(value) = i64::try_from(if is_negative { -i128::from(size) } else { size.into() })
         {
-            return Ok(Value::Long(value));
+            fill(into, Value::Long(value));
+        } else {
+            fill(into, Value::Number(self.text[start..self.at].into()));
         }
-        Ok(Value::Number(self.text[start..self.at].into()))
+        Ok(())
     }
 
     /// Starts behind the opening quote.
@@ -189,6 +207,7 @@ impl<'a> Parser<'a> {
         &self.text[start..self.at]
     }
 
+    #[inline(never)]
     fn escaped_string(&mut self, start: &str) -> Result<String, Fault> {
         let mut text = start.to_owned();
         while self.byte() == b'\\' {
@@ -231,6 +250,12 @@ impl<'a> Parser<'a> {
         self.at += 4;
         Some(unit)
     }
+}
+
+/// A null owns nothing, so it needs no call of its destructor.
+#[inline(always)]
+fn fill<'a>(null: &mut Value<'a>, value: Value<'a>) {
+    std::mem::forget(std::mem::replace(null, value));
 }
 
 pub(crate) fn check_unique<'n>(names: impl Iterator<Item = &'n str>) -> Result<(), Fault> {

@@ -24,4 +24,4 @@ pub use json_writer::{write_row, write_string};
 pub use parquet_file::{Compression, ParquetError, ParquetFile, ParquetReader, ParquetWriter, Statistics};
 pub use path::Path;
 pub use typed::SchemaDecoder;
-pub use value::{Row, RowError, Value, field};
+pub use value::{Row, RowError, Value, drop_row, field};

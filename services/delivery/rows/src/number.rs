@@ -137,6 +137,7 @@ impl Value<'_> {
             Value::Long(value) => (value.unsigned_abs() <= DOUBLE_INTEGER_MAX).then_some(*value as f64),
             Value::Float(value) => Some((*value).into()),
             Value::Double(value) => Some(*value),
+            Value::Number(text) if is_short(text) => text.parse().ok(),
             _ => {
                 let text = self.number_text()?;
                 text.parse().ok().filter(|double: &f64| is_short(&text) || reads_back(double, &text))

@@ -53,6 +53,27 @@ pub fn field<'r, 'a>(row: &'r Row<'a>, name: &str) -> Option<&'r Value<'a>> {
     row.iter().find(|(known, _)| known == name).map(|(_, value)| value)
 }
 
+/// Faster than `drop`, which calls a recursive destructor also for the values that own nothing.
+pub fn drop_row(row: Row<'_>) {
+    let owns_nothing = |field: &(Cow<str>, Value)| {
+        matches!(
+            field,
+            (
+                Cow::Borrowed(_),
+                Value::Null
+                    | Value::Boolean(_)
+                    | Value::Long(_)
+                    | Value::Timestamp { .. }
+                    | Value::String(Cow::Borrowed(_))
+                    | Value::Number(Cow::Borrowed(_))
+            )
+        )
+    };
+    if row.iter().all(owns_nothing) {
+        row.into_iter().for_each(std::mem::forget);
+    }
+}
+
 impl<'a> Value<'a> {
     pub fn as_str(&self) -> Option<&str> {
         if let Value::String(text) = self { Some(text) } else { None }

@@ -54,6 +54,8 @@ pub(super) struct Runner {
     partition_error: Option<TaskError>,
     /// When the previous batch was complete.
     closed_at: Instant,
+    /// The number of records in the last batch.
+    closed_records: usize,
     check_at: Instant,
     maintain_at: Instant,
     refresh_at: Instant,
@@ -83,6 +85,7 @@ impl Runner {
             stored: Progress::default(),
             partition_error: None,
             closed_at: now,
+            closed_records: 0,
             check_at: now,
             maintain_at: now + MAINTENANCE_INTERVAL,
             refresh_at: now,
@@ -211,6 +214,8 @@ impl Runner {
         self.enter(Step::Reading);
         let Definition { batch_bytes, interval, .. } = self.task.definition;
         let (mut collected, mut due, mut started) = (Collected::default(), None, self.now());
+        // A list that grows leaves its earlier copies as gaps in the heap.
+        collected.records.reserve(self.closed_records + self.closed_records / 16);
         while collected.bytes < batch_bytes && !source.is_finished() && due.is_none_or(|due| self.now() < due)
         {
             if self.now() >= self.check_at {
@@ -241,7 +246,7 @@ impl Runner {
     }
 
     fn close(&mut self, collected: &mut Collected) {
-        self.closed_at = self.now();
+        (self.closed_at, self.closed_records) = (self.now(), collected.records.len());
         collected.records.sort_by_cached_key(|record| (record.partition, record.offset));
         for (partition, offsets) in collected.gaps.drain(..) {
             self.note_gap(partition, offsets);

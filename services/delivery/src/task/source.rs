@@ -106,7 +106,8 @@ fn options(batch_bytes: usize) -> ConsumerOptions {
 
 impl Source {
     pub(super) fn new(kafka: &Connections, topic: &str, topic_id: Uuid, batch_bytes: usize) -> Source {
-        Source::with(Consumer::new(kafka.clone(), options(batch_bytes)), kafka, topic, topic_id)
+        // A task has twice the memory of its batch, and encoding needs most of the second half.
+        Source::with(Consumer::new(kafka.clone(), options(batch_bytes / 4)), kafka, topic, topic_id)
     }
 
     /// For a function. Each partition may keep a fetch, so their size depends on the number of partitions.

@@ -8,28 +8,49 @@ use std::mem::take;
 
 use bytes::Bytes;
 use parquet::basic::{Repetition, Type as Physical};
-use parquet::column::writer::{ColumnWriter, ColumnWriterImpl};
-use parquet::data_type::{ByteArray, DataType};
+use parquet::column::writer::ColumnWriter;
+use parquet::data_type::ByteArray;
 use parquet::errors::{ParquetError, Result as Written};
+use parquet::file::properties::WriterPropertiesPtr;
 use parquet::file::writer::SerializedRowGroupWriter;
-use parquet::schema::types::TypePtr;
+use parquet::schema::types::{ColumnDescPtr, TypePtr};
 
-use super::types;
-use crate::column::find_from;
+use super::levels::Levels;
+use super::slots::Slots;
+use super::strings::Strings;
+use super::{SAMPLE_VALUES, is_worth_a_dictionary, types};
+use crate::column::{find_from, is_same_name};
 use crate::fault::Fault;
 use crate::fit::{misfit, no_column, null_key};
 use crate::{Column, Row, Type, Value};
 
-const SAMPLE_VALUES: usize = 2048;
+/// The memory of a value, without its text.
+const VALUE_BYTES: usize = 12;
 
 pub(super) struct Buffer {
     column: Column,
     is_required: bool,
-    slots: Vec<u32>,
+    slots: Slots,
     /// For each value, where its entries or bytes end.
     ends: Vec<u32>,
     data: Data,
     children: Vec<Buffer>,
+}
+
+/// A row group that is being written.
+pub(super) struct Group<'a> {
+    pub(super) writer: SerializedRowGroupWriter<'a, Vec<u8>>,
+    /// The primitive columns that it still lacks.
+    pub(super) columns: std::vec::IntoIter<ColumnDescPtr>,
+    pub(super) properties: WriterPropertiesPtr,
+    /// Gets the number of NaNs in each column.
+    pub(super) nans: &'a mut Vec<u64>,
+}
+
+impl Group<'_> {
+    pub(super) fn close(self) -> Written<()> {
+        self.writer.close().map(drop)
+    }
 }
 
 enum Data {
@@ -49,16 +70,23 @@ pub(super) fn push_fields(
     row: &Row,
     size_bytes: &mut usize,
 ) -> Result<(), Fault> {
-    let mut next = 0;
+    let (mut next, mut filled) = (0, 0);
     for (name, value) in row.iter().filter(|(_, value)| !value.is_null()) {
-        let at = find_from(fields, &mut next, |field| field.column.name == *name)
+        let at = find_from(fields, &mut next, |field| is_same_name(&field.column.name, name))
             .ok_or_else(|| no_column(name))?;
-        if fields[at].slots.last() == Some(&slot) {
+        let field = &mut fields[at];
+        if field.slots.ends_with(slot) {
             return Err(Fault::new("the name occurs twice").in_field(name));
         }
-        fields[at].push(slot, value, size_bytes).map_err(|fault| fault.in_field(name))?;
+        if field.push_usual(slot, value, size_bytes).is_none() {
+            field.push(slot, value, size_bytes).map_err(|fault| fault.in_field(name))?;
+        }
+        filled += 1;
     }
-    match fields.iter().find(|field| field.is_required && field.slots.last() != Some(&slot)) {
+    if filled == fields.len() {
+        return Ok(());
+    }
+    match fields.iter().find(|field| field.is_required && !field.slots.ends_with(slot)) {
         Some(field) => Err(required().in_field(&field.column.name)),
         None => Ok(()),
     }
@@ -86,10 +114,10 @@ pub(super) fn reshape(
             }
             _ => {
                 let mut changed = Buffer { is_required: buffer.is_required, ..Buffer::new(column) };
-                for slot in &buffer.slots {
+                for slot in buffer.slots.iter() {
                     let value =
-                        buffer.value(*slot).ok_or_else(|| Fault::new("a buffered value is invalid"))?;
-                    changed.push(*slot, &value, size_bytes)?;
+                        buffer.value(slot).ok_or_else(|| Fault::new("a buffered value is invalid"))?;
+                    changed.push(slot, &value, size_bytes)?;
                 }
                 *buffer = changed;
             }
@@ -123,7 +151,7 @@ impl Buffer {
         Buffer {
             column: column.clone(),
             is_required: false,
-            slots: Vec::new(),
+            slots: Slots::default(),
             ends: Vec::new(),
             data,
             children,
@@ -154,12 +182,40 @@ impl Buffer {
         index.checked_sub(1).map_or(0, |before| self.ends[before])
     }
 
+    /// Like `push`, for the most frequent pairs of a type and a value. None, without a change, for other pairs.
+    #[inline(always)]
+    fn push_usual(&mut self, slot: u32, value: &Value, size_bytes: &mut usize) -> Option<()> {
+        match (value, &self.column.kind, &mut self.data) {
+            (Value::String(text), Type::String, Data::Bytes(data)) => {
+                self.ends.push((data.len() + text.len()).try_into().ok()?);
+                data.extend_from_slice(text.as_bytes());
+                *size_bytes += text.len();
+            }
+            (Value::Long(value), Type::Long, Data::Long(data)) => data.push(*value),
+            (Value::Long(value), Type::Int, Data::Int(data)) => data.push((*value).try_into().ok()?),
+            (Value::Boolean(value), _, Data::Boolean(data)) => data.push(*value),
+            (Value::Number(_) | Value::Double(_), _, Data::Double(data)) => data.push(value.exact_double()?),
+            (
+                Value::Timestamp { micros, has_zone },
+                Type::Timestamp { has_zone: wanted },
+                Data::Long(data),
+            ) if has_zone == wanted => data.push(*micros),
+            _ => return None,
+        }
+        *size_bytes += VALUE_BYTES;
+        self.slots.push(slot);
+        Some(())
+    }
+
     /// After an error the caller must `truncate`.
     fn push(&mut self, slot: u32, value: &Value, size_bytes: &mut usize) -> Result<(), Fault> {
         if value.is_null() {
             return if self.is_required { Err(required()) } else { Ok(()) };
         }
-        *size_bytes += 12;
+        if self.push_usual(slot, value, size_bytes).is_some() {
+            return Ok(());
+        }
+        *size_bytes += VALUE_BYTES;
         if matches!(self.data, Data::Nested) {
             self.push_nested(value, size_bytes)?;
         } else {
@@ -208,14 +264,12 @@ impl Buffer {
         Ok(())
     }
 
-    #[inline]
     fn push_primitive(&mut self, value: &Value, size_bytes: &mut usize) -> Option<()> {
         let kind = &self.column.kind;
         if let Data::Bytes(data) = &mut self.data {
             let start = data.len();
-            match (kind, value) {
-                (Type::String, Value::String(text)) => data.extend_from_slice(text.as_bytes()),
-                (Type::Json, _) => value.write_json(data),
+            match kind {
+                Type::Json => value.write_json(data),
                 _ => match (value.fit_primitive(kind)?, kind) {
                     (Value::String(text), _) => data.extend_from_slice(text.as_bytes()),
                     (Value::Bytes(bytes), _) => data.extend_from_slice(&bytes),
@@ -230,17 +284,6 @@ impl Buffer {
             self.ends.push(data.len().try_into().ok()?);
             return Some(());
         }
-        match (&mut self.data, kind, value) {
-            (Data::Long(data), Type::Long, Value::Long(value)) => data.push(*value),
-            (Data::Int(data), Type::Int, Value::Long(value)) => data.push((*value).try_into().ok()?),
-            (Data::Boolean(data), _, Value::Boolean(value)) => data.push(*value),
-            (Data::Double(data), _, _) => data.push(value.exact_double()?),
-            _ => return self.push_converted(value),
-        }
-        Some(())
-    }
-
-    fn push_converted(&mut self, value: &Value) -> Option<()> {
         match (&mut self.data, value.fit_primitive(&self.column.kind)?) {
             (Data::Int(data), Value::Long(value)) => data.push(value.try_into().ok()?),
             (Data::Int(data), Value::Date { days }) => data.push(days),
@@ -249,6 +292,7 @@ impl Buffer {
             (Data::Long(data), Value::Time { micros } | Value::Timestamp { micros, .. }) => data.push(micros),
             (Data::Long(data), Value::Decimal { unscaled, .. }) => data.push(unscaled.try_into().ok()?),
             (Data::Float(data), Value::Float(value)) => data.push(value),
+            (Data::Double(data), Value::Double(value)) => data.push(value),
             _ => return None,
         }
         Some(())
@@ -256,8 +300,8 @@ impl Buffer {
 
     /// Keeps the values of the slots below `slot_end`.
     pub(super) fn truncate(&mut self, slot_end: u32) {
-        let count = self.slots.partition_point(|slot| *slot < slot_end);
-        self.slots.truncate(count);
+        self.slots.keep_below(slot_end);
+        let count = self.slots.len();
         self.ends.truncate(count);
         let end = self.ends.last().copied().unwrap_or(0);
         match &mut self.data {
@@ -275,7 +319,7 @@ impl Buffer {
     }
 
     fn value(&self, slot: u32) -> Option<Value<'_>> {
-        let Ok(index) = self.slots.binary_search(&slot) else { return Some(Value::Null) };
+        let Some(index) = self.slots.position(slot) else { return Some(Value::Null) };
         let (kind, children) = (&self.column.kind, &self.children);
         let range = || self.start(index)..self.ends[index];
         Some(match (&self.data, kind) {
@@ -310,7 +354,7 @@ impl Buffer {
         fn has_repeats<T: Ord>(values: impl Iterator<Item = T>) -> bool {
             let mut sample: Vec<T> = values.take(SAMPLE_VALUES).collect();
             sample.sort_unstable();
-            sample.is_empty() || sample.windows(2).filter(|it| it[0] == it[1]).count() * 16 > sample.len()
+            sample.is_empty() || is_worth_a_dictionary(sample.chunk_by(T::eq).count(), sample.len())
         }
         let range = |at: usize| self.start(at) as usize..self.ends[at] as usize;
         let has_repeats = match &self.data {
@@ -320,32 +364,50 @@ impl Buffer {
             Data::Long(data) => has_repeats(data.iter().copied()),
             Data::Float(data) => has_repeats(data.iter().map(|value| i64::from(value.to_bits()))),
             Data::Double(data) => has_repeats(data.iter().map(|value| value.to_bits().cast_signed())),
+            // `Strings` decides for each row group.
+            Data::Bytes(_) if types::physical(&self.column.kind) == Physical::BYTE_ARRAY => false,
             Data::Bytes(data) => has_repeats((0..self.ends.len()).map(|at| &data[range(at)])),
         };
         repeats.push(has_repeats);
     }
 
-    /// Writes the primitive columns and empties the buffers. Appends the number of NaNs in each to `nans`.
-    pub(super) fn write(
-        &mut self,
-        outer: &Levels,
-        group: &mut SerializedRowGroupWriter<'_, Vec<u8>>,
-        nans: &mut Vec<u64>,
-    ) -> Written<()> {
-        let (slots, ends) = (take(&mut self.slots), take(&mut self.ends));
-        let mut levels = if self.is_required { outer.clone() } else { outer.of_optional(&slots) };
+    /// Writes the primitive columns and empties the buffers.
+    pub(super) fn write(&mut self, outer: &Levels, group: &mut Group<'_>) -> Written<()> {
+        self.write_values(outer, group)?;
+        self.slots = Slots::default();
+        recycle(&mut self.ends);
+        match &mut self.data {
+            Data::Nested => {}
+            Data::Boolean(data) => recycle(data),
+            Data::Int(data) => recycle(data),
+            Data::Long(data) => recycle(data),
+            Data::Float(data) => recycle(data),
+            Data::Double(data) => recycle(data),
+            Data::Bytes(data) => recycle(data),
+        }
+        Ok(())
+    }
+
+    fn write_values(&mut self, outer: &Levels, group: &mut Group<'_>) -> Written<()> {
+        let ends = &self.ends;
+        let mut levels = if self.is_required { outer.clone() } else { outer.of_optional(&self.slots) };
         if matches!(self.data, Data::Nested) {
             if !matches!(self.column.kind, Type::Struct(_)) {
-                levels = levels.of_entries(&ends);
+                levels = levels.of_entries(ends);
             }
-            return self.children.iter_mut().try_for_each(|child| child.write(&levels, group, nans));
+            return self.children.iter_mut().try_for_each(|child| child.write(&levels, group));
         }
-        let mut writer = group.next_column()?.expect("the schema has the columns of the buffers");
-        nans.push(match &self.data {
+        let column = group.columns.next().expect("the schema has the columns of the buffers");
+        group.nans.push(match &self.data {
             Data::Float(data) => data.iter().filter(|value| value.is_nan()).count() as u64,
             Data::Double(data) => data.iter().filter(|value| value.is_nan()).count() as u64,
             _ => 0,
         });
+        if let (Data::Bytes(data), Physical::BYTE_ARRAY) = (&self.data, column.physical_type()) {
+            let (chunk, closed) = Strings { bytes: data, ends }.encode(&levels, column, &group.properties)?;
+            return group.writer.append_column(&chunk, closed);
+        }
+        let mut writer = group.writer.next_column()?.expect("the schema has this column");
         let arrays = |data: &mut Vec<u8>| {
             let (bytes, mut start) = (Bytes::from(take(data)), 0);
             ends.iter().map(move |end| {
@@ -353,12 +415,21 @@ impl Buffer {
             })
         };
         match (&mut self.data, writer.untyped()) {
-            (Data::Boolean(data), ColumnWriter::BoolColumnWriter(out)) => levels.write(take(data), out),
-            (Data::Int(data), ColumnWriter::Int32ColumnWriter(out)) => levels.write(take(data), out),
-            (Data::Long(data), ColumnWriter::Int64ColumnWriter(out)) => levels.write(take(data), out),
-            (Data::Float(data), ColumnWriter::FloatColumnWriter(out)) => levels.write(take(data), out),
-            (Data::Double(data), ColumnWriter::DoubleColumnWriter(out)) => levels.write(take(data), out),
-            (Data::Bytes(data), ColumnWriter::ByteArrayColumnWriter(out)) => levels.write(arrays(data), out),
+            (Data::Boolean(data), ColumnWriter::BoolColumnWriter(out)) => {
+                levels.write(data.iter().copied(), out)
+            }
+            (Data::Int(data), ColumnWriter::Int32ColumnWriter(out)) => {
+                levels.write(data.iter().copied(), out)
+            }
+            (Data::Long(data), ColumnWriter::Int64ColumnWriter(out)) => {
+                levels.write(data.iter().copied(), out)
+            }
+            (Data::Float(data), ColumnWriter::FloatColumnWriter(out)) => {
+                levels.write(data.iter().copied(), out)
+            }
+            (Data::Double(data), ColumnWriter::DoubleColumnWriter(out)) => {
+                levels.write(data.iter().copied(), out)
+            }
             (Data::Bytes(data), ColumnWriter::FixedLenByteArrayColumnWriter(out)) => {
                 levels.write(arrays(data).map(Into::into), out)
             }
@@ -368,70 +439,8 @@ impl Buffer {
     }
 }
 
-/// Parquet's levels down to one column. The positions whose definition level is `defined` have a value.
-#[derive(Clone, Default)]
-pub(super) struct Levels {
-    definitions: Vec<i16>,
-    /// Empty outside of lists and maps.
-    repetitions: Vec<i16>,
-    defined: i16,
-    repeated: i16,
-}
-
-impl Levels {
-    pub(super) fn of_rows(rows: u32) -> Levels {
-        Levels { definitions: vec![0; rows as usize], ..Levels::default() }
-    }
-
-    fn of_optional(&self, slots: &[u32]) -> Levels {
-        let (mut levels, mut slots) = (self.clone(), slots.iter().peekable());
-        for (slot, level) in (0..).zip(levels.definitions.iter_mut().filter(|level| **level == self.defined))
-        {
-            *level += i16::from(slots.next_if_eq(&&slot).is_some());
-        }
-        Levels { defined: self.defined + 1, ..levels }
-    }
-
-    fn of_entries(&self, ends: &[u32]) -> Levels {
-        let mut levels =
-            Levels { defined: self.defined + 1, repeated: self.repeated + 1, ..Levels::default() };
-        let (mut ends, mut start) = (ends.iter(), 0);
-        for (at, level) in self.definitions.iter().enumerate() {
-            let end =
-                if *level == self.defined { *ends.next().expect("each list has an end") } else { start };
-            let length = levels.definitions.len() + (end - start).max(1) as usize;
-            levels.definitions.resize(length, *level + i16::from(end > start));
-            levels.repetitions.push(self.repetitions.get(at).copied().unwrap_or(0));
-            levels.repetitions.resize(length, levels.repeated);
-            start = end;
-        }
-        levels
-    }
-
-    /// Writes in small batches, because the library needs 32 bytes for each string. A batch ends with a row.
-    fn write<T: DataType>(
-        &self,
-        values: impl IntoIterator<Item = T::T>,
-        out: &mut ColumnWriterImpl<'_, T>,
-    ) -> Written<()> {
-        let (mut values, mut batch, mut start) = (values.into_iter(), Vec::new(), 0);
-        while start < self.definitions.len() {
-            let mut end = self.definitions.len().min(start + 1024);
-            while self.repetitions.get(end).is_some_and(|level| *level > 0) {
-                end += 1;
-            }
-            let definitions = &self.definitions[start..end];
-            batch.clear();
-            batch.extend(
-                values.by_ref().take(definitions.iter().filter(|level| **level == self.defined).count()),
-            );
-            out.write_batch(
-                &batch,
-                (self.defined > 0).then_some(definitions),
-                self.repetitions.get(start..end),
-            )?;
-            start = end;
-        }
-        Ok(())
-    }
+/// Keeps the memory for a row group like the last one.
+fn recycle<T>(values: &mut Vec<T>) {
+    values.shrink_to(values.len() * 2);
+    values.clear();
 }

@@ -10,14 +10,13 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{SchemaDescriptor, Type as Node};
 
-use super::buffer::{self, Buffer, Levels};
-use super::{ParquetError, ParquetReader, Statistics, statistics};
+use super::buffer::{self, Buffer, Group};
+use super::levels::Levels;
+use super::{DICTIONARY_BYTES_MAX, ParquetError, ParquetReader, Statistics, statistics};
 use crate::{Column, Columns, Row, RowError, Type};
 
 const GROUP_BYTES_MAX: usize = 12 << 20;
 const GROUP_ROWS_MAX: u32 = 1 << 20;
-/// A column continues without its dictionary when that has this size.
-const DICTIONARY_BYTES_MAX: usize = 512 << 10;
 const BOUND_BYTES_MAX: usize = 64;
 /// The column `file_path` of Iceberg's position deletes. Readers need its whole bounds to skip a delete file.
 const FILE_PATH_ID: i32 = 2_147_483_546;
@@ -184,6 +183,7 @@ impl ParquetWriter {
             })
             .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
             .set_statistics_enabled(EnabledStatistics::Chunk)
+            .set_offset_index_disabled(true)
             .set_statistics_truncate_length((!has_paths).then_some(BOUND_BYTES_MAX));
         // A dictionary of unique values costs time and space. The first row group decides for the file.
         let mut repeats = Vec::new();
@@ -200,8 +200,14 @@ impl ParquetWriter {
             return Ok(());
         }
         let (mut file, levels) = (self.take_file()?, Levels::of_rows(take(&mut self.buffered_rows)));
-        let mut group = file.next_row_group()?;
-        self.buffers.iter_mut().try_for_each(|buffer| buffer.write(&levels, &mut group, &mut self.nans))?;
+        let (columns, properties) = (file.schema_descr().columns().to_vec(), Arc::clone(file.properties()));
+        let mut group = Group {
+            writer: file.next_row_group()?,
+            columns: columns.into_iter(),
+            properties,
+            nans: &mut self.nans,
+        };
+        self.buffers.iter_mut().try_for_each(|buffer| buffer.write(&levels, &mut group))?;
         group.close()?;
         (self.file, self.buffered_bytes) = (Some(file), 0);
         Ok(())

@@ -134,6 +134,46 @@ fn only_columns_with_repeated_values_get_a_dictionary() {
     assert_eq!(has_dictionary, [false, true, false, true]);
 }
 
+/// Columns of strings over several pages: `nN` has N distinct values, and `late` outgrows its dictionary.
+pub(super) fn file_of_many_strings(compression: Compression) -> (ParquetFile, Vec<String>) {
+    let mut writer = ParquetWriter::growing(Columns::default(), compression);
+    let mut texts = Vec::new();
+    for at in 0..21_003 {
+        let cycles = [1, 2, 3, 256, 257].map(|count| format!(r#""n{count}":"{}""#, at % count)).join(",");
+        let (late, runs) = (if at < 3000 { 0 } else { at }, if at < 600 { at / 2 } else { at / 1100 + 280 });
+        let list = [r#""a",null,"""#, "", r#""é""#][at % 3];
+        let rare = if at % 20_999 == 0 { r#","rare":"r""# } else { "" };
+        texts.push(format!(r#"{{{cycles},"late":"{late:070}","runs":"{runs}","list":[{list}]{rare}}}"#));
+        writer.push(&row(&texts[at]), None).unwrap();
+    }
+    (writer.finish().unwrap(), texts)
+}
+
+#[test]
+fn strings_cross_pages_and_the_limits_of_dictionaries() {
+    let (file, texts) = file_of_many_strings(Compression::None);
+    let read = ParquetReader::all(file.bytes.clone()).unwrap().map(Result::unwrap);
+    let present = read.map(|row| row.into_iter().filter(|(_, value)| !value.is_null()).collect::<Vec<_>>());
+    assert!(present.eq(texts.iter().map(|text| row(text))));
+    let file = SerializedFileReader::new(file.bytes).unwrap();
+    let [.., late, runs, _, rare] = file.metadata().row_group(0).columns() else { panic!("too few columns") };
+    assert!(late.dictionary_page_offset().is_none() && runs.dictionary_page_offset().is_some());
+    assert_eq!(rare.statistics().unwrap().null_count_opt(), Some(21_001));
+    let bounds = runs.statistics().map(|it| [it.min_bytes_opt().unwrap(), it.max_bytes_opt().unwrap()]);
+    assert_eq!(bounds, Some(["0", "99"].map(str::as_bytes)));
+}
+
+#[test]
+fn names_that_differ_in_any_byte_are_different_columns() {
+    for (length, at) in (1..20).flat_map(|length| (0..length).map(move |at| (length, at))) {
+        let (name, mut other) = ("a".repeat(length), "a".repeat(length));
+        other.replace_range(at..=at, "b");
+        let mut writer = ParquetWriter::new(&[Column::new(&name, Type::Long)], Compression::None);
+        assert!(writer.push(&Value::Long(1).into_row(&other), None).is_err(), "{other}");
+        writer.push(&Value::Long(1).into_row(&name), None).unwrap();
+    }
+}
+
 #[test]
 fn rows_without_fields_are_counted() {
     fn assert_movable<T: Send>(_: &T) {}

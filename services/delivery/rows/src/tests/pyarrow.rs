@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use super::described;
-use super::parquet_file::file_of_every_type;
+use super::parquet_file::{file_of_every_type, file_of_many_strings};
 use crate::{Compression, ParquetReader, Value};
 
 const PRELUDE: &str = "
@@ -73,5 +73,20 @@ for version, codec in [('1.0', 'gzip'), ('2.0', 'snappy')]:
             r#""nested":[{"a":[1,null]},null],"map":{"1":"x"}}"#
         );
         assert_eq!(lines, [first, r#"{"at":null,"big":0,"price":null,"nested":[],"map":null}"#]);
+    }
+}
+
+#[test]
+#[ignore = "installs PyArrow"]
+fn pyarrow_reads_many_strings() {
+    let script = r"
+import json
+for row in pq.ParquetFile(pa.BufferReader(sys.stdin.buffer.read())).read(use_threads=False).to_pylist():
+    present = {name: value for name, value in row.items() if value is not None}
+    sys.stdout.buffer.write(json.dumps(present, separators=(',', ':'), ensure_ascii=False).encode())
+";
+    for compression in [Compression::Zstd, Compression::Snappy] {
+        let (file, texts) = file_of_many_strings(compression);
+        assert!(python(script, &file.bytes) == texts.concat().as_bytes());
     }
 }

@@ -57,7 +57,9 @@ impl<'a> Appends<'a> {
                 let Change::Append { mut row, columns } = change else { return Ok(true) };
                 check_reserved(&row)?;
                 origin.add_to(&mut row, record);
-                appends.push(&row, columns)
+                let pushed = appends.push(&row, columns);
+                rows::drop_row(row);
+                pushed
             });
             match pushed {
                 Ok(true) => {}

@@ -86,12 +86,20 @@ impl Origin {
     }
 
     pub(super) fn add_to(self, row: &mut Row<'_>, record: &Record) {
-        let micros = record.timestamp_ms.checked_mul(1000).filter(|micros| *micros >= 0);
-        let time = micros.map_or(Value::Null, |micros| Value::Timestamp { micros, has_zone: true });
-        let (partition, offset) = record.position_in_topic();
-        let values = [Value::Long(partition.into()), Value::Long(offset), time];
-        for (at, value) in values.into_iter().enumerate().filter(|(at, _)| self.0[*at]) {
-            row.push((ORIGIN[at].0.into(), value));
+        let (Origin([has_partition, has_offset, has_time]), (partition, offset)) =
+            (self, record.position_in_topic());
+        if has_partition {
+            row.push((ORIGIN[0].0.into(), Value::Long(partition.into())));
+        }
+        if has_offset {
+            row.push((ORIGIN[1].0.into(), Value::Long(offset)));
+        }
+        if has_time {
+            let time = match record.timestamp_ms.checked_mul(1000) {
+                Some(micros @ 0..) => Value::Timestamp { micros, has_zone: true },
+                _ => Value::Null,
+            };
+            row.push((ORIGIN[2].0.into(), time));
         }
     }
 }
