@@ -26,6 +26,11 @@ def event(number, chance):
     }
 
 
+def warm_up_s(system, scale):
+    """Only Kafka has a JIT compiler to wait for."""
+    return (40 if system == "kafka" else 3) * scale
+
+
 def compressed(system, scale):
     with Cluster(system) as cluster:
         events, chance, topic = cluster.directory / "events", random.Random(1), cluster.new_topic(100)
@@ -54,8 +59,9 @@ def flushed(system, scale):
     with Cluster(system) as cluster:
         setting = "flush.messages=1" if system == "kafka" else "weir.flush.on.acknowledge=true"
         # Requests without flushes warm up the JVM faster.
-        for config in (None, setting, setting):
-            got = cluster.load("end-to-end", topic=cluster.new_topic(4, config), rate=2000, seconds=8 * scale)
+        for config, seconds in ((None, warm_up_s(system, scale)), (setting, warm_up_s(system, scale) / 2),
+                                (setting, 10 * scale)):
+            got = cluster.load("end-to-end", topic=cluster.new_topic(4, config), rate=2000, seconds=seconds)
         yield "p50, ms", got["p50_ms"]
         yield "p99, ms", got["p99_ms"]
         yield "floor: p99 of a write and `fdatasync`, ms", plain_flush_p99_ms(cluster.directory / "plain")
@@ -90,7 +96,7 @@ def backlog(system, scale):
     with Cluster(system) as cluster:
         old, new, count = cluster.new_topic(), cluster.new_topic(), int(10e6 * scale)
         cluster.load("produce", topic=old, count=count)
-        cluster.load("steady", topic=new, rate=30_000, seconds=10 * scale)
+        cluster.load("steady", topic=new, rate=30_000, seconds=warm_up_s(system, scale) / 2)
         cluster.evict(old)
         producer = cluster.start_load("steady", topic=new, rate=30_000, seconds=500)
         yield "MB/s of the reader", cluster.load("consume", topic=old, count=count)["mb_per_s"]
@@ -100,11 +106,11 @@ def backlog(system, scale):
 
 def transactions(system, scale):
     with Cluster(system) as cluster:
-        # Only Kafka has a JIT compiler to wait for.
-        warm_up_s = (60 if system == "kafka" else 5) * scale
-        row = run(DIRECTORY / "bench", "-bootstrap", cluster.bootstrap, "-pid", cluster.nodes[1].pid,
-                  "-topic", cluster.new_topic(), "-producers", 1000, "-interval", "2s", "-retry-wait", "100ms",
-                  "-warm-up", f"{warm_up_s}s", "-duration", f"{10 * scale}s")
+        # With 1,000 producers from the start, Kafka's compiler gets too little time to catch up.
+        for producers, interval in ((20, "20ms"), (1000, "2s")):
+            row = run(DIRECTORY / "bench", "-bootstrap", cluster.bootstrap, "-pid", cluster.nodes[1].pid,
+                      "-topic", cluster.new_topic(), "-producers", producers, "-interval", interval,
+                      "-retry-wait", "100ms", "-warm-up", f"{warm_up_s(system, scale)}s", "-duration", f"{10 * scale}s")
         per_s, _, commit_p99_ms, _, _, cpu_us, _ = map(float, row.split("|")[3:-1])
         yield "transactions/s, of 500 offered", per_s
         yield "p99 of EndTxn, ms", commit_p99_ms
@@ -112,31 +118,36 @@ def transactions(system, scale):
 
 
 @contextlib.contextmanager
-def distant_host(round_trip_ms):
-    """An address at which this network namespace reaches itself with a delay."""
-    if not round_trip_ms:
-        yield "127.0.0.1"
-        return
+def distant_host():
+    """An address at which this network namespace reaches itself, and a function that sets the round trip."""
     run("ip", "tuntap", "add", "distance", "mode", "tun")
     run("ip", "address", "add", "192.0.2.1", "peer", "192.0.2.2", "dev", "distance")
     run("ip", "link", "set", "distance", "mtu", 9000, "up", "txqueuelen", 10_000)
-    relay = subprocess.Popen([DIRECTORY / "distance", "-device", "distance", "-delay", f"{round_trip_ms / 2}ms"])
+    relay = contextlib.ExitStack()
+
+    def set_round_trip(ms):
+        relay.close()
+        command = [DIRECTORY / "distance", "-device", "distance", "-delay", f"{ms / 2}ms"]
+        relay.callback(relay.enter_context(subprocess.Popen(command)).kill)
+
     try:
-        yield "192.0.2.2"
+        set_round_trip(0)
+        yield "192.0.2.2", set_round_trip
     finally:
-        relay.kill()
-        relay.wait()
+        relay.close()
         run("ip", "link", "delete", "distance")
 
 
 def distance(system, scale):
-    for round_trip_ms in (0, 2, 30):
-        with distant_host(round_trip_ms) as host, Cluster(system, size=3, peer_host=host) as cluster:
-            topic = cluster.new_topic(1)
+    with distant_host() as (host, set_round_trip), Cluster(system, size=3, peer_host=host) as cluster:
+        topic = cluster.new_topic(1)
+        cluster.load("steady", topic=topic, rate=1000, seconds=2 * warm_up_s(system, scale))
+        for round_trip_ms in (0, 2, 30):
+            set_round_trip(round_trip_ms)
+            # BBR also needs these ten seconds to forget the shorter round trip.
+            steady = cluster.load("steady", topic=topic, rate=1000, seconds=10 * scale)
             for _ in range(2):
-                steady = cluster.load("steady", topic=topic, rate=1000, seconds=8 * scale)
-            for _ in range(2):
-                fast = cluster.load("produce", topic=topic, seconds=4 * scale, batch=1_000_000, buffered=6000)
+                fast = cluster.load("produce", topic=topic, seconds=3 * scale, batch=1_000_000, buffered=6000)
             yield f"round trip of {round_trip_ms} ms: MB/s", fast["mb_per_s"]
             yield f"round trip of {round_trip_ms} ms: p99, ms", steady["p99_ms"]
 
