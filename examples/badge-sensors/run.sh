@@ -23,7 +23,7 @@ transform=function+http://$(address 0 3)/
 weir config set broker default "weir.aws.destinations=lake=file://$work/lake" "weir.aws.functions=remove-personal-fields=$transform"
 python create_stream.py
 options=(--topic firehose.badges --from earliest --interval 1s --transform "$transform")
-weir delivery create database "${options[@]}" --to "postgres://$PGHOST:$PGPORT/postgres" --set table=badges --set user=postgres
+weir delivery create database "${options[@]}" --to "postgres://postgres@$PGHOST:$PGPORT/postgres" --set table=badges
 weir delivery create search "${options[@]}" --to "opensearch+$OPENSEARCH_URL" --set index=badges
 
 mkdir "$work/gates" "$work/rsyslog"

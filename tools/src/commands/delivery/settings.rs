@@ -48,11 +48,29 @@ pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String]) -> Result<Ch
         }
     }
     let mut values = args.file.as_deref().map(read_file).transpose()?.unwrap_or_default();
+    move_user_out_of_url(&mut values)?;
+    move_user_out_of_url(&mut of_options)?;
     values.extend(of_options);
     if let Some(name) = STATE.into_iter().find(|name| *name != OWNER && values.contains_key(*name)) {
         return Err(format!("{name} is not a setting; the cluster maintains it"));
     }
     Ok(values.into_iter().map(|(name, value)| (name, Some(value).filter(|it| !it.is_empty()))).collect())
+}
+
+/// Accepts `postgres://USER@HOST/DATABASE`, as PostgreSQL's own tools do. The cluster rejects a URL that keeps an `@`,
+/// such as one with a password.
+fn move_user_out_of_url(values: &mut BTreeMap<String, String>) -> Result<(), String> {
+    if let Some((scheme @ ("postgres" | "postgresql" | "redshift"), rest)) =
+        values.get(TO).and_then(|url| url.split_once("://"))
+        && let Some((user, address)) = rest.split_once('@').filter(|(user, _)| is_name(user))
+    {
+        if values.get("user").is_some_and(|set| set != user) {
+            return Err("the URL and the setting user name different users".to_owned());
+        }
+        values
+            .extend([(TO.to_owned(), format!("{scheme}://{address}")), ("user".to_owned(), user.to_owned())]);
+    }
+    Ok(())
 }
 
 /// The name of a secret setting, whose prefix users may omit.
@@ -140,6 +158,19 @@ pub(crate) fn read_text(path: &str) -> Result<String, String> {
 mod tests {
     #![allow(clippy::disallowed_methods)]
     use super::*;
+
+    #[test]
+    fn only_a_database_user_without_a_password_leaves_the_url() {
+        let moved = |pairs: &[(&str, &str)]| {
+            let mut values = pairs.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+            move_user_out_of_url(&mut values).map(|()| values.into_values().collect::<Vec<_>>().join(" "))
+        };
+        assert_eq!(moved(&[(TO, "postgresql://app@db:1/shop")]).as_deref(), Ok("postgresql://db:1/shop app"));
+        for url in ["postgres://app:secret@db/shop", "postgres://db/a@b", "https://token@api.example"] {
+            assert_eq!(moved(&[(TO, url)]).as_deref(), Ok(url));
+        }
+        assert!(moved(&[(TO, "postgres://app@db/shop"), ("user", "other")]).is_err());
+    }
 
     #[test]
     fn a_secret_is_the_text_of_its_file_however_it_was_saved() {
