@@ -7,7 +7,7 @@ mod slots;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -123,7 +123,14 @@ impl Listener {
     }
 
     /// Serves until the future is dropped. Open connections then finish their requests and close.
-    pub async fn serve(mut self) {
+    ///
+    /// Without the box, each calling crate would compile its own HTTP server, at its own level of optimization.
+    #[inline(never)]
+    pub fn serve(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(self.accept_all())
+    }
+
+    async fn accept_all(mut self) {
         let host = &self.server.host;
         let mut slots = Slots::default();
         let (_running, stopped) = watch::channel(());

@@ -50,6 +50,12 @@ pub async fn serve(registry: &Arc<Registry>, config: ListenerConfig) -> io::Resu
         .map(|security| Tls { config: Box::new(move || security.tls()), is_optional: false });
     let listener =
         Listener::bind(&registry.host, &config.address, ListenerOptions { tls, has_http2: false }).await?;
+    Ok(start(registry, config, listener))
+}
+
+/// It is not async, so that this crate compiles the handlers. The calling crate is optimized for size.
+#[inline(never)]
+fn start(registry: &Arc<Registry>, config: ListenerConfig, listener: Listener) -> SocketAddr {
     let address = listener.local_addr();
     let site = Arc::new(Site {
         registry: Arc::clone(registry),
@@ -63,7 +69,7 @@ pub async fn serve(registry: &Arc<Registry>, config: ListenerConfig) -> io::Resu
     listener.mounts().mount(Router::new().fallback(respond));
     registry.follower.start();
     registry.host.spawn("schema registry listener", listener.serve());
-    Ok(address)
+    address
 }
 
 impl Site {

@@ -62,7 +62,7 @@ impl RuntimeApi {
         listener
             .mounts()
             .mount(axum::Router::new().fallback(move |request: Request| served.respond(request)));
-        Ok(RuntimeApi { shared, _server: Background::spawn(host, "runtime api", Box::pin(listener.serve())) })
+        Ok(RuntimeApi { shared, _server: Background::spawn(host, "runtime api", listener.serve()) })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
