@@ -13,7 +13,7 @@ script=$here/software/${1:-}.sh
 directory=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}/delivery/$1
 
 # Several test programs run at the same time.
-mkdir -p "$directory"
+mkdir -p "$(dirname "$directory")"
 exec 9> "$directory.lock"
 flock 9
 
