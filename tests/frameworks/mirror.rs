@@ -152,8 +152,8 @@ fn mirror_maker_copies_both_ways_over_kill_9() {
     }
     let dir = tempfile::tempdir().expect("a directory");
     let mirror = start(&weir, &kafka, dir.path());
-    copies_are_the_originals(&weir, &kafka);
-    copies_are_the_originals(&kafka, &weir);
+    copies_are_the_originals(&mut weir, &kafka);
+    copies_are_the_originals(&mut kafka, &weir);
     copies_follow(&mut weir, &kafka);
     copies_follow(&mut kafka, &weir);
     assert!(!mirror.log().contains("UnsupportedVersionException"), "{}", mirror.log());
@@ -176,7 +176,7 @@ fn mirror_maker_copies_both_ways_over_kill_9() {
 }
 
 /// The copy is there with its configs and all records, at the same offsets, and the group at the same place.
-fn copies_are_the_originals(from: &Side, to: &Side) {
+fn copies_are_the_originals(from: &mut Side, to: &Side) {
     let copy = copy(from);
     WAIT.until_value("the topic is copied", || to.weir(&["topic", "list"]), |list| list.contains(&copy));
     let records = from.records(from.topic);
@@ -187,6 +187,12 @@ fn copies_are_the_originals(from: &Side, to: &Side) {
     }
     let groups = || to.weir(&["group", "list"]);
     WAIT.until_value("the group is copied", groups, |list| list.contains(from.topic));
+    // MirrorMaker sends ten offset translations at a time. It loses the others if it restarts its task, as it does when
+    // it finds the heartbeat topics. These few records reach both partitions, and their translations are sent at once.
+    from.send(8);
+    assert_eq!(from.read_in_group(from.topic, from.topic, 8).len(), 8);
+    let records = from.records(from.topic);
+    WAIT.until_value("the last records are copied", || to.records(&copy), |copied| *copied == records);
     WAIT.until_value("it has read all", || to.lags(from.topic, &copy), |lags| *lags == [0, 0]);
 }
 
