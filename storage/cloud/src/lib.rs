@@ -11,7 +11,6 @@ mod client;
 mod credentials;
 mod delivery;
 mod directory;
-mod download_buffers;
 mod failure;
 mod location;
 mod multipart;

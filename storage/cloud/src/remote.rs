@@ -14,7 +14,6 @@ use object_store::{GetOptions, ObjectStoreExt, PutMode, PutPayload, UpdateVersio
 
 use crate::budget::Budget;
 use crate::client::{Client, Inputs};
-use crate::download_buffers::{DownloadBuffers, POOLED_BYTES};
 use crate::failure::{Cause, Failure};
 use crate::multipart::Multipart;
 use crate::probe::{Conditions, probe};
@@ -42,7 +41,6 @@ struct State {
     inputs: Inputs,
     entropy: Entropy,
     current: Mutex<Current>,
-    buffers: Arc<DownloadBuffers>,
     /// The latest probe and its start.
     probe: Mutex<Option<(Probe, Instant)>>,
 }
@@ -58,7 +56,6 @@ struct Current {
 pub(crate) struct Requests {
     pub(crate) client: Arc<Client>,
     prefix: String,
-    buffers: Arc<DownloadBuffers>,
 }
 
 impl Remote {
@@ -71,8 +68,7 @@ impl Remote {
         let file = inputs.read_file()?;
         let client = Arc::new(inputs.build(file.as_deref())?);
         let current = Mutex::new(Current { client, file, read_at: Instant::now() });
-        let state =
-            Arc::new(State { inputs, entropy, current, buffers: Arc::default(), probe: Mutex::new(None) });
+        let state = Arc::new(State { inputs, entropy, current, probe: Mutex::new(None) });
         Ok(Remote { state, threads: Arc::new(threads), budget })
     }
 
@@ -131,11 +127,7 @@ impl State {
                 current.file = file;
             }
         }
-        Requests {
-            client: Arc::clone(&current.client),
-            prefix: self.inputs.location.prefix.clone(),
-            buffers: Arc::clone(&self.buffers),
-        }
+        Requests { client: Arc::clone(&current.client), prefix: self.inputs.location.prefix.clone() }
     }
 }
 
@@ -239,12 +231,10 @@ impl Requests {
     }
 
     pub(crate) async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Object, StoreError> {
-        let is_part = range.is_some();
         let options = GetOptions { range: range.map(Into::into), ..Default::default() };
         let response =
             self.client.store().get_opts(&self.path(key)?, options).await.map_err(self.explain(key))?;
-        let length = response.range.end - response.range.start;
-        if length > WHOLE_OBJECT_BYTES_MAX {
+        if response.range.end - response.range.start > WHOLE_OBJECT_BYTES_MAX {
             return Err(StoreError::Failed(format!(
                 "the object {key} in {} is larger than expected: restore it from a backup of the bucket",
                 self.client.explainer.location
@@ -252,12 +242,7 @@ impl Requests {
         }
         let version =
             Version { e_tag: response.meta.e_tag.clone(), generation: response.meta.version.clone() };
-        let bytes = if is_part && POOLED_BYTES.contains(&length) {
-            self.buffers.collect(response.into_stream()).await
-        } else {
-            response.bytes().await
-        };
-        Ok(Object { bytes: bytes.map_err(self.explain(key))?, version })
+        Ok(Object { bytes: response.bytes().await.map_err(self.explain(key))?, version })
     }
 
     /// Reads one byte. The response to HEAD would not distinguish a missing object from a missing bucket.
