@@ -5,6 +5,7 @@
 //! operations (`queue.rs`) and a task (`task.rs`). `runtime.rs` starts and stops shards. Each coordinator has a `Kind`:
 //! see `group_coordinator.rs`, `transactions/coordinator.rs` and `share_state/coordinator.rs`.
 
+mod confirm;
 mod load;
 mod marker;
 mod newest_entries;

@@ -63,7 +63,7 @@ echo "2. Weir mirrors the topic, and the clients move one by one."
 old=$work/old.properties
 echo "bootstrap.servers=${bootstrap[kafka]}" > "$old"
 weir mirror create --from "$old" --topics telemetry --set forward.produce=true
-retry_for 60 weir mirror verify old --from "$old"
+weir mirror verify old --from "$old" --wait
 stop north
 start north fleet.py weir
 stop billing

@@ -37,6 +37,7 @@ pub use net::{
     Abort, Chunk, ConnectOptions, FileRegion, Listener, Net, ReadHalf, SocketOptions, Stream, WriteHalf,
 };
 pub use real::disk::Lane;
+pub use real::net::DirectReader;
 use spawn::Ends;
 pub use spawn::{Task, TaskEnded, current};
 pub use time_bounds::{TimeBounds, TimeReport};

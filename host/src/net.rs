@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use crate::File;
-use crate::real::net::{RealListener, RealRead, RealWrite};
+use crate::real::net::{DirectReader, RealListener, RealRead, RealWrite};
 use crate::sim::{PipeReader, PipeWriter, SimListener, pipe_pair};
 
 /// A file region to send to a socket. It keeps the file open.
@@ -250,6 +250,14 @@ impl ReadHalf {
         }
     }
 
+    /// None for streams with TLS or in memory.
+    pub fn direct_reader(&self) -> Option<DirectReader> {
+        match &self.0 {
+            ReadKind::Real(RealRead::Plain(tcp)) => Some(DirectReader(Arc::clone(tcp))),
+            ReadKind::Real(_) | ReadKind::Pipe(_) => None,
+        }
+    }
+
     /// The bytes that have arrived and wait for a read, or 0 if that is not known. It costs a system call.
     pub fn queued_bytes(&self) -> usize {
         match &self.0 {
@@ -286,6 +294,13 @@ impl WriteHalf {
         match &mut self.0 {
             WriteKind::Real(write) => write.write_chunks(chunks).await,
             WriteKind::Pipe(pipe) => pipe.write_chunks(chunks).await,
+        }
+    }
+
+    /// From now on, other work goes first while large file regions are sent. It has no effect with TLS in this process.
+    pub fn send_in_background(&mut self) {
+        if let WriteKind::Real(write) = &mut self.0 {
+            write.is_background = true;
         }
     }
 

@@ -21,6 +21,13 @@ use crate::segment::file_name;
 const PENDING_ENTRIES_MAX: usize = 128;
 /// The size of a time index entry, the larger of the two entry types.
 pub(crate) const ENTRY_BYTES_MAX: usize = 12;
+/// A search reads its last entries with one system call.
+const PAGE_ENTRIES: u64 = 256;
+/// An index up to this size is read entry by entry. The fixed seeds in `log/tests/crashes.rs` depend on those reads.
+const TINY_ENTRIES: u64 = 32;
+
+/// The bytes of an entry, at the front of the array.
+type Entry = [u8; ENTRY_BYTES_MAX];
 
 #[derive(Debug)]
 pub(crate) struct IndexFile {
@@ -78,8 +85,7 @@ impl IndexFile {
         Ok(self.written(fs)? + (self.pending.len() / self.entry_bytes) as u64)
     }
 
-    /// The bytes of an entry, at the front of the array.
-    pub(crate) fn entry(&mut self, fs: &Fs, n: u64) -> io::Result<[u8; ENTRY_BYTES_MAX]> {
+    pub(crate) fn entry(&mut self, fs: &Fs, n: u64) -> io::Result<Entry> {
         let written = self.written(fs)?;
         let size = self.entry_bytes;
         let mut bytes = [0; ENTRY_BYTES_MAX];
@@ -90,6 +96,38 @@ impl IndexFile {
             bytes[..size].copy_from_slice(&self.pending[at..at + size]);
         }
         Ok(bytes)
+    }
+
+    /// The last entry for which `is_before` holds, and the entry after it.
+    pub(crate) fn search(
+        &mut self,
+        fs: &Fs,
+        is_before: impl Fn(&[u8]) -> bool,
+    ) -> io::Result<(Option<Entry>, Option<Entry>)> {
+        let (written, size) = (self.written(fs)?, self.entry_bytes);
+        let (mut low, mut high) = (0, self.count(fs)?);
+        let (mut before, mut after) = (None, None);
+        let (mut page, mut loaded) = (Vec::new(), 0..0);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            if loaded.is_empty() && written > middle.max(TINY_ENTRIES) && high - low <= PAGE_ENTRIES {
+                loaded = low..high.min(written);
+                page.resize((loaded.end - low) as usize * size, 0);
+                self.open(fs)?.read_exact_at(&mut page, low * size as u64)?;
+            }
+            let mut entry = Entry::default();
+            if loaded.contains(&middle) {
+                entry[..size].copy_from_slice(&page[(middle - loaded.start) as usize * size..][..size]);
+            } else {
+                entry = self.entry(fs, middle)?;
+            }
+            if is_before(&entry) {
+                (before, low) = (Some(entry), middle + 1);
+            } else {
+                (after, high) = (Some(entry), middle);
+            }
+        }
+        Ok((before, after))
     }
 
     /// All entries, concatenated.
@@ -147,5 +185,33 @@ impl IndexFile {
     pub(crate) fn release(&mut self) {
         self.file = None;
         self.pending.shrink_to_fit();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_finds_both_neighbours_in_the_file_and_in_memory() {
+        let world = host::sim::World::new(1);
+        let disk = world.host().disk(Path::new("/index"));
+        let job = |fs: &Fs| {
+            let dir = Arc::from(Path::new("/index"));
+            fs.create_dir_all(&dir).unwrap();
+            let number = |entry: &[u8]| u64::from_be_bytes(entry[..8].try_into().unwrap());
+            for count in [0, 1, 128, 129, 256, 257, 1100] {
+                let mut index = IndexFile::new(&dir, count as i64, "index", 8, false);
+                (0..count).for_each(|n: u64| index.push(fs, &n.to_be_bytes()).unwrap());
+                for n in 0..=count {
+                    let (before, after) = index.search(fs, |entry| number(entry) < n).unwrap();
+                    let found = [before, after].map(|entry| entry.map(|entry| number(&entry)));
+                    assert_eq!(found, [n.checked_sub(1), (n < count).then_some(n)], "of {count}");
+                }
+            }
+        };
+        world
+            .block_on(std::time::Duration::from_secs(60), async move { disk.run(job).await.unwrap() })
+            .unwrap();
     }
 }

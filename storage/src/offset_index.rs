@@ -101,17 +101,8 @@ impl OffsetIndex {
             None if self.checked => return Ok(None),
             _ => {}
         }
-        let mut low = 0;
-        let mut high = self.entries.count(fs)?;
-        let mut found = None;
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.decode_entry(fs, middle)? {
-                entry if entry.0 <= relative => (found, low) = (Some(absolute(entry)), middle + 1),
-                _ => high = middle,
-            }
-        }
-        Ok(found)
+        let (before, _) = self.entries.search(fs, |entry| decode(entry).0 <= relative)?;
+        Ok(before.map(|entry| absolute(decode(&entry))))
     }
 
     /// Durably removes all entries, and returns them.
@@ -127,17 +118,8 @@ impl OffsetIndex {
 
     /// The last indexed batch position at or before `position`.
     pub(crate) fn batch_before(&mut self, fs: &Fs, position: u64) -> io::Result<u64> {
-        let mut low = 0;
-        let mut high = self.entries.count(fs)?;
-        let mut found = 0;
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match u64::from(self.decode_entry(fs, middle)?.1) {
-                at if at <= position => (found, low) = (at, middle + 1),
-                _ => high = middle,
-            }
-        }
-        Ok(found)
+        let (before, _) = self.entries.search(fs, |entry| u64::from(decode(entry).1) <= position)?;
+        Ok(before.map_or(0, |entry| decode(&entry).1.into()))
     }
 
     /// The last offset of the first indexed batch at or after `position`.
@@ -145,17 +127,8 @@ impl OffsetIndex {
         if self.last.is_none_or(|(_, last)| u64::from(last) < position) {
             return Ok(None);
         }
-        let mut low = 0;
-        let mut high = self.entries.count(fs)?;
-        let mut found = None;
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.decode_entry(fs, middle)? {
-                (offset, at) if u64::from(at) >= position => (found, high) = (Some(offset), middle),
-                _ => low = middle + 1,
-            }
-        }
-        Ok(found.map(|offset| self.base_offset + i64::from(offset)))
+        let (_, after) = self.entries.search(fs, |entry| u64::from(decode(entry).1) < position)?;
+        Ok(after.map(|entry| self.base_offset + i64::from(decode(&entry).0)))
     }
 
     pub(crate) fn count(&mut self, fs: &Fs) -> io::Result<u64> {

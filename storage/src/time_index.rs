@@ -78,20 +78,8 @@ impl TimeIndex {
 
     /// The offset of the last entry below `timestamp`. All earlier records have smaller timestamps than `timestamp`.
     pub(crate) fn lookup(&mut self, fs: &Fs, timestamp: i64) -> io::Result<i64> {
-        let mut low = 0;
-        let mut high = self.entries.count(fs)?;
-        let mut found = self.base_offset;
-        while low < high {
-            let middle = low + (high - low) / 2;
-            let (t, offset) = self.decode_entry(fs, middle)?;
-            if t < timestamp {
-                found = self.base_offset + i64::from(offset);
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        Ok(found)
+        let (before, _) = self.entries.search(fs, |entry| decode(entry).0 < timestamp)?;
+        Ok(self.base_offset + before.map_or(0, |entry| i64::from(decode(&entry).1)))
     }
 
     /// The largest timestamp of the index, and its offset. Call `check` first.

@@ -138,8 +138,11 @@ def measure_producer(producer, value):
     weir("topic", "create", "steady", "-p", "1")
     sample(1)
     alone, beside = [], []
-    for turn in range(2):
-        alone += sample(5)
+    for turn in range(3):
+        for _ in range(15):
+            # This process also asks the catalog during a backfill, which makes its next record slower.
+            total("weir")
+            alone += sample(0.5)
         beside += backfill(f"backfill{turn}")
     print(
         f"weir: a producer's p99 is {p99(alone):.3f} ms alone and {p99(beside):.3f} ms during a backfill "

@@ -97,6 +97,16 @@ download() { # FIRST-PARTITION LAST-PARTITION
     "${transfers[@]}" | awk '{s += $1} END {printf "%.0f", s}'
 }
 
+# The CPU seconds per GB of a program that only passes downloads on to a socket.
+floor() { # FIRST-PARTITION LAST-PARTITION
+  local listening
+  {
+    read -r listening
+    endpoint=http://127.0.0.1:$listening downloads=1 download "$@" > /dev/null
+    cat
+  } < <(timeout 600 python3 tests/bench/relay.py $((port + 5)))
+}
+
 # The first download fills the page cache of the store for both readers. The broker's cache does not have the records.
 old() { # STORE FIRST-PARTITION LAST-PARTITION
   local store=$1
@@ -109,7 +119,7 @@ old() { # STORE FIRST-PARTITION LAST-PARTITION
   seconds=$(seconds_of client consume large "$@" "$old_mb")
   through=$(calculate "$count * $old_mb / $seconds")
   echo "| $store | $count | $plain | $through | $(calculate "100 * $through / $plain") % |" \
-    "$(calculate "($(cpu) - $before) * 1000 / ($count * $old_mb)" 2) |"
+    "$(calculate "($(cpu) - $before) * 1000 / ($count * $old_mb)" 2) | $(floor "$@") |"
 }
 
 is_in_sync() { weir topic describe "$1" -o json | tr -d ' \n' | grep -oE '"isr":\[[12],[12]\]' | wc -l | grep -qx 4; }
@@ -150,8 +160,8 @@ await has_at_most large local_bytes 3
 local_mb=$(($(total large local_bytes) / 1000000))
 
 echo
-echo "| store | partitions with old records | $downloads parallel downloads MB/s | through Weir MB/s | ratio | broker CPU s/GB |"
-echo '|---|---|---|---|---|---|'
+echo "| store | partitions with old records | $downloads parallel downloads MB/s | through Weir MB/s | ratio | broker CPU s/GB | floor |"
+echo '|---|---|---|---|---|---|---|'
 old loopback 0 0
 old loopback 1 3
 kill "$broker"

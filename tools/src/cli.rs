@@ -135,7 +135,8 @@ pub struct ServerArgs {
     /// Override a setting of the file and the environment; may be repeated
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub set: Vec<String>,
-    /// Also serve the schema registry on 127.0.0.1:8081. A busy port is only a warning
+    /// Also serve the schema registry on 127.0.0.1:8081 and the AWS APIs on 127.0.0.1:4567, and allow local
+    /// deliveries. A busy port is only a warning
     #[arg(long)]
     pub dev: bool,
     /// Validate the configuration, including certificates and keys, and exit

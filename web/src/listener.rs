@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ const HANDSHAKES_MAX: usize = 64;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A connection whose client stops reading is closed, which frees the memory of its response.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long an HTTP/1 connection waits for the whole header of its next request. Load balancers expect to close first.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(900);
 /// The wait after an error such as too many open files.
 const ACCEPT_RETRY_WAIT: Duration = Duration::from_secs(1);
 /// The first byte of a TLS connection. No HTTP request starts with it.
@@ -172,20 +175,32 @@ impl Server {
         let abort = stream.abort_handle();
         let Some((io, peer)) = self.establish(stream).await else { return };
         let mut builder = auto::Builder::new(Runtime::new(&self.host));
+        builder.http1().timer(Runtime::new(&self.host)).header_read_timeout(HEADER_TIMEOUT);
         if self.options.has_http2 {
             http2::set_limits(&mut builder, &self.host);
         } else {
             builder = builder.http1_only();
         }
-        let service =
-            service_fn(move |request| Arc::clone(&self).respond(request, peer.clone(), abort.clone()));
+        let has_request = AtomicBool::new(false);
+        let service = service_fn(|request| {
+            has_request.store(true, Ordering::Relaxed);
+            Arc::clone(&self).respond(request, peer.clone(), abort.clone())
+        });
+        // hyper has no time-out until it knows the version of HTTP.
+        let silence = async {
+            self.host.clock().sleep(HEADER_TIMEOUT).await;
+            if has_request.load(Ordering::Relaxed) {
+                std::future::pending::<()>().await;
+            }
+        };
         let mut connection = pin!(builder.serve_connection(TokioIo::new(io), service));
         // Cancellation is safe: the connection keeps its state. Its errors concern only its client.
         tokio::select! {
-            biased;
-            _ = connection.as_mut() => return,
-            _ = stopped.changed() => {}
-        }
+                    biased;
+                    _ = connection.as_mut() => return,
+                    () = silence => return,
+        _ = stopped.changed() => {}
+                }
         connection.as_mut().graceful_shutdown();
         let _ = connection.await;
     }

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
-use host::{Chunk, ReadHalf, Stream, WriteHalf};
+use host::{Chunk, DirectReader, ReadHalf, Stream, WriteHalf};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A buffer of this size exists only from the arrival of data until it is consumed.
@@ -26,6 +26,8 @@ pub(crate) struct Socket {
     /// The next read. It starts when it is polled.
     reading: Operation<ReadHalf, Bytes>,
     received: Bytes,
+    /// If the stream has it, only `peek` uses `reading`.
+    direct: Option<DirectReader>,
     /// None while `writing` has it.
     write: Option<WriteHalf>,
     writing: Option<Operation<WriteHalf, ()>>,
@@ -49,6 +51,7 @@ impl Socket {
     pub(crate) fn new(stream: Stream) -> Socket {
         let (read_half, write_half) = stream.split();
         Socket {
+            direct: read_half.direct_reader(),
             reading: read(read_half),
             received: Bytes::new(),
             write: Some(write_half),
@@ -67,14 +70,18 @@ impl Socket {
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.received.is_empty() {
             let Poll::Ready((half, received)) = self.reading.as_mut().poll(cx) else {
-                // hyper's tunnel waits for the response to a request that it has not flushed.
-                ready!(self.poll_written(cx))?;
-                return Poll::Pending;
+                return self.wait_for_input(cx);
             };
             self.reading = read(half);
             self.received = received?;
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Continues the running write, because hyper's tunnel waits for the response to a request that it has not flushed.
+    fn wait_for_input(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_written(cx))?;
+        Poll::Pending
     }
 
     fn poll_written(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -92,6 +99,12 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if let Some(direct) = self.direct.as_ref().filter(|_| self.received.is_empty()) {
+            return match direct.poll_read(cx, into) {
+                Poll::Pending => self.wait_for_input(cx),
+                read => read,
+            };
+        }
         ready!(self.poll_receive(cx))?;
         let length = self.received.len().min(into.remaining());
         into.put_slice(&self.received[..length]);

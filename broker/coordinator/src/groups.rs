@@ -7,7 +7,7 @@ pub(crate) mod consumer;
 mod group;
 pub(crate) mod offsets;
 pub(crate) mod operation;
-mod records;
+pub(crate) mod records;
 pub(crate) mod refusal;
 mod seen_topics;
 pub(crate) mod shard;

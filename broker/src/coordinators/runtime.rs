@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use coordinator::{Machine, Producer, Ticket};
+use coordinator::{Entry, Machine, Producer, Ticket};
 use host::Host;
 use metadata::{Changes, Image};
 use protocol::ErrorCode;
@@ -16,6 +16,7 @@ use protocol::config::Configs;
 use protocol::ids::PartitionId;
 use storage::VerificationGuard;
 
+use super::confirm::confirm;
 use super::queue::{PendingResponse, Queue, Work};
 use super::task::ShardTask;
 use super::{Marker, locate};
@@ -153,6 +154,20 @@ impl<K: Kind> Coordinator<K> {
     /// The partition that stores `key`, if this broker coordinates it.
     pub fn partition(&self, key: &str) -> Result<Arc<Partition>, ErrorCode> {
         Ok(Arc::clone(&self.shard_of(key)?.partition))
+    }
+
+    /// A future that proves that the present shard of `key` has not been replaced. It may append `no_change`.
+    pub(crate) fn confirmation(
+        &self,
+        key: &str,
+        no_change: Entry,
+    ) -> impl Future<Output = Result<(), ErrorCode>> + use<K> {
+        let (context, shard) = (Arc::clone(&self.context), self.shard_of(key));
+        async move {
+            let (shard, limit) = (shard?, context.settings.commit_timeout);
+            let confirmed = context.host.clock().timeout(limit, confirm(&context, &shard, no_change)).await;
+            confirmed.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+        }
     }
 
     fn shard_of(&self, key: &str) -> Result<Arc<Shard<K>>, ErrorCode> {

@@ -1,4 +1,4 @@
-//! The task of a shard. It owns the state machine and is the only writer of the shard's partition.
+//! The task of a shard. It owns the state machine and writes all entries that change it.
 //!
 //! Operations that arrive during an append share the next batch (group commit).
 //!

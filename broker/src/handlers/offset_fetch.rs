@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::{Fetch, FetchedOffset, GroupOperation, TopicPartition};
+use coordinator::{Fetch, FetchedOffset, GroupOperation, TopicPartition, group_entry_without_effect};
+use futures_util::future::join_all;
 use metadata::{Image, Mirror, deliveries};
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::{
@@ -43,10 +44,7 @@ pub async fn handle(
         .map(|group| start_group(&broker, &cx, &image, group, request.require_stable, is_only_group))
         .collect();
     Reply::later(async move {
-        let mut responses = Vec::with_capacity(waiting.len());
-        for one in waiting {
-            responses.push(group_response(&cx, &image, one).await);
-        }
+        let mut responses = join_all(waiting.into_iter().map(|one| group_response(&cx, &image, one))).await;
         match cx.version {
             8.. => OffsetFetchResponse { groups: responses, ..Default::default() },
             _ => as_one(responses.pop().expect("one group was asked for")),
@@ -121,8 +119,19 @@ fn start_group(
     // An admin client sends no member id or epoch.
     let names_itself = group.member_id.is_some() || group.member_epoch >= 0;
     let member = names_itself.then(|| (group.member_id.clone().unwrap_or_default(), group.member_epoch));
+    // A consumer must not get the old offsets of a replaced coordinator. Tools must work while nothing can be committed.
+    let needs_latest = require_stable || (is_only_group && partitions.is_some() && !is_for_retention);
+    let confirmation =
+        needs_latest.then(|| broker.groups.confirmation(&group.group_id, group_entry_without_effect()));
     let fetch = Fetch { group: group.group_id.clone(), member, partitions, require_stable };
-    let offsets = submit(broker, image, fetch, is_only_group);
+    let pending = submit(broker, image, fetch, is_only_group);
+    let offsets = Box::pin(async move {
+        let fetched = pending.await?;
+        if let Some(confirmation) = confirmation {
+            Box::pin(confirmation).await?;
+        }
+        Ok(fetched)
+    });
     PendingGroup { group, refused, submitted, offsets }
 }
 

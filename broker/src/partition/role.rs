@@ -86,6 +86,10 @@ impl Partition {
         self.state().membership.leader_epoch
     }
 
+    pub(crate) fn has_other_replicas(&self) -> bool {
+        self.state().membership.replicas.len() > 1
+    }
+
     pub fn role_and_epoch(&self) -> (Role, i32) {
         let membership = &self.state().membership;
         (membership.role, membership.leader_epoch)

@@ -17,7 +17,7 @@
 mod flush;
 mod inline_policy;
 mod lane;
-mod low_priority;
+pub(super) mod low_priority;
 mod side_by_side;
 #[cfg(test)]
 mod tests;

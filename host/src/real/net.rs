@@ -14,12 +14,13 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendFlags};
-use tokio::io::Interest;
+use tokio::io::{Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use self::region::Buffers;
@@ -188,7 +189,8 @@ fn plain(tcp: TcpStream, peer: SocketAddr, buffers: &Arc<Buffers>) -> io::Result
     let socket = Arc::new(tcp);
     let read = RealRead::Plain(Arc::clone(&socket));
     let buffers = Arc::clone(buffers);
-    let write = RealWrite { kind: RealWriteKind::Plain, socket, buffers, ends_stream: true };
+    let write =
+        RealWrite { kind: RealWriteKind::Plain, socket, buffers, ends_stream: true, is_background: false };
     Ok(Stream {
         read: ReadHalf(ReadKind::Real(read)),
         write: WriteHalf(WriteKind::Real(write)),
@@ -226,7 +228,7 @@ impl RealRead {
         }
         match self {
             RealRead::Plain(tcp) => loop {
-                match try_read(tcp, buffer) {
+                match try_read(tcp, buffer.capacity() - buffer.len(), buffer) {
                     Err(e) if e.kind() == io::ErrorKind::WouldBlock => tcp.readable().await?,
                     result => return result,
                 }
@@ -244,10 +246,26 @@ impl RealRead {
     }
 }
 
+/// The receiving half of a real connection without TLS. It reads straight into the buffer of a caller that polls.
+#[derive(Debug)]
+pub struct DirectReader(pub(crate) Arc<TcpStream>);
+
+impl DirectReader {
+    /// Like tokio's `AsyncRead::poll_read`.
+    pub fn poll_read(&self, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        loop {
+            ready!(self.0.poll_read_ready(cx))?;
+            match try_read(&self.0, buffer.remaining(), buffer) {
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
+                result => return Poll::Ready(result.map(drop)),
+            }
+        }
+    }
+}
+
 /// A read that does not fill the buffer has emptied the socket. Clearing the readiness then saves a system call that
 /// would find nothing. Data that arrives meanwhile raises a new event.
-fn try_read(tcp: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
-    let room = buffer.capacity() - buffer.len();
+fn try_read(tcp: &TcpStream, room: usize, buffer: &mut impl BufMut) -> io::Result<usize> {
     let mut short = None;
     let result = tcp.try_io(Interest::READABLE, || {
         let count = tcp.try_read_buf(buffer)?;
@@ -264,6 +282,7 @@ pub(crate) struct RealWrite {
     buffers: Arc<Buffers>,
     /// False once a TLS stream has taken the socket over.
     ends_stream: bool,
+    pub(crate) is_background: bool,
 }
 
 #[derive(Debug)]
@@ -329,6 +348,9 @@ impl RealWrite {
             match front {
                 chunk if chunk.is_empty() => drop(chunks.pop_front()),
                 Chunk::Bytes(_) => write_bytes(&self.socket, chunks).await?,
+                Chunk::File(region) if self.is_background => {
+                    Box::pin(region::background::send(&self.socket, region)).await?;
+                }
                 Chunk::File(region) => Box::pin(region::send(&self.socket, region)).await?,
             }
         }

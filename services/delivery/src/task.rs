@@ -183,7 +183,7 @@ pub(crate) async fn offsets_of_group(
     of: &Definition,
 ) -> Result<BTreeMap<i32, i64>, TaskError> {
     let Some(group) = &of.from_group else { return Ok(BTreeMap::new()) };
-    let mut committed = kafka.cluster.committed_offsets(&group.as_str().into()).await?;
+    let mut committed = kafka.cluster.confirmed_offsets(&group.as_str().into()).await?;
     committed.retain(|(topic, _), _| topic.as_str() == of.topic);
     if committed.is_empty() {
         return Err(TaskError::Stopped(format!(

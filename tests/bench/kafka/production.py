@@ -1,6 +1,7 @@
 """Workloads that resemble production. Each yields pairs of a row's name and its value."""
 
 import contextlib
+import ctypes
 import json
 import os
 import random
@@ -10,7 +11,7 @@ import statistics
 import subprocess
 import time
 
-from cluster import DIRECTORY, TLS_PORT, Cluster, run
+from cluster import DIRECTORY, NODE_PORT, TLS_PORT, WEIR, Cluster, run
 
 
 def event(number, chance):
@@ -31,6 +32,26 @@ def warm_up_s(system, scale):
     return (40 if system == "kafka" else 3) * scale
 
 
+def plain_decompress_cpu_s(paths, target):
+    """The CPU time per million records of decompressing and writing the zstd batches of these segments, in a loop."""
+    batches = []
+    for path in paths:
+        with open(path, "rb") as file:
+            while head := file.read(12):
+                batches.append(head + file.read(int.from_bytes(head[8:])))
+    batches = [(batch, batch[61:]) for batch in batches if batch[22] & 7 == 4]
+    zstd, records = ctypes.CDLL("libzstd.so.1"), ctypes.create_string_buffer(16 << 20)
+    zstd.ZSTD_createDCtx.restype = ctypes.c_void_p
+    zstd.ZSTD_decompressDCtx.argtypes = [ctypes.c_void_p, *[ctypes.c_char_p, ctypes.c_size_t] * 2]
+    context, before_s = zstd.ZSTD_createDCtx(), time.process_time()
+    with open(target, "wb", buffering=0) as file:
+        for batch, frame in batches:
+            if zstd.ZSTD_decompressDCtx(context, records, len(records), frame, len(frame)) <= 0:
+                raise RuntimeError("cannot decompress a batch")
+            file.write(batch)
+    return (time.process_time() - before_s) * 1e6 / sum(int.from_bytes(batch[57:61]) for batch, _ in batches)
+
+
 def compressed(system, scale):
     with Cluster(system) as cluster:
         events, chance, topic = cluster.directory / "events", random.Random(1), cluster.new_topic(100)
@@ -42,6 +63,7 @@ def compressed(system, scale):
                 "--topic", topic, "--num-records", int(2e6 * scale), "--throughput", -1, "--payload-file", events,
                 "--command-property", "compression.type=zstd", "acks=all")
         yield "CPU s per million records", (cluster.cpu_s() - before_s) / (2 * scale)
+        yield "floor: CPU s to decompress and write them", plain_decompress_cpu_s(cluster.evict(topic), events)
 
 
 def plain_flush_p99_ms(path):
@@ -150,6 +172,11 @@ def distance(system, scale):
                 fast = cluster.load("produce", topic=topic, seconds=3 * scale, batch=1_000_000, buffered=6000)
             yield f"round trip of {round_trip_ms} ms: MB/s", fast["mb_per_s"]
             yield f"round trip of {round_trip_ms} ms: p99, ms", steady["p99_ms"]
+        # One round trip and no replication. The rest is the wait for one of the client's five requests in flight.
+        run(WEIR, "topic", "create", "single", "-p", 1, "--replication-factor", 1, "-b", cluster.bootstrap)
+        single = cluster.load("steady", topic="single", rate=1000, seconds=10 * scale, replicas=1,
+                              bootstrap=f"{host}:{NODE_PORT + 1}")
+        yield "floor: p99 with one replica, 30 ms from the client, ms", single["p99_ms"]
 
 
 def groups(system, scale):

@@ -37,16 +37,16 @@ impl Commits {
     }
 }
 
-async fn coordinator(client: &Client) -> Option<Node> {
+pub async fn coordinator(client: &Client) -> Option<i32> {
     let request = FindCoordinatorRequest { key_type: 0, coordinator_keys: vec![GROUP], ..Default::default() };
     let response = client.any().call(&request).await.ok()?;
     let found = response.coordinators.first().filter(|found| found.error_code == 0)?;
-    client.node(found.node_id)
+    Some(found.node_id)
 }
 
 /// Commits an offset of partition 0. None if the outcome is unknown.
 pub async fn commit(client: &Client, topic: (&str, Uuid), offset: i64) -> Option<bool> {
-    let node = coordinator(client).await?;
+    let node = client.node(coordinator(client).await?)?;
     let partition = OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
     let topic = OffsetCommitRequestTopic {
         name: Str::from(topic.0),
@@ -65,8 +65,7 @@ pub async fn commit(client: &Client, topic: (&str, Uuid), offset: i64) -> Option
 }
 
 /// The committed offset; None if the coordinator did not respond.
-async fn committed(client: &Client, topic: (&str, Uuid)) -> Option<i64> {
-    let node = coordinator(client).await?;
+pub async fn committed(node: &Node, topic: (&str, Uuid), require_stable: bool) -> Option<i64> {
     let topic = OffsetFetchRequestTopics {
         name: Str::from(topic.0),
         topic_id: topic.1,
@@ -74,7 +73,7 @@ async fn committed(client: &Client, topic: (&str, Uuid)) -> Option<i64> {
         ..Default::default()
     };
     let group = OffsetFetchRequestGroup { group_id: GROUP, topics: Some(vec![topic]), ..Default::default() };
-    let request = OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() };
+    let request = OffsetFetchRequest { groups: vec![group], require_stable, ..Default::default() };
     let response = node.call(&request).await.ok()?;
     let group = response.groups.first().filter(|group| group.error_code == 0)?;
     let found = group.topics.first()?.partitions.first().filter(|found| found.error_code == 0)?;
@@ -99,12 +98,9 @@ pub async fn run(client: Client, name: &'static str, topic_id: Uuid) {
 }
 
 /// The violations of the final committed offset. None if the coordinator did not respond.
-///
-/// It is not checked earlier, because a coordinator that was cut off and replaced responds with what it
-/// knew, as Kafka's does.
 pub async fn check(client: &Client, name: &str, topic_id: Uuid) -> Option<Vec<String>> {
     let before = client.promises().commits.clone();
-    let found = committed(client, (name, topic_id)).await?;
+    let found = committed(&client.node(coordinator(client).await?)?, (name, topic_id), true).await?;
     let regressed = (!before.may_be(found))
         .then(|| format!("the group committed {} and is at {found}", before.acknowledged));
     Some(regressed.into_iter().collect())

@@ -7,12 +7,12 @@ use host::sim::CrashKind;
 use protocol::ErrorCode;
 use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_topics_request::DeleteTopicState;
-use protocol::messages::{CreateAclsRequest, DeleteTopicsRequest};
+use protocol::messages::{CreateAclsRequest, DeleteTopicsRequest, ListGroupsRequest, MetadataRequest};
 use tests::sim::chaos::transactions::STATE_TOPIC;
 use tests::sim::connections::{Connections, Endpoints, RETRY_TIMEOUT, Route};
 use tests::sim::transactions::consumer;
 use tests::sim::transactions::producer::{GroupMetadata, Library, Producer, Writes};
-use tests::sim::{Broken, Cluster, Layout, security};
+use tests::sim::{Broken, Cluster, Layout, committer, security};
 
 const TIMEOUT_S: u64 = 60;
 /// `transaction.max.timeout.ms` plus five minutes.
@@ -310,6 +310,50 @@ fn sim_replaced_coordinator_does_not_confirm_a_commit() {
         cluster.world.heal(cluster.world.driver(), cluster.machine(COORDINATOR));
         assert!(producer.end(true).await.is_err_and(|code| code.is_retriable()));
     });
+}
+
+#[test]
+fn sim_replaced_coordinator_does_not_report_old_offsets() {
+    const SETTINGS: &[(&str, &str)] = &[("offsets.topic.num.partitions", "1"), ("min.insync.replicas", "2")];
+    for has_lost_followers in [false, true] {
+        simulate(Layout { settings: SETTINGS, ..Layout::default() }, move |case| async move {
+            let (cluster, client) = (&case.cluster, &case.admin.client);
+            let topic = ("a", client.topic("a").await.unwrap().topic_id);
+            while committer::commit(client, topic, 9).await != Some(true) {
+                case.sleep(1).await;
+            }
+            let former = committer::coordinator(client).await.unwrap();
+            let node = client.node(former).unwrap();
+            let cut_from = |other| cluster.world.partition(cluster.machine(former), cluster.machine(other));
+            assert_eq!(committer::committed(&node, topic, true).await, Some(9));
+            let followers = [11, 12, 13].into_iter().filter(|id| *id != former);
+            if has_lost_followers {
+                followers
+                    .clone()
+                    .for_each(|id| cluster.world.partition(cluster.machine(id), cluster.machine(1)));
+                case.sleep(20).await;
+                let all =
+                    node.call(&MetadataRequest { topics: None, ..Default::default() }).await.unwrap().topics;
+                let offsets = all.iter().find(|it| it.name.as_deref() == Some("__consumer_offsets")).unwrap();
+                assert_eq!(offsets.partitions[0].isr_nodes, [former]);
+                assert_eq!(committer::committed(&node, topic, true).await, Some(9));
+            }
+            followers.clone().chain([1]).for_each(cut_from);
+            followers.for_each(|id| cluster.world.heal(cluster.machine(id), cluster.machine(1)));
+            while committer::commit(client, topic, 10).await != Some(true) {
+                case.sleep(1).await;
+            }
+            for require_stable in [false, true] {
+                assert_eq!(committer::committed(&node, topic, require_stable).await, None);
+            }
+            let listed = node.call(&ListGroupsRequest::default()).await.unwrap();
+            assert_eq!(
+                (listed.error_code, listed.groups.len()),
+                (0, 1),
+                "tools do not wait for the tombstones"
+            );
+        });
+    }
 }
 
 #[test]

@@ -103,6 +103,9 @@ pub struct MirrorVerifyArgs {
     /// Save progress to this file, and resume from it in the next run
     #[arg(long, value_name = "FILE")]
     pub resume: Option<PathBuf>,
+    /// Wait until each copy has the records that its source has now, for at most --timeout
+    #[arg(long)]
+    pub wait: bool,
 }
 
 #[derive(Debug, Args)]

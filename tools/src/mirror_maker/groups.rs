@@ -94,7 +94,7 @@ impl Groups {
         let mut ahead: BTreeMap<_, _> =
             translated.iter().map(|(key, (_, at))| (key.clone(), at.clone())).collect();
         // Never rewind a group that is further ahead at the target.
-        let own = target.cluster.committed_offsets(group).await.map_err(to_message)?;
+        let own = target.cluster.confirmed_offsets(group).await.map_err(to_message)?;
         ahead.retain(|key, at| own.get(key).is_none_or(|own| own.offset < at.offset));
         match ahead.is_empty() {
             true => Ok(()),

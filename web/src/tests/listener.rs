@@ -79,6 +79,29 @@ fn silent_clients_delay_no_handshake_and_are_disconnected() {
 }
 
 #[test]
+fn a_connection_with_half_a_header_is_closed() {
+    for (is_first, sent) in [(true, ""), (true, "P"), (false, "GET /tls HTTP/1.1\r\nHost: ser")] {
+        let fixture = Fixture::with_http2();
+        let (mut from, mut to) = fixture.connect().split();
+        let (mut from, _open) = fixture.run(async move {
+            if !is_first {
+                write(&mut to, "HEAD /tls HTTP/1.1\r\nHost: server\r\n\r\n").await;
+                let mut response = Vec::new();
+                while !response.ends_with(b"\r\n\r\n") {
+                    response.extend_from_slice(read(&mut from).await.as_ref());
+                }
+            }
+            write(&mut to, sent).await;
+            (from, to)
+        });
+        fixture.world.run_for(Duration::from_secs(890));
+        let start = fixture.world.now();
+        assert!(fixture.run(async move { read(&mut from).await }).is_empty());
+        assert!((9..=10).contains(&(fixture.world.now() - start).as_secs()));
+    }
+}
+
+#[test]
 fn a_connection_above_the_limit_of_its_address_is_closed() {
     let fixture = Fixture::with_http2();
     let mut open: Vec<Stream> = (0..256).map(|_| fixture.connect()).collect();

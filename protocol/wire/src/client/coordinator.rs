@@ -125,9 +125,25 @@ impl Cluster {
         &self,
         group: &Str,
     ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, ClusterError> {
+        self.committed_offsets_with(group, false).await
+    }
+
+    /// Like `committed_offsets`, for a caller that acts on them. A coordinator of Weir proves that it was not replaced.
+    pub async fn confirmed_offsets(
+        &self,
+        group: &Str,
+    ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, ClusterError> {
+        self.committed_offsets_with(group, true).await
+    }
+
+    async fn committed_offsets_with(
+        &self,
+        group: &Str,
+        confirms: bool,
+    ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, ClusterError> {
         let mut retry = self.retry();
         loop {
-            match self.committed_offsets_once(group).await {
+            match self.committed_offsets_once(group, confirms).await {
                 Err(error) if retry.wait(&error).await => {}
                 result => return result,
             }
@@ -137,6 +153,7 @@ impl Cluster {
     async fn committed_offsets_once(
         &self,
         group: &Str,
+        confirms: bool,
     ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, ClusterError> {
         let (_, node) = self.coordinator(group).await?;
         let session = node.session().await?;
@@ -145,6 +162,14 @@ impl Cluster {
         } else {
             let wanted =
                 OffsetFetchRequestGroup { group_id: group.clone(), topics: None, ..Default::default() };
+            if confirms {
+                // With a list of topics, the request counts as that of a consumer.
+                let groups = vec![OffsetFetchRequestGroup { topics: Some(Vec::new()), ..wanted.clone() }];
+                let response = session.call(&OffsetFetchRequest { groups, ..Default::default() }).await?;
+                let code = response.groups.first().map_or(0, |group| group.error_code);
+                ClusterError::check(|| format!("group {group}"), code, None)?;
+            }
+
             OffsetFetchRequest { groups: vec![wanted], ..Default::default() }
         };
         let response = session.call_up_to(OFFSET_FETCH_BY_NAMES_TO, &request).await?;

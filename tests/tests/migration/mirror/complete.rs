@@ -55,6 +55,24 @@ fn partitions_that_are_added_at_the_source_are_copied_and_missed_until_they_are(
 }
 
 #[test]
+fn verify_waits_until_the_copy_has_caught_up() {
+    let (source, here) = (Node::start(&[]), Node::start(&[]));
+    let (there, here) = (source.bootstrap(), here.bootstrap());
+    weir(&there, &["topic", "create", "orders", "-p", "1"]).out();
+    produce(&there, "orders", 100);
+    let from = source_file(source.dir.path(), &there);
+    let verify = ["mirror", "verify", "m", "--from", &from, "--wait"];
+    weir(&here, &["mirror", "create", "m", "--from", &from, "--topics", "orders"]).out();
+    assert_eq!(weir_json(&here, &verify)[0]["to"], 100);
+    weir(&here, &["mirror", "pause", "m"]).out();
+    produce(&there, "orders", 50);
+    let late = weir(&here, &[&verify[..], &["--timeout", "5"]].concat());
+    assert!(late.code == 1 && late.err.contains("orders-0 has reached offset 100 of 150"), "{}", late.err);
+    weir(&here, &["mirror", "resume", "m"]).out();
+    assert_eq!(weir_json(&here, &verify)[0]["to"], 150);
+}
+
+#[test]
 fn records_that_are_deleted_at_the_source_are_deleted_here() {
     let (source, here) = (Node::start(&[]), Node::start(&[]));
     let (there, here) = (source.bootstrap(), here.bootstrap());

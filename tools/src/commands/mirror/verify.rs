@@ -17,7 +17,7 @@ use admin::configs::{self, EntityKind};
 use admin::mirrors::source::NotCopied;
 use admin::mirrors::{all_known, mirror, source};
 use admin::offsets::{EARLIEST, LATEST};
-use admin::wait_limit::WaitLimit;
+use admin::wait_limit::{Deadline, WaitLimit};
 use protocol::Str;
 use protocol::batch::{Batch, BatchHeader, batches};
 use serde_json::Value;
@@ -51,6 +51,9 @@ pub(super) async fn run(
             }
         };
     let partitions = known.partitions(&args.name, &args.topics)?;
+    if args.wait {
+        wait_for_copies(client, &source.cluster, &partitions, &deadline).await?;
+    }
     let mut file = match &args.resume {
         Some(path) => Some(ProgressFile::open(&client.host, path, &args.name).await?),
         None => None,
@@ -81,26 +84,60 @@ pub(super) async fn run(
         if let Some(copy) = known.copies.get(&key).filter(|copy| *copy.state == *"diverged") {
             output.failure(format!("{}-{} is not copied any more: {}", key.0, key.1, copy.obstacle));
         }
-        if before.next > 0 && compared.from > before.next {
-            output.note(format!(
-                "{}-{}: offsets {} to {} were deleted before they were compared",
-                key.0,
-                key.1,
-                before.next,
-                compared.from - 1
-            ));
-        }
-        if let Some(kept) = compared.only_in_copy.as_ref().filter(|_| compared.difference.is_none()) {
-            let (first, last) = (kept.start, kept.end - 1);
-            output.note(format!(
-                "{}-{}: the copy has offsets {first} to {last}, which the source has deleted",
-                key.0, key.1
-            ));
-        }
+        note_deleted(&mut output, &key, &before, &compared);
         output.row(compared.row(&key));
         progress.add(1);
     }
     Ok(output)
+}
+
+fn note_deleted(output: &mut Output, key: &NamedPartition, before: &Verified, compared: &Compared) {
+    if before.next > 0 && compared.from > before.next {
+        output.note(format!(
+            "{}-{}: offsets {} to {} were deleted before they were compared",
+            key.0,
+            key.1,
+            before.next,
+            compared.from - 1
+        ));
+    }
+    if let Some(kept) = compared.only_in_copy.as_ref().filter(|_| compared.difference.is_none()) {
+        let (first, last) = (kept.start, kept.end - 1);
+        output.note(format!(
+            "{}-{}: the copy has offsets {first} to {last}, which the source has deleted",
+            key.0, key.1
+        ));
+    }
+}
+
+/// Reads each end of the source once, so that the wait ends although its producers continue.
+async fn wait_for_copies(
+    client: &Client,
+    source: &Cluster,
+    partitions: &[NamedPartition],
+    deadline: &Deadline,
+) -> Result<(), String> {
+    let clock = client.host.clock();
+    let mut ends = Vec::new();
+    for (topic, partition) in partitions {
+        ends.push(source.offset_for(topic, *partition, LATEST).await.map_err(to_message)?);
+    }
+    let mut progress = Progress::new(clock, "waiting for partitions", Some(partitions.len() as u64));
+    for ((topic, partition), end) in partitions.iter().zip(ends) {
+        while let copied = client.cluster.offset_for(topic, *partition, LATEST).await.map_err(to_message)?
+            && copied < end
+        {
+            if !deadline.pause(clock, Duration::ZERO).await {
+                return Err(format!(
+                    "the copy of {topic}-{partition} has reached offset {copied} of {end} after {} s: see \
+                     `weir mirror describe`, or raise --timeout",
+                    deadline.limit.as_secs()
+                ));
+            }
+        }
+        progress.add(1);
+    }
+    Ok(())
 }
 
 /// The result of comparing one partition.

@@ -77,7 +77,7 @@ impl Runner {
     async fn find_starts(&mut self, topic_id: Uuid, partitions: i32) -> Result<Starts, TaskError> {
         let (kafka, group, topic) =
             (&self.task.kafka, self.input.group.as_str().into(), Str::from(self.input.topic.as_str()));
-        let committed = kafka.cluster.committed_offsets(&group).await?;
+        let committed = kafka.cluster.confirmed_offsets(&group).await?;
         let missing: Vec<i32> =
             (0..partitions).filter(|it| !committed.contains_key(&(topic.clone(), *it))).collect();
         let is_new = missing.len() == partitions as usize;
