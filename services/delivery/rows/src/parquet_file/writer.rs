@@ -15,7 +15,7 @@ use super::levels::Levels;
 use super::{DICTIONARY_BYTES_MAX, ParquetError, ParquetReader, Statistics, statistics};
 use crate::{Column, Columns, Row, RowError, Type};
 
-const GROUP_BYTES_MAX: usize = 12 << 20;
+const GROUP_BYTES_MAX: usize = 8 << 20;
 const GROUP_ROWS_MAX: u32 = 1 << 20;
 const BOUND_BYTES_MAX: usize = 64;
 /// The column `file_path` of Iceberg's position deletes. Readers need its whole bounds to skip a delete file.
