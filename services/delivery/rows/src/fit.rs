@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use schemas::temporal;
 
-use crate::column::find_from;
+use crate::column::{find_from, is_same_name};
 use crate::fault::Fault;
 use crate::number::{has_precision, unscaled_of_text};
 use crate::{Column, Row, RowError, Type, Value};
@@ -17,8 +17,8 @@ pub fn fit_row<'r>(row: &'r Row<'_>, columns: &[Column]) -> Result<Vec<Value<'r>
 fn fit_fields<'r>(row: &'r Row<'_>, columns: &[Column]) -> Result<Vec<Value<'r>>, Fault> {
     let (mut values, mut next) = (vec![Value::Null; columns.len()], 0);
     for (name, value) in row.iter().filter(|(_, value)| !value.is_null()) {
-        let at =
-            find_from(columns, &mut next, |column| column.name == *name).ok_or_else(|| no_column(name))?;
+        let at = find_from(columns, &mut next, |column| is_same_name(&column.name, name))
+            .ok_or_else(|| no_column(name))?;
         values[at] = value.convert(&columns[at].kind).map_err(|fault| fault.in_field(name))?;
     }
     Ok(values)

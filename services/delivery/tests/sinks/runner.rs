@@ -229,6 +229,10 @@ async fn an_unknown_scheme_or_setting_is_rejected() {
     let error = |settings| delivery::destinations::open(&definition(settings), &context).err().unwrap();
     assert!(error(&[("to", "ftp://127.0.0.1")]).starts_with("to must start with"));
     assert_eq!(error(&[("to", "http://127.0.0.1")]), "this destination has no setting prefix");
+    assert_eq!(
+        error(&[("to", "s3://lake"), ("format", "json"), ("delimiter", "none")]),
+        "delimiter needs the format raw, not json"
+    );
 }
 
 #[tokio::test]

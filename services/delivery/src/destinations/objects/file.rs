@@ -35,7 +35,11 @@ impl Format {
         use rows::Compression::{self, Snappy, Zstd};
         let codecs = [("none", Codec::None), ("gzip", Codec::Gzip), ("zstd", Codec::Zstd)];
         let of_parquet = [("zstd", Zstd), ("snappy", Snappy), ("none", Compression::None)];
-        Ok(match options.choice("format", &["json", "raw", "parquet"].map(|name| (name, name)))? {
+        let format = options.choice("format", &["json", "raw", "parquet"].map(|name| (name, name)))?;
+        if format != "raw" && options.text("delimiter").is_some() {
+            return Err(format!("delimiter needs the format raw, not {format}"));
+        }
+        Ok(match format {
             "json" => Format::Json(options.choice("compression", &codecs)?),
             "raw" => Format::Raw(
                 options.choice("compression", &codecs)?,
