@@ -175,24 +175,27 @@ fn mirror_maker_copies_both_ways_over_kill_9() {
     mirror.stop();
 }
 
+fn wait_for_equal_copy(from: &Side, to: &Side) {
+    let records = from.records(from.topic);
+    WAIT.until_value("the copy is the original", || to.records(&copy(from)), |copied| *copied == records);
+}
+
 /// The copy is there with its configs and all records, at the same offsets, and the group at the same place.
 fn copies_are_the_originals(from: &mut Side, to: &Side) {
     let copy = copy(from);
     WAIT.until_value("the topic is copied", || to.weir(&["topic", "list"]), |list| list.contains(&copy));
-    let records = from.records(from.topic);
-    WAIT.until_value("the copy is the original", || to.records(&copy), |copied| *copied == records);
+    wait_for_equal_copy(from, to);
     let configs = to.configs(&copy);
     for (name, value) in from.configs(from.topic) {
         assert_eq!(configs.get(&name), Some(&value), "{name} of {copy}");
     }
     let groups = || to.weir(&["group", "list"]);
     WAIT.until_value("the group is copied", groups, |list| list.contains(from.topic));
-    // MirrorMaker sends ten offset translations at a time. It loses the others if it restarts its task, as it does when
-    // it finds the heartbeat topics. These few records reach both partitions, and their translations are sent at once.
+    // MirrorMaker sends ten offset translations at a time. The others can be missing, probably after a restart of its
+    // task. These few records reach both partitions, and their translations are sent at once.
     from.send(8);
     assert_eq!(from.read_in_group(from.topic, from.topic, 8).len(), 8);
-    let records = from.records(from.topic);
-    WAIT.until_value("the last records are copied", || to.records(&copy), |copied| *copied == records);
+    wait_for_equal_copy(from, to);
     WAIT.until_value("it has read all", || to.lags(from.topic, &copy), |lags| *lags == [0, 0]);
 }
 
@@ -209,7 +212,7 @@ fn copies_follow(from: &mut Side, to: &Side) {
     let before = to.records(&copy);
     from.send(50);
     let records = from.records(from.topic);
-    WAIT.until_value("the new records are copied", || to.records(&copy), |copied| *copied == records);
+    wait_for_equal_copy(from, to);
     let added = records.difference(&before).map(|record| without_offset(record));
     let read = to.read_in_group(from.topic, &copy, 50);
     assert_eq!(counted(read), counted(added), "the group goes on at {copy}");

@@ -9,6 +9,7 @@ use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::{CreateAclsRequest, DeleteTopicsRequest, ListGroupsRequest, MetadataRequest};
 use tests::sim::chaos::transactions::STATE_TOPIC;
+use tests::sim::client::Client;
 use tests::sim::connections::{Connections, Endpoints, RETRY_TIMEOUT, Route};
 use tests::sim::transactions::consumer;
 use tests::sim::transactions::producer::{GroupMetadata, Library, Producer, Writes};
@@ -340,7 +341,10 @@ fn sim_replaced_coordinator_does_not_report_old_offsets() {
             }
             followers.clone().chain([1]).for_each(cut_from);
             followers.for_each(|id| cluster.world.heal(cluster.machine(id), cluster.machine(1)));
-            while committer::commit(client, topic, 10).await != Some(true) {
+            // All reads of the former coordinator would wait for a commit that it received.
+            let others = cluster.addresses().into_iter().filter(|(id, _)| *id != former).collect();
+            let others = Client::new(cluster.world.host(), others);
+            while committer::commit(&others, topic, 10).await != Some(true) {
                 case.sleep(1).await;
             }
             for require_stable in [false, true] {
