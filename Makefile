@@ -133,6 +133,7 @@ kernel-tls: ## run host/tests/tls.rs in a virtual machine with kernel TLS
 
 bench: build test-deps ## measure and check the costs of requests: CPU, system calls, instructions, latency beside Kafka
 	OPTIMIZE_TESTS=true COSTS=$(or $(COSTS),full) KAFKA_NODE_HEAP="-Xms1g -Xmx1g" JVM_TUNING=-XX:+UseG1GC cargo test --release --locked --workspace --test costs -- --test-threads 1
+	tests/bench/kafka/run.sh --check --systems weir --output target/bench-limits
 
 bench-kafka: build test-deps ## compare Weir with Kafka in ROUNDS=3 of all WORKLOADS; writes to target/bench-kafka
 	tests/bench/kafka/run.sh --rounds $(or $(ROUNDS),3) $(if $(WORKLOADS),--workloads $(WORKLOADS))

@@ -6,6 +6,7 @@ from collections import defaultdict
 from pathlib import Path
 
 import basic
+import limits
 import production
 import report
 
@@ -20,7 +21,11 @@ def parse_options():
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--scale", type=float, default=1, help="a factor for sizes and durations")
     parser.add_argument("--output", type=Path, default=Path("target/bench-kafka"), help="a directory")
-    return parser.parse_args()
+    parser.add_argument("--check", action="store_true", help="run the workloads of limits.py and check the last system")
+    options = parser.parse_args()
+    if options.check:
+        options.workloads = [workload for workload, *_ in limits.LIMITS]
+    return options
 
 
 def main():
@@ -36,6 +41,8 @@ def main():
         (options.output / "table.md").write_text(report.table(rows, options.systems))
         (options.output / "ratios.svg").write_text(report.chart(rows))
     print(report.table(rows, options.systems))
+    if options.check and (exceeded := limits.exceeded(rows, options.systems[-1])):
+        sys.exit("\n".join(exceeded))
 
 
 if __name__ == "__main__":

@@ -166,6 +166,7 @@ def distance(system, scale):
         cluster.load("steady", topic=topic, rate=1000, seconds=2 * warm_up_s(system, scale))
         for round_trip_ms in (0, 2, 30):
             set_round_trip(round_trip_ms)
+            cluster.load("steady", topic=topic, rate=1000, seconds=1)
             # BBR also needs these ten seconds to forget the shorter round trip.
             steady = cluster.load("steady", topic=topic, rate=1000, seconds=10 * scale)
             for _ in range(2):
