@@ -25,9 +25,10 @@ use std::time::Duration;
 use host::{Entropy, Host, Instant, Map};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Str, Uuid, bounds};
+use tokio::sync::oneshot;
 
 use session::{Key, Session};
-pub use session::{PartitionRequest, TopicRef};
+pub use session::{PartitionRequest, SentRecords, TopicRef};
 
 use crate::partition::read_set::Entry;
 use crate::partition::waiters::{Isolation, Parked};
@@ -121,6 +122,13 @@ impl FetchContext {
                 session.set_idle(requested, partition, isolation, seen)
             });
         }
+    }
+
+    /// Completes when the next fetch of the session begins.
+    pub fn successor(&self) -> Option<oneshot::Receiver<()>> {
+        let (waiting, successor) = oneshot::channel();
+        self.session()?.waiting = Some(waiting);
+        Some(successor)
     }
 
     /// The session, if this is its newest fetch.
@@ -255,6 +263,7 @@ impl FetchSessions {
             return Ok((FetchContext(Kind::Sessionless), last_of_each(requested)));
         }
         session.epoch = next_epoch(epoch);
+        session.waiting = None;
         let now = self.host.clock().now();
         if session.full_read.is_some_and(|(before, at)| before == terms && now - at < self.full_read_interval)
         {

@@ -19,6 +19,7 @@ mod session;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use metadata::{Image, Topic};
 use protocol::config::Value;
 use protocol::ids::{Offset, PartitionId};
@@ -30,7 +31,9 @@ use wire::{Context, Operation, Reply, Resource};
 use self::response::{partition_response, refused_all};
 use self::session::{name_of, session_request};
 use crate::broker::Broker;
-use crate::clients::fetch_sessions::{FetchContext, PartitionRequest, PartitionResponse, TopicRef};
+use crate::clients::fetch_sessions::{
+    FetchContext, PartitionRequest, PartitionResponse, SentRecords, TopicRef,
+};
 use crate::errors::Coded;
 use crate::metrics::Held;
 use crate::partition::read_set::{Budget, Entry, Limits, Outcome, ReadSet, Reader};
@@ -54,11 +57,19 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: FetchRequest) -> 
     let limit = if set.is_downloading() { limit.max(fetch.remote_wait()) } else { limit };
     let deadline = began + limit.min(bounds::CLIENT_WAIT_MAX);
     if set.is_enough() || limit.is_zero() {
-        return Reply::Now(fetch.response(set));
+        let had_records_waiting = fetch.can_overlap && set.bytes() > 0;
+        return Reply::Now(FetchResponse { had_records_waiting, ..fetch.response(set) });
     }
+    let successor = if fetch.can_overlap { fetch.session.successor() } else { None };
+    let session_id = request.session_id;
     Reply::later(async move {
         let _held = Held::new(&fetch.broker.metrics.waiting.fetch);
-        set.wait(&fetch, fetch.broker.host.clock(), deadline).await;
+        // Cancellation is safe: the successor reads the same partitions.
+        tokio::select! {
+            biased;
+            Some(_) = OptionFuture::from(successor) => return FetchResponse { session_id, ..Default::default() },
+            () = set.wait(&fetch, fetch.broker.host.clock(), deadline) => {}
+        }
         fetch.response(set)
     })
 }
@@ -71,6 +82,8 @@ struct Fetch {
     session: FetchContext,
     /// The follower that fetches, and the epoch of its registration.
     follower: Option<(i32, i64)>,
+    /// The follower may send its next fetch before it has this response (`replica_fetchers/pipeline.rs`).
+    can_overlap: bool,
     /// The rack of a consumer that should read from a nearby replica.
     rack: Option<Str>,
     /// The request has a negative `max_bytes`, so its reads fail.
@@ -80,18 +93,21 @@ struct Fetch {
     refused: Vec<PartitionResponse>,
 }
 
+/// The response for a partition, and the records that it would put in flight.
+type PartitionResult = (PartitionData, Option<SentRecords>);
+
 impl Reader for Fetch {
     type Request = PartitionRequest;
-    type Response = PartitionData;
+    type Response = PartitionResult;
 
-    async fn read(&self, entry: &Entry<PartitionRequest>, limits: Limits) -> Outcome<PartitionData> {
+    async fn read(&self, entry: &Entry<PartitionRequest>, limits: Limits) -> Outcome<PartitionResult> {
         let Entry { request, partition } = entry;
         let read = match partition {
             Ok(partition) => self.read_partition(partition, request, limits).await,
             Err(error) => Err(*error),
         };
         match read {
-            Ok((response, offsets, tier)) => {
+            Ok(((response, sent), offsets, tier)) => {
                 // A client that must truncate its log or switch to another replica needs the response immediately.
                 let may_wait = response.diverging_epoch.end_offset < 0 && response.preferred_read_replica < 0;
                 let bytes = response.records.as_ref().map_or(0, Records::len);
@@ -101,10 +117,15 @@ impl Reader for Fetch {
                     Tier::Remote => (bytes == 0, None),
                     Tier::Downloading(download) => (true, Some(download)),
                 };
-                Outcome { response, bytes, wait_from: may_wait.then_some(offsets), download }
+                Outcome {
+                    response: (response, sent.filter(|_| bytes > 0)),
+                    bytes,
+                    wait_from: may_wait.then_some(offsets),
+                    download,
+                }
             }
             Err(error) => Outcome {
-                response: self.failed(request, partition, error),
+                response: (self.failed(request, partition, error), None),
                 bytes: 0,
                 wait_from: None,
                 download: None,
@@ -140,7 +161,10 @@ impl Fetch {
         }
         let requested = session_request(&image, &cx, follower, request);
         let has_invalid_bytes_max = requested.terms.has_invalid_bytes_max;
-        let (session, requested) = broker.fetch_sessions.begin(requested, |id| name_of(&image, id))?;
+        let (session, mut requested) = broker.fetch_sessions.begin(requested, |id| name_of(&image, id))?;
+        if request.fetches_in_flight <= 0 {
+            requested.iter_mut().for_each(|partition| partition.sent = None);
+        }
         let has_rack = follower.is_none() && cx.version >= 11 && !request.rack_id.is_empty();
         let rack = (has_rack && broker.config.selects_by_rack_in(&image)).then(|| request.rack_id.detached());
         let fetch = Fetch {
@@ -149,6 +173,7 @@ impl Fetch {
             image,
             session,
             follower,
+            can_overlap: follower.is_some() && request.fetches_in_flight >= 0,
             rack,
             has_invalid_bytes_max,
             has_quota: false,
@@ -245,16 +270,18 @@ impl Fetch {
         partition: &Arc<Partition>,
         requested: &PartitionRequest,
         limits: Limits,
-    ) -> Result<(PartitionData, Offsets, Tier), ErrorCode> {
+    ) -> Result<(PartitionResult, Offsets, Tier), ErrorCode> {
         let isolation = limits.isolation;
         let of_partition =
             u64::try_from(requested.partition_bytes_max).map_err(|_| ErrorCode::UnknownServerError)?;
-        let is_held_back = self.is_held_back(partition);
+        let unsent = requested.unsent_offset();
+        let is_held_back = unsent.is_none() || self.is_held_back(partition);
         if self.has_invalid_bytes_max && !is_held_back {
             return Err(ErrorCode::UnknownServerError);
         }
         let request = ReadRequest {
-            offset: Offset(requested.fetch_offset),
+            // If the follower's last epoch reaches this offset, it also reaches the fetch offset.
+            offset: Offset(unsent.unwrap_or(requested.fetch_offset)),
             leader_epoch: requested.current_leader_epoch,
             last_fetched_epoch: requested.last_fetched_epoch,
             isolation,
@@ -266,7 +293,7 @@ impl Fetch {
         };
         partition.metrics.fetch_requests.inc();
         if let Some((redirect, offsets)) = self.redirect(partition, requested) {
-            return Ok((redirect, offsets, Tier::Local));
+            return Ok(((redirect, None), offsets, Tier::Local));
         }
         match partition.read(request).await {
             Ok(fetched) => {
@@ -279,7 +306,7 @@ impl Fetch {
                     self.update_follower(partition, requested, follower).await;
                 }
                 let (seen, tier) = (fetched.offsets, fetched.tier.clone());
-                Ok((partition_response(requested.partition, fetched, isolation), seen, tier))
+                Ok((self.result_of(requested.partition, &request, fetched), seen, tier))
             }
             Err(error) => {
                 partition.metrics.failed_fetch_requests.inc();

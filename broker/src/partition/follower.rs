@@ -63,7 +63,7 @@ pub struct Position {
 pub struct Replicated {
     /// The leader epoch in the request.
     pub leader_epoch: i32,
-    /// The fetch offset in the request.
+    /// The offset at which the leader read.
     pub offset: Offset,
     pub records: Bytes,
     pub high_watermark: Offset,

@@ -27,6 +27,8 @@ pub struct FollowerFetch {
     pub log_start: Offset,
     /// According to the metadata, this incarnation is neither fenced nor shutting down.
     pub is_eligible: bool,
+    /// The follower sent this fetch before it had the records of an earlier one.
+    pub has_records_in_flight: bool,
 }
 
 /// The leader's view of one follower.
@@ -103,7 +105,10 @@ impl Followers {
             follower.caught_up = follower.caught_up.max(Some(then));
         }
         let end = follower.last_fetch.map_or(leader_end, |(_, end)| end.max(leader_end));
-        follower.last_fetch = Some((now, end));
+        // A follower needs a round trip to reach the noted end, however many fetches it sends in that time.
+        if !fetch.has_records_in_flight || follower.last_fetch.is_none_or(|(_, end)| fetch.offset >= end) {
+            follower.last_fetch = Some((now, end));
+        }
         follower.log_end = Some(fetch.offset);
         follower.log_start = fetch.log_start;
         follower.broker_epoch = fetch.broker_epoch;
@@ -143,7 +148,14 @@ mod tests {
 
     fn fetch(offset: i64) -> FollowerFetch {
         let offset = Offset(offset);
-        FollowerFetch { id: 2, broker_epoch: 7, offset, log_start: Offset::ZERO, is_eligible: true }
+        FollowerFetch {
+            id: 2,
+            broker_epoch: 7,
+            offset,
+            log_start: Offset::ZERO,
+            is_eligible: true,
+            has_records_in_flight: false,
+        }
     }
 
     fn followers(isr: &[i32]) -> Followers {
@@ -170,6 +182,21 @@ mod tests {
         assert!(two.is_caught_up(Offset(20), at(140), LAG) && !two.is_caught_up(Offset(20), at(141), LAG));
         assert!(followers.fetched(&fetch(19), Offset(30), at(141)), "it falls behind");
         assert!(!followers.get(2).unwrap().is_caught_up(Offset(30), at(142), LAG));
+    }
+
+    #[test]
+    fn a_follower_that_is_always_three_fetches_behind_is_caught_up_only_if_they_are_in_flight() {
+        for has_records_in_flight in [false, true] {
+            let mut followers = followers(&[2]);
+            for second in 100..200 {
+                let fetch = FollowerFetch { has_records_in_flight, ..fetch(second - 3) };
+                assert!(followers.fetched(&fetch, Offset(second), at(second as u64)));
+            }
+            assert_eq!(
+                followers.get(2).unwrap().is_caught_up(Offset(200), at(200), LAG),
+                has_records_in_flight
+            );
+        }
     }
 
     #[test]

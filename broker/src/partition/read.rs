@@ -85,6 +85,8 @@ pub struct Fetched {
     pub diverging: Option<(i32, Offset)>,
     /// For followers: when the records were appended.
     pub append_marks: Vec<AppendMark>,
+    /// For followers: the records reach the log end, and all have the epoch of the follower's last record.
+    pub completes_epoch: bool,
     pub tier: Tier,
 }
 
@@ -115,6 +117,7 @@ impl Fetched {
             aborted: None,
             diverging: None,
             append_marks: Vec::new(),
+            completes_epoch: false,
             tier: Tier::Local,
         }
     }
@@ -227,10 +230,15 @@ impl Partition {
 
     fn read_log(&self, fs: &Fs, request: &ReadRequest, from: Offset) -> Result<LocalRead, ReadError> {
         let mut log = self.log();
-        let (offsets, readable_end, new_replicas_start) = {
+        let (offsets, readable_end, new_replicas_start, last_epoch) = {
             let state = self.state();
             state.check_reader(request)?;
-            (state.offsets, state.readable_end(request.isolation), state.tiers.new_replicas_start)
+            (
+                state.offsets,
+                state.readable_end(request.isolation),
+                state.tiers.new_replicas_start,
+                state.last_record_epoch,
+            )
         };
         let mut fetched = Fetched::nothing(offsets);
         if request.last_fetched_epoch >= 0 {
@@ -249,8 +257,10 @@ impl Partition {
         {
             return Err(ReadError::MovedToBucket);
         }
+        // This saves the look-up of a batch that would not be sent.
+        let is_held_back = request.follower.is_some() && request.bytes_max == 0 && !request.at_least_one;
         let limits = ReadLimits {
-            upper: readable_end,
+            upper: if is_held_back { from } else { readable_end },
             bytes_max: request.bytes_max,
             at_least_one: request.at_least_one,
         };
@@ -265,6 +275,8 @@ impl Partition {
         }
         if request.follower.is_some() && slice.region.is_some() {
             fetched.append_marks = log.append_marks(request.offset, bounds::APPEND_MARKS_MAX);
+            fetched.completes_epoch =
+                request.last_fetched_epoch == last_epoch.max(0) && log.ends_with(&slice);
         }
         // A follower cannot check offsets and epochs, and would store wrong ones. Uncommitted records are still cached.
         let catches_up = request.follower.is_some() && from < offsets.high_watermark;

@@ -13,6 +13,8 @@
 
 mod due;
 mod fetch;
+mod pace;
+mod pipeline;
 mod run;
 pub(crate) mod session;
 
@@ -214,10 +216,10 @@ impl Fetcher {
     }
 
     pub(crate) fn add(&self, partition: Arc<Partition>, leader_epoch: i32) {
-        let mut followed = self.edit();
-        if followed.get(&partition.id).is_some_and(|known| known.leader_epoch == leader_epoch) {
+        if self.lock().get(&partition.id).is_some_and(|known| known.leader_epoch == leader_epoch) {
             return;
         }
+        let mut followed = self.edit();
         let not_before = Instant::default();
         followed.insert(partition.id, FollowedPartition { partition, leader_epoch, not_before, failures: 0 });
         self.changed.notify_one();

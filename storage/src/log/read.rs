@@ -108,6 +108,13 @@ impl Log {
         Ok(None)
     }
 
+    /// Whether a slice ends with the last byte of the log.
+    pub fn ends_with(&self, slice: &Slice) -> bool {
+        let at = self.segment_of(slice.base_offset.0);
+        let end = slice.region.as_ref().map(|region| region.position + region.length);
+        at + 1 == self.segments.len() && end == Some(self.segments[at].size_bytes)
+    }
+
     /// Leaves out the last batch of a slice if the slice holds only a part of it. Readers discard such a part.
     ///
     /// # Errors

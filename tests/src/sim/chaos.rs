@@ -86,6 +86,17 @@ struct Chaos {
 
 /// Runs a seed.
 pub fn run(seed: u64, broken: Broken) -> Outcome {
+    start(seed, broken).go(&[])
+}
+
+/// Runs a seed with so much delay and traffic that the fetches of followers overlap.
+pub fn run_distant(seed: u64, broken: Broken) -> Outcome {
+    let mut chaos = start(seed, broken);
+    chaos.cluster.world.set_latency(Duration::from_millis(6), Duration::from_millis(12));
+    chaos.go(&["three", "four", "five", "six", "seven", "eight"])
+}
+
+fn start(seed: u64, broken: Broken) -> Chaos {
     let changes_voters = seed % 2 == 1;
     let layout = Layout {
         controllers: if changes_voters { 4 } else { 3 },
@@ -119,14 +130,20 @@ pub fn run(seed: u64, broken: Broken) -> Outcome {
     let protocol = if seed / 4 % 2 == 1 { Protocol::Newer } else { Protocol::Classic };
     let members = Some(Members::start(group, protocol));
     let (witness, stopped, struck) = Default::default();
-    let mut chaos = Chaos { cluster, client, members, witness, stopped, struck };
-    chaos.go()
+    Chaos { cluster, client, members, witness, stopped, struck }
 }
 
 impl Chaos {
-    fn go(&mut self) -> Outcome {
+    fn go(&mut self, more_writers: &[&'static str]) -> Outcome {
         let topic_id = self.client.promises().topics[TOPIC];
-        let writers = self.start_clients(topic_id);
+        let mut writers = self.start_clients(topic_id);
+        for name in more_writers {
+            let (host, security) =
+                (self.cluster.world.host(), self.cluster.layout.is_secured.then(security::client));
+            let client =
+                self.client.through(Client::secured(host.clone(), self.cluster.addresses(), security));
+            writers.push(host.spawn("writer", producer::idempotent(client, TOPIC, PARTITIONS, name)));
+        }
         self.let_pass(SECOND);
         for _ in 0..FAULTS_OF_A_SEED {
             self.fault();

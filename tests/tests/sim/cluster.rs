@@ -3,6 +3,7 @@
 //! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG` enables the nodes' logs, whose timestamps are not simulated time.
 //! `WEIR_SIM_SEEDS` sets the number of seeds (default 200; `make sim` runs 5,000).
 
+mod distance;
 mod failed_syncs;
 mod stalled_disks;
 mod unclean_recovery;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use host::{Instant, Map};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Str, Uuid};
+use tokio::sync::oneshot;
 
 use super::ReadTerms;
 use crate::partition::waiters::{Isolation, Parked};
@@ -29,6 +30,27 @@ pub struct PartitionRequest {
     /// A follower's log start offset; -1 for consumers.
     pub log_start_offset: i64,
     pub partition_bytes_max: i32,
+    /// The last records that the session has sent, if they may still be in flight.
+    pub sent: Option<SentRecords>,
+}
+
+/// Records that were sent to a follower whose fetches can overlap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SentRecords {
+    EndAt(i64),
+    /// Only the follower knows their end, for example because the last batch is incomplete.
+    BeginAt(i64),
+}
+
+impl PartitionRequest {
+    /// The first offset that the client neither has nor is about to get. None until the client reports it.
+    pub fn unsent_offset(&self) -> Option<i64> {
+        match self.sent {
+            None => Some(self.fetch_offset),
+            Some(SentRecords::EndAt(end)) => Some(end.max(self.fetch_offset)),
+            Some(SentRecords::BeginAt(begin)) => (self.fetch_offset > begin).then_some(self.fetch_offset),
+        }
+    }
 }
 
 /// Identifies a topic in a fetch. Names do not refer to the request frame, because sessions are long-lived.
@@ -116,6 +138,8 @@ pub(super) struct Session {
     idle: Arc<Parked>,
     /// The terms and the time of the last fetch that read all partitions.
     pub(super) full_read: Option<(ReadTerms, Instant)>,
+    /// Dropping this ends the wait of the newest fetch.
+    pub(super) waiting: Option<oneshot::Sender<()>>,
     next_place: u64,
     bytes: usize,
 }
@@ -131,6 +155,7 @@ impl Session {
             active: BTreeSet::new(),
             idle: Parked::new(0),
             full_read: None,
+            waiting: None,
             next_place: 0,
             bytes: 0,
         }
@@ -162,7 +187,10 @@ impl Session {
                 let cached = self.order.get_mut(place.get()).expect("every place is in the order");
                 // Keep the topic name that was already resolved.
                 let topic = cached.requested.topic.clone();
-                cached.requested = PartitionRequest { topic, ..requested };
+                // A follower that has truncated its log has nothing in flight.
+                let sent =
+                    cached.requested.sent.filter(|_| requested.fetch_offset >= cached.requested.fetch_offset);
+                cached.requested = PartitionRequest { topic, sent, ..requested };
                 cached.parked = None;
                 self.active.insert(*place.get());
             }
@@ -265,6 +293,7 @@ impl Session {
             || cached.log_start_offset != response.log_start_offset;
         cached.high_watermark = known_high_watermark(response);
         cached.log_start_offset = response.log_start_offset;
+        cached.requested.sent = requested.sent;
         if has_records {
             let cached = self.order.remove(place).expect("it was there");
             self.active.remove(place);

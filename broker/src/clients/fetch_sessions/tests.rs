@@ -23,6 +23,7 @@ fn requested(topic: TopicRef, partition: i32) -> PartitionRequest {
         current_leader_epoch: -1,
         last_fetched_epoch: -1,
         log_start_offset: -1,
+        sent: None,
         partition_bytes_max: 1,
     }
 }
@@ -114,6 +115,22 @@ fn with<F: Future<Output = ()> + Send + 'static>(
     let host = world.host();
     let test = async move { test(FetchSessions::new(&host, slots, Duration::MAX), host.clone()).await };
     world.block_on(Duration::from_secs(3600), test).expect("it ends");
+}
+
+#[test]
+fn a_session_knows_the_records_in_flight_until_the_follower_truncates() {
+    with(9, async |sessions: FetchSessions, _| {
+        let at = |fetch_offset| PartitionRequest { fetch_offset, ..named("t", 0) };
+        let (complete, cut_short) = (SentRecords::EndAt(20), SentRecords::BeginAt(17));
+        for (sent, while_in_flight) in [(complete, Some(20)), (cut_short, None)] {
+            let first = request(0, 0, vec![PartitionRequest { sent: Some(sent), ..at(17) }]);
+            let id = sessions.fetch(first, |_| partition_data(0, b"records")).1;
+            let unsent = |epoch, offset| {
+                sessions.begin(request(id, epoch, vec![at(offset)]), no_names).unwrap().1[0].unsent_offset()
+            };
+            assert_eq!([unsent(1, 17), unsent(2, 20), unsent(3, 15)], [while_in_flight, Some(20), Some(15)]);
+        }
+    });
 }
 
 #[test]

@@ -37,7 +37,8 @@ impl Fetch {
             (broker_epoch == -1 || broker_epoch == broker.epoch) && partition.may_be_in_sync(broker)
         });
         let (offset, log_start) = (Offset(requested.fetch_offset), Offset(requested.log_start_offset.max(0)));
-        let fetch = FollowerFetch { id, broker_epoch, offset, log_start, is_eligible };
+        let has_records_in_flight = requested.unsent_offset() != Some(offset.0);
+        let fetch = FollowerFetch { id, broker_epoch, offset, log_start, is_eligible, has_records_in_flight };
         let submit = |change| self.broker.isr_changes.submit(partition, change);
         // If the disk is stalled, a later fetch advances the high watermark.
         let _ = partition.follower_fetched(fetch, requested.current_leader_epoch, submit).await;

@@ -9,11 +9,11 @@ use protocol::messages::fetch_response::{
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Records, Str};
 
-use super::Fetch;
-use crate::clients::fetch_sessions::{PartitionRequest, PartitionResponse, TopicRef};
+use super::{Fetch, PartitionResult};
+use crate::clients::fetch_sessions::{PartitionRequest, PartitionResponse, SentRecords, TopicRef};
 use crate::partition::read_set::ReadSet;
 use crate::partition::waiters::Isolation;
-use crate::partition::{Fetched, Offsets, Partition};
+use crate::partition::{Fetched, Offsets, Partition, ReadRequest};
 use crate::replication::append_marks;
 
 /// The first version whose responses name the current leader (KIP-951). The field itself is older.
@@ -24,7 +24,8 @@ impl Fetch {
     pub(super) fn response(self, set: ReadSet<Fetch>) -> FetchResponse {
         let wait = self.charge(&set);
         for (requested, partition, bytes) in set.with_records() {
-            partition.note_fetch(self.cx.connection_id(), requested.fetch_offset, bytes);
+            let offset = requested.unsent_offset().unwrap_or(requested.fetch_offset);
+            partition.note_fetch(self.cx.connection_id(), offset, bytes);
         }
         let is_idle = |(requested, partition, seen): &(&PartitionRequest, &Arc<Partition>, &Offsets)| {
             requested.fetch_offset >= seen.readable_end(set.isolation()).0 && !self.has_topic_quota(partition)
@@ -33,7 +34,13 @@ impl Fetch {
         let Fetch { broker, cx, image, session, refused, .. } = self;
         let read = set.into_responses();
         let mut responses = Vec::with_capacity(read.len() + refused.len());
-        responses.extend(read.map(|(requested, data)| PartitionResponse { requested, data }));
+        for (mut requested, (data, sent)) in read {
+            // Otherwise the partition is reported when the follower has stated its log end.
+            if requested.unsent_offset().is_some() {
+                requested.sent = sent.or(requested.sent);
+                responses.push(PartitionResponse { requested, data });
+            }
+        }
         responses.extend(refused);
         let reply = broker.fetch_sessions.finish(&session, responses);
         let mut response = FetchResponse { session_id: reply.session_id, ..Default::default() };
@@ -64,6 +71,19 @@ impl Fetch {
         };
         response.node_endpoints = leaders.into_iter().map(endpoint).collect();
         response
+    }
+
+    pub(super) fn result_of(&self, index: i32, request: &ReadRequest, fetched: Fetched) -> PartitionResult {
+        let sent = if fetched.completes_epoch {
+            SentRecords::EndAt(fetched.offsets.log_end.0)
+        } else {
+            SentRecords::BeginAt(request.offset.0)
+        };
+        let mut data = partition_response(index, fetched, request.isolation);
+        if self.can_overlap {
+            data.read_offset = request.offset.0;
+        }
+        (data, self.can_overlap.then_some(sent))
     }
 
     pub(super) fn refuse(&mut self, requested: PartitionRequest, error: ErrorCode) {

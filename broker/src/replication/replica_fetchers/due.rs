@@ -20,6 +20,8 @@ pub(super) struct DueList {
     pub(super) changed: Option<Vec<usize>>,
     /// When the next delayed partition is due.
     pub(super) next_due: Option<Instant>,
+    /// No partition is delayed or has failed.
+    pub(super) is_steady: bool,
     /// The version of the fetcher's partitions and the end offset of the metadata when the list was built.
     basis: (u64, i64),
     expires: Instant,
@@ -45,6 +47,7 @@ impl DueList {
         }
         // This must follow the loop, which delays throttled partitions.
         self.next_due = fetcher.next_due(now);
+        self.is_steady = self.next_due.is_none() && self.items.iter().all(|item| item.followed.failures == 0);
         self.expires = self.next_due.map_or(now + age_max, |next| next.min(now + age_max));
         (self.basis, self.changed) = (basis, None);
     }
@@ -58,15 +61,26 @@ impl DueList {
         Some(())
     }
 
-    /// Records that the list was requested, and which items are in the response.
-    pub(super) fn requested(&mut self, in_response: impl Iterator<Item = usize>) {
+    /// Records that the list was requested.
+    pub(super) fn requested(&mut self) {
         let mut changed = self.changed.take().unwrap_or_else(|| (0..self.items.len()).collect());
         // DeleteRecords waits for this report, which follows a checkpoint instead of a response.
         changed.retain(|index| self.items[*index].position.awaits_checkpoint);
-        changed.extend(in_response);
-        changed.sort_unstable();
-        changed.dedup();
         self.changed = Some(changed);
+    }
+
+    /// Records which items are in a response.
+    pub(super) fn received(&mut self, in_response: impl Iterator<Item = usize>) {
+        if let Some(changed) = &mut self.changed {
+            changed.extend(in_response);
+            changed.sort_unstable();
+            changed.dedup();
+        }
+    }
+
+    /// The version of the fetcher's partitions from which the list was built.
+    pub(super) fn version(&self) -> u64 {
+        self.basis.0
     }
 }
 

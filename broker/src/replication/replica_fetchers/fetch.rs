@@ -14,7 +14,6 @@ use wire::client::{CallError, Node};
 use super::due::DueList;
 use super::session::{FetchSession, FetchState, SessionUpdate};
 use super::{FetcherContext, FollowedPartition};
-use crate::clients::fetch_sessions::INITIAL_EPOCH;
 use crate::partition::Position;
 
 /// The special timestamps of ListOffsets.
@@ -57,6 +56,9 @@ pub(super) enum NoResponse {
     /// The next full fetch creates a new session.
     #[error("the leader has lost the session: {0}")]
     SessionLost(ErrorCode),
+    /// The next full fetch overlaps with no other, and gets the same report.
+    #[error("a fetch that overlaps with another reports an error or a diverging log")]
+    Overlapping,
 }
 
 /// The settings of a fetch.
@@ -66,19 +68,24 @@ pub(super) struct FetchLimits {
     /// The time allowed for a response, in addition to `wait`.
     pub(super) call_timeout: Duration,
     min_bytes: i32,
-    max_bytes: i32,
-    partition_max_bytes: i32,
+    pub(super) max_bytes: i32,
+    pub(super) partition_max_bytes: i32,
+    pub(super) in_flight_max: u32,
 }
 
 impl FetchLimits {
     pub(super) fn new(server: &Configs) -> FetchLimits {
         let millis = |name| Duration::from_millis(u64::from(server.int(name).unsigned_abs()));
+        let min_bytes = server.int("replica.fetch.min.bytes");
+        // An overlapping fetch would restart the wait for these bytes.
+        let in_flight_max = if min_bytes > 1 { 1 } else { server.int("weir.replica.fetch.max.in.flight") };
         FetchLimits {
             wait: millis("replica.fetch.wait.max.ms"),
             call_timeout: millis("replica.socket.timeout.ms"),
-            min_bytes: server.int("replica.fetch.min.bytes"),
+            min_bytes,
             max_bytes: server.int("replica.fetch.response.max.bytes"),
             partition_max_bytes: server.int("replica.fetch.max.bytes"),
+            in_flight_max: in_flight_max.unsigned_abs().max(1),
         }
     }
 
@@ -87,16 +94,13 @@ impl FetchLimits {
     }
 }
 
-/// Fetches the partitions of a list. Returns those of the response, each with its index in the list.
-///
-/// Cancellation is safe: the next request starts a new session.
-pub(super) async fn fetch(
+/// The next request of a session, for the partitions of a list.
+pub(super) fn next_request(
     context: &FetcherContext,
-    node: &Node,
     session: &mut FetchSession,
     due: &DueList,
     limits: FetchLimits,
-) -> Result<Vec<(usize, PartitionData)>, NoResponse> {
+) -> FetchRequest {
     let items = &due.items;
     let update = match &due.changed {
         Some(changed) if session.is_open() => {
@@ -104,24 +108,7 @@ pub(super) async fn fetch(
         }
         _ => session.next(&items.iter().map(FetchItem::wanted).collect::<Vec<_>>()),
     };
-    let epoch = update.session_epoch;
-    let request = request(context, items, update, limits);
-    let line = node.session().await?;
-    let response = line.call_within(limits.wait + limits.call_timeout, &request).await?;
-    let all = response.responses.iter().flat_map(|topic| &topic.partitions);
-    let bytes: u64 = all.filter_map(|data| data.records.as_ref()).map(|records| records.len()).sum();
-    session.record_response(epoch, &response, bytes >= u64::from(request.max_bytes.unsigned_abs()) / 2);
-    match ErrorCode::from_code(response.error_code) {
-        ErrorCode::None => Ok(match_responses(items, response)),
-        error @ (ErrorCode::FetchSessionIdNotFound
-        | ErrorCode::InvalidFetchSessionEpoch
-        | ErrorCode::FetchSessionTopicIdError)
-            if epoch != INITIAL_EPOCH =>
-        {
-            Err(NoResponse::SessionLost(error))
-        }
-        error => Err(NoResponse::Refused(error)),
-    }
+    request(context, items, update, limits)
 }
 
 fn request(
@@ -171,7 +158,8 @@ fn request(
     }
 }
 
-fn match_responses(items: &[FetchItem], response: FetchResponse) -> Vec<(usize, PartitionData)> {
+/// The partitions of a response, each with its index in `items`.
+pub(super) fn match_responses(items: &[FetchItem], response: FetchResponse) -> Vec<(usize, PartitionData)> {
     let mut found = Vec::new();
     for topic in response.responses {
         for data in topic.partitions {

@@ -17,17 +17,16 @@ use wire::client::{Node, NodeOptions, Target};
 
 use super::due::DueList;
 use super::fetch::{self, FetchItem, FetchLimits, NoResponse};
-use super::session::FetchSession;
+use super::pipeline::Pipeline;
 use super::{Fetcher, FetcherContext, FollowedPartition};
 use crate::partition::{FollowError, Replicated};
 use crate::replication::append_marks;
 
-/// The connection to a leader, with its address and fetch session.
+/// The connection to a leader, with its address.
 struct LeaderLink {
     host: Str,
     port: u16,
-    node: Node,
-    session: FetchSession,
+    pipeline: Pipeline,
 }
 
 /// Runs until it is aborted. Cancellation is safe: each append or truncation is one indivisible disk job.
@@ -38,48 +37,74 @@ pub(super) async fn run(context: Arc<FetcherContext>, fetcher: Arc<Fetcher>, lea
     let mut due = DueList::default();
     loop {
         due.update(&context, &fetcher, limits.wait).await;
-        let next = due.next_due;
+        if let Some(link) = line.as_mut().filter(|link| link.pipeline.is_outdated(fetcher.version())) {
+            link.pipeline.restart().await;
+        }
         if due.items.is_empty() {
             let changed = fetcher.changed.notified();
-            match next {
+            match due.next_due {
                 Some(next) => drop(clock.timeout_at(next, changed).await),
                 None => changed.await,
             }
             continue;
         }
-        let Some(LeaderLink { node, session, .. }) = connect(&context, &limits, leader, &mut line) else {
+        let Some(LeaderLink { pipeline, .. }) = connect(&context, &limits, leader, &mut line) else {
             // The current metadata has no address for the leader.
             clock.sleep(bounds::REPLICA_RETRY_WAIT_MIN).await;
             continue;
         };
-        let limit = next.map_or(Duration::MAX, |next| next - clock.now());
-        // Cancellation is safe: the next fetch starts from the same offset.
-        let response = tokio::select! {
-            biased;
-            response = fetch::fetch(&context, node, session, &due, limits.waiting_at_most(limit)) => Some(response),
-            () = fetcher.changed.notified() => None,
-        };
-        due.requested(response.iter().flatten().flatten().map(|(index, _)| *index));
-        match response {
-            Some(Ok(responses)) => {
-                let work = responses.into_iter();
-                let work =
-                    work.map(|(index, data)| take_over(&context, &fetcher, node, &due.items[index], data));
-                if join_all(work).await.contains(&false) {
-                    session.restart();
-                }
-            }
-            Some(Err(NoResponse::SessionLost(_))) => {}
-            Some(Err(error)) => {
+        match exchange(&context, &fetcher, pipeline, &mut due).await {
+            Ok(true) => continue,
+            Ok(false) | Err(NoResponse::SessionLost(_) | NoResponse::Overlapping) => {}
+            Err(error) => {
                 tracing::debug!(%error, leader, "replica fetch failed");
-                // The leader omits unchanged partitions, so these would stay marked as failing.
-                session.restart();
                 for item in &due.items {
                     fetcher.failed(&item.followed, clock.now(), waits(&context));
                 }
             }
-            None => node.disconnect().await,
         }
+        // The leader omits unchanged partitions, so failed ones would otherwise stay marked as failing.
+        pipeline.restart().await;
+    }
+}
+
+/// Sends a fetch, and applies responses until the next fetch is due. Returns false if one was not applied.
+async fn exchange(
+    context: &FetcherContext,
+    fetcher: &Fetcher,
+    pipeline: &mut Pipeline,
+    due: &mut DueList,
+) -> Result<bool, NoResponse> {
+    let clock = context.host.clock();
+    let Some(sent) = unless_changed(fetcher, pipeline.send(context, due)).await else { return Ok(false) };
+    sent?;
+    while !pipeline.is_empty() {
+        let Some(response) = unless_changed(fetcher, pipeline.receive(clock)).await else { return Ok(false) };
+        let Some(response) = response? else { break };
+        let (responses, began) = (fetch::match_responses(&due.items, response), clock.now());
+        let has_records =
+            responses.iter().any(|(_, data)| data.records.as_ref().is_some_and(|it| !it.is_empty()));
+        due.received(responses.iter().map(|(index, _)| *index));
+        let work = responses.into_iter();
+        let work =
+            work.map(|(index, data)| take_over(context, fetcher, &pipeline.node, &due.items[index], data));
+        if join_all(work).await.contains(&false) {
+            return Ok(false);
+        }
+        if has_records {
+            pipeline.pace.stored_in(clock.now() - began);
+        }
+    }
+    Ok(true)
+}
+
+/// None if the fetcher's partitions change before `work` is done.
+async fn unless_changed<T>(fetcher: &Fetcher, work: impl Future<Output = T>) -> Option<T> {
+    // Cancellation is safe: the next fetch starts from the same offsets.
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        () = fetcher.changed.notified() => None,
     }
 }
 
@@ -108,7 +133,7 @@ fn connect<'a>(
             ..NodeOptions::default()
         };
         let node = Node::new(&context.host, Target::address(&format!("{host}:{port}")), options);
-        *line = Some(LeaderLink { host, port, node, session: FetchSession::default() });
+        *line = Some(LeaderLink { host, port, pipeline: Pipeline::new(node, *limits) });
     }
     line.as_mut()
 }
@@ -177,7 +202,7 @@ async fn follow(context: &FetcherContext, item: &FetchItem, data: PartitionData)
     }
     let replicated = Replicated {
         leader_epoch: followed.leader_epoch,
-        offset: position.offset,
+        offset: if data.read_offset >= 0 { data.read_offset.into() } else { position.offset },
         records: records.expect("fetched records are in memory"),
         high_watermark: data.high_watermark.into(),
         log_start: data.log_start_offset.into(),

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! **Invariant:** either `sent` matches the leader's session, or the next request is a full fetch. This also holds when
-//! a request is cancelled, because only a response sets the next epoch.
+//! a request is cancelled, because each request resets the epoch.
 
 use std::collections::BTreeMap;
 
@@ -101,6 +101,11 @@ impl FetchSession {
         }
     }
 
+    /// Lets a request follow the incremental one with `session_epoch`, which has no response yet.
+    pub(super) fn continue_after(&mut self, session_epoch: i32) {
+        self.epoch = next_epoch(session_epoch);
+    }
+
     /// Resets the session after a response was not applied, so that the leader sends its contents again.
     pub(crate) fn restart(&mut self) {
         self.epoch = INITIAL_EPOCH;
@@ -188,6 +193,7 @@ mod tests {
                     current_leader_epoch: wanted.leader_epoch,
                     last_fetched_epoch: wanted.last_epoch,
                     log_start_offset: wanted.log_start,
+                    sent: None,
                     partition_bytes_max: 1,
                 }
             };

@@ -1,0 +1,160 @@
+//! The fetches that a follower has in flight to one leader.
+//!
+//! With one at a time, a record waits up to a round trip for the next fetch. So fetches can overlap (`pace.rs`):
+//! ```text
+//!   fetch 1: has 10, none in flight  -->  records 10 to 13
+//!   fetch 2: has 10, one in flight   -->  records 14 to 15: the leader's session knows what it has sent
+//!   fetch 3: has 14, one in flight   -->  acknowledges 14, and waits for records or for the next fetch
+//! ```
+//! **Invariant:** a fetch acknowledges only what the follower has stored. Responses are applied in order, to the
+//! partitions and leader epochs of their request. Only a fetch that overlaps with no other can cause a truncation.
+
+use std::collections::VecDeque;
+
+use host::{Clock, Instant};
+use protocol::ErrorCode;
+use protocol::messages::FetchResponse;
+use protocol::messages::fetch_response::PartitionData;
+use wire::BoxFuture;
+use wire::client::{CallError, Node};
+
+use super::FetcherContext;
+use super::due::DueList;
+use super::fetch::{self, FetchLimits, NoResponse};
+use super::pace::Pace;
+use super::session::FetchSession;
+use crate::clients::fetch_sessions::INITIAL_EPOCH;
+
+pub(super) struct Pipeline {
+    pub(super) node: Node,
+    pub(super) pace: Pace,
+    limits: FetchLimits,
+    session: FetchSession,
+    in_flight: VecDeque<SentFetch>,
+    /// The version of the fetcher's partitions that all fetches in flight have.
+    version: u64,
+    /// When the next fetch is due although others are in flight.
+    next_at: Option<Instant>,
+}
+
+struct SentFetch {
+    response: BoxFuture<'static, Result<FetchResponse, CallError>>,
+    session_epoch: i32,
+    sent_at: Instant,
+    follows_another: bool,
+}
+
+impl Pipeline {
+    pub(super) fn new(node: Node, limits: FetchLimits) -> Pipeline {
+        let (pace, session, in_flight) = Default::default();
+        Pipeline { node, pace, limits, session, in_flight, version: 0, next_at: None }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
+    /// Whether fetches are in flight for another version of the fetcher's partitions.
+    pub(super) fn is_outdated(&self, version: u64) -> bool {
+        !self.is_empty() && self.version != version
+    }
+
+    /// Gives up the fetches in flight. The next one starts a new session, so the leader sends their contents again.
+    pub(super) async fn restart(&mut self) {
+        self.session.restart();
+        if !std::mem::take(&mut self.in_flight).is_empty() {
+            self.node.disconnect().await;
+        }
+    }
+
+    /// Sends a fetch. Call `restart` after a failure or a cancellation.
+    pub(super) async fn send(
+        &mut self,
+        context: &FetcherContext,
+        due: &mut DueList,
+    ) -> Result<(), CallError> {
+        let clock = context.host.clock();
+        let limits = due.next_due.map_or(self.limits, |next| self.limits.waiting_at_most(next - clock.now()));
+        if let Some(newest) = self.in_flight.back() {
+            self.session.continue_after(newest.session_epoch);
+        }
+        let mut request = fetch::next_request(context, &mut self.session, due, limits);
+        if limits.in_flight_max > 1 {
+            request.fetches_in_flight = self.in_flight.len() as i32;
+        }
+        due.requested();
+        let line = self.node.session().await?;
+        let response = Box::pin(line.begin(limits.wait + limits.call_timeout, &request).await?);
+        let (session_epoch, sent_at) = (request.session_epoch, clock.now());
+        self.in_flight.push_back(SentFetch {
+            response,
+            session_epoch,
+            sent_at,
+            follows_another: !self.is_empty(),
+        });
+        self.version = due.version();
+        if session_epoch == INITIAL_EPOCH {
+            // The leader may now run a release that knows no overlapping fetches.
+            self.pace = Pace::default();
+        }
+        // Failures and throttles change the partitions often, and each change would restart the pipeline.
+        let is_steady = due.is_steady && !context.quotas.follower.is_limited();
+        self.next_at = self.pace.decide_next(sent_at, limits.in_flight_max).filter(|_| is_steady);
+        Ok(())
+    }
+
+    /// The response to the oldest fetch, or None when another fetch is due. Cancellation is safe.
+    pub(super) async fn receive(&mut self, clock: &Clock) -> Result<Option<FetchResponse>, NoResponse> {
+        let has_room = self.in_flight.len() < self.limits.in_flight_max as usize;
+        let Some(oldest) = self.in_flight.front_mut() else { return Ok(None) };
+        let response = match self.next_at.filter(|_| has_room) {
+            Some(next_at) => clock.timeout_at(next_at, &mut oldest.response).await.ok(),
+            None => Some((&mut oldest.response).await),
+        };
+        let Some(response) = response else { return Ok(None) };
+        let sent = self.in_flight.pop_front().expect("the oldest fetch has this response");
+        self.accept(&sent, response?, clock.now()).map(Some)
+    }
+
+    fn accept(
+        &mut self,
+        sent: &SentFetch,
+        response: FetchResponse,
+        now: Instant,
+    ) -> Result<FetchResponse, NoResponse> {
+        let partitions = || response.responses.iter().flat_map(|topic| &topic.partitions);
+        if (sent.follows_another || !self.is_empty()) && !partitions().all(continues_log) {
+            return Err(NoResponse::Overlapping);
+        }
+        let sizes = || partitions().filter_map(|data| data.records.as_ref()).map(|records| records.len());
+        let half = |limit: i32| u64::from(limit.unsigned_abs()) / 2;
+        let bytes: u64 = sizes().sum();
+        let is_full = bytes >= half(self.limits.max_bytes);
+        // Reads that reach a limit cannot overlap, so further fetches would return nothing.
+        let is_near_limit = is_full || sizes().any(|size| size >= half(self.limits.partition_max_bytes));
+        if response.had_records_waiting && !is_near_limit {
+            self.pace.records_waited(sent.sent_at, now);
+        }
+        if self.is_empty() {
+            self.session.record_response(sent.session_epoch, &response, is_full);
+        } else if bytes > 0 {
+            // The next fetch acknowledges these records, and those of all responses that have arrived by then.
+            self.next_at = Some(Instant::default());
+        }
+        match ErrorCode::from_code(response.error_code) {
+            ErrorCode::None => Ok(response),
+            error @ (ErrorCode::FetchSessionIdNotFound
+            | ErrorCode::InvalidFetchSessionEpoch
+            | ErrorCode::FetchSessionTopicIdError)
+                if sent.session_epoch != INITIAL_EPOCH =>
+            {
+                Err(NoResponse::SessionLost(error))
+            }
+            error => Err(NoResponse::Refused(error)),
+        }
+    }
+}
+
+fn continues_log(data: &PartitionData) -> bool {
+    data.error_code == ErrorCode::None.code() && data.diverging_epoch.end_offset < 0 && data.read_offset >= 0
+}

@@ -1,0 +1,62 @@
+//! Brokers that are so far apart that the fetches of followers overlap.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use protocol::ErrorCode;
+use tests::sim::client::{Client, produce_request, produced};
+use tests::sim::{Broken, Cluster, Layout, chaos, seeds};
+
+const ROUND_TRIP: Duration = Duration::from_millis(40);
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// Sends a record every 3 ms for three times `replica.lag.time.max.ms`. Every hundredth is large. Returns the longest
+/// wait for followers after the first second, in round trips.
+fn longest_replication(settings: &'static [(&'static str, &'static str)]) -> f64 {
+    let layout = Layout { controllers: 1, brokers: 3, settings, ..Layout::default() };
+    let cluster = Cluster::start(1, layout, Broken::default());
+    cluster.world.set_latency(ROUND_TRIP / 2, ROUND_TRIP / 2);
+    let host = cluster.world.host();
+    let client = Client::new(host.clone(), cluster.addresses());
+    let run = async move {
+        // A follower that leaves the ISR makes the writes fail.
+        assert!(client.create_topic("t", 1, (3, 3), LIMIT).await);
+        client.pause(Duration::from_secs(2)).await;
+        let (node, id) = client.leader("t", 0).await.unwrap();
+        let (client, node, clock) = (&client, &node, host.clock());
+        let write = |number: u64| async move {
+            clock.sleep(Duration::from_millis(3 * number)).await;
+            let began = clock.now();
+            let value = "v".repeat(if number % 100 == 99 { 4000 } else { 1 });
+            let request = produce_request(("t", id), 0, client.batch(Default::default(), &value));
+            assert_eq!(produced(&node.call(&request).await.unwrap()).unwrap().0, ErrorCode::None);
+            clock.now() - began
+        };
+        join_all((0..2000).map(write)).await.into_iter().skip(333).max().unwrap()
+    };
+    (cluster.world.block_on(LIMIT, run).unwrap() - ROUND_TRIP).div_duration_f64(ROUND_TRIP)
+}
+
+#[test]
+fn sim_a_record_reaches_distant_followers_in_one_round_trip() {
+    const NO_ROLL: (&str, &str) = ("log.roll.ms", "600000");
+    let overlapping = longest_replication(&[NO_ROLL]);
+    assert!((1.0..1.5).contains(&overlapping), "{overlapping}");
+    let single = longest_replication(&[NO_ROLL, ("weir.replica.fetch.max.in.flight", "1")]);
+    assert!(single > 1.9, "{single}");
+}
+
+#[test]
+fn sim_overlapping_fetches_continue_after_incomplete_batches_and_new_segments() {
+    let cut = longest_replication(&[("replica.fetch.max.bytes", "4000"), ("log.roll.ms", "1500")]);
+    assert!(cut < 5.0, "{cut}");
+}
+
+#[test]
+fn sim_distant_cluster_keeps_its_promises() {
+    for seed in seeds::selected(12) {
+        let outcome = seeds::outcome(chaos::run_distant, seed, Broken::default());
+        assert!(outcome.broken.is_empty(), "WEIR_SIM_SEED={seed}: {:#?}", outcome.broken);
+        assert!(outcome.happened[chaos::ACKNOWLEDGED] > 0, "WEIR_SIM_SEED={seed} shows nothing");
+    }
+}
