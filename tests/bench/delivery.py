@@ -124,6 +124,14 @@ def measure_producer(producer, value):
             time.sleep(0.001)
         return latencies
 
+    def without_backfill():
+        latencies = []
+        for _ in range(15):
+            # This process also asks the catalog during a backfill, which makes its next record slower.
+            total("weir")
+            latencies += sample(0.5)
+        return latencies
+
     def backfill(name):
         slices = []
         create(name, "weir", 1)
@@ -137,16 +145,19 @@ def measure_producer(producer, value):
 
     weir("topic", "create", "steady", "-p", "1")
     sample(1)
-    alone, beside = [], []
+    alone, loaded, beside = [], [], []
     for turn in range(3):
-        for _ in range(15):
-            # This process also asks the catalog during a backfill, which makes its next record slower.
-            total("weir")
-            alone += sample(0.5)
+        alone += without_backfill()
+        # Virtual cores can slow each other down, whatever they run.
+        with subprocess.Popen(["timeout", "60", "taskset", "-c", str(max(os.sched_getaffinity(int(pid)))),
+                               "md5sum", "/dev/zero"]) as load:
+            loaded += without_backfill()
+            load.terminate()
         beside += backfill(f"backfill{turn}")
     print(
         f"weir: a producer's p99 is {p99(alone):.3f} ms alone and {p99(beside):.3f} ms during a backfill "
-        f"({(p99(beside) / p99(alone) - 1) * 100:+.0f} %; {len(alone)} and {len(beside)} records)",
+        f"({(p99(beside) / p99(alone) - 1) * 100:+.0f} %; {len(alone)} and {len(beside)} records); "
+        f"it is {p99(loaded):.3f} ms while the worker's core only computes a hash",
         flush=True,
     )
 
