@@ -285,6 +285,28 @@ fn every_dependency_has_an_allowed_licence() {
     assert!(!is_allowed("GPL-3.0-only", &allowed) && !is_allowed("MIT AND GPL-2.0-only", &allowed));
 }
 
+#[test]
+fn only_its_wrappers_use_a_banned_crate() {
+    let out = Command::new(env!("CARGO"))
+        .args(["tree", "--locked", "--offline", "--workspace", "--prefix", "depth", "--format", " {p}"])
+        .current_dir(root())
+        .output()
+        .unwrap();
+    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
+    let (tree, rules) = (String::from_utf8_lossy(&out.stdout), read(&root().join("deny.toml")));
+    let (mut users, mut wrapped) = (Vec::new(), 0);
+    for (depth, package) in tree.lines().filter_map(|line| line.split_once(' ')) {
+        let name = package.split(' ').next().unwrap();
+        users.truncate(depth.parse().unwrap());
+        if let Some(ban) = rules.lines().find(|line| line.contains(&format!("crate = {name:?}"))) {
+            assert!(ban.contains(&format!("{:?}", users.last().unwrap())), "{users:?} uses {name}");
+            wrapped += 1;
+        }
+        users.push(name);
+    }
+    assert!(wrapped > 0, "the bans of deny.toml were read");
+}
+
 /// A feature that only a test enables makes cargo compile its crate, and all that use it, a second time.
 #[test]
 fn tests_use_the_libraries_that_were_compiled_for_the_binary() {
