@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import random
+import signal
 import subprocess
 import sys
 import time
@@ -16,6 +17,7 @@ from confluent_kafka import Producer
 system, pid, binary, catalog = sys.argv[1:5]
 file, count = Path(sys.argv[5]), int(sys.argv[6])
 WAIT_SECONDS = 150
+BACKFILLS = 9
 
 
 def write_records():
@@ -116,7 +118,14 @@ def measure_delay(producer, value):
     print(f"and the first row of a new table after {delays[0]:.2f} s", flush=True)
 
 
+def stolen_seconds() -> float:
+    """The time for which the hypervisor has kept the cores waiting."""
+    return int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
+
+
 def measure_producer(producer, value):
+    """The speed of a machine changes within seconds, so the worker runs and stands still in short turns."""
+
     def sample(seconds):
         latencies, end = [], time.monotonic() + seconds
         while time.monotonic() < end:
@@ -124,42 +133,31 @@ def measure_producer(producer, value):
             time.sleep(0.001)
         return latencies
 
-    def without_backfill():
-        latencies = []
-        for _ in range(15):
-            # This process also asks the catalog during a backfill, which makes its next record slower.
-            total("weir")
-            latencies += sample(0.5)
-        return latencies
+    def turn(worker_signal: int) -> list[float]:
+        os.kill(int(pid), worker_signal)
+        # The work of the previous turn ends during this time.
+        sample(0.1)
+        return sample(0.5)
 
-    def backfill(name):
-        slices = []
-        create(name, "weir", 1)
-        wait_for_rows(name, 2 * count, lambda: slices.append(sample(0.5)))
-        weir("delivery", "pause", name)
-        # The last batch waits for the interval, so the end is idle.
-        return list(itertools.chain.from_iterable(slices[:-3] or slices))
-
-    def p99(latencies):
-        return sorted(latencies)[len(latencies) * 99 // 100] * 1000 if latencies else float("nan")
+    def p99_ms(turns: list[list[float]]) -> float:
+        latencies = sorted(itertools.chain.from_iterable(turns))
+        return latencies[len(latencies) * 99 // 100] * 1000
 
     weir("topic", "create", "steady", "-p", "1")
-    sample(1)
-    alone, loaded, beside = [], [], []
-    for turn in range(3):
-        alone += without_backfill()
-        # Virtual cores can slow each other down, whatever they run.
-        with subprocess.Popen(["timeout", "60", "taskset", "-c", str(max(os.sched_getaffinity(int(pid)))),
-                               "md5sum", "/dev/zero"]) as load:
-            loaded += without_backfill()
-            load.terminate()
-        beside += backfill(f"backfill{turn}")
-    print(
-        f"weir: a producer's p99 is {p99(alone):.3f} ms alone and {p99(beside):.3f} ms during a backfill "
-        f"({(p99(beside) / p99(alone) - 1) * 100:+.0f} %; {len(alone)} and {len(beside)} records); "
-        f"it is {p99(loaded):.3f} ms while the worker's core only computes a hash",
-        flush=True,
-    )
+    os.sync()
+    for number in range(BACKFILLS):
+        name, pairs, began, stolen = f"backfill{number}", [], time.monotonic(), stolen_seconds()
+        create(name, "weir", 1)
+        wait_for_rows(name, 2 * count, lambda pairs=pairs: pairs.append((turn(signal.SIGSTOP), turn(signal.SIGCONT))))
+        weir("delivery", "pause", name)
+        # The worker is idle at the start, and while the last batch waits for the interval.
+        alone, beside = (p99_ms(list(turns)) for turns in zip(*(pairs[1:-2] or pairs), strict=True))
+        print(
+            f"weir: a producer's p99 is {alone:.3f} ms alone and {beside:.3f} ms during a backfill "
+            f"({beside / alone - 1:+.0%}); the hypervisor took "
+            f"{(stolen_seconds() - stolen) / (time.monotonic() - began):.0%} of a core",
+            flush=True,
+        )
 
 
 if not file.exists():
