@@ -164,20 +164,22 @@ def distance(system, scale):
     with distant_host() as (host, set_round_trip), Cluster(system, size=3, peer_host=host) as cluster:
         topic = cluster.new_topic(1)
         cluster.load("steady", topic=topic, rate=1000, seconds=2 * warm_up_s(system, scale))
+        run(WEIR, "topic", "create", "single", "-p", 1, "--replication-factor", 1, "-b", cluster.bootstrap)
         for round_trip_ms in (0, 2, 30):
             set_round_trip(round_trip_ms)
-            cluster.load("steady", topic=topic, rate=1000, seconds=1)
-            # BBR also needs these ten seconds to forget the shorter round trip.
+            os.sync()
+            # BBR keeps the window of the previous round trip for ten seconds.
+            cluster.load("steady", topic=topic, rate=1000, seconds=11 if round_trip_ms else 1)
             steady = cluster.load("steady", topic=topic, rate=1000, seconds=10 * scale)
+            yield f"round trip of {round_trip_ms} ms: p99, ms", steady["p99_ms"]
+            if round_trip_ms:
+                # One round trip and no replication, and the wait for one of the client's five requests in flight.
+                single = cluster.load("steady", topic="single", rate=1000, seconds=10 * scale, replicas=1,
+                                      bootstrap=f"{host}:{NODE_PORT + 1}")
+                yield f"floor: p99 with one replica, {round_trip_ms} ms from the client, ms", single["p99_ms"]
             for _ in range(2):
                 fast = cluster.load("produce", topic=topic, seconds=3 * scale, batch=1_000_000, buffered=6000)
             yield f"round trip of {round_trip_ms} ms: MB/s", fast["mb_per_s"]
-            yield f"round trip of {round_trip_ms} ms: p99, ms", steady["p99_ms"]
-        # One round trip and no replication. The rest is the wait for one of the client's five requests in flight.
-        run(WEIR, "topic", "create", "single", "-p", 1, "--replication-factor", 1, "-b", cluster.bootstrap)
-        single = cluster.load("steady", topic="single", rate=1000, seconds=10 * scale, replicas=1,
-                              bootstrap=f"{host}:{NODE_PORT + 1}")
-        yield "floor: p99 with one replica, 30 ms from the client, ms", single["p99_ms"]
 
 
 def groups(system, scale):
