@@ -9,13 +9,21 @@ use tests::sim::{Broken, Cluster, Layout, chaos, seeds};
 
 const ROUND_TRIP: Duration = Duration::from_millis(40);
 const LIMIT: Duration = Duration::from_secs(600);
+const NO_ROLL: (&str, &str) = ("log.roll.ms", "600000");
 
-/// Sends a record every 3 ms for three times `replica.lag.time.max.ms`. Every hundredth is large. Returns the longest
-/// wait for followers after the first second, in round trips.
-fn longest_replication(settings: &'static [(&'static str, &'static str)]) -> f64 {
+type Settings = &'static [(&'static str, &'static str)];
+
+/// Sends a record every 3 ms for three times `replica.lag.time.max.ms`.
+fn longest_replication(settings: Settings) -> f64 {
+    longest_wait(1, settings, ROUND_TRIP, |number| 3 * number)
+}
+
+/// Sends 2,000 records, of which every hundredth is large. Returns the longest wait for followers after the first
+/// sixth of them, in round trips.
+fn longest_wait(seed: u64, settings: Settings, round_trip_min: Duration, due_ms: fn(u64) -> u64) -> f64 {
     let layout = Layout { controllers: 1, brokers: 3, settings, ..Layout::default() };
-    let cluster = Cluster::start(1, layout, Broken::default());
-    cluster.world.set_latency(ROUND_TRIP / 2, ROUND_TRIP / 2);
+    let cluster = Cluster::start(seed, layout, Broken::default());
+    cluster.world.set_latency(round_trip_min / 2, ROUND_TRIP / 2);
     let host = cluster.world.host();
     let client = Client::new(host.clone(), cluster.addresses());
     let run = async move {
@@ -25,7 +33,7 @@ fn longest_replication(settings: &'static [(&'static str, &'static str)]) -> f64
         let (node, id) = client.leader("t", 0).await.unwrap();
         let (client, node, clock) = (&client, &node, host.clock());
         let write = |number: u64| async move {
-            clock.sleep(Duration::from_millis(3 * number)).await;
+            clock.sleep(Duration::from_millis(due_ms(number))).await;
             let began = clock.now();
             let value = "v".repeat(if number % 100 == 99 { 4000 } else { 1 });
             let request = produce_request(("t", id), 0, client.batch(Default::default(), &value));
@@ -39,7 +47,6 @@ fn longest_replication(settings: &'static [(&'static str, &'static str)]) -> f64
 
 #[test]
 fn sim_a_record_reaches_distant_followers_in_one_round_trip() {
-    const NO_ROLL: (&str, &str) = ("log.roll.ms", "600000");
     let overlapping = longest_replication(&[NO_ROLL]);
     assert!((1.0..1.5).contains(&overlapping), "{overlapping}");
     let single = longest_replication(&[NO_ROLL, ("weir.replica.fetch.max.in.flight", "1")]);
@@ -50,6 +57,15 @@ fn sim_a_record_reaches_distant_followers_in_one_round_trip() {
 fn sim_overlapping_fetches_continue_after_incomplete_batches_and_new_segments() {
     let cut = longest_replication(&[("replica.fetch.max.bytes", "4000"), ("log.roll.ms", "1500")]);
     assert!(cut < 5.0, "{cut}");
+}
+
+#[test]
+fn sim_the_last_record_of_a_burst_does_not_wait_for_a_fetch_to_time_out() {
+    let settings = &[NO_ROLL, ("replica.fetch.wait.max.ms", "500"), ("replica.fetch.max.bytes", "5000")];
+    for seed in seeds::selected(4) {
+        let wait = longest_wait(seed, settings, ROUND_TRIP / 2, |number| 4 * number + number / 97 * 700);
+        assert!(wait < 5.0, "WEIR_SIM_SEED={seed}: {wait}");
+    }
 }
 
 #[test]
