@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 FROM ?= 55b9c6e3
 
 ##@ Build and run
-.PHONY: help run demo examples build deps install package clean-data
+.PHONY: help run demo examples build deps install package package-profiled clean-data
 
 help: ## list the targets
 	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*## /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -33,6 +33,10 @@ install: build ## install the stripped binary under PREFIX=/usr/local
 
 package: build ## build a tarball, a Debian package and a container image in target/package
 	tools/package/package.sh
+
+package-profiled: test-deps ## like package, with profile-guided optimisation; builds twice
+	tools/package/profiled_build.sh
+	WEIR_BINARY="$(CURDIR)/target/profiled/release/weir" tools/package/package.sh
 
 clean-data: ## delete the data of `make run`
 	rm -rf weir-data
