@@ -262,16 +262,18 @@ fn is_allowed(expression: &str, allowed: &BTreeSet<String>) -> bool {
     })
 }
 
+/// The output of a cargo command that reads the pinned dependencies.
+fn cargo(arguments: &[&str]) -> String {
+    let mut command = Command::new(env!("CARGO"));
+    let out = command.args(arguments).args(["--locked", "--offline"]).current_dir(root()).output().unwrap();
+    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
+    String::from_utf8(out.stdout).unwrap()
+}
+
 #[test]
 fn every_dependency_has_an_allowed_licence() {
-    let out = Command::new(env!("CARGO"))
-        .args(["metadata", "--locked", "--offline", "--format-version", "1"])
-        .args(["--filter-platform", "x86_64-unknown-linux-gnu"])
-        .current_dir(root())
-        .output()
-        .unwrap();
-    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&out.stdout).unwrap();
+    let text = cargo(&["metadata", "--format-version", "1", "--filter-platform", "x86_64-unknown-linux-gnu"]);
+    let metadata: serde_json::Value = serde_json::from_str(&text).unwrap();
     let packages = metadata["packages"].as_array().unwrap();
     assert!(packages.len() > 100, "cargo lists the dependencies");
     let allowed = allowed_licences();
@@ -287,13 +289,8 @@ fn every_dependency_has_an_allowed_licence() {
 
 #[test]
 fn only_its_wrappers_use_a_banned_crate() {
-    let out = Command::new(env!("CARGO"))
-        .args(["tree", "--locked", "--offline", "--workspace", "--prefix", "depth", "--format", " {p}"])
-        .current_dir(root())
-        .output()
-        .unwrap();
-    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
-    let (tree, rules) = (String::from_utf8_lossy(&out.stdout), read(&root().join("deny.toml")));
+    let tree = cargo(&["tree", "--workspace", "--prefix", "depth", "--format", " {p}"]);
+    let rules = read(&root().join("deny.toml"));
     let (mut users, mut wrapped) = (Vec::new(), 0);
     for (depth, package) in tree.lines().filter_map(|line| line.split_once(' ')) {
         let name = package.split(' ').next().unwrap();
@@ -311,11 +308,10 @@ fn only_its_wrappers_use_a_banned_crate() {
 #[test]
 fn tests_use_the_libraries_that_were_compiled_for_the_binary() {
     let features = |selection: &[&str]| -> BTreeSet<String> {
-        let arguments = ["tree", "--locked", "--offline", "--prefix", "none", "--format", "{p} [{f}]"];
-        let out =
-            Command::new(env!("CARGO")).args(arguments).args(selection).current_dir(root()).output().unwrap();
-        assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
-        String::from_utf8(out.stdout).unwrap().lines().map(|line| line.replace(" (*)", "")).collect()
+        cargo(&[&["tree", "--prefix", "none", "--format", "{p} [{f}]"], selection].concat())
+            .lines()
+            .map(|line| line.replace(" (*)", ""))
+            .collect()
     };
     let (of_binary, of_tests) =
         (features(&["-p", "tools", "--edges", "normal,build"]), features(&["--workspace"]));
