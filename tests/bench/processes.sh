@@ -6,6 +6,8 @@ port=$((20000 + RANDOM % 10000))
 pids=()
 stop() {
   for pid in "${pids[@]}"; do pkill -P "$pid" 2>/dev/null || true; kill "$pid" 2>/dev/null || true; done
+  # A stopped process handles the signal only when it continues.
+  kill -CONT "${pids[@]}" 2>/dev/null || true
   wait 2>/dev/null || true
   rm -rf "$dir"
 }
