@@ -55,6 +55,10 @@ const ACTIVE_CONTROLLER: &str = "controller";
 /// On a connection whose name starts with this, the scenario performs the authentication.
 const LOGS_IN: &str = "sasl";
 
+/// A broker answers these requests from its copy of the metadata, which can be older than the controller's last response.
+const READ_METADATA: [ApiKey; 3] =
+    [ApiKey::Metadata, ApiKey::DescribeCluster, ApiKey::DescribeTopicPartitions];
+
 /// Begins the outcome of a request that cannot be written: a name that it needs was bound to nothing.
 pub const NOT_SENT: &str = "not sent: ";
 
@@ -108,6 +112,9 @@ impl Player<'_> {
     fn step(&mut self, step: &Step) {
         match &step.action {
             Action::Request { key, versions, body, waits } => {
+                if self.side.ports.len() > 1 && step.until.is_empty() && READ_METADATA.contains(key) {
+                    self.await_metadata(&step.connection);
+                }
                 let all = key.stable_versions();
                 let looped = self.scenario.version.unwrap_or(i16::MAX).clamp(*all.start(), *all.end());
                 let versions = if versions.is_empty() { vec![looped] } else { versions.clone() };
@@ -291,6 +298,27 @@ impl Player<'_> {
         });
     }
 
+    /// Waits until the broker of a connection has all earlier changes of the metadata. It applies them in order, so the
+    /// player sets a quota for an unused client id, and waits until that broker reports it.
+    fn await_metadata(&mut self, connection: &str) {
+        if connection == ACTIVE_CONTROLLER {
+            return;
+        }
+        let client = format!("player-{}-{}", self.scenario.name, self.outcomes.len());
+        let entity = json!([{"entityType": "client-id", "entityName": client}]);
+        let ops = json!([{"key": "consumer_byte_rate", "value": 1000, "remove": false}]);
+        let change = json!({"entries": [{"entity": entity, "ops": ops}]});
+        let filter = json!({"components": [{"entityType": "client-id", "matchType": 0, "match": client}]});
+        UNTIL.until("the controller sets a quota", || {
+            self.call(ApiKey::AlterClientQuotas, 1, &change).filter(|set| has_only_successes(&set["entries"]))
+        });
+        let connection = format!("{}player", node_of(connection).unwrap_or(1));
+        UNTIL.until("the broker reports the quota", || {
+            let quotas = self.call_on(&connection, ApiKey::DescribeClientQuotas, 1, &filter);
+            quotas.filter(|quotas| at(quotas, "entries[0]").is_some())
+        });
+    }
+
     /// Repeats a request until its response is as expected, or until the time-out.
     fn call_until(&mut self, key: ApiKey, version: i16, body: &Json, is_done: impl Fn(&Json) -> bool) {
         UNTIL.try_until(|| self.call(key, version, body).is_some_and(|response| is_done(&response))).ok();
@@ -298,10 +326,14 @@ impl Player<'_> {
 
     /// A request of the player's own, on a connection of its own.
     fn call(&mut self, key: ApiKey, version: i16, body: &Json) -> Option<Json> {
+        self.call_on("player", key, version, body)
+    }
+
+    fn call_on(&mut self, connection: &str, key: ApiKey, version: i16, body: &Json) -> Option<Json> {
         let frame = self
-            .encoded("player", key, version, body, false)
+            .encoded(connection, key, version, body, false)
             .expect("the player's own requests are well-formed");
-        let connection = self.connection("player");
+        let connection = self.connection(connection);
         connection.send(frame, key, version, Waits::Now);
         connection.receive().json(key, version)
     }
