@@ -39,6 +39,15 @@ class Streams(ClusterTest):
         self.assert_error("ResourceNotFoundException", lambda: stream.put(b"late"))
         self.assertFalse(self.cluster.partitions(stream.name))
 
+    def test_the_topic_of_the_registry_is_no_stream(self):
+        self.assert_error("InvalidArgumentException", self.kinesis.create_stream, StreamName="_schemas", ShardCount=1)
+        self.cluster.weir("topic", "create", "_schemas", "--partitions", 1, "--config", "cleanup.policy=compact")
+        wait("the topic", lambda: self.cluster.partitions("_schemas"))
+        stream = Stream(self.kinesis, "_schemas")
+        self.assert_error("ResourceNotFoundException", stream.summary)
+        self.assert_error("ResourceNotFoundException", lambda: stream.put(b"no schema"))
+        self.assert_error("ResourceNotFoundException", self.kinesis.delete_stream, StreamName="_schemas")
+
     def test_lists_have_pages(self):
         stream, _ = Stream.create(self.kinesis, 3), Stream.create(self.kinesis)
         pages = self.kinesis.get_paginator("list_streams").paginate(PaginationConfig={"PageSize": 1})

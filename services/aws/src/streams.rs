@@ -38,6 +38,11 @@ pub(crate) struct Stream {
     pub(crate) map: Arc<ShardMap>,
 }
 
+/// The topics of coordinators and of the schema registry are not streams.
+pub(crate) fn is_internal(name: &str) -> bool {
+    InternalTopic::of(name).is_some() || name == security::SCHEMAS_TOPIC
+}
+
 pub(crate) fn not_found(name: &str) -> ApiError {
     Kind::NotFound.error(format!("Stream {name} not found"))
 }
@@ -55,7 +60,7 @@ impl Stream {
         let topic = image
             .topics
             .by_name(name)
-            .filter(|_| InternalTopic::of(name).is_none())
+            .filter(|_| !is_internal(name))
             .cloned()
             .ok_or_else(|| not_found(name))?;
         let (document, partitions) =

@@ -167,9 +167,8 @@ fn check_ready(image: &Image, stream: &Stream, horizon_ms: i64) -> Result<()> {
     let name = stream.name();
     if stream.map.is_changing() {
         Kind::InUse.fail(format!("Stream {name} is not ACTIVE, but UPDATING"))
-    } else if Mirror::of_topic(image, name).is_some() || name == security::SCHEMAS_TOPIC {
-        Kind::Invalid
-            .fail(format!("A mirror or the schema registry writes {name}, so it cannot be resharded"))
+    } else if Mirror::of_topic(image, name).is_some() {
+        Kind::Invalid.fail(format!("A mirror writes {name}, so it cannot be resharded"))
     } else if stream.topic.partitions.values().any(|partition| !partition.has_leader()) {
         Kind::InUse.fail(format!("A partition of {name} has no leader"))
     } else if stream.map.shards.values().filter(|it| it.closed_ms > Some(horizon_ms)).count() >= CLOSED_MAX {

@@ -4,7 +4,6 @@ use admin::streams::{FIRST_PLAN_FIELD, ShardMap};
 use admin::topics;
 use metadata::Image;
 use metadata::documents::{DocumentKind, has_shard_map};
-use protocol::InternalTopic;
 use serde_json::{Value, json};
 use wire::{Operation, Resource};
 
@@ -14,7 +13,7 @@ use crate::error::{Kind, Result};
 use crate::input::seconds;
 use crate::request::Request;
 use crate::store::{Document, set};
-use crate::streams::Stream;
+use crate::streams::{Stream, is_internal};
 use crate::tags::{self, TagChange};
 
 const CREATED: &str = "created";
@@ -55,7 +54,7 @@ pub(super) async fn create(request: &Request) -> Result<Value> {
     ]);
     let fields = properties::decide(request, &Document::other(&Image::default(), name), fields)?;
     let count = shards::check_count(count.number_or(4, 1..=i64::MAX)?)?;
-    if InternalTopic::of(name).is_some() || name == security::SCHEMAS_TOPIC {
+    if is_internal(name) {
         return Kind::Invalid.fail(format!("{name} is the name of an internal topic"));
     }
     let created =
@@ -112,11 +111,7 @@ pub(super) async fn describe(request: &Request) -> Result<Value> {
 /// Sorted.
 fn visible<'a>(request: &'a Request, image: &'a Image) -> impl Iterator<Item = &'a str> {
     let names = image.topics.names().keys().map(|name| name.as_str());
-    names.filter(|name| {
-        InternalTopic::of(name).is_none()
-            && *name != security::SCHEMAS_TOPIC
-            && request.user.may(Operation::Describe, Resource::topic(name))
-    })
+    names.filter(|name| !is_internal(name) && request.user.may(Operation::Describe, Resource::topic(name)))
 }
 
 pub(super) fn list(request: &Request) -> Result<Value> {
