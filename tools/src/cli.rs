@@ -104,7 +104,7 @@ pub enum Command {
     Controller(ControllerArgs),
     /// Manage access control lists (ACLs)
     Acl(AclArgs),
-    /// Manage SCRAM users
+    /// Manage SCRAM users and access keys
     User(UserArgs),
     /// Manage quotas
     Quota(QuotaArgs),
@@ -176,7 +176,8 @@ pub struct Target {
     #[arg(display_order = AFTER_OWN_OPTIONS)]
     pub format: Format,
     /// Time-out in seconds. Default: request.timeout.ms of --command-config, or 10. Commands that wait for a broker or
-    /// a mirror use 600 seconds, and 60 for the start of a delivery; waiting for a reassignment has no default limit
+    /// a mirror use 600 seconds, but 30 to create or pause a mirror, and 60 for the start of a delivery; waiting for a
+    /// reassignment has no default limit
     #[arg(long, global = true, value_name = "SECONDS", help_heading = CONNECTION_OPTIONS)]
     pub timeout: Option<u64>,
 }

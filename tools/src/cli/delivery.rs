@@ -26,8 +26,8 @@ pub enum DeliveryCommand {
         /// Name of the delivery
         name: String,
     },
-    /// Change some settings of a delivery. A change of its source or destination makes you its owner, and needs its
-    /// secrets again
+    /// Change some settings of a delivery. A change other than --interval, --batch-bytes, --tasks or --from makes you
+    /// its owner, and needs its secrets again. The owner can change --jq, --dead-letter-topic and a secret without that
     Alter {
         #[command(flatten)]
         definition: DeliveryDefinitionArgs,
@@ -105,7 +105,8 @@ pub struct DeliveryDefinitionArgs {
     /// URL of the destination, e.g. s3://lake/clicks. docs/guides/deliveries.md lists the kinds
     #[arg(long, value_name = "URL")]
     pub to: Option<String>,
-    /// Format of objects or requests: json, raw or parquet. Default: json
+    /// Format of objects: json, raw or parquet. Splunk and Firehose endpoints accept json or raw. Default: json, or raw
+    /// with protocol=firehose
     #[arg(long = "format", value_name = "FORMAT")]
     pub data_format: Option<String>,
     /// How long a batch waits after its first record, from 1s to 1h. Default: 60s

@@ -41,7 +41,8 @@ pub struct FunctionRunArgs {
     /// How long a call may take before its process is replaced, from 1s to 15m. Default: 60s
     #[arg(long, value_name = "DURATION")]
     pub call_timeout: Option<String>,
-    /// Calls after the first before a batch is given up. Default: no limit, or 10 with --on-failure
+    /// Calls after the first before a batch is given up. Default: no limit, or 10 with --on-failure unless
+    /// --event-source is aws:kinesis
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     pub retries: Option<String>,
     /// Give up records that are older than this, from 60s to 7d

@@ -72,7 +72,8 @@ pub struct ClusterRestoreArgs {
     /// With --time: restore this topic as far as the bucket has it, even if that is earlier; may be repeated
     #[arg(long = "ignore-topic", value_name = "NAME", requires = "time")]
     pub ignored_topics: Vec<String>,
-    /// File with the value of weir.remote.backup.key of the lost cluster. Without it, users and the secrets of deliveries are not restored
+    /// File with the value of weir.remote.backup.key of the lost cluster. Without it, users, access keys and the
+    /// secrets of deliveries are not restored
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<std::path::PathBuf>,
     #[command(flatten)]
