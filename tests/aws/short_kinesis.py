@@ -43,10 +43,9 @@ class Streams(ClusterTest):
         self.assert_error("InvalidArgumentException", self.kinesis.create_stream, StreamName="_schemas", ShardCount=1)
         self.cluster.weir("topic", "create", "_schemas", "--partitions", 1, "--config", "cleanup.policy=compact")
         wait("the topic", lambda: self.cluster.partitions("_schemas"))
-        stream = Stream(self.kinesis, "_schemas")
-        self.assert_error("ResourceNotFoundException", stream.summary)
-        self.assert_error("ResourceNotFoundException", lambda: stream.put(b"no schema"))
-        self.assert_error("ResourceNotFoundException", self.kinesis.delete_stream, StreamName="_schemas")
+        for operation, options in [(self.kinesis.describe_stream_summary, {}), (self.kinesis.delete_stream, {}),
+                                   (self.kinesis.put_record, {"PartitionKey": "key", "Data": b"no schema"})]:
+            self.assert_error("ResourceNotFoundException", operation, StreamName="_schemas", **options)
 
     def test_lists_have_pages(self):
         stream, _ = Stream.create(self.kinesis, 3), Stream.create(self.kinesis)
