@@ -200,7 +200,8 @@ pub struct ProduceArgs {
     pub target: Target,
     /// Topic to write to
     pub topic: String,
-    /// Write to this partition. Default: by the hash of the key, or round-robin without a key
+    /// Write to this partition. Default: by the hash of the key. Records without a key move to the next partition after
+    /// about 256 KiB, or when the input pauses
     #[arg(short, long)]
     pub partition: Option<i32>,
     /// Separator between key and value in each line
@@ -241,7 +242,8 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "NAME", conflicts_with_all = ["partition", "group", "read_committed"])]
     pub share: Option<String>,
     /// Start position: earliest, latest, an offset, a time (2026-11-24T10:00:00Z), or @ followed by milliseconds since
-    /// 1970. In a group, it applies only to partitions without an offset
+    /// 1970. In a group, it applies only to partitions without an offset. A share group uses its
+    /// share.auto.offset.reset instead if it already has members, or if the position is latest
     #[arg(short, long, default_value = "latest")]
     pub from: String,
     /// Exit after this number of records; a KPL aggregate counts as one

@@ -131,7 +131,8 @@ pub struct MirrorRollbackArgs {
     /// Only this topic; may be repeated
     #[arg(short, long = "topic", value_name = "TOPIC")]
     pub topics: Vec<String>,
-    /// Copy records back until interrupted, without changing this cluster, so that a later rollback is fast
+    /// Copy records back until interrupted, without changing this cluster, so that a later rollback is fast. Like a
+    /// rollback, it removes the ACLs that `cutover --deny-writes` created at the source
     #[arg(long)]
     pub keep_ready: bool,
 }

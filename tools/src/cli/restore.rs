@@ -5,7 +5,8 @@ use clap::Args;
 /// How the command reaches the bucket.
 #[derive(Debug, Args)]
 pub struct BucketArgs {
-    /// Location of the bucket, such as s3://bucket/prefix. Default: the brokers' weir.remote.storage.url
+    /// Location of the bucket, such as s3://bucket/prefix. Default: the brokers' weir.remote.storage.url.
+    /// `weir cluster restore` accepts no other location
     #[arg(long, value_name = "URL")]
     pub from: Option<String>,
     /// Address of the object store. Default: the brokers' weir.remote.storage.endpoint

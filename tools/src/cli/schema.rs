@@ -131,7 +131,8 @@ pub struct SchemaFileArgs {
     pub subject: String,
     /// Schema file, or `-` for standard input
     pub file: PathBuf,
-    /// Schema format. Default: by the extension .avsc, .proto or .json
+    /// Schema format. Default: by the extension .avsc, .proto or .json. A .json file with an Avro record, enum or fixed
+    /// type is read as Avro
     #[arg(long = "format", value_name = "FORMAT", value_parser = format(), ignore_case = true)]
     pub schema_format: Option<Format>,
     /// A schema that this one uses under the type name, import path or $ref NAME; may be repeated. The default version

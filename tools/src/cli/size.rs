@@ -48,7 +48,8 @@ pub struct ClusterSizeArgs {
     /// With --from-cluster: the past period whose traffic is read
     #[arg(long, value_name = "DURATION", value_parser = seconds, default_value = "24h", requires = "from_cluster")]
     pub window: f64,
-    /// With --from-cluster: the average stored size of a record, if the brokers do not report the sizes of logs
+    /// With --from-cluster: the average stored size of a record. Default: computed from the log sizes that the brokers
+    /// report
     #[arg(long, value_name = "SIZE", value_parser = bytes, requires = "from_cluster")]
     pub record_size: Option<f64>,
     /// Average size of a produce request
