@@ -72,6 +72,21 @@ async fn describe(
     Ok(output)
 }
 
+/// The values that apply to an entity, also the inherited ones.
+pub(super) async fn described(
+    client: &Client,
+    entity: &Entity,
+    keys: Option<Vec<Str>>,
+) -> Result<Vec<DescribeConfigsResourceResult>, String> {
+    let result = describe_configs(client, entity, keys).await?.pop().unwrap_or_default();
+    check_code(
+        &format!("cannot read the settings of {entity}"),
+        result.error_code,
+        result.error_message.as_ref(),
+    )?;
+    Ok(result.configs)
+}
+
 fn row(entity: &Entity, config: &DescribeConfigsResourceResult) -> Vec<Value> {
     let synonym = |s: &protocol::messages::describe_configs_response::DescribeConfigsSynonym| json!({ "name": s.name.as_str(), "value": s.value.as_deref(), "source": source(s.source) });
     // Brokers do not return the values of secrets.

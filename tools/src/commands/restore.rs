@@ -16,15 +16,15 @@ mod users;
 
 use std::collections::BTreeMap;
 
-use admin::client::{Client, check_code};
-use admin::configs::{self, Entity, EntityKind};
+use admin::client::Client;
+use admin::configs::{Entity, EntityKind};
 use admin::wait_limit::WaitLimit;
 use bucket::Bucket;
 use cloud::StoreSettings;
-use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::{InternalTopic, Str, Uuid};
 use tiered::Layout;
 
+use super::config::described;
 use crate::cli::BucketArgs;
 
 const ENABLE: &str = "remote.log.storage.system.enable";
@@ -109,20 +109,6 @@ impl Destination {
     fn lineage(&self) -> Option<String> {
         self.topics.get(InternalTopic::ConsumerOffsets.name()).map(|(id, _)| id.to_string())
     }
-}
-
-async fn described(
-    client: &Client,
-    entity: &Entity,
-    keys: Option<Vec<Str>>,
-) -> Result<Vec<DescribeConfigsResourceResult>, String> {
-    let result = configs::describe_configs(client, entity, keys).await?.pop().unwrap_or_default();
-    check_code(
-        &format!("cannot read the settings of {entity}"),
-        result.error_code,
-        result.error_message.as_ref(),
-    )?;
-    Ok(result.configs)
 }
 
 /// Mirrors and replication throttles refer to the former cluster.

@@ -30,20 +30,24 @@ fn keys(bootstrap: &str) -> BTreeSet<String> {
 
 #[test]
 fn a_key_that_is_deleted_during_a_long_pause_is_deleted_from_the_copy() {
+    delete_a_key_during_a_pause("log.cleanup.policy=delete", &["cleanup.policy=compact"]);
+}
+
+#[test]
+fn a_topic_that_inherits_compaction_from_the_brokers_is_verified_by_key() {
+    delete_a_key_during_a_pause("log.cleanup.policy=compact", &[]);
+}
+
+fn delete_a_key_during_a_pause(default_policy: &str, own_policy: &[&str]) {
     if !runtimes::have("kcat") {
         return;
     }
-    let cleaner = ["log.cleaner.backoff.ms=100", "min.insync.replicas=1"];
+    let cleaner = ["log.cleaner.backoff.ms=100", "min.insync.replicas=1", default_policy];
     let (source, here) = (Node::start(&cleaner), Node::start(&cleaner));
     let (there, here) = (source.bootstrap(), here.bootstrap());
     let mut create = vec!["topic", "create", "table", "-p", "1"];
-    let configs = [
-        "cleanup.policy=compact",
-        "segment.ms=500",
-        "min.cleanable.dirty.ratio=0.01",
-        "delete.retention.ms=500",
-    ];
-    configs.iter().for_each(|config| create.extend(["-c", *config]));
+    let configs = ["segment.ms=500", "min.cleanable.dirty.ratio=0.01", "delete.retention.ms=500"];
+    configs.iter().chain(own_policy).for_each(|config| create.extend(["-c", *config]));
     weir(&there, &create).out();
     write(&there, "gone:1\nstays:1\n");
     let from = source_file(source.dir.path(), &there);

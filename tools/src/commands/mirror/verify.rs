@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use ::client::consumer::Aborted;
 use admin::client::{Client, to_message};
-use admin::configs::{self, EntityKind};
+use admin::configs::{self, Entity, EntityKind};
 use admin::mirrors::source::NotCopied;
 use admin::mirrors::{all_known, mirror, source};
 use admin::offsets::{EARLIEST, LATEST};
 use admin::wait_limit::{Deadline, WaitLimit};
-use protocol::Str;
 use protocol::batch::{Batch, BatchHeader, batches};
+use protocol::{CLEANUP_POLICY, Str};
 use serde_json::Value;
 use wire::client::{Cluster, FetchOptions, Fetched, NamedPartition};
 
@@ -27,6 +27,7 @@ use super::connect_source;
 use super::keys::Keys;
 use super::progress_file::{ProgressFile, Verified};
 use crate::cli::MirrorVerifyArgs;
+use crate::commands::config::described;
 use crate::output::Output;
 use crate::progress::Progress;
 
@@ -67,9 +68,10 @@ pub(super) async fn run(
     let mut compacted: BTreeMap<Str, bool> = BTreeMap::new();
     for key in partitions {
         if !compacted.contains_key(&key.0) {
-            let set = configs::set_values(client, EntityKind::Topic, &key.0).await?;
-            let policy = set.get("cleanup.policy").cloned().flatten().unwrap_or_default();
-            compacted.insert(key.0.clone(), policy.contains("compact"));
+            let topic = Entity { kind: EntityKind::Topic, name: key.0.to_string() };
+            let policy = described(client, &topic, Some(vec![Str::from_static(CLEANUP_POLICY)])).await?.pop();
+            let policy = policy.and_then(|it| it.value).unwrap_or_default();
+            compacted.insert(key.0.clone(), policy.as_str().contains("compact"));
         }
         let is_compacted = compacted[&key.0];
         let before = file.as_ref().and_then(|file| file.of(&key)).cloned();
