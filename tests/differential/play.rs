@@ -55,7 +55,7 @@ const ACTIVE_CONTROLLER: &str = "controller";
 /// On a connection whose name starts with this, the scenario performs the authentication.
 const LOGS_IN: &str = "sasl";
 
-/// A broker answers these requests from its copy of the metadata, which can be older than the controller's last response.
+/// For these requests a broker reads its copy of the metadata, which can be older than the controller's last response.
 const READ_METADATA: [ApiKey; 3] =
     [ApiKey::Metadata, ApiKey::DescribeCluster, ApiKey::DescribeTopicPartitions];
 
