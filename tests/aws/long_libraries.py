@@ -58,7 +58,7 @@ class Kcl(Test):
                 self.assertEqual(stream.wait_until_active()["OpenShardCount"], count)
                 writer.wait_for_progress()
                 cluster.start([leader])
-        writer.check(data(stream.read_all()))
+        writer.check(data(stream.read_all()), leader_changes=2 * len(changes))
         reader.wait_for("all records", lambda: not writer.missing(reader.lines()), timeout_s=LIBRARY_TIMEOUT_S)
         writer.check(reader.lines(), repeats=True)
 

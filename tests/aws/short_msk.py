@@ -137,7 +137,8 @@ class Msk(ClusterTest):
             self.assert_error(BAD_REQUEST, self.kafka.reboot_broker, ClusterArn=self.arn, BrokerIds=["3"])
             self.cluster.start([node])
             self.cluster.wait_for_operation(response)
-        writer.check(data(stream.read_all()))
+        # The broker gives its partition away, and gets it back.
+        writer.check(data(stream.read_all()), leader_changes=2)
         self.assertEqual([it.process.child.poll() for it in self.cluster.nodes], [None] * 3)
 
 
