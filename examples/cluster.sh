@@ -4,20 +4,24 @@
 WEIR=$(realpath -m "${WEIR:-$(dirname "${BASH_SOURCE[0]}")/../target/release/weir}")
 cache=${WEIR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/weir}
 work=$(mktemp -d -t weir.XXXXXX)
+work=$(realpath "$work")
 # Further lines for the properties of each node.
 more_settings=()
 # A program that starts each node. Its arguments are the log directory and the command.
 node_wrapper=
 
+# A closed terminal sends SIGHUP twice, and the second one would end the clean-up.
+ignore_signals() { trap '' INT TERM HUP; }
+
 stop_all() {
-  trap '' INT TERM
+  ignore_signals
   exec 2> /dev/null
   for pid in $(jobs -p); do kill -KILL -- "-$pid" || true; done
   wait
   rm -rf "$work"
 }
 trap stop_all EXIT
-trap 'exit 130' INT TERM HUP
+trap 'ignore_signals; exit 130' INT TERM HUP
 
 # Starts a command in a process group of its own, so that its children end with it.
 in_background() { # LOG COMMAND...
@@ -63,8 +67,18 @@ keep_running() { # NODE
 
 # Starts three nodes, and exports the variables with which Weir's and AWS's clients find them.
 start_cluster() {
-  local id offset place
+  local id name offset place
   [ -x "$WEIR" ] || { echo "$WEIR is missing; run make build" >&2; exit 1; }
+  # A variable such as WEIR_LOG_DIRS would override the nodes' files, and point them to the user's own data.
+  for name in "${!WEIR_@}"; do
+    [[ $name == WEIR_CACHE || $name == WEIR_LOG ]] || export -n "${name?}"
+  done
+  unset "${!AWS_@}"
+  WEIR_BOOTSTRAP=$(address 1 2),$(address 2 2),$(address 3 2)
+  WEIR_SCHEMA_REGISTRY=http://$(address 1 5),http://$(address 2 5)
+  AWS_ENDPOINT_URL=http://$(address 1 6)
+  export WEIR_BOOTSTRAP WEIR_SCHEMA_REGISTRY AWS_ENDPOINT_URL AWS_DEFAULT_REGION=us-east-1 AWS_CONFIG_FILE=/dev/null
+  export AWS_ACCESS_KEY_ID=dummy AWS_SECRET_ACCESS_KEY=dummy AWS_EC2_METADATA_DISABLED=true no_proxy=127.0.0.1
   for id in 1 2 3; do
     for offset in 2 3 4 5 6; do
       place=$(address "$id" "$offset")
@@ -74,12 +88,6 @@ start_cluster() {
     in_background "node-$id" keep_running "$id"
   done
   mkdir "$work/lake"
-  unset WEIR_COMMAND_CONFIG "${!AWS_@}"
-  WEIR_BOOTSTRAP=$(address 1 2),$(address 2 2),$(address 3 2)
-  WEIR_SCHEMA_REGISTRY=http://$(address 1 5),http://$(address 2 5)
-  AWS_ENDPOINT_URL=http://$(address 1 6)
-  export WEIR_BOOTSTRAP WEIR_SCHEMA_REGISTRY AWS_ENDPOINT_URL AWS_DEFAULT_REGION=us-east-1 AWS_CONFIG_FILE=/dev/null
-  export AWS_ACCESS_KEY_ID=dummy AWS_SECRET_ACCESS_KEY=dummy AWS_EC2_METADATA_DISABLED=true no_proxy=127.0.0.1
   for id in 1 2 3; do
     weir broker wait "$id" --timeout 60 > /dev/null || { tail "$work/node-$id.log" >&2; exit 1; }
   done

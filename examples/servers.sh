@@ -57,7 +57,7 @@ start_postgres() {
   in_background postgres "${run[@]}" "$programs/postgres" -D data -h "$PGHOST" -k '' -c wal_level=logical -c jit=off
   postgres_pid=$!
   # A killed server would leave its shared memory behind.
-  trap 'stop_postgres; stop_all' EXIT
+  trap 'ignore_signals; stop_postgres; stop_all' EXIT
   wait_until postgres grep -q '^ready' "$home/data/postmaster.pid"
 }
 
