@@ -20,6 +20,8 @@ records = [{"Data": reading} for reading in readings[:100]]
 while records:
     results = firehose.put_record_batch(DeliveryStreamName="badges", Records=records)["RequestResponses"]
     records = [record for record, result in zip(records, results, strict=True) if "ErrorCode" in result]
+    if records:
+        time.sleep(1)  # The usual cause is throttling.
 
 with open(os.environ["GATE_LOG"], "a") as log:
     print(*readings[100:], sep="\n", file=log)

@@ -22,6 +22,7 @@ public class CountClicks {
             .option("startingOffsets", "earliest")
             .option("maxOffsetsPerTrigger", 500)
             .load()
+            .where("value IS NOT NULL")
             // The first five bytes identify the schema.
             .select(from_avro(expr("substring(value, 6)"), schema).as("click"))
             .groupBy("click.product").count()

@@ -2,6 +2,7 @@
 
 import json
 import random
+import time
 
 import boto3  # type: ignore
 
@@ -19,3 +20,5 @@ for number in range(10):
     while records:
         results = kinesis.put_records(StreamName="signups", Records=records)["Records"]
         records = [record for record, result in zip(records, results, strict=True) if "ErrorCode" in result]
+        if records:
+            time.sleep(1)  # The usual cause is throttling.

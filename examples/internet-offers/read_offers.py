@@ -3,6 +3,7 @@
 import collections
 import json
 import sys
+import time
 
 import boto3  # type: ignore
 from handler import MBIT_BY_AREA
@@ -13,6 +14,9 @@ offered: collections.Counter[str] = collections.Counter()
 kinesis = boto3.client("kinesis")
 stream = kinesis.describe_stream(StreamName="offers")["StreamDescription"]
 consumer = kinesis.register_stream_consumer(StreamARN=stream["StreamARN"], ConsumerName="website")["Consumer"]
+while consumer["ConsumerStatus"] == "CREATING":  # AWS rejects subscriptions until the consumer is active.
+    time.sleep(1)
+    consumer = kinesis.describe_stream_consumer(ConsumerARN=consumer["ConsumerARN"])["ConsumerDescription"]
 events = kinesis.subscribe_to_shard(ConsumerARN=consumer["ConsumerARN"], ShardId=stream["Shards"][0]["ShardId"],
                                     StartingPosition={"Type": "TRIM_HORIZON"})["EventStream"]
 for event in events:

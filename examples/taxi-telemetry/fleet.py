@@ -11,9 +11,12 @@ from confluent_kafka import Producer  # type: ignore
 
 signals: list[int] = []
 signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
-producer = Producer({"bootstrap.servers": sys.argv[1], "enable.idempotence": True})
+# Only this callback reports a rejected record. flush() counts those that still wait.
+errors: list[object] = []
+producer = Producer({"bootstrap.servers": sys.argv[1], "enable.idempotence": True,
+                     "delivery.report.only.error": True, "on_delivery": lambda error, _: errors.append(error)})
 
-while not signals:
+while not signals and not errors:
     for taxi in random.sample(range(100), 5):
         reading = {"id": str(uuid.uuid4()), "taxi": taxi, "meters": random.randrange(300),
                    "position": {"lat": random.uniform(40.7, 40.8), "lon": random.uniform(-74.0, -73.9)}}
@@ -21,5 +24,5 @@ while not signals:
         print(reading["id"], flush=True)
     producer.poll(0)
     time.sleep(0.2)
-if producer.flush(30):
-    sys.exit("some readings were not acknowledged")
+if producer.flush(30) or errors:
+    sys.exit(f"some readings were not acknowledged: {errors[0] if errors else 'time-out'}")

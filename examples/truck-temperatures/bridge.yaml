@@ -11,4 +11,5 @@
         - setHeader:
             name: kafka.KEY
             header: CamelMqttTopic
-        - to: kafka:readings?brokers={{env:WEIR_BOOTSTRAP}}
+        # Without synchronous, the bridge is faster, but acknowledges a reading to Mosquitto before Weir has it.
+        - to: kafka:readings?brokers={{env:WEIR_BOOTSTRAP}}&synchronous=true

@@ -1,12 +1,13 @@
+-- One malformed reading would stop all alerts. Flink skips it, and drops a reading without a time as late.
 CREATE TABLE readings (
   truck STRING,
   millis BIGINT,
   celsius DOUBLE,
-  measured AS TO_TIMESTAMP_LTZ(millis, 3),
+  measured AS TO_TIMESTAMP_LTZ(COALESCE(millis, 0), 3),
   WATERMARK FOR measured AS measured - INTERVAL '2' SECOND
 ) WITH (
   'connector' = 'kafka', 'properties.bootstrap.servers' = '$WEIR_BOOTSTRAP', 'topic' = 'readings', 'format' = 'json',
-  'properties.group.id' = 'flink', 'scan.startup.mode' = 'earliest-offset'
+  'properties.group.id' = 'flink', 'scan.startup.mode' = 'earliest-offset', 'json.ignore-parse-errors' = 'true'
 );
 
 CREATE TABLE deviations (truck STRING, since BIGINT) WITH (
