@@ -257,10 +257,8 @@ impl Partition {
         {
             return Err(ReadError::MovedToBucket);
         }
-        // This saves the look-up of a batch that would not be sent.
-        let is_held_back = request.follower.is_some() && request.bytes_max == 0 && !request.at_least_one;
         let limits = ReadLimits {
-            upper: if is_held_back { from } else { readable_end },
+            upper: readable_end,
             bytes_max: request.bytes_max,
             at_least_one: request.at_least_one,
         };

@@ -9,7 +9,7 @@
 use std::io;
 
 use host::{FileRegion, Fs};
-use protocol::batch::BatchHeader;
+use protocol::batch::{BatchHeader, HEADER_BYTES};
 use protocol::ids::Offset;
 
 use super::Log;
@@ -84,7 +84,9 @@ impl Log {
             return Ok(Read::Remote);
         }
         let nothing = Read::Local(Slice { region: None, base_offset: from });
-        if from >= limits.upper {
+        // The last partitions of a large fetch have no room left, and need no look-up.
+        let has_room = limits.at_least_one || limits.bytes_max >= HEADER_BYTES as u64;
+        if from >= limits.upper || !has_room {
             return Ok(nothing);
         }
         let first = match self.recent_batch(from.0) {

@@ -122,6 +122,18 @@ fn a_read_or_list_at_an_unreadable_header_fails_without_an_earlier_check() {
 }
 
 #[test]
+fn a_read_without_room_for_a_batch_looks_at_no_header() {
+    on_disk(|fs| {
+        write_log(fs, "t-0");
+        change(fs, "t-0", (4, 8, 4), |_| 0);
+        let mut log = reopen(fs, "t-0", true);
+        let no_room = ReadLimits { bytes_max: 60, at_least_one: false, ..limits(&log) };
+        assert!(matches!(log.read(fs, Offset(8), no_room), Ok(Read::Local(Slice { region: None, .. }))));
+        assert!(is_damage(log.read(fs, Offset(8), ReadLimits { bytes_max: 61, ..no_room })));
+    });
+}
+
+#[test]
 fn a_list_ends_before_a_batch_with_a_wrong_record_offset_or_epoch() {
     for byte in [7, 15, 70] {
         on_disk(move |fs| {
