@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from statistics import median
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
@@ -61,12 +62,12 @@ def wait_for_rows(table, rows, pause=lambda: time.sleep(0.5)):
         pause()
 
 
-def create(name, topic, interval):
+def create(name, topic, interval, *more):
     settings = [f"table=bench.{name}", "maintenance=false", f"aws.endpoint.url={os.environ['AWS_ENDPOINT_URL']}"]
     settings += [f"aws.access.key.id={os.environ['AWS_ACCESS_KEY_ID']}", f"aws.region={os.environ['AWS_REGION']}"]
     command = ["delivery", "create", name, "--topic", topic, "--to", f"iceberg+{catalog}", "--from", "earliest"]
     command += ["--interval", f"{interval}s", "--secret", "aws.secret.access.key=env:AWS_SECRET_ACCESS_KEY"]
-    weir(*command, *itertools.chain.from_iterable(["--set", it] for it in settings))
+    weir(*command, *more, *itertools.chain.from_iterable(["--set", it] for it in settings))
 
 
 def cpu_seconds():
@@ -123,6 +124,14 @@ def stolen_seconds() -> float:
     return int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
 
 
+def fill_other_cluster(broker: str) -> None:
+    """A backfill from this cluster does not touch the producer's broker, so its effect is that of the machine."""
+    weir("topic", "create", "weir", "-p", "4", "-b", broker)
+    for _ in range(2):
+        with file.open() as lines:
+            weir("produce", "weir", "-b", broker, stdin=lines)
+
+
 def measure_producer(producer, value):
     """The speed of a machine changes within seconds, so the worker runs and stands still in short turns."""
 
@@ -133,8 +142,8 @@ def measure_producer(producer, value):
             time.sleep(0.001)
         return latencies
 
-    def turn(worker_signal: int) -> list[float]:
-        os.kill(int(pid), worker_signal)
+    def turn(worker: int, worker_signal: int) -> list[float]:
+        os.kill(worker, worker_signal)
         # The work of the previous turn ends during this time.
         sample(0.1)
         return sample(0.5)
@@ -143,21 +152,35 @@ def measure_producer(producer, value):
         latencies = sorted(itertools.chain.from_iterable(turns))
         return latencies[len(latencies) * 99 // 100] * 1000
 
-    weir("topic", "create", "steady", "-p", "1")
-    os.sync()
-    for number in range(BACKFILLS):
-        name, pairs, began, stolen = f"backfill{number}", [], time.monotonic(), stolen_seconds()
-        create(name, "weir", 1)
-        wait_for_rows(name, 2 * count, lambda pairs=pairs: pairs.append((turn(signal.SIGSTOP), turn(signal.SIGCONT))))
-        weir("delivery", "pause", name)
+    def backfill(name: str, worker: int, broker: str) -> tuple[float, float]:
+        """The p99 while the worker stands still, and while it runs."""
+        pairs = []
+        create(name, "weir", 1, "-b", broker)
+        wait_for_rows(
+            name, 2 * count, lambda: pairs.append((turn(worker, signal.SIGSTOP), turn(worker, signal.SIGCONT)))
+        )
+        weir("delivery", "pause", name, "-b", broker)
         # The worker is idle at the start, and while the last batch waits for the interval.
         alone, beside = (p99_ms(list(turns)) for turns in zip(*(pairs[1:-2] or pairs), strict=True))
+        return alone, beside
+
+    sources = {"same": (int(pid), os.environ["WEIR_BOOTSTRAP"])}
+    sources["other"] = int(os.environ["OTHER_WORKER"]), os.environ["OTHER_BOOTSTRAP"]
+    fill_other_cluster(sources["other"][1])
+    weir("topic", "create", "steady", "-p", "1")
+    os.sync()
+    rises = {source: [] for source in sources}
+    for number, source in itertools.product(range(BACKFILLS), sources):
+        began, stolen = time.monotonic(), stolen_seconds()
+        alone, beside = backfill(f"{source}{number}", *sources[source])
+        rises[source].append(beside / alone - 1)
         print(
-            f"weir: a producer's p99 is {alone:.3f} ms alone and {beside:.3f} ms during a backfill "
-            f"({beside / alone - 1:+.0%}); the hypervisor took "
+            f"weir: a producer's p99 is {alone:.3f} ms alone and {beside:.3f} ms during a backfill from the {source} "
+            f"cluster ({rises[source][-1]:+.0%}); the hypervisor took "
             f"{(stolen_seconds() - stolen) / (time.monotonic() - began):.0%} of a core",
             flush=True,
         )
+    print(f"weir: the median rise is {median(rises['same']):+.0%}, and its floor {median(rises['other']):+.0%}")
 
 
 if not file.exists():

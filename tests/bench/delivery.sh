@@ -5,7 +5,8 @@
 #
 # Each gets RECORDS to warm up and RECORDS that count, with one task, commits every 10 s and no compaction. CPU time and
 # memory are those of `weir delivery worker` and of Connect. They share the last core with MinIO and the catalog, and the
-# broker and the producers have the first. WEIR_BINARY selects another build.
+# broker and the producers have the first. For the floor of the producer's p99, another cluster on the last core runs the
+# same backfills. WEIR_BINARY selects another build.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 weir=${WEIR_BINARY:-target/release/weir}
@@ -44,6 +45,23 @@ measure() { # SYSTEM
   unset 'pids[-1]'
 }
 
+start_node() { # NAME CORE PORT
+  start "$1" "$2" "$weir" server --set node.id=1 --set "log.dirs=$dir/$1" --set weir.http.address= \
+    --set "listeners=PLAINTEXT://127.0.0.1:$3,CONTROLLER://127.0.0.1:$(($3 + 1))" \
+    --set "controller.quorum.voters=1@127.0.0.1:$(($3 + 1))" --set offsets.topic.replication.factor=1 \
+    --set transaction.state.log.replication.factor=1 --set transaction.state.log.min.isr=1 \
+    --set weir.delivery.run.on.brokers=false --set weir.delivery.allowed.destinations=loopback,s3://lake/
+  await "$weir" topic list -b "127.0.0.1:$3"
+}
+
+start_workers() {
+  export OTHER_BOOTSTRAP=127.0.0.1:$((port + 5))
+  start_node other-node "$last_core" $((port + 5))
+  start other-worker "$last_core" "$weir" delivery worker -b "$OTHER_BOOTSTRAP"
+  export OTHER_WORKER=$!
+  start worker "$last_core" "$weir" delivery worker
+}
+
 start_connect() {
   cat > "$dir/connect.properties" <<END
 bootstrap.servers=$WEIR_BOOTSTRAP
@@ -74,23 +92,18 @@ END
     org.apache.kafka.connect.cli.ConnectStandalone "$dir/connect.properties" "$dir/sink.properties"
 }
 
-start node "$first_core" "$weir" server --set node.id=1 --set "log.dirs=$dir/weir" --set weir.http.address= \
-  --set "listeners=PLAINTEXT://$WEIR_BOOTSTRAP,CONTROLLER://127.0.0.1:$((port + 1))" \
-  --set "controller.quorum.voters=1@127.0.0.1:$((port + 1))" --set offsets.topic.replication.factor=1 \
-  --set transaction.state.log.replication.factor=1 --set transaction.state.log.min.isr=1 \
-  --set weir.delivery.run.on.brokers=false --set weir.delivery.allowed.destinations=loopback,s3://lake/
+start_node node "$first_core" "$port"
 start store "$last_core" tests/runtimes.sh s3 "$dir/s3" $((port + 2))
 start catalog "$last_core" java -Xmx256m -XX:TieredStopAtLevel=1 -cp "$catalog_jars/*" \
   services/delivery/tests/iceberg/Catalog.java $((port + 3)) "uri=jdbc:sqlite:$dir/catalog.db" jdbc.schema-version=V1 \
   clients=1 warehouse=s3://lake/tables "${files[@]}"
-await "$weir" topic list
 await tests/runtimes.sh s3-curl -X PUT "$AWS_ENDPOINT_URL/lake"
 await curl --noproxy '*' --fail "$catalog/v1/config"
 
 for system; do
   "$weir" topic create "$system" -p 4 > /dev/null
   case $system in
-    weir) start worker "$last_core" "$weir" delivery worker ;;
+    weir) start_workers ;;
     connect) start_connect ;;
     *) fail "unknown system $system; expected weir or connect" ;;
   esac
