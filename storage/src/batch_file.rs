@@ -4,36 +4,60 @@ use std::io;
 use std::ops::Range;
 
 use host::{File, FileRegion};
-use protocol::batch::BatchHeader;
+use protocol::batch::{BatchHeader, HEADER_BYTES};
 use protocol::ids::Offset;
 
 use crate::log::{BatchList, ReadLimits, list_from};
 use crate::scan::{self, LOOKUP_BYTES, Located};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct BatchFile {
     file: File,
     size_bytes: u64,
     /// The base offset and position of a batch in about every `LOOKUP_BYTES`.
     marks: Vec<(Offset, u64)>,
+    /// The position of the first batch whose header has not been read. None after an invalid header.
+    unread_position: Option<u64>,
 }
 
 impl BatchFile {
-    /// Writes `batches` to an empty file.
+    /// `file` must be empty.
+    pub fn new(file: File) -> BatchFile {
+        BatchFile { file, size_bytes: 0, marks: Vec::new(), unread_position: Some(0) }
+    }
+
+    pub fn size_bytes(&self) -> u64 {
+        self.size_bytes
+    }
+
+    /// Writes the next bytes of the batches. A part may begin and end anywhere.
     ///
     /// # Errors
-    /// When writing fails.
-    pub fn write(file: File, batches: &[u8]) -> io::Result<BatchFile> {
-        file.write_all_at(batches, 0)?;
-        let mut marks = Vec::<(Offset, u64)>::new();
-        let mut position = 0;
-        while let Some(header) = batches.get(position..).and_then(|rest| BatchHeader::read(rest).ok()) {
-            if marks.last().is_none_or(|(_, last)| position - *last as usize >= LOOKUP_BYTES) {
-                marks.push((header.base_offset, position as u64));
-            }
-            position += header.size_bytes();
+    /// When writing or reading fails.
+    pub fn append(&mut self, parts: &[&[u8]]) -> io::Result<()> {
+        self.file.write_all_vectored_at(parts, self.size_bytes)?;
+        parts.iter().try_for_each(|part| self.mark(part))
+    }
+
+    /// Reads the headers that end in `part`, which is already in the file.
+    fn mark(&mut self, part: &[u8]) -> io::Result<()> {
+        let start = self.size_bytes;
+        self.size_bytes += part.len() as u64;
+        while let Some(position) =
+            self.unread_position.filter(|at| at + HEADER_BYTES as u64 <= self.size_bytes)
+        {
+            let header = if position >= start {
+                BatchHeader::read(&part[(position - start) as usize..]).ok()
+            } else {
+                let mut head = [0; HEADER_BYTES];
+                self.file.read_exact_at(&mut head, position)?;
+                BatchHeader::read(&head).ok()
+            };
+            let is_due = self.marks.last().is_none_or(|(_, last)| position - last >= LOOKUP_BYTES as u64);
+            self.marks.extend(header.filter(|_| is_due).map(|header| (header.base_offset, position)));
+            self.unread_position = header.map(|header| position + header.size_bytes() as u64);
         }
-        Ok(BatchFile { file, size_bytes: batches.len() as u64, marks })
+        Ok(())
     }
 
     /// Whole batches from the one that holds `from`, and the offset after them. None if no batch is within the limits.

@@ -1,15 +1,17 @@
 //! The handle through which all code uses an object store. It limits the duration of requests and counts them.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use host::Clock;
 use tokio::sync::Semaphore;
 
-use crate::store::{Condition, Listed, Object, ObjectStore, Parts, StoreError, StoreFuture, Version};
+use crate::store::{Condition, Listed, Object, ObjectStore, Parts, Pieces, StoreError, StoreFuture, Version};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Listing a large directory takes many requests, and a copy moves a whole segment.
@@ -72,6 +74,13 @@ pub struct Upload {
     parts: Box<dyn Parts>,
 }
 
+/// A part of an object that is being read. Dropping it ends the request.
+pub struct RangeReader {
+    bucket: Bucket,
+    pieces: Pieces,
+    received: VecDeque<Bytes>,
+}
+
 impl Bucket {
     pub fn new(store: Arc<dyn ObjectStore>, clock: Clock) -> Bucket {
         let small_requests = Semaphore::new(SMALL_REQUESTS_MAX);
@@ -98,6 +107,12 @@ impl Bucket {
     /// Reads a part of an object. The caller limits how many reads run at once, and verifies the bytes.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         Ok(self.send(Operation::Get, self.0.store.get(key, Some(range))).await?.bytes)
+    }
+
+    /// Like `get_range`, for a caller that does not need all bytes at once.
+    pub async fn read_range(&self, key: &str, range: Range<u64>) -> Result<RangeReader, StoreError> {
+        let pieces = self.send(Operation::Get, self.0.store.get_pieces(key, range)).await?;
+        Ok(RangeReader { bucket: self.clone(), pieces, received: VecDeque::new() })
     }
 
     pub async fn put(&self, key: &str, bytes: Bytes, condition: Condition) -> Result<Version, StoreError> {
@@ -138,8 +153,12 @@ impl Bucket {
     }
 
     async fn send<T>(&self, operation: Operation, request: StoreFuture<'_, T>) -> Result<T, StoreError> {
-        let (sent, failed) = &self.0.counts[operation as usize];
-        sent.fetch_add(1, Ordering::Relaxed);
+        self.0.counts[operation as usize].0.fetch_add(1, Ordering::Relaxed);
+        self.receive(operation, request).await
+    }
+
+    async fn receive<T>(&self, operation: Operation, request: StoreFuture<'_, T>) -> Result<T, StoreError> {
+        let (_, failed) = &self.0.counts[operation as usize];
         let limit = match (operation, self.0.store.detects_stalls()) {
             // An upload also waits for the memory that other uploads use.
             (Operation::Upload, true) => None,
@@ -163,6 +182,24 @@ impl Bucket {
                 limit.as_secs()
             )))
         })
+    }
+}
+
+impl RangeReader {
+    /// The next bytes, up to `bytes_max` together. Returns none at the end of the response.
+    pub async fn read(&mut self, mut bytes_max: usize) -> Result<Vec<Bytes>, StoreError> {
+        if self.received.is_empty() {
+            let next = self.bucket.receive(Operation::Get, Box::pin(self.pieces.try_next())).await?;
+            self.received = next.unwrap_or_default().into();
+        }
+        let mut taken = Vec::new();
+        while let Some(first) = self.received.front_mut().filter(|_| bytes_max > 0) {
+            let part = first.split_to(first.len().min(bytes_max));
+            bytes_max -= part.len();
+            taken.push(part);
+            self.received.pop_front_if(|rest| rest.is_empty());
+        }
+        Ok(taken)
     }
 }
 

@@ -6,5 +6,5 @@ mod bucket;
 pub mod sim;
 mod store;
 
-pub use bucket::{Bucket, Operation, RequestCounts, Upload};
-pub use store::{Condition, Listed, Object, ObjectStore, Parts, StoreError, StoreFuture, Version};
+pub use bucket::{Bucket, Operation, RangeReader, RequestCounts, Upload};
+pub use store::{Condition, Listed, Object, ObjectStore, Parts, Pieces, StoreError, StoreFuture, Version};

@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, ready};
+use futures_util::stream::{BoxStream, StreamExt, once};
 
 /// Why a request failed. The texts contain no credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,6 +51,8 @@ pub struct Listed {
 }
 
 pub type StoreFuture<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
+/// The bytes of a response in order. Each item has what arrived since the previous one, and is not empty.
+pub type Pieces = BoxStream<'static, Result<Vec<Bytes>, StoreError>>;
 
 /// An object store with read-after-write consistency. `Bucket` adds time-outs and counts the requests.
 pub trait ObjectStore: Send + Sync {
@@ -62,6 +65,12 @@ pub trait ObjectStore: Send + Sync {
     }
 
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Object>;
+
+    /// Like `get`, but a store may return the first bytes before it has received the last.
+    fn get_pieces<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Pieces> {
+        let whole = self.get(key, Some(range));
+        Box::pin(async move { Ok(once(ready(Ok(vec![whole.await?.bytes]))).boxed()) })
+    }
 
     /// Writes an object atomically and durably.
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes, condition: Condition) -> StoreFuture<'a, Version>;

@@ -4,13 +4,14 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use bucket::{Condition, Listed, Object, ObjectStore, Parts, StoreError, StoreFuture, Version};
+use bucket::{Condition, Listed, Object, ObjectStore, Parts, Pieces, StoreError, StoreFuture, Version};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Shared};
+use futures_util::stream::{BoxStream, Fuse, try_unfold};
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use host::Entropy;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStoreExt, PutMode, PutPayload, UpdateVersion};
+use object_store::{GetOptions, GetResult, ObjectStoreExt, PutMode, PutPayload, UpdateVersion};
 
 use crate::budget::Budget;
 use crate::client::{Client, Inputs};
@@ -27,7 +28,10 @@ const REREAD_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else {
 const PROBE_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 1 });
 const COPY_POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(test) { 1 } else { 1000 });
 const COPY_STALL_TIMEOUT: Duration = Duration::from_secs(600);
+/// Each piece of a download is handed to another thread and written. Small pieces stay in the processor's cache.
+const PIECE_BYTES: usize = 512 << 10;
 
+type Body = Fuse<BoxStream<'static, Result<Bytes, StoreError>>>;
 type Probe = Shared<BoxFuture<'static, Result<Conditions, StoreError>>>;
 
 #[derive(Clone)]
@@ -145,6 +149,16 @@ impl ObjectStore for Remote {
         self.run(RetryPolicy::Brief, |requests| async move { requests.get(&key, range).await })
     }
 
+    fn get_pieces<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Pieces> {
+        let (remote, key) = (self.clone(), key.to_owned());
+        self.run(RetryPolicy::Brief, |requests| async move {
+            let body = requests.begin_get(&key, Some(range)).await?.into_stream();
+            let body = body.map_err(requests.explain(&key)).boxed().fuse();
+            let next = move |body| remote.run(RetryPolicy::Brief, |_| next_piece(body));
+            Ok(try_unfold(body, next).fuse().boxed())
+        })
+    }
+
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes, condition: Condition) -> StoreFuture<'a, Version> {
         let key = key.to_owned();
         Box::pin(async move {
@@ -211,6 +225,18 @@ impl ObjectStore for Remote {
     }
 }
 
+/// Returns the next piece and the rest of the body, or None at its end.
+async fn next_piece(mut body: Body) -> Result<Option<(Vec<Bytes>, Body)>, StoreError> {
+    let (mut piece, mut bytes) = (Vec::new(), 0);
+    while bytes < PIECE_BYTES
+        && let Some(part) = body.try_next().await?
+    {
+        bytes += part.len();
+        piece.push(part);
+    }
+    Ok((bytes > 0).then_some((piece, body)))
+}
+
 fn missing_is_changed(error: StoreError) -> StoreError {
     match error {
         StoreError::NotFound(key) => StoreError::Changed(key),
@@ -230,10 +256,13 @@ impl Requests {
         move |error| client.explainer.explain(&key, &error)
     }
 
-    pub(crate) async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Object, StoreError> {
+    async fn begin_get(&self, key: &str, range: Option<Range<u64>>) -> Result<GetResult, StoreError> {
         let options = GetOptions { range: range.map(Into::into), ..Default::default() };
-        let response =
-            self.client.store().get_opts(&self.path(key)?, options).await.map_err(self.explain(key))?;
+        self.client.store().get_opts(&self.path(key)?, options).await.map_err(self.explain(key))
+    }
+
+    pub(crate) async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Object, StoreError> {
+        let response = self.begin_get(key, range).await?;
         if response.range.end - response.range.start > WHOLE_OBJECT_BYTES_MAX {
             return Err(StoreError::Failed(format!(
                 "the object {key} in {} is larger than expected: restore it from a backup of the bucket",

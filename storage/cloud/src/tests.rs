@@ -90,6 +90,22 @@ async fn upload(bucket: &Bucket, key: &str, bytes: Bytes) -> Result<(), StoreErr
     upload.finish().await
 }
 
+async fn read_in_parts(
+    bucket: &Bucket,
+    key: &str,
+    range: std::ops::Range<u64>,
+) -> Result<Vec<u8>, StoreError> {
+    let (mut reader, mut all) = (bucket.read_range(key, range).await?, Vec::new());
+    loop {
+        let part = reader.read(100_001).await?.concat();
+        assert!(part.len() <= 100_001);
+        if part.is_empty() {
+            return Ok(all);
+        }
+        all.extend(part);
+    }
+}
+
 async fn check_conditions(bucket: &Bucket) {
     let key = "c/0/manifest";
     let changed = Err(StoreError::Changed(key.to_owned()));
@@ -119,6 +135,8 @@ async fn check_contract(bucket: &Bucket) {
     assert_eq!(bucket.get_range("c/1/a.log", end - 5..end + 5).await.unwrap(), large[large.len() - 5..]);
     assert!(failure(bucket.get_range("c/1/a.log", end..end + 1).await).contains("shorter than expected"));
     let missing = StoreError::NotFound("c/1".to_owned());
+    assert!(read_in_parts(bucket, "c/1/a.log", 7..end).await.unwrap() == large[7..]);
+    assert_eq!(read_in_parts(bucket, "c/1", 0..1).await, Err(missing.clone()));
     assert_eq!(bucket.get_range("c/1", 0..1).await, Err(missing.clone()));
     assert_eq!(bucket.copy("c/1", "c/2").await, Err(missing));
 

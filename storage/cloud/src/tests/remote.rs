@@ -1,6 +1,6 @@
 //! Stores that are misconfigured, fail or ignore conditions, and the parts of uploads.
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt};
 
 use super::mock::{error, header, respond};
 use super::*;
@@ -65,6 +65,25 @@ async fn an_overloaded_store_gets_few_retries() {
     mock.intercept(|_| Some(error(503, "SlowDown")));
     assert!(failure(open_mock(&mock, "logs").get("a").await).contains("HTTP 503 SlowDown"));
     assert_eq!(mock.state().requests.len(), 4);
+}
+
+#[tokio::test]
+async fn a_range_is_returned_while_it_arrives_and_its_interruption_is_an_error() {
+    let mock = Mock::start(Service::S3).await;
+    let (interrupt, interrupted) = tokio::sync::oneshot::channel::<()>();
+    let end = interrupted.map(|_| Err(std::io::Error::other("interrupted")));
+    let body = futures_util::stream::iter([Ok(pattern(1 << 20))]).chain(end.into_stream());
+    let headers = [("content-range", "bytes 0-2097151/2097152"), ("content-length", "2097152")];
+    let mut response = Some(respond(206, &headers, axum::body::Body::from_stream(body)));
+    mock.intercept(move |_| response.take());
+    let bucket = open_mock(&mock, "logs");
+    let mut reader = bucket.read_range("a", 0..2 << 20).await.unwrap();
+    assert_eq!(reader.read(1000).await.unwrap().concat(), pattern(1 << 20)[..1000]);
+    drop(interrupt);
+    while let Ok(parts) = reader.read(usize::MAX).await {
+        assert!(!parts.is_empty(), "the response ended without an error");
+    }
+    assert_eq!(bucket.requests(bucket::Operation::Get), bucket::RequestCounts { sent: 1, failed: 1 });
 }
 
 #[tokio::test]

@@ -198,7 +198,13 @@ fn a_crash_while_a_log_continues_after_the_bucket_leaves_an_old_an_empty_or_the_
 
 #[test]
 fn a_batch_file_returns_the_whole_batches_within_the_limits() {
-    on_disk(|fs| {
+    for piece_bytes in [50, 1000, 1 << 20] {
+        check_batch_file(piece_bytes);
+    }
+}
+
+fn check_batch_file(piece_bytes: usize) {
+    on_disk(move |fs| {
         let (mut bytes, mut ends) = (Vec::new(), vec![0]);
         for n in 0..400 {
             let mut one = batch(n, if n % 97 == 0 { 900 } else { 2 }, 0).to_vec();
@@ -207,7 +213,10 @@ fn a_batch_file_returns_the_whole_batches_within_the_limits() {
             ends.push(bytes.len() as u64);
         }
         let file = fs.open(Path::new("/block"), host::OpenMode::Create).expect("created");
-        let file = BatchFile::write(file, &bytes).expect("written");
+        let mut file = BatchFile::new(file);
+        for piece in bytes.chunks(piece_bytes) {
+            file.append(&piece.chunks(piece_bytes.div_ceil(3)).collect::<Vec<_>>()).expect("written");
+        }
         for (first, bytes_max, upper) in (0..400).step_by(7).flat_map(|first| {
             [(first, 0, 400), (first, 300, 400), (first, 20_000, 400), (first, u64::MAX, first + 90)]
         }) {

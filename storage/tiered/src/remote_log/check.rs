@@ -89,7 +89,7 @@ impl RemoteLog {
         block: Block,
         disk: &Disk,
     ) -> Result<Bytes, RemoteError> {
-        repeated(|| self.request(segment_name, &[block]).verify(disk, block, |_, bytes| bytes)).await
+        repeated(|| self.with_block(segment_name, block, disk, |bytes| bytes)).await
     }
 }
 

@@ -80,8 +80,8 @@ impl RemoteLog {
                     break;
                 }
                 let valid = valid.clone();
-                let job = move |_: &host::Fs, bytes| search(bytes, query, best, &valid, record_bytes_max);
-                best = self.request(&segment.name, &[block]).verify(disk, block, job).await??;
+                let job = move |bytes| search(bytes, query, best, &valid, record_bytes_max);
+                best = self.with_block(&segment.name, block, disk, job).await??;
             }
         }
         Ok(best)

@@ -60,7 +60,7 @@ impl RemoteLog {
             let index = ready!(self.index(segment)?);
             let number = index.block_of(offset.0);
             let Some(block) = index.blocks.get(number) else { continue };
-            let load = || self.request(&segment.name, &[*block]).save(dir.clone(), *block);
+            let load = || self.request(&segment.name, &[*block], dir).file(0);
             let batches = ready!(self.store.blocks.get(self.key(&index, number), block.size_bytes, load)?);
             return Ok(Lookup::Ready(Some(CachedBlock {
                 batches,
@@ -193,9 +193,9 @@ impl RemoteLog {
                 return false;
             }
             let blocks = &index.blocks[first..first + count];
-            let request = self.request(&index.name, blocks);
+            let request = self.request(&index.name, blocks, dir);
             for (number, block) in (first..).zip(blocks) {
-                let load = || request.clone().save(dir.clone(), *block);
+                let load = || request.clone().file(number - first);
                 cache.read_ahead(self.key(index, number), block.size_bytes, load);
             }
         }
