@@ -262,7 +262,7 @@ impl File {
     /// Allocates disk space for a range if that makes later writes cheaper. The length and content stay the same.
     pub fn allocate(&self, position: u64, length: u64) {
         if let FileKind::Real(fd) = &self.0 {
-            real::fs::allocate(fd, position, length);
+            real::allocation::allocate(fd, position, length);
         }
     }
 

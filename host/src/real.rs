@@ -1,6 +1,7 @@
 //! The real host, backed by the operating system.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // This is where the seams are.
 
+pub(crate) mod allocation;
 pub(crate) mod disk;
 pub(crate) mod fs;
 pub(crate) mod net;
