@@ -53,6 +53,10 @@ pub(crate) trait ClockSource: Send + Sync {
     /// An id that changes with every boot.
     fn boot(&self) -> String;
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+    /// How long after its deadline a timer expires on average.
+    fn timer_delay(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// The host's clock. In simulation it may run ahead, behind, too fast or too slow; timers do too.
@@ -172,6 +176,11 @@ impl Clock {
 
     pub fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         self.source.sleep_until(deadline)
+    }
+
+    /// The deadline for a timer that should expire as close to `time` as possible, even if that is before it.
+    pub fn deadline_near(&self, time: Instant) -> Instant {
+        Instant(time.0.saturating_sub(self.source.timer_delay()))
     }
 
     /// Waits for `future`, but no longer than `limit`; then the future is dropped.

@@ -195,6 +195,11 @@ impl ClockSource for RealClock {
         let never = Duration::from_secs(u64::from(u32::MAX));
         Box::pin(tokio::time::sleep_until(self.timer_start + deadline.since_start().min(never)))
     }
+
+    /// Tokio rounds a deadline up to a millisecond, and the start of its wait down.
+    fn timer_delay(&self) -> Duration {
+        Duration::from_millis(1)
+    }
 }
 
 struct Tokio {

@@ -108,7 +108,7 @@ impl Pipeline {
         let has_room = self.in_flight.len() < self.limits.in_flight_max as usize;
         let Some(oldest) = self.in_flight.front_mut() else { return Ok(None) };
         let response = match self.next_at.filter(|_| has_room) {
-            Some(next_at) => clock.timeout_at(next_at, &mut oldest.response).await.ok(),
+            Some(next_at) => clock.timeout_at(clock.deadline_near(next_at), &mut oldest.response).await.ok(),
             None => Some((&mut oldest.response).await),
         };
         let Some(response) = response else { return Ok(None) };
