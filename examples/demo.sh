@@ -53,7 +53,7 @@ Open the console: http://$(address 1 4)/
 Things to try in another terminal:
 
   ${WEIR_COMMAND_CONFIG:+unset WEIR_COMMAND_CONFIG; }export PATH=$(printf %q "${WEIR%/*}"):\$PATH WEIR_BOOTSTRAP=$WEIR_BOOTSTRAP
-  kill -KILL \$(cat $(printf %q "$work/node-2.pid")); sleep 1    # the traffic continues, and the node returns after 20 s
+  kill -KILL \$(cat $(printf %q "$work/node-2.pid"))    # the traffic continues, and the node returns after 20 s
   weir group lag reports --why
   weir consume orders --max 5 --decode --registry http://$(address 1 5)
   weir delivery describe lake

@@ -70,6 +70,20 @@ fn produce_continues_without_loss_or_duplicates_when_the_leader_is_killed() {
 }
 
 #[test]
+fn group_lag_waits_for_the_new_coordinator_when_the_old_one_is_killed() {
+    let mut nodes = Node::cluster(3, &[CLUSTER_ID, "offsets.topic.num.partitions=1"]);
+    nodes[0].create_replicated(TOPIC, &[]);
+    stdout_of_success(nodes[0].weir(&["produce", TOPIC, "--value", "0"]));
+    stdout_of_success(consume_all(&nodes[0], &["--group", "billing"]).output().unwrap());
+    let (coordinator, _) =
+        nodes[0].wait_for_leader("__consumer_offsets", "three in sync", |(_, isr)| isr == 3);
+    let killed = nodes.iter().position(|node| node.id() == coordinator).unwrap();
+    let mut lag = command(&nodes[(killed + 1) % 3].bootstrap(), &["group", "lag", "billing"]);
+    nodes[killed].kill();
+    assert!(stdout_of_success(lag.output().unwrap()).contains("billing"));
+}
+
+#[test]
 fn produce_fails_immediately_if_no_broker_was_ever_reachable() {
     let unreachable = format!("127.0.0.1:{}", free_port());
     let misconfigured = Node::start(&[&format!("advertised.listeners=PLAINTEXT://{unreachable}")]);

@@ -13,14 +13,16 @@ pub mod topology;
 
 use std::collections::BTreeMap;
 
-use protocol::Str;
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest};
+use protocol::{InternalTopic, Str};
 use wire::client::{CommittedOffset, NamedPartition};
 
 use crate::client::Client;
 use crate::error::check_about;
 use crate::{AdminError, ErrorKind, each_broker};
+
+const OFFSETS_TOPIC: InternalTopic = InternalTopic::ConsumerOffsets;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupType {
@@ -121,6 +123,22 @@ impl Listing {
         Ok(listing)
     }
 
+    /// Like `read`, but waits for a group of the request's filter that is moving to another coordinator.
+    pub async fn read_named(client: &Client, request: &ListGroupsRequest) -> Result<Listing, AdminError> {
+        let listing = Listing::read(client, request).await?;
+        let is_absent = |name: &&Str| listing.groups.binary_search_by(|it| it.1.group_id.cmp(name)).is_err();
+        let absent: Vec<&Str> = request.groups_filter.iter().filter(is_absent).collect();
+        if absent.is_empty() || coordinators(client).await.iter().min().is_none_or(|leader| *leader < 0) {
+            return Ok(listing);
+        }
+        for name in absent {
+            if describe::describe(client, name).await.is_err() {
+                return Ok(listing);
+            }
+        }
+        Listing::read(client, request).await
+    }
+
     /// Fails if any groups are missing.
     pub fn complete(self) -> Result<Vec<(i32, ListedGroup)>, AdminError> {
         self.missing.into_iter().next().map_or(Ok(self.groups), Err)
@@ -130,16 +148,22 @@ impl Listing {
 /// Says that listings lack the groups whose coordinator is offline, which no broker reports. None also if the user may
 /// not describe the offsets topic.
 pub async fn offline_coordinators(client: &Client) -> Option<String> {
-    let name = protocol::InternalTopic::ConsumerOffsets.name();
-    let partitions = client.metadata(Some(&[name.to_owned()])).await.ok()?.topics.pop()?.partitions;
-    let offline = partitions.iter().filter(|p| p.leader_id < 0).count();
+    let (name, leaders) = (OFFSETS_TOPIC.name(), coordinators(client).await);
+    let offline = leaders.iter().filter(|leader| **leader < 0).count();
     (offline > 0).then(|| {
         format!(
             "groups may be missing, because {offline} of {} partitions of {name} have no leader; `weir topic \
              describe {name} --unavailable` shows them",
-            partitions.len()
+            leaders.len()
         )
     })
+}
+
+/// The leader of each partition of the offsets topic. Empty if the topic does not exist or cannot be described.
+async fn coordinators(client: &Client) -> Vec<i32> {
+    let response = client.metadata(Some(&[OFFSETS_TOPIC.name().to_owned()])).await;
+    let topics = response.map(|response| response.topics).unwrap_or_default();
+    topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.leader_id).collect()
 }
 
 /// The groups of every broker, by name.

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::output::Output;
 
 pub(super) async fn run(client: &Client, names: &[String], why: bool) -> Result<Output, String> {
-    let Listing { groups, missing } = Listing::read(client, &lag::request(names)).await?;
+    let Listing { groups, missing } = Listing::read_named(client, &lag::request(names)).await?;
     let mut groups: Vec<ListedGroup> = groups.into_iter().map(|(_, group)| group).collect();
     if !groups.iter().all(lag::is_reported) {
         return Err(
