@@ -13,6 +13,8 @@ import time
 
 from cluster import DIRECTORY, NODE_PORT, TLS_PORT, WEIR, Cluster, run
 
+LATENESS = "floor: p99 of how late the producer sends, ms"
+
 
 def event(number, chance):
     return {
@@ -86,6 +88,7 @@ def flushed(system, scale):
             got = cluster.load("end-to-end", topic=cluster.new_topic(4, config), rate=2000, seconds=seconds)
         yield "p50, ms", got["p50_ms"]
         yield "p99, ms", got["p99_ms"]
+        yield LATENESS, got["late_p99_ms"]
         yield "floor: p99 of a write and `fdatasync`, ms", plain_flush_p99_ms(cluster.directory / "plain")
         yield "MB/s", cluster.load("produce", topic=cluster.new_topic(4, setting), seconds=3 * scale)["mb_per_s"]
 
@@ -123,7 +126,9 @@ def backlog(system, scale):
         producer = cluster.start_load("steady", topic=new, rate=30_000, seconds=500)
         yield "MB/s of the reader", cluster.load("consume", topic=old, count=count)["mb_per_s"]
         producer.send_signal(signal.SIGINT)
-        yield "p99 of the producer, ms", cluster.figures_of(producer)["p99_ms"]
+        got = cluster.figures_of(producer)
+        yield "p99 of the producer, ms", got["p99_ms"]
+        yield LATENESS, got["late_p99_ms"]
 
 
 def transactions(system, scale):
