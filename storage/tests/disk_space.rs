@@ -3,6 +3,7 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use host::{Fs, OpenMode};
 use protocol::Uuid;
@@ -13,6 +14,8 @@ use storage::{LeaderBatch, Log, LogConfig, LogFiles, Origin};
 const MIB: u64 = 1 << 20;
 /// The overhead of a file: the rest of its last block, and blocks that list its extents.
 const OVERHEAD_BYTES: u64 = 64 << 10;
+/// A longer allocation pauses the next ones.
+const SLOW_ALLOCATION: Duration = Duration::from_millis(5);
 
 /// The length of a file, and the disk space beyond it.
 fn measure(path: &Path) -> (u64, u64) {
@@ -34,18 +37,22 @@ fn check(fs: &Fs, dir: &Path) {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.append(0, None, Some(&vec![b'x'; 1_000_000]), &[]);
     let (batch, origin, timestamp_type) = (builder.finish(), Origin::Producer, TimestampType::CreateTime);
-    let probe = dir.join("probe");
+    let (probe, began) = (dir.join("probe"), Instant::now());
     fs.open(&probe, OpenMode::Create).unwrap().allocate(0, MIB);
+    let mut may_be_paused = began.elapsed() > SLOW_ALLOCATION;
     // Other file systems than ext4 manage the space themselves.
     let allocates = measure(&probe).1 >= MIB;
     for count in 1..=80 {
         let next =
             LeaderBatch { batch: batch.clone(), origin, epoch: LeaderEpoch(0), timestamp_type, now_ms: 0 };
+        let began = Instant::now();
         log.append(fs, next, &config).unwrap();
+        let is_slow = began.elapsed() > SLOW_ALLOCATION;
         let (length, beyond) = measure(&dir.join("00000000000000000000.log"));
         assert_eq!(length, count * batch.size_bytes() as u64);
-        let expected =
-            if length < 64 * MIB { 0..OVERHEAD_BYTES } else { OVERHEAD_BYTES..length / 32 + OVERHEAD_BYTES };
+        let (is_large, least) = (length >= 64 * MIB, if may_be_paused { 0 } else { OVERHEAD_BYTES });
+        let expected = if is_large { least..length / 32 + OVERHEAD_BYTES } else { 0..OVERHEAD_BYTES };
+        may_be_paused |= is_large && is_slow;
         assert!(!allocates || expected.contains(&beyond), "{beyond} bytes beyond {length}");
     }
 }

@@ -14,6 +14,7 @@ use crate::real::watchdog::operation;
 const SLOW_ALLOCATION: Duration = Duration::from_millis(5);
 /// A pause is this many times as long as the slow allocation. Such waits then delay too few requests for p99.9.
 const PAUSE_FACTOR: u32 = 2000;
+const PAUSE_MAX: Duration = Duration::from_secs(3600);
 
 /// It applies to all disks, because they share the threads that would wait.
 static PAUSE: Pause = Pause(Mutex::new(None));
@@ -32,7 +33,7 @@ impl Pause {
         let took = now() - began;
         if took > SLOW_ALLOCATION {
             let mut end = end();
-            *end = end.max(Some(began + took * PAUSE_FACTOR));
+            *end = end.max(Some(began + PAUSE_MAX.min(took * PAUSE_FACTOR)));
         }
     }
 }
@@ -81,5 +82,6 @@ mod tests {
         assert_eq!(allocations(Duration::from_millis(1)), 10_000);
         assert_eq!(allocations(Duration::from_millis(50)), 100);
         assert_eq!(allocations(Duration::from_secs(1)), 6);
+        assert_eq!(allocations(Duration::from_secs(60)), 3, "no pause is longer than an hour");
     }
 }
