@@ -26,11 +26,7 @@ class Examples(Test):
             it["group"] for it in json.loads(run(listing).stdout)})
         wait("a file", lambda: list(lake.rglob("*.parquet")))
         suggestions = text.split("another terminal:")[1].split("Ctrl-C")[0]
-        export, kill, *commands = suggestions.strip().splitlines()
-        # Until the cluster has noticed the kill, commands report the missing broker as an error.
-        pause = "until weir group lag reports > /dev/null 2>&1; do ((SECONDS < 15)); sleep 0.5; done"
-        script = "\n".join([export, kill, pause, *commands])
-        self.assertEqual(run(["bash", "-ec", script]).stdout.count('"cents"'), 5)
+        self.assertEqual(run(["bash", "-ec", suggestions]).stdout.count('"cents"'), 5)
         demo.stop(signal.SIGINT)
         self.assertFalse(lake.parent.exists())
         wait("the end of the nodes", lambda: not any(map(is_listening, (9712, 9722, 9732))))

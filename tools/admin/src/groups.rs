@@ -12,6 +12,7 @@ pub mod share_offsets;
 pub mod topology;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest};
@@ -23,6 +24,7 @@ use crate::error::check_about;
 use crate::{AdminError, ErrorKind, each_broker};
 
 const OFFSETS_TOPIC: InternalTopic = InternalTopic::ConsumerOffsets;
+const LISTING_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupType {
@@ -125,18 +127,34 @@ impl Listing {
 
     /// Like `read`, but waits for a group of the request's filter that is moving to another coordinator.
     pub async fn read_named(client: &Client, request: &ListGroupsRequest) -> Result<Listing, AdminError> {
-        let listing = Listing::read(client, request).await?;
-        let is_absent = |name: &&Str| listing.groups.binary_search_by(|it| it.1.group_id.cmp(name)).is_err();
-        let absent: Vec<&Str> = request.groups_filter.iter().filter(is_absent).collect();
-        if absent.is_empty() || coordinators(client).await.iter().min().is_none_or(|leader| *leader < 0) {
-            return Ok(listing);
+        let (clock, first) = (client.host.clock(), Listing::read(client, request).await?);
+        let absent: Vec<&Str> = request.groups_filter.iter().filter(|name| !first.has(name)).collect();
+        if absent.is_empty() || !(first.has_retriable_error() || has_all_coordinators(client).await) {
+            return Ok(first);
         }
+        let mut existing = Vec::new();
         for name in absent {
-            if describe::describe(client, name).await.is_err() {
+            let Ok(found) = describe::describe(client, name).await else { return Ok(first) };
+            existing.extend(found.map(|_| name));
+        }
+        // A coordinator lists nothing until it has loaded all of its partitions.
+        let deadline = clock.now() + client.timeout;
+        loop {
+            let listing = Listing::read(client, request).await?;
+            let is_final = existing.iter().all(|name| listing.has(name)) || !listing.has_retriable_error();
+            if is_final || clock.now() >= deadline {
                 return Ok(listing);
             }
+            clock.sleep(LISTING_PAUSE).await;
         }
-        Listing::read(client, request).await
+    }
+
+    fn has(&self, name: &Str) -> bool {
+        self.groups.binary_search_by(|(_, group)| group.group_id.cmp(name)).is_ok()
+    }
+
+    fn has_retriable_error(&self) -> bool {
+        self.missing.iter().any(AdminError::is_retriable)
     }
 
     /// Fails if any groups are missing.
@@ -157,6 +175,10 @@ pub async fn offline_coordinators(client: &Client) -> Option<String> {
             leaders.len()
         )
     })
+}
+
+async fn has_all_coordinators(client: &Client) -> bool {
+    coordinators(client).await.iter().min().is_some_and(|leader| *leader >= 0)
 }
 
 /// The leader of each partition of the offsets topic. Empty if the topic does not exist or cannot be described.
