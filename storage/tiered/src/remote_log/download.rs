@@ -81,7 +81,9 @@ impl RemoteLog {
         dir: CacheDir,
     ) -> Result<SavedBlocks, RemoteError> {
         let (position, bytes) = (blocks[0].position, blocks.iter().map(|block| block.size_bytes).sum());
-        let _slot = self.begin_download(bytes).await;
+        // A disk that hangs must not keep the downloads of other disks waiting for a slot.
+        let slot = dir.disk.unless_stalled(self.begin_download(bytes)).await;
+        let _slot = slot.filter(|_| !dir.disk.is_stalled()).ok_or(DiskGone)?;
         let reader = self.store.bucket.read_range(&key, position..position + bytes).await;
         let mut reader = reader.map_err(|error| RemoteError::lost(&key, error))?;
         let mut files = Vec::with_capacity(blocks.len());
@@ -111,7 +113,6 @@ impl RemoteLog {
             add(&self.counters.fetch_bytes, bytes as u64);
             missing_bytes -= bytes;
             let write = dir.disk.run_beside(move |fs| partial.append(fs, &parts).map(|()| partial));
-            // A disk that hangs must not keep the downloads of other disks waiting for a slot.
             partial = dir.disk.unless_stalled(write).await.ok_or(DiskGone)???;
         }
         let is_valid = partial.crc.finalize() == u64::from(block.crc);
@@ -177,3 +178,6 @@ impl PartialBlock {
         file.append(&parts)
     }
 }
+
+#[cfg(test)]
+mod tests;
