@@ -35,7 +35,9 @@ impl Pace {
     /// When a fetch should follow the one of `sent_at`. None if it should wait for a response.
     pub(super) fn decide_next(&self, sent_at: Instant, in_flight_max: u32) -> Option<Instant> {
         let round_trip = *self.durations.iter().min()?;
-        let gap = GAP_MIN.max(round_trip / in_flight_max).max(2 * self.storing);
+        // A timer may drop the fraction of its resolution, and the fetches would then leave in bursts.
+        let ticks = (round_trip / in_flight_max).as_micros().div_ceil(GAP_MIN.as_micros()).max(1);
+        let gap = GAP_MIN.saturating_mul(ticks as u32).max(2 * self.storing);
         let is_busy = sent_at + gap < self.records_waited_at + BUSY_ROUND_TRIPS * round_trip;
         (is_busy && 3 * gap <= 2 * round_trip).then(|| sent_at + gap)
     }
@@ -58,6 +60,7 @@ mod tests {
     #[test]
     fn fetches_are_spread_over_a_round_trip_while_records_wait() {
         assert_eq!(busy_at_100(32).decide_next(at(110), 8), Some(at(114)));
+        assert_eq!(busy_at_100(15).decide_next(at(100), 8), Some(at(102)));
         assert_eq!(busy_at_100(2).decide_next(at(100), 8), Some(at(101)));
         assert_eq!(busy_at_100(32).decide_next(at(164), 8), None);
         assert_eq!(busy_at_100(32).decide_next(at(100), 1), None);
