@@ -57,11 +57,14 @@ func scheduledRecords() int { return int(float64(*rate) * *seconds) }
 func produceOnSchedule(ctx context.Context, client *kgo.Client, acknowledged func(*kgo.Record)) (late []time.Duration) {
 	running, stop := signal.NotifyContext(ctx, os.Interrupt)
 	defer stop()
-	start := time.Now()
+	start, hasBlocked := time.Now(), false
 	for i := 0; i < scheduledRecords() && running.Err() == nil; i++ {
 		due := start.Add(time.Duration(i) * time.Second / time.Duration(*rate))
 		time.Sleep(time.Until(due))
-		late = append(late, time.Since(due))
+		// After the client's buffer has been full, the delay is the broker's.
+		if hasBlocked = hasBlocked || client.BufferedProduceRecords() >= int64(*buffered); !hasBlocked {
+			late = append(late, time.Since(due))
+		}
 		value := make([]byte, *recordBytes)
 		binary.BigEndian.PutUint64(value, uint64(due.UnixNano()))
 		client.Produce(ctx, &kgo.Record{Value: value}, func(record *kgo.Record, err error) {
