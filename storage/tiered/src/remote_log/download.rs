@@ -1,7 +1,7 @@
 //! Downloads blocks and verifies them. Adjacent blocks can share one request.
 //!
 //! A cached block is written to a file without a name, so a response can send it like a local segment, and neither an
-//! eviction nor a crash leaves anything to clean up. It is written while it arrives, and nobody gets the file before
+//! eviction nor a crash leaves anything to clean up. It is written while it arrives, and readers get the file after
 //! its checksum is verified.
 
 use std::io;
