@@ -71,7 +71,8 @@ fn produce_continues_without_loss_or_duplicates_when_the_leader_is_killed() {
 
 #[test]
 fn group_lag_waits_for_the_new_coordinator_when_the_old_one_is_killed() {
-    let mut nodes = Node::cluster(3, &[CLUSTER_ID, "offsets.topic.num.partitions=1"]);
+    let settings = [CLUSTER_ID, "offsets.topic.num.partitions=1", "offsets.topic.replication.factor=3"];
+    let mut nodes = Node::cluster(3, &settings);
     nodes[0].create_replicated(TOPIC, &[]);
     stdout_of_success(nodes[0].weir(&["produce", TOPIC, "--value", "0"]));
     stdout_of_success(consume_all(&nodes[0], &["--group", "billing"]).output().unwrap());

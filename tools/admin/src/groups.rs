@@ -132,9 +132,9 @@ impl Listing {
         if absent.is_empty() || !(first.has_retriable_error() || has_all_coordinators(client).await) {
             return Ok(first);
         }
-        let mut existing = Vec::new();
+        let (reconnecting, mut existing) = (client.reconnecting(), Vec::new());
         for name in absent {
-            let Ok(found) = describe::describe(client, name).await else { return Ok(first) };
+            let Ok(found) = describe::describe(&reconnecting, name).await else { return Ok(first) };
             existing.extend(found.map(|_| name));
         }
         // A coordinator lists nothing until it has loaded all of its partitions.
