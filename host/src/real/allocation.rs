@@ -1,7 +1,7 @@
 //! Allocates disk space ahead of writes, unless that makes the writer wait.
 //!
 //! A write to the page cache never waits for the block bitmaps of ext4. An allocation does, and on a busy disk that can
-//! take seconds. No counter of the kernel predicts it, so a slow allocation stops the next ones for a while.
+//! take seconds. The queue of the disk does not predict it, so a slow allocation pauses the next ones.
 #![allow(clippy::disallowed_methods)] // This measures real time.
 
 use std::os::fd::OwnedFd;
