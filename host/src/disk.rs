@@ -21,8 +21,12 @@
 //!
 //! In a simulation, every job starts after a seeded delay, may stall, and never runs on a crashed node.
 
+use std::any::Any;
 use std::io;
+use std::marker::PhantomData;
 use std::path::Path;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use crate::real::disk::RealDisk;
@@ -89,25 +93,13 @@ impl Disk {
     }
 
     /// Runs a short job that may write. A dropped future may or may not have run its job, but never half of it.
-    pub async fn run<T: Send + 'static>(
-        &self,
-        job: impl FnOnce(&Fs) -> T + Send + 'static,
-    ) -> Result<T, DiskGone> {
-        match &self.0 {
-            DiskKind::Real(disk) => disk.run(job).await,
-            DiskKind::Sim(disk) => disk.run(job).await,
-        }
+    pub fn run<T: Send + 'static>(&self, job: impl FnOnce(&Fs) -> T + Send + 'static) -> DiskJob<'_, T> {
+        self.submit(Schedule::Short, job)
     }
 
     /// Runs a job that may take long or sync.
-    pub async fn run_slow<T: Send + 'static>(
-        &self,
-        job: impl FnOnce(&Fs) -> T + Send + 'static,
-    ) -> Result<T, DiskGone> {
-        match &self.0 {
-            DiskKind::Real(disk) => disk.run_slow(job).await,
-            DiskKind::Sim(disk) => disk.run(job).await,
-        }
+    pub fn run_slow<T: Send + 'static>(&self, job: impl FnOnce(&Fs) -> T + Send + 'static) -> DiskJob<'_, T> {
+        self.submit(Schedule::Slow, job)
     }
 
     /// Like `run`, but the job may run at the same time as jobs in other lanes, and may overtake a short one in its own.
@@ -116,22 +108,21 @@ impl Disk {
         lane: &Lane,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
-        match &self.0 {
-            DiskKind::Real(disk) => disk.run_in(lane, job).await,
-            DiskKind::Sim(disk) => Box::pin(disk.stall().write(job, |job| disk.run(job))).await,
+        if let DiskKind::Real(disk) = &self.0
+            && let Some(turn) = disk.begin_write_in(lane)
+        {
+            return Ok(turn.run(job));
         }
+        self.submit(Schedule::UnlessStalled, job).await
     }
 
     /// Like `run_slow`, but short jobs in other lanes continue meanwhile.
-    pub async fn run_slow_in<T: Send + 'static>(
-        &self,
-        lane: &Lane,
+    pub fn run_slow_in<'a, T: Send + 'static>(
+        &'a self,
+        lane: &'a Lane,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
-    ) -> Result<T, DiskGone> {
-        match &self.0 {
-            DiskKind::Real(disk) => disk.run_slow_in(lane, job).await,
-            DiskKind::Sim(disk) => disk.run(job).await,
-        }
+    ) -> DiskJob<'a, T> {
+        self.submit(Schedule::SlowIn(lane), job)
     }
 
     /// Runs `job` for each item as one queue entry, on up to `threads` threads. The jobs must not share files. Returns
@@ -165,39 +156,94 @@ impl Disk {
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
-        match &self.0 {
-            DiskKind::Real(disk) => disk.read(job).await,
-            DiskKind::Sim(disk) => Box::pin(disk.stall().read(disk.read(job))).await,
+        if let DiskKind::Real(disk) = &self.0
+            && let Some(turn) = disk.begin_read()
+        {
+            return Ok(turn.run(job));
         }
+        self.submit(Schedule::BesideUnlessStalled, job).await
     }
 
     /// Runs a job that may take long and writes only files that no queued job uses.
-    pub async fn run_beside<T: Send + 'static>(
+    pub fn run_beside<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
-    ) -> Result<T, DiskGone> {
-        self.read_slow(job).await
+    ) -> DiskJob<'_, T> {
+        self.submit(Schedule::Beside, job)
     }
 
     /// Like `run_beside`, but the job yields the CPU to all other threads.
-    pub async fn run_in_background<T: Send + 'static>(
+    pub fn run_in_background<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
-    ) -> Result<T, DiskGone> {
-        match &self.0 {
-            DiskKind::Real(disk) => disk.run_in_background(job).await,
-            DiskKind::Sim(disk) => disk.read(job).await,
-        }
+    ) -> DiskJob<'_, T> {
+        self.submit(Schedule::Background, job)
     }
 
     /// Runs a job that only reads, and may take long.
-    pub async fn read_slow<T: Send + 'static>(
+    pub fn read_slow<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
-    ) -> Result<T, DiskGone> {
+    ) -> DiskJob<'_, T> {
+        self.submit(Schedule::Beside, job)
+    }
+
+    fn submit<'a, T: Send + 'static>(
+        &'a self,
+        schedule: Schedule<'a>,
+        job: impl FnOnce(&Fs) -> T + Send + 'static,
+    ) -> DiskJob<'a, T> {
+        let job: AnyJob = Box::new(move |fs| Box::new(job(fs)));
+        DiskJob { result: self.submit_any(schedule, job), of_type: PhantomData }
+    }
+
+    fn submit_any<'a>(&'a self, schedule: Schedule<'a>, job: AnyJob) -> AnyFuture<'a> {
         match &self.0 {
-            DiskKind::Real(disk) => disk.read_slow(job).await,
-            DiskKind::Sim(disk) => disk.read(job).await,
+            DiskKind::Real(disk) => match schedule {
+                Schedule::Short => Box::pin(disk.run(job)),
+                Schedule::Slow => Box::pin(disk.run_slow(job)),
+                Schedule::SlowIn(lane) => Box::pin(disk.run_slow_in(lane, job)),
+                Schedule::UnlessStalled => Box::pin(disk.stall().write(job, |job| disk.run_queued(job))),
+                Schedule::Beside => Box::pin(disk.read_slow(job)),
+                Schedule::BesideUnlessStalled => Box::pin(disk.stall().read(disk.read_slow(job))),
+                Schedule::Background => Box::pin(disk.run_in_background(job)),
+            },
+            DiskKind::Sim(disk) => match schedule {
+                Schedule::Short | Schedule::Slow | Schedule::SlowIn(_) => Box::pin(disk.run(job)),
+                Schedule::UnlessStalled => Box::pin(disk.stall().write(job, |job| disk.run(job))),
+                Schedule::Beside | Schedule::Background => Box::pin(disk.read(job)),
+                Schedule::BesideUnlessStalled => Box::pin(disk.stall().read(disk.read(job))),
+            },
         }
+    }
+}
+
+/// When and where a job runs. The first four are queued.
+enum Schedule<'a> {
+    Short,
+    Slow,
+    SlowIn(&'a Lane),
+    UnlessStalled,
+    Beside,
+    BesideUnlessStalled,
+    Background,
+}
+
+/// A job without its type. The queues are therefore compiled once, and not for each job.
+type AnyJob = Box<dyn FnOnce(&Fs) -> Box<dyn Any + Send> + Send>;
+type AnyFuture<'a> = Pin<Box<dyn Future<Output = Result<Box<dyn Any + Send>, DiskGone>> + Send + 'a>>;
+
+/// The result of a job. The first poll submits the job.
+#[must_use = "the job runs only if this is awaited"]
+pub struct DiskJob<'a, T> {
+    result: AnyFuture<'a>,
+    of_type: PhantomData<fn() -> T>,
+}
+
+impl<T: 'static> Future for DiskJob<'_, T> {
+    type Output = Result<T, DiskGone>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.result.as_mut().poll(cx).map_ok(|result| *result.downcast().expect("the job returns this type"))
     }
 }

@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub use background::Background;
 pub use backoff::Backoff;
 pub use clock::{Clock, Elapsed, Instant};
-pub use disk::{Disk, DiskGone, is_transient, lasting};
+pub use disk::{Disk, DiskGone, DiskJob, is_transient, lasting};
 pub use entropy::Entropy;
 pub use fs::{File, Fs, LockGuard, OpenMode};
 pub use net::{
@@ -102,9 +102,9 @@ impl Host {
     pub fn spawn_restarting<F: Future<Output = ()> + Send + 'static>(
         &self,
         name: &'static str,
-        make: impl FnMut() -> F + Send + 'static,
+        mut make: impl FnMut() -> F + Send + 'static,
     ) -> Task<()> {
-        spawn::start(self, (name, Ends::Node), spawn::restarting(self.clone(), name, make))
+        spawn::start_restarting(self, name, Box::new(move || Box::pin(make())))
     }
 
     /// Runs code for one request. If it panics, reports the panic and returns None, and the node keeps running. The

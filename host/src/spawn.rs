@@ -99,19 +99,26 @@ pub(crate) fn start<T: Send + 'static>(
         // The receiver is gone if the `Task` was dropped.
         let _ = sender.send(future.await);
     };
-    let scoped = Scoped { host: Some(host.clone()), future: Some(Box::pin(whole)), name, ends };
-    let stop = host.inner.spawner.spawn(name, Box::pin(scoped));
-    Task { result, stop }
+    Task { result, stop: start_boxed(host, (name, ends), Box::pin(whole)) }
+}
+
+fn start_boxed(host: &Host, (name, ends): (&'static str, Ends), future: BoxedTask) -> Stop {
+    let scoped = Scoped { host: Some(host.clone()), future: Some(future), name, ends };
+    host.inner.spawner.spawn(name, Box::pin(scoped))
+}
+
+pub(crate) fn start_restarting(
+    host: &Host,
+    name: &'static str,
+    make: Box<dyn FnMut() -> BoxedTask + Send>,
+) -> Task<()> {
+    start(host, (name, Ends::Node), restarting(host.clone(), name, make))
 }
 
 /// Runs a future from `make`, and creates a new one after each panic.
-pub(crate) async fn restarting<F: Future<Output = ()> + Send>(
-    host: Host,
-    name: &'static str,
-    mut make: impl FnMut() -> F + Send,
-) {
+async fn restarting(host: Host, name: &'static str, mut make: Box<dyn FnMut() -> BoxedTask + Send>) {
     loop {
-        let mut run = Box::pin(make());
+        let mut run = make();
         let ended =
             std::future::poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| run.as_mut().poll(cx))) {
                 Ok(polled) => polled.map(Ok),

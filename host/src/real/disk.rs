@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, RwLockReadGuard};
 
 use tokio::sync::oneshot;
 
@@ -192,22 +192,17 @@ impl RealDisk {
         self.run_queued(self.handle.shared.gate.exclusive(job)).await
     }
 
-    pub(crate) async fn run_in<T: Send + 'static>(
-        &self,
-        lane: &Lane,
-        job: impl FnOnce(&Fs) -> T + Send + 'static,
-    ) -> Result<T, DiskGone> {
+    /// None if a short job in this lane must be queued.
+    pub(crate) fn begin_write_in(&self, lane: &Lane) -> Option<InlineTurn<'_>> {
         let shared = &*self.handle.shared;
-        if let Some(_entered) = shared.gate.enter(lane)
-            && let Some(inline) = shared.inline_writes.begin()
-            && let Some(_running) = shared.watched.begin_inline()
-        {
-            let result = guarded(shared.on_panic, || job(&FS));
-            shared.inline_writes.end(&inline);
-            return Ok(result);
-        }
-        // The box keeps the futures of callers small.
-        Box::pin(self.stall().write(job, |job| self.run_queued(job))).await
+        let entered = shared.gate.enter(lane)?;
+        InlineTurn::begin(shared, &shared.inline_writes, Some(entered))
+    }
+
+    /// None if a short read must run on another thread.
+    pub(crate) fn begin_read(&self) -> Option<InlineTurn<'_>> {
+        let shared = &*self.handle.shared;
+        InlineTurn::begin(shared, &shared.inline_reads, None)
     }
 
     pub(crate) async fn run_slow_in<T: Send + 'static>(
@@ -218,7 +213,7 @@ impl RealDisk {
         self.run_queued(lane.slow(job)).await
     }
 
-    async fn run_queued<T: Send + 'static>(
+    pub(crate) async fn run_queued<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
@@ -252,21 +247,6 @@ impl RealDisk {
             }
         }
         result.await.map_err(|_| DiskGone)
-    }
-
-    pub(crate) async fn read<T: Send + 'static>(
-        &self,
-        job: impl FnOnce(&Fs) -> T + Send + 'static,
-    ) -> Result<T, DiskGone> {
-        let shared = &self.handle.shared;
-        if let Some(inline) = shared.inline_reads.begin()
-            && let Some(_running) = shared.watched.begin_inline()
-        {
-            let result = guarded(shared.on_panic, || job(&FS));
-            shared.inline_reads.end(&inline);
-            return Ok(result);
-        }
-        Box::pin(self.stall().read(self.read_slow(job))).await
     }
 
     pub(crate) async fn read_slow<T: Send + 'static>(
@@ -328,7 +308,33 @@ fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) {
     assert!(started.is_ok(), "cannot start a disk thread");
 }
 
-/// Held while a caller runs a job inline. On drop, passes any newly queued jobs to the thread.
+/// Permits the caller to run one short job that bypasses the queue.
+pub(crate) struct InlineTurn<'a> {
+    policy: &'a InlinePolicy,
+    inline: InlineJob,
+    on_panic: OnPanic,
+    _running: RunningJob<'a>,
+    _entered: Option<RwLockReadGuard<'a, ()>>,
+}
+
+impl<'a> InlineTurn<'a> {
+    fn begin(
+        shared: &'a Shared,
+        policy: &'a InlinePolicy,
+        entered: Option<RwLockReadGuard<'a, ()>>,
+    ) -> Option<InlineTurn<'a>> {
+        let (inline, running) = (policy.begin()?, shared.watched.begin_inline()?);
+        Some(InlineTurn { policy, inline, on_panic: shared.on_panic, _running: running, _entered: entered })
+    }
+
+    pub(crate) fn run<T>(self, job: impl FnOnce(&Fs) -> T) -> T {
+        let result = guarded(self.on_panic, || job(&FS));
+        self.policy.end(&self.inline);
+        result
+    }
+}
+
+/// Held while a caller runs an exclusive job inline. On drop, passes any newly queued jobs to the thread.
 struct Turn<'a> {
     shared: &'a Shared,
     inline: InlineJob,

@@ -32,6 +32,10 @@ fn wait<T: Send>(future: impl Future<Output = T> + Send) -> T {
     runtime().block_on(async { tokio::time::timeout(LIMIT, future).await.expect("in time") })
 }
 
+fn public(disk: &RealDisk) -> Disk {
+    Disk(DiskKind::Real(disk.clone()))
+}
+
 fn thread_of(_: &Fs) -> ThreadId {
     thread::current().id()
 }
@@ -48,7 +52,7 @@ fn slow(_: &Fs) {
 fn a_job_on_an_idle_queue_is_run_by_its_caller() {
     let disk = RealDisk::new(OnPanic::Continues);
     assert_eq!(now(disk.run(thread_of)), Ok(thread::current().id()));
-    assert_eq!(now(disk.read(thread_of)), Ok(thread::current().id()));
+    assert_eq!(now(public(&disk).read(thread_of)), Ok(thread::current().id()));
     assert!(!disk.handle.shared.lock().thread_started, "a quick disk has no thread");
 }
 
@@ -77,22 +81,24 @@ fn held() -> (impl FnOnce(&Fs) + Send, mpsc::Receiver<()>, mpsc::Sender<()>) {
 #[test]
 fn a_slow_job_delays_only_its_own_lane() {
     let (disk, own, other) = (RealDisk::new(OnPanic::Continues), Lane::default(), Lane::default());
+    let public = public(&disk);
     let (job, started, release) = held();
     let mut slow = Box::pin(disk.run_slow_in(&own, job));
     assert!(is_queued(&mut slow));
     started.recv_timeout(LIMIT).unwrap();
-    assert_eq!(now(disk.run_in(&other, thread_of)), Ok(thread::current().id()));
-    let mut behind = Box::pin(disk.run_in(&own, thread_of));
+    assert_eq!(now(public.run_in(&other, thread_of)), Ok(thread::current().id()));
+    let mut behind = Box::pin(public.run_in(&own, thread_of));
     assert!(is_queued(&mut behind));
     drop(release);
     assert_ne!(wait(behind), Ok(thread::current().id()));
     disk.handle.shared.inline_writes.end_pause();
-    assert_eq!(now(disk.run_in(&own, thread_of)), Ok(thread::current().id()));
+    assert_eq!(now(public.run_in(&own, thread_of)), Ok(thread::current().id()));
 }
 
 #[test]
 fn lanes_run_at_the_same_time_and_an_exclusive_job_separates_them() {
     let (disk, lanes) = (RealDisk::new(OnPanic::Continues), [Lane::default(), Lane::default()]);
+    let public = public(&disk);
     let (job, started, release) = held();
     let (done, order) = mpsc::channel();
     let note = |name: &'static str| {
@@ -101,11 +107,11 @@ fn lanes_run_at_the_same_time_and_an_exclusive_job_separates_them() {
     };
     let earlier = note("earlier");
     thread::scope(|scope| {
-        scope.spawn(|| now(disk.run_in(&lanes[0], move |fs| (job(fs), earlier(fs)))));
+        scope.spawn(|| now(public.run_in(&lanes[0], move |fs| (job(fs), earlier(fs)))));
         started.recv_timeout(LIMIT).unwrap();
-        now(disk.run_in(&lanes[1], note("beside"))).unwrap();
+        now(public.run_in(&lanes[1], note("beside"))).unwrap();
         let mut exclusive = Box::pin(disk.run_slow(note("exclusive")));
-        let mut later = Box::pin(disk.run_in(&lanes[1], note("later")));
+        let mut later = Box::pin(public.run_in(&lanes[1], note("later")));
         assert!(is_queued(&mut exclusive) && is_queued(&mut later));
         assert_eq!(order.recv_timeout(LIMIT), Ok("beside"));
         assert!(order.recv_timeout(VERY_LONG_JOB).is_err(), "both wait for the running job");
@@ -192,16 +198,16 @@ fn a_disk_that_was_slow_gets_no_job_inline_for_a_while() {
 #[test]
 fn a_disk_that_was_slow_to_read_gets_no_read_inline_for_a_while() {
     let (disk, here) = (RealDisk::new(OnPanic::Continues), thread::current().id());
-    now(disk.read(slow)).unwrap();
+    now(public(&disk).read(slow)).unwrap();
     let runtime = runtime();
-    assert_ne!(runtime.block_on(disk.read(thread_of)).unwrap(), here);
+    assert_ne!(runtime.block_on(public(&disk).read(thread_of)).unwrap(), here);
     assert_eq!(
         now(disk.run(thread_of)),
         Ok(here),
         "writes go to the page cache and are judged by themselves"
     );
     assert!(disk.handle.shared.inline_reads.end_pause());
-    assert_eq!(now(disk.read(thread_of)), Ok(here));
+    assert_eq!(now(public(&disk).read(thread_of)), Ok(here));
 }
 
 #[test]

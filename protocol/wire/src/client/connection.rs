@@ -208,9 +208,8 @@ impl Connection {
 
     /// Queues a request. Requests are sent in the order in which these calls return. Waits only at the in-flight limit.
     pub async fn submit<R: Request>(&self, version: i16, request: &R) -> Result<Pending, CallError> {
-        let mut out = Encoder::with_capacity(256);
-        request.encode(&mut out, version)?;
-        self.submit_raw(R::KEY, version, Body::from(out)).await
+        let body = encode_body(version, request)?;
+        self.submit_raw(R::KEY, version, body).await
     }
 
     /// Queues an encoded body.
@@ -223,9 +222,7 @@ impl Connection {
 
     /// Queues a request that has no response: Produce with acks=0.
     pub fn send_one_way<R: Request>(&self, version: i16, request: &R) -> Result<(), CallError> {
-        let mut out = Encoder::new();
-        request.encode(&mut out, version)?;
-        self.enqueue(R::KEY, version, Body::from(out), None)
+        self.enqueue(R::KEY, version, encode_body(version, request)?, None)
     }
 
     fn enqueue(
@@ -289,6 +286,12 @@ impl std::fmt::Debug for Connection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Connection({}{})", self.inner.peer, if self.is_closed() { ", closed" } else { "" })
     }
+}
+
+pub(crate) fn encode_body(version: i16, request: &impl Request) -> Result<Body, EncodeError> {
+    let mut out = Encoder::with_capacity(256);
+    request.encode(&mut out, version)?;
+    Ok(Body::from(out))
 }
 
 /// Decodes a response body.

@@ -22,7 +22,7 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode, Request, Str};
 use tokio::sync::Mutex;
 
-use super::connection::{CallError, Connection, ConnectionOptions};
+use super::connection::{CallError, Connection, ConnectionOptions, decode_body, encode_body};
 use super::relay::{HUNG, Relay, until_hung};
 use super::security::ClientSecurity;
 use crate::reply::Body;
@@ -174,38 +174,7 @@ impl Node {
         {
             return Ok(session.clone());
         }
-        state.session = None;
-        if let Some(error) = &state.last_error
-            && inner.failed.load(Ordering::SeqCst) != failed_before
-        {
-            // Another caller's attempt failed while this one waited. All waiting callers share that error.
-            return Err(error.clone());
-        }
-        let clock = inner.host.clock();
-        if clock.now() < state.not_before {
-            clock.sleep_until(state.not_before).await;
-        }
-        // A failed handshake counts as a failed connection attempt. The future is boxed, because it would otherwise
-        // enlarge the future of every call.
-        let connected = match clock.timeout(inner.options.connect_timeout, Box::pin(inner.connect())).await {
-            Ok(connected) => connected,
-            Err(_) => Err(inner.connect_error("time-out")),
-        };
-        match connected {
-            Ok(session) => {
-                // The back-off also applies if a peer accepts and immediately closes the connection.
-                state.not_before = clock.now() + inner.options.reconnect_wait_min;
-                state.backoff.reset();
-                state.session = Some(session.clone());
-                Ok(session)
-            }
-            Err(error) => {
-                state.not_before = clock.now() + state.backoff.next_wait();
-                state.last_error = Some(error.clone());
-                inner.failed.fetch_add(1, Ordering::SeqCst);
-                Err(error)
-            }
-        }
+        inner.reconnect(&mut state, failed_before).await
     }
 
     /// Closes the connection, if there is one. The next call reconnects.
@@ -225,6 +194,44 @@ impl std::fmt::Debug for Node {
 impl Inner {
     fn connect_error(&self, reason: impl Into<Arc<str>>) -> CallError {
         CallError::Connect { peer: Arc::clone(self.target.name()), reason: reason.into() }
+    }
+
+    /// The future is boxed here, so it is compiled once and does not enlarge the future of every call.
+    fn reconnect<'a>(
+        &'a self,
+        state: &'a mut State,
+        failed_before: u64,
+    ) -> BoxFuture<'a, Result<Session, CallError>> {
+        Box::pin(async move {
+            state.session = None;
+            if let Some(error) = &state.last_error
+                && self.failed.load(Ordering::SeqCst) != failed_before
+            {
+                // Another caller's attempt failed while this one waited. All waiting callers share that error.
+                return Err(error.clone());
+            }
+            let clock = self.host.clock();
+            if clock.now() < state.not_before {
+                clock.sleep_until(state.not_before).await;
+            }
+            // A failed handshake counts as a failed connection attempt.
+            let connected = clock.timeout(self.options.connect_timeout, Box::pin(self.connect())).await;
+            match connected.unwrap_or_else(|_| Err(self.connect_error("time-out"))) {
+                Ok(session) => {
+                    // The back-off also applies if a peer accepts and immediately closes the connection.
+                    state.not_before = clock.now() + self.options.reconnect_wait_min;
+                    state.backoff.reset();
+                    state.session = Some(session.clone());
+                    Ok(session)
+                }
+                Err(error) => {
+                    state.not_before = clock.now() + state.backoff.next_wait();
+                    state.last_error = Some(error.clone());
+                    self.failed.fetch_add(1, Ordering::SeqCst);
+                    Err(error)
+                }
+            }
+        })
     }
 
     async fn connect(&self) -> Result<Session, CallError> {
@@ -301,7 +308,6 @@ impl Inner {
 /// Decodes an ApiVersions response, which has version 0 if the requested version is unsupported. Also returns the
 /// server's newest version of ApiVersions.
 fn read_api_versions(version: i16, body: Bytes) -> Result<(ApiVersionsResponse, i16), CallError> {
-    use super::connection::decode_body;
     // The error code comes first in every version.
     let unknown = body.get(..2) == Some(&ErrorCode::UnsupportedVersion.code().to_be_bytes());
     let response = decode_body::<ApiVersionsRequest>(if unknown { 0 } else { version }, body)?;
@@ -330,16 +336,12 @@ impl Session {
     }
 
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, CallError> {
-        let version = self.version(R::KEY)?;
-        let response = self.connection.call(version, request);
-        self.in_time(R::KEY, self.request_timeout, response).await
+        self.call_in(self.version(R::KEY)?, self.request_timeout, request).await
     }
 
     /// Like `call`, but with a maximum version, for requests whose newer versions need other fields.
     pub async fn call_up_to<R: Request>(&self, version: i16, request: &R) -> Result<R::Response, CallError> {
-        let version = self.version(R::KEY)?.min(version);
-        let response = self.connection.call(version, request);
-        self.in_time(R::KEY, self.request_timeout, response).await
+        self.call_in(self.version(R::KEY)?.min(version), self.request_timeout, request).await
     }
 
     /// Like `call`, for an API that the server does not list in ApiVersions.
@@ -348,7 +350,7 @@ impl Session {
         version: i16,
         request: &R,
     ) -> Result<R::Response, CallError> {
-        self.in_time(R::KEY, self.request_timeout, self.connection.call(version, request)).await
+        self.call_in(version, self.request_timeout, request).await
     }
 
     /// Queues a request. Requests are sent in call order. The returned future waits up to `limit` for the response.
@@ -359,10 +361,7 @@ impl Session {
     ) -> Result<impl Future<Output = Result<R::Response, CallError>> + Send + use<R>, CallError> {
         let version = self.version(R::KEY)?;
         let (session, pending) = (self.clone(), self.connection.submit(version, request).await?);
-        Ok(async move {
-            let response = async { super::connection::decode_body::<R>(version, pending.await?) };
-            session.in_time(R::KEY, limit, response).await
-        })
+        Ok(async move { decode_body::<R>(version, session.in_time(R::KEY, limit, pending).await?) })
     }
 
     /// Like `call`, but with a custom time-out, for long polls.
@@ -371,20 +370,39 @@ impl Session {
         limit: Duration,
         request: &R,
     ) -> Result<R::Response, CallError> {
-        let version = self.version(R::KEY)?;
-        self.in_time(R::KEY, limit, self.connection.call(version, request)).await
+        self.call_in(self.version(R::KEY)?, limit, request).await
     }
 
     pub async fn call_raw(&self, key: ApiKey, version: i16, body: Body) -> Result<Bytes, CallError> {
-        self.in_time(key, self.request_timeout, self.connection.call_raw(key, version, body)).await
+        self.exchange((key, version), self.request_timeout, body).await
     }
 
-    async fn in_time<T>(
+    async fn call_in<R: Request>(
+        &self,
+        version: i16,
+        limit: Duration,
+        request: &R,
+    ) -> Result<R::Response, CallError> {
+        let response = self.exchange((R::KEY, version), limit, encode_body(version, request)?);
+        decode_body::<R>(version, response.await?)
+    }
+
+    /// The future is boxed here, so it is compiled once for all types of requests.
+    fn exchange(
+        &self,
+        (key, version): (ApiKey, i16),
+        limit: Duration,
+        body: Body,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        Box::pin(self.in_time(key, limit, self.connection.call_raw(key, version, body)))
+    }
+
+    async fn in_time(
         &self,
         key: ApiKey,
         limit: Duration,
-        response: impl Future<Output = Result<T, CallError>>,
-    ) -> Result<T, CallError> {
+        response: impl Future<Output = Result<Bytes, CallError>>,
+    ) -> Result<Bytes, CallError> {
         let peer = self.connection.peer();
         // Cancellation is safe: the connection is closed, so the response is never delivered.
         let error = tokio::select! {
