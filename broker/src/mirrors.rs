@@ -77,6 +77,7 @@ impl Mirrors {
 
     /// Starts and stops mirrors to match the metadata. A configuration change restarts a mirror, which loses only its
     /// connections.
+    #[inline] // See `broker/tasks.rs`.
     fn follow(&self, context: &Arc<MirrorContext>, image: &Image) {
         let wanted = Mirror::all(image);
         let mut running = self.running();

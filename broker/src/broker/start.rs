@@ -8,7 +8,7 @@ use protocol::config::Configs;
 use protocol::{Str, Uuid};
 use security::{ClientQuotas, NodeCertificates, NodeSecurity, Unsecured};
 use wire::client::ClientSecurity;
-use wire::{Bound, ConnectionQuotas};
+use wire::{Bound, ConnectionQuotas, Table};
 
 use super::Broker;
 use crate::clients::fetch_sessions::FetchSessions;
@@ -80,7 +80,7 @@ impl Broker {
         let logs = local_logs(host, config, (metadata, log_dirs), (&link, &to_brokers), &quotas, &metrics);
         let base =
             Base { logs, link, to_brokers, metrics, telemetry, replication_quotas: quotas, client_quotas };
-        let broker = Broker::assemble(base, &bound, http.as_ref(), &security);
+        let broker = Broker::assemble(base, dispatch::table(), &bound, http.as_ref(), &security);
         broker.start_tasks(bound, http, shared.quotas, security);
         Ok(broker)
     }
@@ -88,6 +88,7 @@ impl Broker {
     /// Creates the remaining components. None of them can fail or does any work yet.
     fn assemble(
         base: Base,
+        table: Table<Broker>,
         bound: &[Bound],
         http: Option<&http::Bound>,
         security: &NodeSecurity,
@@ -122,7 +123,7 @@ impl Broker {
             history: History::new(&logs),
             storage_autoscaling: Arc::default(),
             mirrors: Arc::default(),
-            table: Arc::new(dispatch::table()),
+            table: Arc::new(table),
             addresses: bound.iter().map(Bound::local_addr).collect(),
             http: http.map(http::Bound::port),
             console_users: ConsoleUsers::new(&logs, &link, security),

@@ -3,16 +3,19 @@
 //! A panic in a task of `spawn` ends the process. A task of `keep_running` is restarted.
 //!
 //! Each task runs in a span with its name. Spans have the level debug, so they do not change the default log lines.
+//!
+//! A future is compiled in the crate that spawns it. `#[inline]` moves these tasks to `node`, which is compiled with
+//! fewer optimizations and much faster. The functions that they call stay here, unless they are async or generic.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::Task;
+use host::{Background, Task};
 use metadata::{Changes, Image};
 use protocol::bounds;
 use security::{NodeCertificates, NodeSecurity, SecurityRefresh};
-use tracing::Instrument;
-use wire::{Bound, ConnectionQuotas};
+use tracing::instrument::{Instrument, Instrumented};
+use wire::{Bound, BoxFuture, ConnectionQuotas};
 
 use super::Broker;
 use crate::backups::{self, BackupContext};
@@ -35,7 +38,10 @@ use crate::share_state::pruning;
 use crate::tiering;
 use crate::transactions::hanging;
 
+type BoxedTask = BoxFuture<'static, ()>;
+
 impl Broker {
+    #[inline]
     pub(super) fn start_tasks(
         self: &Arc<Self>,
         bound: Vec<Bound>,
@@ -65,10 +71,17 @@ impl Broker {
             });
         }
         if let Some(http) = http {
-            self.spawn("http", http.serve(self.host.clone(), self.metric_sources(certificates)));
+            self.start_http_task(http, certificates);
         }
     }
 
+    /// Not inline, because a scrape formats many lines.
+    #[inline(never)]
+    fn start_http_task(&self, http: http::Bound, certificates: NodeCertificates) {
+        self.spawn("http", http.serve(self.host.clone(), self.metric_sources(certificates)));
+    }
+
+    #[inline]
     fn start_cluster_tasks(self: &Arc<Self>) {
         let (link, metadata) = (&self.link, &self.metadata);
         let followers = (
@@ -113,6 +126,7 @@ impl Broker {
         self.spawn("directory assignments", assignments.run(self.host.clone(), Arc::clone(link)));
     }
 
+    #[inline]
     fn start_listener_tasks(
         self: &Arc<Self>,
         bound: Vec<Bound>,
@@ -138,6 +152,7 @@ impl Broker {
         });
     }
 
+    #[inline]
     fn start_replication_tasks(self: &Arc<Self>) {
         let (host, replicas, changes) = (&self.host, &self.replicas, &self.isr_changes);
         self.spawn("isr changes", Arc::clone(changes).run(host.clone(), Arc::clone(&self.link)));
@@ -153,6 +168,7 @@ impl Broker {
         });
     }
 
+    #[inline]
     fn start_maintenance_tasks(self: &Arc<Self>) {
         self.keep_running("checkpoints", async |b| checkpoints::run(&b.logs).await);
         self.keep_running("timed flushes", async |b| timed_flushes::run(&b.logs).await);
@@ -193,6 +209,7 @@ impl Broker {
         });
     }
 
+    #[inline]
     fn start_monitoring_tasks(self: &Arc<Self>, certificates: NodeCertificates) {
         self.spawn("metrics", Arc::clone(&self.metrics).run());
         self.keep_running("group lag", async |b| b.group_lag.run().await);
@@ -271,8 +288,7 @@ impl Broker {
     }
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let task = task.instrument(tracing::debug_span!("task", task = name));
-        self.abort_at_stop(self.host.spawn(name, self.host.background(task)));
+        self.abort_at_stop(self.host.spawn(name, self.in_background(name, Box::pin(task))));
     }
 
     fn keep_running<F: Future<Output = ()> + Send + 'static>(
@@ -281,11 +297,12 @@ impl Broker {
         run: impl Fn(Arc<Broker>) -> F + Send + 'static,
     ) {
         let broker = Arc::clone(self);
-        let make = move || {
-            let task = run(Arc::clone(&broker)).instrument(tracing::debug_span!("task", task = name));
-            broker.host.background(task)
-        };
+        let make = move || broker.in_background(name, Box::pin(run(Arc::clone(&broker))));
         self.abort_at_stop(self.host.spawn_restarting(name, make));
+    }
+
+    fn in_background(&self, name: &'static str, task: BoxedTask) -> Background<Instrumented<BoxedTask>> {
+        self.host.background(task.instrument(tracing::debug_span!("task", task = name)))
     }
 
     fn abort_at_stop(&self, task: Task<()>) {
