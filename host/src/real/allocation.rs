@@ -44,17 +44,16 @@ pub(crate) fn allocate(fd: &OwnedFd, position: u64, length: u64) {
     const EXT4: rustix::fs::FsWord = 0xEF53;
     // The last free space of a disk is left to writes.
     const FREE_BYTES_MIN: u64 = 1 << 30;
-    let is_useful = operation(|| rustix::fs::fstatfs(fd)).is_ok_and(|disk| {
-        disk.f_type == EXT4 && disk.f_bavail.saturating_mul(disk.f_bsize.unsigned_abs()) >= FREE_BYTES_MIN
-    });
-    if is_useful {
-        PAUSE.run(Instant::now, || {
+    PAUSE.run(Instant::now, || {
+        let Ok(disk) = operation(|| rustix::fs::fstatfs(fd)) else { return };
+        if disk.f_type == EXT4 && disk.f_bavail.saturating_mul(disk.f_bsize.unsigned_abs()) >= FREE_BYTES_MIN
+        {
             // After a failure, the write allocates its own space or reports the error.
             let _ = operation(|| {
                 rustix::fs::fallocate(fd, rustix::fs::FallocateFlags::KEEP_SIZE, position, length)
             });
-        });
-    }
+        }
+    });
 }
 
 #[cfg(test)]

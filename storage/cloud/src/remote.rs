@@ -154,7 +154,11 @@ impl ObjectStore for Remote {
         self.run(RetryPolicy::Brief, |requests| async move {
             let body = requests.begin_get(&key, Some(range)).await?.into_stream();
             let body = body.map_err(requests.explain(&key)).boxed().fuse();
-            let next = move |body| remote.run(RetryPolicy::Brief, |_| next_piece(body));
+            let policy = remote.state.policy(RetryPolicy::Brief);
+            let next = move |body| {
+                let threads = Arc::clone(&remote.threads);
+                async move { threads.run(policy.scope(next_piece(body))).await }
+            };
             Ok(try_unfold(body, next).fuse().boxed())
         })
     }
