@@ -70,7 +70,7 @@ fn produce_continues_without_loss_or_duplicates_when_the_leader_is_killed() {
 }
 
 #[test]
-fn group_lag_waits_for_the_new_coordinator_when_the_old_one_is_killed() {
+fn group_commands_wait_for_the_new_coordinator_when_the_old_one_is_killed() {
     let settings = [CLUSTER_ID, "offsets.topic.num.partitions=1", "offsets.topic.replication.factor=3"];
     let mut nodes = Node::cluster(3, &settings);
     nodes[0].create_replicated(TOPIC, &[]);
@@ -79,9 +79,14 @@ fn group_lag_waits_for_the_new_coordinator_when_the_old_one_is_killed() {
     let (coordinator, _) =
         nodes[0].wait_for_leader("__consumer_offsets", "three in sync", |(_, isr)| isr == 3);
     let killed = nodes.iter().position(|node| node.id() == coordinator).unwrap();
-    let mut lag = command(&nodes[(killed + 1) % 3].bootstrap(), &["group", "lag", "billing"]);
+    let survivor = nodes[(killed + 1) % 3].bootstrap();
     nodes[killed].kill();
-    assert!(stdout_of_success(lag.output().unwrap()).contains("billing"));
+    std::thread::scope(|scope| {
+        for name in ["lag", "describe"] {
+            let mut command = command(&survivor, &["group", name, "billing"]);
+            scope.spawn(move || assert!(stdout_of_success(command.output().unwrap()).contains(TOPIC)));
+        }
+    });
 }
 
 #[test]

@@ -7,7 +7,7 @@
 //! caller must set producer ids and sequence numbers to avoid duplicates from retries.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use host::{Backoff, Host, Instant};
@@ -67,6 +67,10 @@ impl ClusterError {
     }
 }
 
+/// How long coordinators may refuse connections without `retry_unconnected`. Brokers can name a killed coordinator until
+/// its session of 9 s has expired. A wrong advertised address is reported after this time.
+const COORDINATOR_MOVE_WAIT: Duration = Duration::from_secs(12);
+
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
     pub node: NodeOptions,
@@ -76,7 +80,8 @@ pub struct ClusterOptions {
     pub retry_wait_max: Duration,
     /// Whether a metadata request may create a missing topic, if the brokers allow that.
     pub allow_auto_topic_creation: bool,
-    /// Whether to retry when no broker is reachable. Interactive commands should fail immediately.
+    /// Whether to retry when no broker is reachable. Interactive commands should fail immediately. They still wait for
+    /// a coordinator to move.
     pub retry_unconnected: bool,
     /// Whether requests that any broker can handle go to the bootstrap servers first.
     pub prefers_bootstrap: bool,
@@ -116,6 +121,8 @@ struct Inner {
     options: ClusterOptions,
     pool: Pool,
     view: Mutex<Arc<View>>,
+    /// All calls share the wait, so a command for many groups waits only once.
+    coordinator_refuses_since: Mutex<Option<Instant>>,
 }
 
 /// The cached cluster metadata.
@@ -162,7 +169,8 @@ impl Cluster {
     pub fn new(host: &Host, bootstrap: impl IntoIterator<Item = String>, options: ClusterOptions) -> Cluster {
         let pool = Pool::new(host, options.node.clone());
         let bootstrap = bootstrap.into_iter().collect();
-        let inner = Inner { host: host.clone(), bootstrap, options, pool, view: Mutex::default() };
+        let (view, coordinator_refuses_since) = Default::default();
+        let inner = Inner { host: host.clone(), bootstrap, options, pool, view, coordinator_refuses_since };
         Cluster { inner: Arc::new(inner) }
     }
 
@@ -174,8 +182,13 @@ impl Cluster {
             options: ClusterOptions { retry_unconnected: true, ..self.inner.options.clone() },
             pool: self.inner.pool.clone(),
             view: Mutex::new(self.view()),
+            coordinator_refuses_since: Mutex::default(),
         };
         Cluster { inner: Arc::new(inner) }
+    }
+
+    pub(super) fn coordinator_refuses_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.inner.coordinator_refuses_since.lock().expect("the lock is not poisoned")
     }
 
     pub fn view(&self) -> Arc<View> {
@@ -377,10 +390,19 @@ impl Retry<'_> {
 
     /// Waits for the back-off and returns true, or returns false if the caller must not retry.
     pub(super) async fn wait(&mut self, error: &ClusterError) -> bool {
+        self.cluster.options().may_retry(error) && self.back_off().await
+    }
+
+    /// Like `wait`, for the error of a coordinator that a broker has just named.
+    pub(super) async fn wait_for_coordinator(&mut self, error: &ClusterError) -> bool {
+        let (cluster, now) = (self.cluster, self.cluster.clock().now());
+        let may_move =
+            || now < *cluster.coordinator_refuses_since().get_or_insert(now) + COORDINATOR_MOVE_WAIT;
+        (cluster.options().may_retry(error) || error.is_retriable() && may_move()) && self.back_off().await
+    }
+
+    async fn back_off(&mut self) -> bool {
         let clock = self.cluster.clock();
-        if !self.cluster.options().may_retry(error) {
-            return false;
-        }
         let wait = self.backoff.next_wait();
         if clock.now() + wait >= self.deadline {
             return false;

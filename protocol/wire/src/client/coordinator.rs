@@ -79,13 +79,16 @@ impl Coordinator {
             };
             *self.known() = Some((broker_id, node.clone()));
             let error = match attempt(node).await {
-                Ok(result) => return Ok((broker_id, result)),
+                Ok(result) => {
+                    *self.cluster.coordinator_refuses_since() = None;
+                    return Ok((broker_id, result));
+                }
                 Err(error) => error,
             };
             if error.code() != Some(ErrorCode::ConcurrentTransactions) {
                 *self.known() = None;
             }
-            if !retry.wait(&error).await {
+            if !retry.wait_for_coordinator(&error).await {
                 return Err(error);
             }
         }
@@ -141,21 +144,15 @@ impl Cluster {
         group: &Str,
         confirms: bool,
     ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, ClusterError> {
-        let mut retry = self.retry();
-        loop {
-            match self.committed_offsets_once(group, confirms).await {
-                Err(error) if retry.wait(&error).await => {}
-                result => return result,
-            }
-        }
+        let attempt = |node| Cluster::committed_offsets_once(node, group, confirms);
+        Ok(Coordinator::of_group(self, group).with_retries(attempt).await?.1)
     }
 
     async fn committed_offsets_once(
-        &self,
+        node: Node,
         group: &Str,
         confirms: bool,
     ) -> Result<BTreeMap<NamedPartition, CommittedOffset>, ClusterError> {
-        let (_, node) = self.coordinator(group).await?;
         let session = node.session().await?;
         let request = if session.version(ApiKey::OffsetFetch)? < OFFSET_FETCH_OF_GROUPS_FROM {
             OffsetFetchRequest { group_id: group.clone(), topics: None, ..Default::default() }

@@ -15,7 +15,7 @@ use protocol::messages::{
 };
 use protocol::{ApiKey, ErrorCode, Str, Uuid};
 
-use super::{Cluster, ClusterError, LATEST, NamedPartition};
+use super::{Cluster, ClusterError, Coordinator, LATEST, NamedPartition, Node};
 
 const SHARE_KEY_TYPE: i8 = 2;
 /// The delivery states of acknowledged and archived records.
@@ -72,8 +72,9 @@ impl Cluster {
         group: &Str,
     ) -> Result<BTreeMap<NamedPartition, Described>, ClusterError> {
         let mut found = BTreeMap::new();
-        let (_, coordinator) = self.coordinator(group).await?;
-        if coordinator.session().await?.version(ApiKey::DescribeShareGroupOffsets).is_err() {
+        let connect = |node: Node| async move { Ok(node.session().await?) };
+        let (_, session) = Coordinator::of_group(self, group).with_retries(connect).await?;
+        if session.version(ApiKey::DescribeShareGroupOffsets).is_err() {
             return Ok(found);
         }
         let all = DescribeShareGroupOffsetsRequestGroup {

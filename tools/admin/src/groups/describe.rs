@@ -70,8 +70,8 @@ impl Member {
 /// Returns None if the group does not exist.
 pub async fn describe(client: &Client, name: &str) -> Result<Option<Described>, AdminError> {
     let group = Str::from(name);
-    let (coordinator, _) = client.cluster.coordinator(&group).await?;
     let Some(mut found) = of_any_type(client, &group).await? else { return Ok(None) };
+    let (coordinator, _) = client.cluster.coordinator(&group).await?;
     found.members.sort_by(|a, b| a.id.cmp(&b.id));
     if found.kind == GroupType::Streams {
         remove_absent_partitions(client, &mut found.members).await?;

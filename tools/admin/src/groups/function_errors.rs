@@ -7,7 +7,7 @@ use protocol::Str;
 use protocol::messages::OffsetFetchRequest;
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use wire::client::{ClusterError, CommittedOffset, NamedPartition};
+use wire::client::{ClusterError, CommittedOffset, Coordinator, NamedPartition, Node};
 
 use super::lag::records;
 use crate::client::Client;
@@ -42,13 +42,16 @@ async fn metadata_of(
     }
     let group_id = group_for_share(&group.group_id);
     // Most share groups are not functions, so a missing permission is not an error.
-    let Ok((_, node)) = client.cluster.coordinator(&group_id).await else { return Ok(BTreeMap::new()) };
+    if client.cluster.coordinator(&group_id).await.is_err() {
+        return Ok(BTreeMap::new());
+    }
+    let coordinator = Coordinator::of_group(&client.cluster, &group_id);
     let groups = vec![OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() }];
-    let response = node
-        .session()
-        .await?
-        .call_up_to(OFFSET_FETCH_BY_NAMES_TO, &OffsetFetchRequest { groups, ..Default::default() })
-        .await?;
+    let request = &OffsetFetchRequest { groups, ..Default::default() };
+    let fetch = |node: Node| async move {
+        Ok(node.session().await?.call_up_to(OFFSET_FETCH_BY_NAMES_TO, request).await?)
+    };
+    let (_, response) = coordinator.with_retries(fetch).await?;
     let topics = response.groups.iter().flat_map(|group| &group.topics);
     Ok(topics
         .flat_map(|topic| {

@@ -16,7 +16,7 @@ use protocol::messages::produce_response::{PartitionProduceResponse, TopicProduc
 use protocol::messages::*;
 use protocol::{ErrorCode, Records, Str, Uuid};
 
-use crate::client::{Cluster, ClusterError, ClusterOptions, FetchOptions};
+use crate::client::{Cluster, ClusterError, ClusterOptions, Coordinator, FetchOptions, Node};
 use crate::{Api, Context, Reply, Server, ServerConfig, Table, api_versions_response};
 
 /// What both brokers see.
@@ -88,6 +88,19 @@ async fn metadata(broker: Arc<Broker>, _: Context, request: MetadataRequest) -> 
     .into()
 }
 
+/// The leader is also the coordinator.
+async fn find_coordinator(
+    broker: Arc<Broker>,
+    _: Context,
+    request: FindCoordinatorRequest,
+) -> Reply<FindCoordinatorResponse> {
+    let node_id = broker.shared.leader.load(Ordering::SeqCst);
+    let (key, host) = (request.coordinator_keys[0].clone(), format!("b{node_id}").into());
+    let found =
+        find_coordinator_response::Coordinator { key, node_id, host, port: 9092, ..Default::default() };
+    Reply::Now(FindCoordinatorResponse { coordinators: vec![found], ..Default::default() })
+}
+
 async fn produce(broker: Arc<Broker>, _: Context, request: ProduceRequest) -> Reply<ProduceResponse> {
     assert_eq!(request.topic_data[0].topic_id, TOPIC_ID);
     let failure = broker.shared.failures.lock().unwrap().pop_front();
@@ -153,6 +166,7 @@ fn start(world: &World, shared: &Arc<Shared>) -> Cluster {
         let rows = [
             Api::new(api_versions),
             Api::new(metadata),
+            Api::new(find_coordinator),
             Api::new(produce),
             Api::new(fetch),
             Api::new(list_offsets),
@@ -252,6 +266,35 @@ fn a_call_without_any_server_eventually_fails() {
     let done = world.block_on(Duration::from_secs(600), async move {
         assert!(matches!(none.refresh(None).await, Err(ClusterError::NoBootstrap)));
         assert!(matches!(wrong.refresh(None).await, Err(ClusterError::Call(_))));
+    });
+    assert_eq!(done, Ok(()));
+}
+
+#[test]
+fn a_client_that_fails_fast_waits_once_for_a_coordinator_that_refuses_connections() {
+    const DEAD: i32 = 3;
+    let (world, shared) = (World::new(5), Arc::new(Shared::default()));
+    start(&world, &shared);
+    drop(world.node("b3"));
+    let (host, options) = (world.host(), ClusterOptions { retry_unconnected: false, ..Default::default() });
+    let cluster = Cluster::new(&host, ["b2:9092".to_owned()], options);
+    let done = world.block_on(Duration::from_secs(600), async move {
+        let clock = host.clock();
+        // The coordinator's id, and the seconds until it was found or given up.
+        let reach = || async {
+            let (coordinator, began) = (Coordinator::of_group(&cluster, &Str::from("g")), clock.now());
+            let found = coordinator.with_retries(|node: Node| async move { Ok(node.session().await?) }).await;
+            (found.ok().map(|(id, _)| id), (clock.now() - began).as_secs())
+        };
+        shared.leader.store(DEAD, Ordering::SeqCst);
+        let moves = async {
+            clock.sleep(Duration::from_secs(9)).await;
+            shared.leader.store(1, Ordering::SeqCst);
+        };
+        assert!(matches!(tokio::join!(reach(), moves).0, (Some(1), 9..12)));
+        shared.leader.store(DEAD, Ordering::SeqCst);
+        assert!(matches!(reach().await, (None, 12..16)));
+        assert!(matches!(reach().await, (None, 0..2)));
     });
     assert_eq!(done, Ok(()));
 }
