@@ -24,8 +24,9 @@ def run(*command):
 class Cluster:
     """`system` is kafka, weir, or the path of another build of Weir. Brokers reach each other at `peer_host`."""
 
-    def __init__(self, system, size=1, peer_host="127.0.0.1", has_tls=False):
-        self.system, self.ids, self.peer_host, self.has_tls = system, range(1, size + 1), peer_host, has_tls
+    def __init__(self, system, size=1, peer_host="127.0.0.1", has_tls=False, first_id=1):
+        self.system, self.peer_host, self.has_tls = system, peer_host, has_tls
+        self.ids = range(first_id, first_id + size)
         self.directory = Path(tempfile.mkdtemp(dir=DIRECTORY))
         self.bootstrap = ",".join(f"127.0.0.1:{CLIENT_PORT + node}" for node in self.ids)
         self.nodes, self.clients, self.topic_count = {}, [], 0

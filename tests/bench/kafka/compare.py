@@ -24,7 +24,7 @@ def parse_options():
     parser.add_argument("--check", action="store_true", help="run the workloads of limits.py and check the last system")
     options = parser.parse_args()
     if options.check:
-        options.workloads = [workload for workload, *_ in limits.LIMITS]
+        options.workloads = list(dict.fromkeys(workload for workload, *_ in limits.LIMITS))
     return options
 
 

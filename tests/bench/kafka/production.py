@@ -13,8 +13,6 @@ import time
 
 from cluster import DIRECTORY, NODE_PORT, TLS_PORT, WEIR, Cluster, run
 
-LATENESS = "floor: p99 of how late the producer sends, ms"
-
 
 def event(number, chance):
     return {
@@ -88,7 +86,6 @@ def flushed(system, scale):
             got = cluster.load("end-to-end", topic=cluster.new_topic(4, config), rate=2000, seconds=seconds)
         yield "p50, ms", got["p50_ms"]
         yield "p99, ms", got["p99_ms"]
-        yield LATENESS, got["late_p99_ms"]
         yield "floor: p99 of a write and `fdatasync`, ms", plain_flush_p99_ms(cluster.directory / "plain")
         yield "MB/s", cluster.load("produce", topic=cluster.new_topic(4, setting), seconds=3 * scale)["mb_per_s"]
 
@@ -122,13 +119,18 @@ def backlog(system, scale):
         old, new, count = cluster.new_topic(), cluster.new_topic(), int(10e6 * scale)
         cluster.load("produce", topic=old, count=count)
         cluster.load("steady", topic=new, rate=30_000, seconds=warm_up_s(system, scale) / 2)
-        cluster.evict(old)
-        producer = cluster.start_load("steady", topic=new, rate=30_000, seconds=500)
-        yield "MB/s of the reader", cluster.load("consume", topic=old, count=count)["mb_per_s"]
-        producer.send_signal(signal.SIGINT)
-        got = cluster.figures_of(producer)
-        yield "p99 of the producer, ms", got["p99_ms"]
-        yield LATENESS, got["late_p99_ms"]
+
+        def drain(written, **options):
+            cluster.evict(old)
+            producer = written.start_load("steady", rate=30_000, seconds=500, **options)
+            mb_per_s = cluster.load("consume", topic=old, count=count)["mb_per_s"]
+            producer.send_signal(signal.SIGINT)
+            return mb_per_s, written.figures_of(producer)["p99_ms"]
+
+        yield from zip(("MB/s of the reader", "p99 of the producer, ms"), drain(cluster, topic=new), strict=True)
+        # The time until a record is in the socket of a node that has no other work, while the machine is just as busy.
+        with Cluster("weir", first_id=2) as other:
+            yield "floor: p99 with acks=0 to another node, ms", drain(other, topic=other.new_topic(), acks=0)[1]
 
 
 def transactions(system, scale):

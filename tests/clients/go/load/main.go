@@ -24,7 +24,7 @@ var (
 	count       = flag.Int("count", 0, "records, members or topics")
 	recordBytes = flag.Int("bytes", 1000, "the size of a record")
 	batchBytes  = flag.Int("batch", 128<<10, "the most bytes in a batch")
-	acks        = flag.String("acks", "all", "1 or all")
+	acks        = flag.String("acks", "all", "0, 1 or all")
 	linger      = flag.Duration("linger", 5*time.Millisecond, "how long a batch waits for more records")
 	buffered    = flag.Int("buffered", 20_000, "the most records without an acknowledgement")
 	rate        = flag.Int("rate", 0, "records per second")
@@ -50,8 +50,8 @@ func connect(more ...kgo.Opt) *kgo.Client {
 		kgo.DefaultProduceTopic(*topic), kgo.MaxBufferedRecords(*buffered), kgo.ProducerLinger(*linger),
 		kgo.ProducerBatchMaxBytes(int32(*batchBytes)), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner())}
-	if *acks == "1" {
-		options = append(options, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(),
+	if required, isSet := map[string]kgo.Acks{"0": kgo.NoAck(), "1": kgo.LeaderAck()}[*acks]; isSet {
+		options = append(options, kgo.RequiredAcks(required), kgo.DisableIdempotentWrite(),
 			kgo.MaxProduceRequestsInflightPerBroker(5))
 	}
 	if *authority != "" {

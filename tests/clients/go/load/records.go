@@ -53,18 +53,14 @@ func consume(ctx context.Context) figures {
 func scheduledRecords() int { return int(float64(*rate) * *seconds) }
 
 // Writes at a fixed rate until the time is over or SIGINT arrives. Each record holds the time at which it was due, so
-// that a blocked client does not hide latency. Returns how late each record was passed to the client.
-func produceOnSchedule(ctx context.Context, client *kgo.Client, acknowledged func(*kgo.Record)) (late []time.Duration) {
+// that a blocked client does not hide latency.
+func produceOnSchedule(ctx context.Context, client *kgo.Client, acknowledged func(*kgo.Record)) {
 	running, stop := signal.NotifyContext(ctx, os.Interrupt)
 	defer stop()
-	start, hasBlocked := time.Now(), false
+	start := time.Now()
 	for i := 0; i < scheduledRecords() && running.Err() == nil; i++ {
 		due := start.Add(time.Duration(i) * time.Second / time.Duration(*rate))
 		time.Sleep(time.Until(due))
-		// After the client's buffer has been full, the delay is the broker's.
-		if hasBlocked = hasBlocked || client.BufferedProduceRecords() >= int64(*buffered); !hasBlocked {
-			late = append(late, time.Since(due))
-		}
 		value := make([]byte, *recordBytes)
 		binary.BigEndian.PutUint64(value, uint64(due.UnixNano()))
 		client.Produce(ctx, &kgo.Record{Value: value}, func(record *kgo.Record, err error) {
@@ -73,7 +69,6 @@ func produceOnSchedule(ctx context.Context, client *kgo.Client, acknowledged fun
 		})
 	}
 	check(client.Flush(ctx))
-	return late
 }
 
 func age(record *kgo.Record) time.Duration {
@@ -88,32 +83,24 @@ func percentiles(times []time.Duration) figures {
 	return figures{"p50_ms": at(500), "p99_ms": at(990), "p999_ms": at(999), "max_ms": at(1000)}
 }
 
-// No broker can be faster than the generator, which is late when the machine stops it.
-func latencies(times, late []time.Duration) figures {
-	result := percentiles(times)
-	result["late_p99_ms"] = percentiles(late)["p99_ms"]
-	return result
-}
-
 // The time until a record is acknowledged. The client runs one callback at a time.
 func steady(ctx context.Context) figures {
 	var times []time.Duration
-	late := produceOnSchedule(ctx, connectWithShortRetries(), func(record *kgo.Record) { times = append(times, age(record)) })
-	return latencies(times, late)
+	produceOnSchedule(ctx, connectWithShortRetries(), func(record *kgo.Record) { times = append(times, age(record)) })
+	return percentiles(times)
 }
 
 // The time until a record is consumed. The topic must be empty.
 func endToEnd(ctx context.Context) figures {
 	consumer := connect(kgo.ConsumeTopics(*topic), kgo.FetchMaxWait(500*time.Millisecond))
-	late := make(chan []time.Duration)
-	go func() { late <- produceOnSchedule(ctx, connectWithShortRetries(), func(*kgo.Record) {}) }()
+	go produceOnSchedule(ctx, connectWithShortRetries(), func(*kgo.Record) {})
 	var times []time.Duration
 	for len(times) < scheduledRecords() {
 		fetches := consumer.PollFetches(ctx)
 		check(fetches.Err())
 		fetches.EachRecord(func(record *kgo.Record) { times = append(times, age(record)) })
 	}
-	return latencies(times, <-late)
+	return percentiles(times)
 }
 
 // Twenty groups read a new topic. The broker's CPU time is that of the last of three equal periods.
