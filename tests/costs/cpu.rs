@@ -7,13 +7,14 @@ use crate::usage::{cpu_us, sleeps, warm_pages};
 use crate::work::Work;
 use crate::{floor, is_full, median, print_table, scaled};
 
-/// The work, its steps in a round, and the largest ratio to the floor that `make bench` accepts.
+/// The work, its steps in a round, and the largest ratio to the floor that `make bench` accepts. For small
+/// requests, the same binary has twice the ratio on some machines, so `instructions.rs` has the stricter limits.
 const MEASURED: [(Work, usize, f64); 6] = [
-    (Work::ProduceSmall, 20_000, 1.9),
+    (Work::ProduceSmall, 20_000, 2.4),
     (Work::ProduceLarge, 2000, 1.7),
     (Work::Consume, 1000, 2.2),
-    (Work::ReplicateSmall, 5000, 2.7),
-    (Work::ReplicateAmongIdle, 5000, 2.9),
+    (Work::ReplicateSmall, 5000, 4.0),
+    (Work::ReplicateAmongIdle, 5000, 4.2),
     (Work::ReplicateLarge, 700, 2.7),
 ];
 

@@ -13,10 +13,11 @@ const VALIDATE: &str = "validate_for_append";
 const APPEND: &str = "Log>::append";
 const READ: &str = "Log>::read";
 /// The work, the limit of the whole process that `make bench` accepts, and the parts. The limits are for x86-64.
-const LIMITS: [(Work, f64, &[Part]); 3] = [
+const LIMITS: [(Work, f64, &[Part]); 4] = [
     (Work::ProduceSmall, 26_000.0, &[(VALIDATE, 1500.0), (APPEND, 1500.0)]),
     (Work::ProduceLarge, 210_000.0, &[(VALIDATE, 100_000.0), (APPEND, 2000.0)]),
     (Work::Deliver, 60_000.0, &[(READ, 250.0)]),
+    (Work::ReplicateSmall, 245_000.0, &[]),
 ];
 
 #[test]
@@ -24,8 +25,12 @@ fn instructions_stay_within_their_limits() {
     if cfg!(not(target_arch = "x86_64")) || !runtimes::have("valgrind") {
         return;
     }
-    let (nodes, mut rows, mut exceeded) = (callgrind::start(1, ""), Vec::new(), Vec::new());
-    for (work, limit, parts) in LIMITS {
+    let (mut nodes, mut rows, mut exceeded) = (Vec::new(), Vec::new(), Vec::new());
+    for (work, limit, parts) in LIMITS.into_iter().filter(|(_, _, parts)| is_full() || !parts.is_empty()) {
+        if nodes.len() != work.replicas() as usize {
+            nodes.clear();
+            nodes = callgrind::start(work.replicas().cast_unsigned(), "");
+        }
         let mut step = work.prepare(Address(nodes[0].port, None), &[]);
         // Background tasks, pauses of inline disk jobs and the log's notes of the time only ever add instructions.
         let mut profiles = vec![Profile::of(&nodes, &mut step)];
