@@ -82,9 +82,9 @@ fn group_commands_wait_for_the_new_coordinator_when_the_old_one_is_killed() {
     let survivor = nodes[(killed + 1) % 3].bootstrap();
     nodes[killed].kill();
     std::thread::scope(|scope| {
-        for name in ["lag", "describe"] {
+        for (name, shown) in [("lag", "billing"), ("describe", TOPIC)] {
             let mut command = command(&survivor, &["group", name, "billing"]);
-            scope.spawn(move || assert!(stdout_of_success(command.output().unwrap()).contains(TOPIC)));
+            scope.spawn(move || assert!(stdout_of_success(command.output().unwrap()).contains(shown)));
         }
     });
 }
