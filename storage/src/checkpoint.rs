@@ -16,19 +16,32 @@ use host::Fs;
 /// Reads the entries; `parse` converts the words of one line. A missing or damaged file has no entries. A damaged file
 /// is logged as a warning.
 pub(crate) fn read<T>(fs: &Fs, path: &Path, parse: impl Fn(&[&str]) -> Option<T>) -> io::Result<Vec<T>> {
+    Ok(read_valid(fs, path, parse)?.unwrap_or_default())
+}
+
+/// Like `read`, but None for a missing or damaged file.
+pub(crate) fn read_valid<T>(
+    fs: &Fs,
+    path: &Path,
+    parse: impl Fn(&[&str]) -> Option<T>,
+) -> io::Result<Option<Vec<T>>> {
     if !fs.exists(path) {
-        return Ok(Vec::new());
+        return Ok(None);
     }
     let text = String::from_utf8_lossy(&fs.read_to_end(path)?).into_owned();
-    Ok(entries(&text, parse).unwrap_or_else(|| {
-        tracing::warn!(
-            file = %path.display(),
-            bytes = text.len(),
-            "ignoring an empty or damaged checkpoint file; its entries are rebuilt from the logs and the \
-             other replicas"
-        );
-        Vec::new()
-    }))
+    let entries = entries(&text, parse);
+    if entries.is_none() {
+        warn_of_damage(path, text.len());
+    }
+    Ok(entries)
+}
+
+pub(crate) fn warn_of_damage(path: &Path, bytes: usize) {
+    tracing::warn!(
+        file = %path.display(),
+        bytes,
+        "ignoring an empty or damaged checkpoint file; its entries are rebuilt from the logs and the other replicas"
+    );
 }
 
 /// Returns None if the file is damaged. Without the final newline, the last number may be truncated.

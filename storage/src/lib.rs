@@ -9,14 +9,17 @@ mod append_times;
 mod batch_file;
 mod checker;
 mod checkpoint;
+mod clean_shutdown;
 mod cleaner;
 mod damage;
+mod deletion;
 mod index_file;
 mod leader_epochs;
 mod log;
 mod log_dirs;
 mod meta_properties;
 mod move_mark;
+mod offset_checkpoint;
 mod offset_index;
 mod partition_metadata;
 mod producer_snapshot;
@@ -30,15 +33,17 @@ mod verification;
 
 pub use append_times::{AppendMark, AppendTime};
 pub use batch_file::BatchFile;
+pub use clean_shutdown::CleanShutdown;
 pub use cleaner::{CleanedSegment, Cleaning, CleaningRules, CleaningStats, CleaningStep};
 pub use damage::Damage;
+pub use deletion::Authority;
 pub use log::{
     AppendError, Appended, BatchList, Check, CheckPoint, Checked, Cleanable, CleaningLags, ClosedSegment,
     Depth, Flush, FoundTimestamp, HeldSegment, Hold, IntactRange, LeaderBatch, ListedBatch, Log, LogConfig,
     LogFiles, OpenError, Origin, Patch, Read, ReadError, ReadLimits, Remainder, RemotePart, Retention, Slice,
     first_record,
 };
-pub use log_dirs::{CheckpointKind, CleanShutdown, FoundLogs, LogCheckpoint, LogDir, LogDirError};
+pub use log_dirs::{CheckpointKind, FoundLogs, LogCheckpoint, LogDir, LogDirError};
 pub use meta_properties::MetaProperties;
 pub use move_mark::MoveMark;
 pub use producer_state::{Marker, OpenTransaction, Producer, ProducerBatch, ProducerError, ProducerState};

@@ -44,6 +44,7 @@ use protocol::Uuid;
 use protocol::ids::Offset;
 
 use crate::append_times::{AppendMark, AppendTime, AppendTimes};
+use crate::deletion::{Authority, segments};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
@@ -444,8 +445,9 @@ impl Log {
     /// When deleting fails. The log is then offline.
     ///
     /// # Panics
-    /// When `start` is beyond the log end.
-    pub fn advance_log_start(&mut self, fs: &Fs, start: Offset) -> io::Result<()> {
+    /// When `start` is beyond the log end, or the authority does not apply to the start of a log.
+    pub fn advance_log_start(&mut self, fs: &Fs, start: Offset, authority: Authority) -> io::Result<()> {
+        assert!(authority.covers_start(), "{authority:?} cannot delete the oldest records");
         if start.0 <= self.log_start_offset {
             return Ok(());
         }
@@ -461,11 +463,11 @@ impl Log {
             log.leader_epochs.truncate_from_start(start.0);
             log.append_times.advance_start(start);
             log.producers.advance_high_watermark(start.0);
-            log.delete_segments_below(fs, start.0)
+            log.delete_segments_below(fs, start.0, authority)
         })
     }
 
-    fn delete_segments_below(&mut self, fs: &Fs, start: i64) -> io::Result<()> {
+    fn delete_segments_below(&mut self, fs: &Fs, start: i64, authority: Authority) -> io::Result<()> {
         let keep_from = self.segment_of(start);
         if keep_from == 0 {
             return Ok(());
@@ -482,7 +484,7 @@ impl Log {
         }
         repair::remove_saved_below(fs, &self.dir, &names, base_offset)?;
         let removed = self.segments.drain(..keep_from).collect();
-        self.deleted.extend(Segment::mark_deleted(fs, &self.dir, removed)?);
+        self.deleted.extend(segments::mark_deleted(fs, &self.dir, removed, authority)?);
         self.names_changed += 1;
         Ok(())
     }

@@ -27,12 +27,12 @@ use host::{Fs, LockGuard};
 use protocol::Uuid;
 use protocol::ids::METADATA_TOPIC;
 
-use crate::checkpoint;
+use crate::clean_shutdown::CleanShutdown;
 use crate::meta_properties::MetaProperties;
 use crate::move_mark::MoveMark;
+use crate::offset_checkpoint::OffsetCheckpoint;
 
 const LOCK: &str = ".lock";
-const CLEAN: &str = ".kafka_cleanshutdown";
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
@@ -92,10 +92,10 @@ pub struct LogDir {
 
 #[derive(Debug, Default)]
 struct Checkpoints {
-    recovery_points: BTreeMap<(String, i32), i64>,
-    log_starts: BTreeMap<(String, i32), i64>,
-    high_watermarks: BTreeMap<(String, i32), i64>,
-    cleaned: BTreeMap<(String, i32), i64>,
+    recovery_points: OffsetCheckpoint,
+    log_starts: OffsetCheckpoint,
+    high_watermarks: OffsetCheckpoint,
+    cleaned: OffsetCheckpoint,
 }
 
 /// The checkpointed offsets of a log.
@@ -145,35 +145,6 @@ impl CheckpointKind {
     }
 }
 
-/// The content of the clean-shutdown file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CleanShutdown {
-    /// The broker epoch of the last incarnation that had one.
-    pub broker_epoch: i64,
-    /// The incarnation that stopped without a response to its registration. The controller may still have registered
-    /// it.
-    pub unconfirmed: Option<Uuid>,
-}
-
-impl CleanShutdown {
-    /// Reads `{"version":0,"brokerEpoch":17}`, and the optional field with the incarnation id.
-    fn parse(text: &str) -> Option<CleanShutdown> {
-        let fields = text.trim().strip_prefix('{')?.strip_suffix('}')?;
-        let field = |name: &str| fields.split(',').find_map(|field| field.trim().strip_prefix(name));
-        let broker_epoch = field("\"brokerEpoch\":")?.trim().parse().ok()?;
-        let unconfirmed = field("\"unanswered\":").and_then(|id| id.trim().trim_matches('"').parse().ok());
-        Some(CleanShutdown { broker_epoch, unconfirmed })
-    }
-}
-
-impl std::fmt::Display for CleanShutdown {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{{\"version\":0,\"brokerEpoch\":{}", self.broker_epoch)?;
-        self.unconfirmed.map_or(Ok(()), |id| write!(f, ",\"unanswered\":\"{id}\""))?;
-        f.write_str("}")
-    }
-}
-
 /// The logs found when a log dir is opened.
 #[derive(Debug, Default)]
 pub struct FoundLogs {
@@ -215,12 +186,12 @@ impl LogDir {
             }
         };
         meta.check(path, cluster_id, node_id)?;
-        let clean = take_clean_shutdown(fs, path).map_err(io)?;
+        let clean = CleanShutdown::take(fs, path).map_err(io)?;
         let checkpoints = Checkpoints {
-            recovery_points: read_offsets(fs, &path.join(RECOVERY_POINTS)).map_err(io)?,
-            log_starts: read_offsets(fs, &path.join(LOG_STARTS)).map_err(io)?,
-            high_watermarks: read_offsets(fs, &path.join(HIGH_WATERMARKS)).map_err(io)?,
-            cleaned: read_offsets(fs, &path.join(CLEANED)).map_err(io)?,
+            recovery_points: OffsetCheckpoint::read(fs, &path.join(RECOVERY_POINTS)).map_err(io)?,
+            log_starts: OffsetCheckpoint::read(fs, &path.join(LOG_STARTS)).map_err(io)?,
+            high_watermarks: OffsetCheckpoint::read(fs, &path.join(HIGH_WATERMARKS)).map_err(io)?,
+            cleaned: OffsetCheckpoint::read(fs, &path.join(CLEANED)).map_err(io)?,
         };
         Ok(LogDir {
             path: path.to_owned(),
@@ -255,10 +226,15 @@ impl LogDir {
         self.clean.is_some()
     }
 
+    /// False if Kafka or an earlier release has written a checkpoint.
+    pub fn has_checksums(&self) -> bool {
+        let Checkpoints { recovery_points, log_starts, high_watermarks, cleaned } = &self.checkpoints;
+        [recovery_points, log_starts, high_watermarks, cleaned].iter().all(|file| !file.is_foreign)
+    }
+
     pub fn checkpoint(&self, topic: &str, partition: i32) -> LogCheckpoint {
-        let of = |map: &BTreeMap<(String, i32), i64>| {
-            map.get(&(topic.to_owned(), partition)).copied().unwrap_or(0)
-        };
+        let of =
+            |file: &OffsetCheckpoint| file.offsets.get(&(topic.to_owned(), partition)).copied().unwrap_or(0);
         LogCheckpoint {
             recovery_point: of(&self.checkpoints.recovery_points),
             log_start_offset: of(&self.checkpoints.log_starts),
@@ -274,7 +250,9 @@ impl LogDir {
         let more = |kind: &CheckpointKind, log: &(String, i32), stored: i64| {
             logs.get(log).is_none_or(|truth| stored > kind.of(truth))
         };
-        kinds.into_iter().any(|(kind, stored)| stored.iter().any(|(log, stored)| more(kind, log, *stored)))
+        kinds
+            .into_iter()
+            .any(|(kind, stored)| stored.offsets.iter().any(|(log, stored)| more(kind, log, *stored)))
     }
 
     /// Lists the logs by topic and partition. Removes unfinished copies left by Weir or Kafka, and ignores other
@@ -377,11 +355,7 @@ impl LogDir {
     }
 
     fn marked_dir(&self, topic: &str, partition: i32, unique: Uuid, mark: &str) -> PathBuf {
-        // A file name has at most 255 bytes. Like Kafka, truncate the topic name to fit the suffix.
-        let suffix = format!("-{partition}.{:032x}{mark}", unique.0);
-        let room = 255 - suffix.len();
-        let topic: String = topic.chars().take(room).collect();
-        self.path.join(format!("{topic}{suffix}"))
+        self.path.join(marked_name(topic, partition, unique, mark))
     }
 
     /// Removes the logs that are marked for deletion.
@@ -412,7 +386,7 @@ impl LogDir {
             // Most logs are never cleaned.
             let is_listed = |log: &LogCheckpoint| *kind != CheckpointKind::Cleaned || log.cleaned_to > 0;
             let lines: Vec<String> = logs.iter().filter(|(_, log)| is_listed(log)).map(line).collect();
-            checkpoint::write(fs, &self.path.join(kind.file_name()), &lines)
+            OffsetCheckpoint::write(fs, &self.path.join(kind.file_name()), lines)
         })
     }
 
@@ -422,7 +396,7 @@ impl LogDir {
     /// When writing fails, or the directory has failed.
     pub fn close(&self, fs: &Fs, shutdown: CleanShutdown) -> io::Result<()> {
         self.usable()?;
-        fs.atomic_write(&self.path.join(CLEAN), shutdown.to_string().as_bytes())
+        shutdown.write(fs, &self.path)
     }
 
     /// Shuts down an empty log dir cleanly and closes its files, so that the disk can be removed. Returns false if it
@@ -469,7 +443,7 @@ impl LogDir {
             let meta = MetaProperties { cluster_id, node_id, directory_id: self.directory_id };
             meta.write(fs, &self.path).map_err(io)?;
         }
-        take_clean_shutdown(fs, &self.path).map_err(io)?;
+        CleanShutdown::take(fs, &self.path).map_err(io)?;
         let found = self.find_logs(fs).map_err(io)?.present.into_iter();
         let strays = found.map(|((topic, partition), _)| self.mark_stray(fs, &topic, partition, unique()));
         let strays = strays.collect::<io::Result<_>>().map_err(io)?;
@@ -479,6 +453,20 @@ impl LogDir {
     }
 }
 
+fn marked_name(topic: &str, partition: i32, unique: Uuid, mark: &str) -> String {
+    // A file name has at most 255 bytes. Like Kafka, truncate the topic name to fit the suffix.
+    let suffix = format!("-{partition}.{:032x}{mark}", unique.0);
+    let topic: String = topic.chars().take(255 - suffix.len()).collect();
+    format!("{topic}{suffix}")
+}
+
+/// The path for records that are set aside from the log in `dir`.
+pub(crate) fn stray_dir_beside(dir: &Path, unique: Uuid) -> PathBuf {
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    let (topic, partition) = parse_partition_dir(&name).unwrap_or_else(|| (name.to_string(), 0));
+    dir.with_file_name(marked_name(&topic, partition, unique, STRAY))
+}
+
 fn lock(fs: &Fs, dir: &Path) -> Result<LockGuard, LogDirError> {
     fs.lock(&dir.join(LOCK)).map_err(|source| match source.kind() {
         io::ErrorKind::WouldBlock => LogDirError::InUse { dir: dir.to_owned() },
@@ -486,36 +474,8 @@ fn lock(fs: &Fs, dir: &Path) -> Result<LockGuard, LogDirError> {
     })
 }
 
-/// Reads and removes the clean-shutdown file, so that a later crash is detected. An empty or damaged file (after a
-/// power failure, or from Kafka before 3.8) does not prove a clean shutdown, so the logs are recovered from their
-/// recovery points.
-fn take_clean_shutdown(fs: &Fs, dir: &Path) -> io::Result<Option<CleanShutdown>> {
-    let path = dir.join(CLEAN);
-    if !fs.exists(&path) {
-        // The previous incarnation may have removed the file without a sync. A power failure would bring it back.
-        fs.sync_dir(dir)?;
-        return Ok(None);
-    }
-    let text = String::from_utf8_lossy(&fs.read_to_end(&path)?).into_owned();
-    let clean = CleanShutdown::parse(&text);
-    if clean.is_none() {
-        tracing::warn!(file = %path.display(), "ignoring a damaged clean-shutdown file; the logs are recovered as after a crash");
-    }
-    fs.remove_file(&path)?;
-    fs.sync_dir(dir)?;
-    Ok(clean)
-}
-
-fn read_offsets(fs: &Fs, path: &Path) -> io::Result<BTreeMap<(String, i32), i64>> {
-    let entry = |words: &[&str]| {
-        let [topic, partition, offset] = words else { return None };
-        Some((((*topic).to_owned(), partition.parse().ok()?), offset.parse().ok()?))
-    };
-    Ok(checkpoint::read(fs, path, entry)?.into_iter().collect())
-}
-
 /// `orders-eu-3` is partition 3 of `orders-eu`.
-fn parse_partition_dir(name: &str) -> Option<(String, i32)> {
+pub(crate) fn parse_partition_dir(name: &str) -> Option<(String, i32)> {
     // Kafka's suffixes for logs that are deleted, being moved here, or stray.
     if [DELETED, FUTURE, STRAY].iter().any(|s| name.ends_with(s)) {
         return None;

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use host::{Fs, OpenMode};
 use protocol::Uuid;
 
-const NAME: &str = "partition.metadata";
+pub(crate) const NAME: &str = "partition.metadata";
 const MARK_SUFFIX: &str = ".topic-id";
 
 fn mark_path(dir: &Path, topic_id: Uuid) -> PathBuf {

@@ -25,6 +25,7 @@ use protocol::batch::{BatchHeader, HEADER_BYTES, NO_TIMESTAMP};
 pub(crate) use self::search::Found;
 use crate::checker::Step;
 use crate::damage::Damage;
+use crate::deletion::segments::{self, Fate};
 use crate::offset_index::OffsetIndex;
 use crate::scan::{self, Located};
 use crate::time_index::TimeIndex;
@@ -38,6 +39,7 @@ const AHEAD_DIVISOR: u64 = 32;
 /// Smaller pieces would fragment the file.
 const AHEAD_BYTES_MIN: u64 = 2 << 20;
 const AHEAD_BYTES_MAX: u64 = 8 << 20;
+const COPY_BYTES: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Segment {
@@ -257,8 +259,14 @@ impl Segment {
     /// Returns the next offset.
     ///
     /// A power failure must not restore removed records among their replacements.
-    pub(crate) fn truncate(&mut self, fs: &Fs, position: u64, end_offset: i64) -> io::Result<i64> {
-        self.log_file(fs)?.set_len(position)?;
+    pub(crate) fn truncate(
+        &mut self,
+        fs: &Fs,
+        position: u64,
+        end_offset: i64,
+        fate: &Fate,
+    ) -> io::Result<i64> {
+        segments::shorten(fs, self, (position, end_offset), fate)?;
         (self.size_bytes, self.end_offset, self.allocated_bytes) = (position, end_offset, 0);
         self.forget_positions();
         self.damage.retain(|damage| damage.positions.end <= position);
@@ -423,47 +431,6 @@ impl Segment {
         Ok(from)
     }
 
-    /// Deletes segments in the given order.
-    pub(crate) fn delete_all(fs: &Fs, dir: &Path, segments: Vec<Segment>) -> io::Result<()> {
-        Segment::take_away(fs, dir, segments, |path| fs.remove_file(path))
-    }
-
-    /// Renames the segments' files to `.deleted` in order, like Kafka, and returns the paths to remove. Opening the log
-    /// removes any that remain.
-    pub(crate) fn mark_deleted(fs: &Fs, dir: &Path, segments: Vec<Segment>) -> io::Result<Vec<PathBuf>> {
-        let mut marked = Vec::new();
-        Segment::take_away(fs, dir, segments, |path| {
-            let to = deleted_name(fs, path);
-            fs.rename(path, &to)?;
-            marked.push(to);
-            Ok(())
-        })?;
-        Ok(marked)
-    }
-
-    /// Removes the `.log` files first, durably if there is a transaction index. A segment that reappeared without that
-    /// index would expose aborted records. Orphaned indexes are removed when the log is opened.
-    fn take_away(
-        fs: &Fs,
-        dir: &Path,
-        segments: Vec<Segment>,
-        mut away: impl FnMut(&Path) -> io::Result<()>,
-    ) -> io::Result<()> {
-        for segment in &segments {
-            away(&segment.path())?;
-        }
-        if segments.iter().any(|segment| segment.txn_index.exists()) {
-            fs.sync_dir(dir)?;
-        }
-        for segment in &segments {
-            let indexes = [segment.offset_index.path(), segment.time_index.path(), segment.txn_index.path()];
-            for path in indexes.iter().filter(|path| fs.exists(path)) {
-                away(path)?;
-            }
-        }
-        Ok(())
-    }
-
     /// `segment.index.bytes`: a segment with a full index is rolled.
     pub(crate) fn index_is_full(&mut self, fs: &Fs, bytes_max: u64) -> io::Result<bool> {
         Ok(self.offset_index.is_full(fs, bytes_max)? || self.time_index.is_full(fs, bytes_max)?)
@@ -476,16 +443,13 @@ pub(crate) fn keep_modified(file: &File, modified_ms: i64) {
     let _ = file.set_modified_ms(modified_ms);
 }
 
-/// Limits the search for an unused name, because on a failing disk every name appears to exist.
-const DELETED_NAMES_MAX: usize = 16;
-
-/// Returns an unused name if possible. Renaming over a large file is as slow as deleting it, and would happen for a
-/// segment that is cleaned often.
-fn deleted_name(fs: &Fs, path: &Path) -> PathBuf {
-    let name = |number: usize| {
-        let mut name = path.as_os_str().to_owned();
-        name.push(if number == 0 { ".deleted".to_owned() } else { format!(".{number}.deleted") });
-        PathBuf::from(name)
-    };
-    (0..DELETED_NAMES_MAX).map(name).find(|name| !fs.exists(name)).unwrap_or_else(|| name(0))
+/// Copies a range of one file to a position of another.
+pub(crate) fn copy_bytes(from: &File, positions: Range<u64>, to: &File, at: u64) -> io::Result<()> {
+    let mut buffer = Vec::new();
+    for position in positions.clone().step_by(COPY_BYTES as usize) {
+        buffer.resize((positions.end - position).min(COPY_BYTES) as usize, 0);
+        from.read_exact_at(&mut buffer, position)?;
+        to.write_all_at(&buffer, at + position - positions.start)?;
+    }
+    Ok(())
 }

@@ -30,6 +30,8 @@ fn check(fs: &Fs, dir: &Path) {
         recovery_point: 0,
         log_start_offset: 0,
         cleaned_to: 0,
+        high_watermark: 0,
+        is_foreign: false,
         clean: false,
     };
     let config = LogConfig::default();

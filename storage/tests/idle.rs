@@ -32,6 +32,8 @@ fn fill(fs: &Fs, dir: &std::path::Path, numbers: std::ops::Range<usize>) -> Vec<
             recovery_point: 0,
             log_start_offset: 0,
             cleaned_to: 0,
+            high_watermark: 0,
+            is_foreign: false,
             clean: false,
         };
         let mut log = Log::open(fs, &files, &config, 0).unwrap();

@@ -79,12 +79,9 @@ impl Repairer {
         loop {
             dir.repair_due.notified().await;
             let mut backoff = Backoff::new(self.logs.host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX);
-            let mut is_requested = true;
-            // A replica that is being opened reports its damage before it is listed, so there is always a second pass.
-            while self.repair_all(log_dir).await || is_requested {
+            while self.repair_all(log_dir).await {
                 // Cancellation is safe: the notification only triggers an earlier pass.
-                is_requested = clock.timeout(backoff.next_wait(), dir.repair_due.notified()).await.is_ok();
-                if is_requested {
+                if clock.timeout(backoff.next_wait(), dir.repair_due.notified()).await.is_ok() {
                     backoff.reset();
                 }
             }
@@ -137,8 +134,10 @@ impl Repairer {
     ) -> Result<Vec<Damage>, RepairError> {
         let _turn = partition.repair_turn().await;
         let (mut offset, mut restarts, mut all_discarded, mut failure) = (i64::MIN, 0, Vec::new(), None);
+        let mut has_asked_all = true;
         while let Some((damage, mut patch)) = partition.begin_repair(offset).await.map_err(PatchError::Log)? {
             let unasked = self.fill(partition, &damage, &mut patch).await;
+            has_asked_all &= unasked.is_none();
             let (is_full, is_repaired) = (patch.is_full(), patch.is_useful());
             if discard.is_some() && !is_full && !patch.missing().is_empty() {
                 patch = partition.find_lost_markers(patch).await.map_err(PatchError::Log)?;
@@ -153,6 +152,7 @@ impl Repairer {
             let applied = if patch.is_useful() { Some(partition.apply_patch(patch).await) } else { None };
             match applied {
                 Some(Ok(true)) => {
+                    partition.continue_restoring();
                     self.report(partition, &damage, is_repaired, &discarded);
                     all_discarded
                         .extend(discarded.into_iter().map(|offsets| Damage { offsets, ..damage.clone() }));
@@ -173,6 +173,9 @@ impl Repairer {
                 Some(Ok(false)) | None => {}
             }
             offset = damage.offsets.end;
+        }
+        if has_asked_all {
+            partition.end_restoring();
         }
         failure.map_or(Ok(all_discarded), |error| Err(error.into()))
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use host::{DiskGone, FileRegion, Fs};
 use protocol::ids::Offset;
-use storage::{Depth, Hold, Producer, Read, ReadLimits};
+use storage::{Authority, Depth, Hold, Producer, Read, ReadLimits};
 use tiered::RemoteError;
 
 use super::role::expected_epoch;
@@ -183,7 +183,7 @@ impl Partition {
             }
             before => Offset(before),
         };
-        log.advance_log_start(fs, start)?;
+        log.advance_log_start(fs, start, Authority::DeleteRecords)?;
         self.state().observe(&mut log);
         self.request_tiering();
         Ok(log.log_start_offset())

@@ -25,6 +25,8 @@ const READERS_MAX: usize = 16;
 /// Different consumers fetch new records at almost the same time. That is not a repetition.
 const REPEAT_AFTER: Duration = Duration::from_millis(200);
 const RECHECK_AFTER: Duration = Duration::from_secs(2);
+/// How long a replica that was opened with damage waits for other copies while its repair makes no progress.
+const RESTORE_WAIT: Duration = Duration::from_secs(20);
 const SUSPECTS_MAX: usize = 256;
 /// How long a read waits for the first attempt to repair new damage.
 const READ_WAIT: Duration = Duration::from_secs(2);
@@ -76,6 +78,8 @@ pub(super) struct Damages {
     checked_for_copy: Option<(Range<Offset>, Instant)>,
     /// Set while a repair is due. Dropping it wakes those who wait for the result.
     attempt: Option<watch::Sender<()>>,
+    /// See `is_restoring`.
+    restores_until: Option<Instant>,
     /// Held during a repair.
     pub(super) turn: Option<Arc<tokio::sync::Mutex<()>>>,
 }
@@ -167,7 +171,40 @@ impl Partition {
     /// Reports the damage that opening the log has found.
     pub(super) fn with_damage_noted(self) -> Partition {
         self.note_damage(&self.log());
+        let mut state = self.state();
+        if !state.damages.known.is_empty() {
+            state.damages.restores_until = Some(state.context.clock.now() + RESTORE_WAIT);
+        }
+        drop(state);
         self
+    }
+
+    /// Whether the log was opened with damage that another copy may still replace. Meanwhile the replica neither
+    /// fetches nor reports its log for an election, so it cannot join the ISR or become the leader.
+    pub fn is_restoring(&self) -> bool {
+        let state = self.state();
+        let is_waiting = state.damages.restores_until.is_some_and(|until| state.context.clock.now() < until);
+        is_waiting && !state.damages.known.is_empty()
+    }
+
+    /// Extends `is_restoring`, because a repair has made progress.
+    pub fn continue_restoring(&self) {
+        let mut state = self.state();
+        let now = state.context.clock.now();
+        state.damages.restores_until =
+            state.damages.restores_until.filter(|until| now < *until).map(|_| now + RESTORE_WAIT);
+    }
+
+    /// Ends `is_restoring`, because all sources have supplied what they have.
+    pub fn end_restoring(&self) {
+        self.state().damages.restores_until = None;
+    }
+
+    /// Repeats the request for a repair, if there is one.
+    pub fn request_due_repair(&self) {
+        if self.is_repair_requested() {
+            self.request_repair();
+        }
     }
 
     pub fn request_repair(&self) {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use host::{DiskGone, Fs};
 use protocol::batch::batches;
 use protocol::ids::{LeaderEpoch, Offset};
-use storage::{AppendMark, Log};
+use storage::{AppendMark, Authority, Log};
 
 use super::{Partition, Role, State};
 use crate::settings::topic_settings::TopicSettings;
@@ -161,7 +161,7 @@ impl Partition {
                 log.set_high_watermark(high_watermark);
             }
             if log_start > log.log_start_offset() && log_start <= log.log_end_offset() {
-                log.advance_log_start(fs, log_start)?;
+                log.advance_log_start(fs, log_start, Authority::LogStart)?;
             }
         }
         let mut state = self.state();
@@ -226,7 +226,9 @@ impl Partition {
                     let high_watermark = log.high_watermark();
                     tracing::warn!(%topic, index, %target, %high_watermark, "truncating committed records that the leader lacks");
                 }
-                log.truncate_to(fs, target)?;
+                let is_allowed = partition.state().settings().is_some_and(|s| s.allows_unclean_election);
+                let authority = if is_allowed { Authority::UncleanElection } else { Authority::UncommittedTail };
+                log.truncate_to(fs, target, authority)?;
             }
             partition.state().observe(&mut log);
             Ok(())
@@ -239,7 +241,7 @@ impl Partition {
         let restarted = self.run_slow(move |fs| {
             let mut log = partition.log();
             partition.state().check_follower(leader_epoch)?;
-            log.truncate_fully_and_start_at(fs, start)?;
+            log.truncate_fully_and_start_at(fs, start, Authority::LogStart)?;
             let mut state = partition.state();
             state.tiers.is_unverified = true;
             state.observe(&mut log);
@@ -261,7 +263,7 @@ pub(super) fn begin_within_batch(fs: &Fs, log: &mut Log, records: &Bytes) -> std
         && header.base_offset < end
         && header.last_offset() >= end
     {
-        log.truncate_fully_and_start_at(fs, header.base_offset)?;
+        log.truncate_fully_and_start_at(fs, header.base_offset, Authority::LogStart)?;
     }
     Ok(())
 }

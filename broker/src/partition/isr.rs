@@ -324,6 +324,8 @@ mod tests {
             recovery_point: 0,
             log_start_offset: 0,
             cleaned_to: 0,
+            high_watermark: 0,
+            is_foreign: false,
             clean: false,
         };
         let open = move |fs: &Fs| Log::open(fs, &files, &LogConfig::default(), 0);

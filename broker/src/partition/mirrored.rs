@@ -17,7 +17,7 @@ use protocol::Str;
 use protocol::batch::{BatchError, BatchHeader, TimestampType, batches, end_transaction_batch};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use protocol::messages::alter_partition_request::{BrokerState, PartitionData};
-use storage::{LeaderBatch, Log, Origin};
+use storage::{Authority, LeaderBatch, Log, Origin};
 
 use super::follower::begin_within_batch;
 use super::{AppendError, LeaderError, Partition, Role, State};
@@ -215,7 +215,7 @@ impl Partition {
         let appended = log.append_as_mirror(fs, records, now_ms, &settings.log)?;
         // The source has deleted the records of the first batch that precede its log start offset.
         if log_start <= log.log_end_offset() {
-            log.advance_log_start(fs, log_start)?;
+            log.advance_log_start(fs, log_start, Authority::LogStart)?;
         }
         let mut state = self.state();
         if let Some(appended) = &appended {
@@ -242,12 +242,18 @@ impl Partition {
 
     /// Truncates the copy to `end`, which removes the records that the source does not have.
     pub async fn cut_copy(self: &Arc<Self>, leader_epoch: i32, end: Offset) -> Result<(), MirrorError> {
-        self.change_copy(leader_epoch, move |fs, log| log.truncate_to(fs, end)).await
+        self.change_copy(leader_epoch, move |fs, log| log.truncate_to(fs, end, Authority::UncommittedTail))
+            .await
     }
 
     /// Removes all records. The copy restarts at `start`.
     pub async fn restart_copy(self: &Arc<Self>, leader_epoch: i32, start: Offset) -> Result<(), MirrorError> {
-        self.change_copy(leader_epoch, move |fs, log| log.truncate_fully_and_start_at(fs, start)).await
+        let restart = move |fs: &Fs, log: &mut Log| {
+            let is_deleted = start >= log.log_end_offset();
+            let authority = if is_deleted { Authority::LogStart } else { Authority::UncommittedTail };
+            log.truncate_fully_and_start_at(fs, start, authority)
+        };
+        self.change_copy(leader_epoch, restart).await
     }
 
     /// Like `restart_copy`, for a source that has all local offsets. Consumers retry until their offset is copied
@@ -293,7 +299,7 @@ impl Partition {
         start: Offset,
     ) -> Result<(), MirrorError> {
         self.change_copy(leader_epoch, move |fs, log| match start <= log.log_end_offset() {
-            true => log.advance_log_start(fs, start),
+            true => log.advance_log_start(fs, start, Authority::LogStart),
             // The log was truncated in the meantime.
             false => Ok(()),
         })
@@ -464,6 +470,8 @@ mod tests {
                     recovery_point: 0,
                     log_start_offset: 0,
                     cleaned_to: 0,
+                    high_watermark: 0,
+                    is_foreign: false,
                     clean: false,
                 };
                 let config = LogConfig::default();

@@ -18,7 +18,8 @@ use host::{DiskGone, FileRegion, Fs};
 use protocol::Uuid;
 use protocol::ids::Offset;
 use storage::{
-    AppendError, Check, Depth, Log, LogFiles, MoveMark, OpenError, Read, ReadError, ReadLimits, RemotePart,
+    AppendError, Authority, Check, Depth, Log, LogFiles, MoveMark, OpenError, Read, ReadError, ReadLimits,
+    RemotePart,
 };
 
 use super::follower::begin_within_batch;
@@ -138,7 +139,7 @@ impl LogCopy {
         match missing {
             Missing::Nothing => Ok(0),
             Missing::All(start) => {
-                self.log.truncate_fully_and_start_at(fs, start).map_err(io)?;
+                self.log.truncate_fully_and_start_at(fs, start, Authority::OtherLogDir).map_err(io)?;
                 Ok(0)
             }
             Missing::Remote(part) => {
@@ -148,7 +149,7 @@ impl LogCopy {
             }
             Missing::Parted(epoch, end) => {
                 let own = self.log.end_of_leader_epoch(epoch).map_or(end, |(_, own_end)| own_end);
-                self.log.truncate_to(fs, own.min(end)).map_err(io)?;
+                self.log.truncate_to(fs, own.min(end), Authority::OtherLogDir).map_err(io)?;
                 Ok(0)
             }
             Missing::Records(region, _) => {
@@ -178,6 +179,8 @@ impl Partition {
             recovery_point: 0,
             log_start_offset: self.offsets().log_start.0,
             cleaned_to: 0,
+            high_watermark: 0,
+            is_foreign: false,
             clean: false,
         };
         let (to, disk) = (Arc::clone(to), to.disk.clone());
@@ -319,7 +322,7 @@ impl Partition {
         if self.state().tiering().is_some() {
             copy.to.files.mark_tiered(fs).map_err(io)?;
         }
-        copy.log.advance_log_start(fs, log.log_start_offset()).map_err(io)?;
+        copy.log.advance_log_start(fs, log.log_start_offset(), Authority::LogStart).map_err(io)?;
         let left = copy.log.take_deleted();
         left.iter().try_for_each(|path| fs.remove_file(path)).map_err(io)?;
         copy.log.close(fs).map_err(io)?;
@@ -329,6 +332,8 @@ impl Partition {
             recovery_point: log.log_end_offset().0,
             log_start_offset: log.log_start_offset().0,
             cleaned_to: log.cleaned_to().0,
+            high_watermark: 0,
+            is_foreign: false,
             clean: true,
         };
         if fs.is_dir(&files.dir) {

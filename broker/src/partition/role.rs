@@ -95,8 +95,12 @@ impl Partition {
         (membership.role, membership.leader_epoch)
     }
 
-    /// None if the partition has a leader, or if the replica has no role because its disk is stalled or has failed.
+    /// None if the partition has a leader, while the replica is being restored, or if it has no role because its disk is
+    /// stalled or has failed.
     pub fn leaderless_log(&self) -> Option<ReplicaLog> {
+        if self.is_restoring() {
+            return None;
+        }
         let membership = &self.state().membership;
         membership.leaderless_log.as_deref().filter(|_| membership.role == Role::Follower).cloned()
     }

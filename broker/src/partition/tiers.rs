@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use host::Fs;
 use protocol::ids::Offset;
-use storage::{ClosedSegment, Log, Remainder, RemotePart, Retention};
+use storage::{Authority, ClosedSegment, Log, Remainder, RemotePart, Retention};
 use tiered::{LocalView, Manifest, RemoteLog};
 
 use super::{Partition, Role, State};
@@ -391,7 +391,10 @@ impl Partition {
         if start <= self.offsets().log_start {
             return Ok(());
         }
-        self.change(role, move |_, fs, log| log.advance_log_start(fs, start.min(log.high_watermark()))).await
+        self.change(role, move |_, fs, log| {
+            log.advance_log_start(fs, start.min(log.high_watermark()), Authority::Retention)
+        })
+        .await
     }
 
     /// Lets a leader that awaits the manifest serve. Its log continues after `part`.

@@ -348,7 +348,9 @@ impl Replicas {
                     self.partitions
                         .write()
                         .expect("no code that holds this lock panics")
-                        .insert(partition.id, partition);
+                        .insert(partition.id, Arc::clone(&partition));
+                    // The repairs see only listed replicas.
+                    partition.request_due_repair();
                     if is_flushed_by_time {
                         self.timed_flush_due.notify_one();
                     }
@@ -497,6 +499,8 @@ fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) 
         recovery_point: checkpoint.recovery_point,
         log_start_offset: checkpoint.log_start_offset,
         cleaned_to: checkpoint.cleaned_to,
+        high_watermark: if dir.files.has_checksums() { checkpoint.high_watermark } else { 0 },
+        is_foreign: !dir.files.has_checksums(),
         clean: dir.files.was_clean(),
     };
     let io = |source| OpenError::Io { dir: dir.files.path().to_owned(), source };
@@ -505,15 +509,14 @@ fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) 
         tracing::warn!(path = %path.display(), "renamed a log that lost its topic id before its first flush");
     }
     if !fs.exists(&files.dir) {
-        // The checkpoints of an earlier log with this name do not apply to this one.
-        (files.recovery_point, files.log_start_offset, files.cleaned_to) = (0, 0, 0);
+        files.forget_checkpoints();
     }
     match Log::open(fs, &files, &opening.settings.values.log, now_ms) {
         Err(OpenError::OtherTopic { found, .. }) => {
             tracing::info!(%topic, partition = index, %found, "removing the log of a deleted topic");
             let gone = dir.files.mark_deleted(fs, topic, index, unique).map_err(io)?;
             fs.remove_dir_all(&gone).map_err(io)?;
-            (files.recovery_point, files.log_start_offset, files.cleaned_to) = (0, 0, 0);
+            files.forget_checkpoints();
             Log::open(fs, &files, &opening.settings.values.log, now_ms)
         }
         Ok(mut log) => {

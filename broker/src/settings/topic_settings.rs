@@ -88,6 +88,8 @@ pub struct TopicSettings {
     pub compression: Option<Compression>,
     pub compression_level: Option<i32>,
     pub min_insync_replicas: usize,
+    /// `unclean.leader.election.enable`
+    pub allows_unclean_election: bool,
     /// `weir.flush.on.acknowledge`: records are flushed before they are acknowledged.
     pub flush_on_acknowledge: bool,
     /// This broker's entries in `leader.replication.throttled.replicas`.
@@ -222,6 +224,7 @@ impl<'a> Lookup<'a> {
             compression,
             compression_level: level.map(|name| self.long(name) as i32),
             min_insync_replicas: self.size("min.insync.replicas").max(1) as usize,
+            allows_unclean_election: self.is_on("unclean.leader.election.enable"),
             flush_on_acknowledge: self.is_on("weir.flush.on.acknowledge"),
             leader_throttled: self.throttled("leader.replication.throttled.replicas"),
             follower_throttled: self.throttled("follower.replication.throttled.replicas"),

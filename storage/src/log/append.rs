@@ -18,6 +18,7 @@ use protocol::ids::{LeaderEpoch, Offset};
 
 use super::read::BatchPlace;
 use super::{Log, LogConfig, TAIL_BATCHES};
+use crate::deletion::Authority;
 use crate::producer_state::{Marker, OpenTransaction, ProducerError, Verdict};
 use crate::segment::SEGMENT_BYTES_MAX;
 use crate::verification::VerificationGuard;
@@ -315,7 +316,7 @@ impl Log {
         self.log_end_offset = first.base_offset.0;
         self.active().end_offset = first.base_offset.0;
         self.roll_at_end(fs).map_err(lasting)?;
-        self.delete_segments_below(fs, first.base_offset.0).map_err(lasting)
+        self.delete_segments_below(fs, first.base_offset.0, Authority::Empty).map_err(lasting)
     }
 
     /// Updates the indexes, epochs, offsets and producer state for a batch that was written.

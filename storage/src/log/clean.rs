@@ -18,6 +18,7 @@ use protocol::ids::Offset;
 
 use super::Log;
 use crate::cleaner::{CleanedSegment, Cleaning, CleaningRules, Plan, ProducerEnd, Source, cleaning_dir};
+use crate::deletion::{Authority, segments};
 use crate::producer_snapshot;
 use crate::producer_state::Producer;
 use crate::segment::{Existing, Segment, file_name};
@@ -216,7 +217,7 @@ impl Log {
             log.swaps += 1;
             segment.mark_durable(cleaned.size_bytes);
             let removed = log.segments.splice(first..first + cleaned.sources.len(), [segment]).collect();
-            let deleted = Segment::mark_deleted(fs, &log.dir, removed)?;
+            let deleted = segments::mark_deleted(fs, &log.dir, removed, Authority::Compaction)?;
             log.deleted.extend(deleted);
             for snapshot in cleaned.sources[1..].iter().map(|base| producer_snapshot::path(&log.dir, *base)) {
                 if fs.exists(&snapshot) {

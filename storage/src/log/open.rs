@@ -19,6 +19,8 @@ use super::unflushed::Unflushed;
 use super::{Log, LogConfig, tiered};
 use crate::append_times::AppendTimes;
 use crate::checker::Step;
+use crate::deletion::Authority;
+use crate::deletion::segments::Fate;
 use crate::leader_epochs::LeaderEpochs;
 use crate::partition_metadata;
 use crate::producer_snapshot;
@@ -38,6 +40,10 @@ pub struct LogFiles {
     pub log_start_offset: i64,
     /// The offset up to which the log is compacted, or 0.
     pub cleaned_to: i64,
+    /// 0 unless a checksum confirms it.
+    pub high_watermark: i64,
+    /// The checkpoints have no checksums, because Kafka or an earlier release wrote them.
+    pub is_foreign: bool,
     /// The log dir was shut down cleanly.
     pub clean: bool,
 }
@@ -52,6 +58,11 @@ pub enum OpenError {
 }
 
 impl LogFiles {
+    /// For a new log. The checkpoints of an earlier log with its name do not apply to it.
+    pub fn forget_checkpoints(&mut self) {
+        (self.recovery_point, self.log_start_offset, self.cleaned_to, self.high_watermark) = (0, 0, 0, 0);
+    }
+
     /// Whether a power failure kept records but not their topic id, so that they may belong to a deleted topic of the
     /// same name. None of them was durable, because the first flush syncs the id.
     ///
@@ -182,14 +193,14 @@ impl Log {
         let start = self.log_start_offset;
         if start > self.log_end_offset {
             // The log start is beyond the data that survived the crash, so all that data was already deleted.
-            return self.restart(fs, start);
+            return self.restart(fs, start, &Fate::Deleted(Authority::LogStart));
         }
         if !is_clean {
             // The process may have died after closing or truncating the log, but before writing the checkpoint.
             self.mark_unsynced(fs, self.log_end_offset, files.recovery_point)?;
         }
         self.leader_epochs.truncate_from_start(start);
-        self.delete_segments_below(fs, start)?;
+        self.delete_segments_below(fs, start, Authority::LogStart)?;
         self.rebuild_producers(fs, newest)?;
         self.rest();
         Ok(())

@@ -27,6 +27,8 @@ use host::{Fs, OpenMode};
 use super::LogConfig;
 use super::unflushed::Unflushed;
 use crate::checker::{Checker, Cursor, Step};
+use crate::deletion::Authority;
+use crate::deletion::segments::{self, Fate};
 use crate::leader_epochs::LeaderEpochs;
 use crate::scan::{self, Located, READ_BYTES, SCAN_BYTES};
 use crate::segment::Segment;
@@ -113,7 +115,7 @@ fn remove_behind_hole(fs: &Fs, dir: &Path, mut segments: Vec<Segment>) -> io::Re
         );
     }
     segments.reverse();
-    Segment::delete_all(fs, dir, segments)
+    segments::remove(fs, dir, segments, &Fate::Deleted(Authority::UncommittedTail))
 }
 
 /// Drops a segment's indexes from the page cache, so that they are read from the disk.
@@ -149,7 +151,7 @@ fn recover_segment(
             cut_bytes = length - end,
             "truncated the incomplete end of a segment"
         );
-        segment.truncate(fs, end, next)?;
+        segment.truncate(fs, end, next, &Fate::Deleted(Authority::UncommittedTail))?;
     }
     segment.mark_dirty();
     Ok(Recovery {

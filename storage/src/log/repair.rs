@@ -16,17 +16,16 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use host::{File, Fs, OpenMode, lasting};
+use host::{Fs, OpenMode, lasting};
 use protocol::ids::Offset;
 
 use super::patch::KnownEpochs;
 use super::{Log, Patch};
 use crate::damage::Damage;
 use crate::leader_epochs::has_listed_epoch;
-use crate::segment::{Found, SEGMENT_BYTES_MAX, file_name, keep_modified};
+use crate::segment::{Found, SEGMENT_BYTES_MAX, copy_bytes, file_name, keep_modified};
 
 const SAVED_SUFFIX: &str = "damaged";
-const COPY_BYTES: u64 = 1 << 20;
 
 /// Removes the saved damaged bytes of deleted segments.
 pub(super) fn remove_saved_below(fs: &Fs, dir: &Path, names: &[String], offset: i64) -> io::Result<()> {
@@ -36,17 +35,6 @@ pub(super) fn remove_saved_below(fs: &Fs, dir: &Path, names: &[String], offset: 
         })
     };
     names.iter().filter(is_below).try_for_each(|name| fs.remove_file(&dir.join(name)))
-}
-
-/// Copies a range of one file to a position of another.
-fn copy(from: &File, positions: Range<u64>, to: &File, at: u64) -> io::Result<()> {
-    let mut buffer = Vec::new();
-    for position in positions.clone().step_by(COPY_BYTES as usize) {
-        buffer.resize((positions.end - position).min(COPY_BYTES) as usize, 0);
-        from.read_exact_at(&mut buffer, position)?;
-        to.write_all_at(&buffer, at + position - positions.start)?;
-    }
-    Ok(())
 }
 
 impl Patch {
@@ -71,7 +59,7 @@ impl Patch {
             fs.open(&file.with_file_name(file_name(offsets.start, SAVED_SUFFIX)), OpenMode::Create)?;
         // An earlier repair may have saved a larger range that began at the same offset.
         if saved.len()? < positions.end - positions.start {
-            copy(source, positions.start..positions.end.min(source.len()?), &saved, 0)?;
+            copy_bytes(source, positions.start..positions.end.min(source.len()?), &saved, 0)?;
         }
         saved.sync()
     }
@@ -84,9 +72,9 @@ impl Patch {
         }
         let target = fs.open(&self.copy_path(), OpenMode::Create)?;
         target.set_len(0)?;
-        copy(source, 0..start, &target, 0)?;
+        copy_bytes(source, 0..start, &target, 0)?;
         target.write_all_at(&bytes, start)?;
-        copy(source, end..self.extent.size_bytes, &target, start + bytes.len() as u64)?;
+        copy_bytes(source, end..self.extent.size_bytes, &target, start + bytes.len() as u64)?;
         keep_modified(&target, source.modified_ms()?);
         target.sync()
     }

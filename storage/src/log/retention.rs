@@ -16,6 +16,7 @@ use protocol::ids::Offset;
 
 use super::{HeldSegment, Hold, Log};
 use crate::append_times::AppendTime;
+use crate::deletion::Authority;
 
 /// The retention limits of one log. None means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,7 +65,7 @@ impl Log {
             self.roll(fs)?;
         }
         let start = self.segments[due].base_offset;
-        self.advance_log_start(fs, Offset(start))?;
+        self.advance_log_start(fs, Offset(start), Authority::Retention)?;
         Ok(due)
     }
 

@@ -30,11 +30,21 @@ use protocol::batch::{
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
 use super::*;
+use crate::Authority;
 
 fn files(clean: bool) -> LogFiles {
     let topic_id = Some(Uuid(77));
     let dir = PathBuf::from("/d/t-0");
-    LogFiles { dir, topic_id, recovery_point: 0, log_start_offset: 0, cleaned_to: 0, clean }
+    LogFiles {
+        dir,
+        topic_id,
+        recovery_point: 0,
+        log_start_offset: 0,
+        cleaned_to: 0,
+        high_watermark: 0,
+        is_foreign: false,
+        clean,
+    }
 }
 
 /// A batch of `count` records whose values contain `tag`.
@@ -215,7 +225,7 @@ fn a_read_ends_below_its_upper_bound_and_gives_at_least_one_batch() {
         assert_eq!(read(40, 41, 1000, true), 0, "the batch that holds the bound is not given");
         let limits = ReadLimits { upper: Offset(100), bytes_max: 1, at_least_one: true };
         assert!(matches!(log.read(fs, Offset(101), limits), Err(ReadError::OutOfRange { .. })));
-        log.advance_log_start(fs, Offset(10)).expect("moved");
+        log.advance_log_start(fs, Offset(10), Authority::DeleteRecords).expect("moved");
         assert!(matches!(log.read(fs, Offset(9), limits), Err(ReadError::OutOfRange { start: 10, .. })));
     });
 }
@@ -293,10 +303,10 @@ fn a_follower_keeps_offsets_and_epochs_and_may_have_gaps() {
         assert_eq!(log.end_of_leader_epoch(3), Some((1, Offset(10))));
         assert_eq!(log.end_of_leader_epoch(4), Some((4, Offset(14))));
         assert_eq!(log.end_of_leader_epoch(5), None);
-        log.truncate_to(fs, Offset(11)).expect("truncated");
+        log.truncate_to(fs, Offset(11), Authority::UncleanElection).expect("truncated");
         assert_eq!(log.log_end_offset().0, 4, "a batch goes as a whole, and the gap before it");
         assert_eq!(log.leader_epochs(), [(1, 0)]);
-        log.truncate_fully_and_start_at(fs, Offset(500)).expect("truncated");
+        log.truncate_fully_and_start_at(fs, Offset(500), Authority::UncleanElection).expect("truncated");
         follow(&mut log, given(500, 9)).expect("appended");
         assert_eq!((log.log_start_offset().0, log.log_end_offset().0), (500, 502));
         let reopened =

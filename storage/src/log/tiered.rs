@@ -20,6 +20,8 @@ use protocol::ids::Offset;
 
 use super::{Log, Retention};
 use crate::append_times::AppendMark;
+use crate::deletion::Authority;
+use crate::deletion::segments::{self, Fate};
 use crate::producer_state::ProducerState;
 use crate::segment::{Existing, Segment, file_name};
 use crate::txn_index::AbortedTransaction;
@@ -418,7 +420,7 @@ impl Log {
             log.leader_epochs.write(fs)?;
             log.set_tiered(fs, true)?;
             log.note_deleted_gaps(fs, start);
-            let deleted = log.delete_segments_below(fs, start).map_err(lasting);
+            let deleted = log.delete_segments_below(fs, start, Authority::Bucket).map_err(lasting);
             // After a failure the log has dropped the segments too, and a read must not skip their records.
             log.local_log_start_offset = start;
             deleted.map(|()| count)
@@ -458,7 +460,7 @@ impl Log {
     /// # Errors
     /// When writing or syncing fails. The log is then offline.
     pub fn continue_after(&mut self, fs: &Fs, part: RemotePart) -> io::Result<()> {
-        self.truncate_fully_and_start_at(fs, part.offsets.start)?;
+        self.truncate_fully_and_start_at(fs, part.offsets.start, Authority::Bucket)?;
         if part.offsets.is_empty() {
             return Ok(());
         }
@@ -476,7 +478,7 @@ impl Log {
         self.set_tiered(fs, true)?;
         let empty =
             std::mem::replace(&mut self.segments, vec![Segment::new(&self.dir, end, Default::default())]);
-        Segment::delete_all(fs, &self.dir, empty)?;
+        segments::remove(fs, &self.dir, empty, &Fate::Deleted(Authority::Empty))?;
         fs.sync_dir(&self.dir)?;
         self.segments[0] = Segment::create(fs, &self.dir, end)?;
         fs.sync_dir(&self.dir)?;

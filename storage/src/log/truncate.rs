@@ -15,6 +15,8 @@ use host::{Fs, OpenMode, lasting};
 use protocol::ids::Offset;
 
 use super::{Log, RemotePart};
+use crate::deletion::Authority;
+use crate::deletion::segments::{self, Fate};
 use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
 use crate::segment::{Found, Segment};
@@ -79,7 +81,11 @@ impl Log {
     ///
     /// # Errors
     /// When writing or syncing fails. The log is then offline.
-    pub fn truncate_to(&mut self, fs: &Fs, end: Offset) -> io::Result<()> {
+    ///
+    /// # Panics
+    /// When the authority does not apply to the end of a log.
+    pub fn truncate_to(&mut self, fs: &Fs, end: Offset, authority: Authority) -> io::Result<()> {
+        assert!(authority.covers_end(), "{authority:?} cannot delete the newest records");
         if end.0 >= self.log_end_offset {
             self.forget_empty_epochs();
             return Ok(());
@@ -88,21 +94,31 @@ impl Log {
             // The bucket keeps the records before `end`. The producer state at that offset is unknown.
             let offsets = self.log_start_offset().min(end)..end;
             let leader_epochs = self.leader_epochs().to_vec();
+            self.truncate_fully_and_start_at(fs, offsets.start, authority)?;
             return self
                 .continue_after(fs, RemotePart { offsets, leader_epochs, producers: Default::default() });
         }
         self.guarded(|log| {
+            let fate = log.fate_from(fs, end.0, authority)?;
             log.begin_cut(fs, end.0)?;
-            log.cut(fs, end.0).map_err(lasting)
+            log.cut(fs, end.0, &fate).map_err(lasting)
         })
     }
 
-    fn cut(&mut self, fs: &Fs, end: i64) -> io::Result<()> {
+    /// What happens to the records from an offset on.
+    fn fate_from(&self, fs: &Fs, offset: i64, authority: Authority) -> io::Result<Fate> {
+        if authority == Authority::UncommittedTail && offset < self.high_watermark {
+            return Fate::set_aside(fs, &self.dir, offset..self.log_end_offset);
+        }
+        Ok(Fate::Deleted(authority))
+    }
+
+    fn cut(&mut self, fs: &Fs, end: i64, fate: &Fate) -> io::Result<()> {
         let keep = self.segments.partition_point(|segment| segment.base_offset < end).max(1);
         let mut removed = self.segments.split_off(keep);
         if !removed.is_empty() {
             removed.reverse();
-            Segment::delete_all(fs, &self.dir, removed)?;
+            segments::remove(fs, &self.dir, removed, fate)?;
             // If a power failure restored the deleted segments after a truncated one, the log would have a gap.
             fs.sync_dir(&self.dir)?;
         }
@@ -112,10 +128,10 @@ impl Log {
             Found::Damage(cut) => (cut.positions.start, cut.offsets.start),
             Found::End => (active.size_bytes, active.end_offset),
         };
-        self.log_end_offset = active.truncate(fs, position, kept_end)?;
+        self.log_end_offset = active.truncate(fs, position, kept_end, fate)?;
         if self.log_end_offset < self.log_start_offset {
             // The removed batch contained the log start, so no readable record remains.
-            return self.restart(fs, self.log_start_offset);
+            return self.restart(fs, self.log_start_offset, &Fate::Deleted(Authority::LogStart));
         }
         self.after_truncation(fs)?;
         self.rebuild_producers(fs, i64::MAX)
@@ -125,10 +141,16 @@ impl Log {
     ///
     /// # Errors
     /// When writing or syncing fails. The log is then offline.
-    pub fn truncate_fully_and_start_at(&mut self, fs: &Fs, start: Offset) -> io::Result<()> {
+    pub fn truncate_fully_and_start_at(
+        &mut self,
+        fs: &Fs,
+        start: Offset,
+        authority: Authority,
+    ) -> io::Result<()> {
         self.guarded(|log| {
+            let fate = log.fate_from(fs, log.local_log_start_offset, authority)?;
             log.begin_cut(fs, start.0)?;
-            log.restart(fs, start.0).map_err(lasting)
+            log.restart(fs, start.0, &fate).map_err(lasting)
         })
     }
 
@@ -174,10 +196,10 @@ impl Log {
         Ok(())
     }
 
-    pub(super) fn restart(&mut self, fs: &Fs, start: i64) -> io::Result<()> {
+    pub(super) fn restart(&mut self, fs: &Fs, start: i64, fate: &Fate) -> io::Result<()> {
         let mut removed = std::mem::take(&mut self.segments);
         removed.reverse();
-        Segment::delete_all(fs, &self.dir, removed)?;
+        segments::remove(fs, &self.dir, removed, fate)?;
         self.set_tiered(fs, false)?;
         self.segments.push(Segment::create(fs, &self.dir, start)?);
         self.leader_epochs.clear();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::batch::batches;
 use protocol::ids::Offset;
-use storage::{AppendError, ClosedSegment, LogConfig};
+use storage::{AppendError, Authority, ClosedSegment, LogConfig};
 use tiered::Manifest;
 
 use crate::partition::{Partition, Role};
@@ -93,7 +93,7 @@ impl Partition {
                 }
             }
             if log.size_bytes() == 0 && start > log.log_end_offset() {
-                log.truncate_fully_and_start_at(fs, start)?;
+                log.truncate_fully_and_start_at(fs, start, Authority::Empty)?;
             }
             match log.append_as_mirror(
                 fs,

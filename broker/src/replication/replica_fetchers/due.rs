@@ -98,7 +98,7 @@ async fn position(
         fetcher.gives_up(followed);
         return None;
     };
-    if partition.is_stalled() {
+    if partition.is_stalled() || partition.is_restoring() {
         fetcher.waits(followed, context.host.clock().now() + bounds::LOG_DIR_CHECK_INTERVAL_MAX);
         return None;
     }

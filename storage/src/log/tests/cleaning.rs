@@ -18,6 +18,7 @@ use protocol::batch::{Batch, Record};
 use super::checks::read_all;
 use super::crashes::{Dice, seeds};
 use super::*;
+use crate::Authority;
 use crate::cleaner::{Cleaning, CleaningRules, CleaningStep};
 
 const KEYS: u64 = 7;
@@ -221,7 +222,7 @@ impl Life<'_> {
     fn advance_start(&mut self) -> Result<(), Failed> {
         let (start, end) = (self.history().log_start, self.log.high_watermark().0);
         let to = start.max(start + (end - start) * self.dice.below(30) as i64 / 100);
-        self.log.advance_log_start(self.fs, Offset(to))?;
+        self.log.advance_log_start(self.fs, Offset(to), Authority::DeleteRecords)?;
         self.history().log_start = to;
         Ok(())
     }

@@ -16,6 +16,7 @@ use protocol::batch::Batch;
 use super::checks::{check, read_all};
 use super::model::{InFlight, Model, Stored};
 use super::*;
+use crate::Authority;
 
 // Makes cargo recompile this test program when the variable changes. See tools/rustc.sh.
 const _: Option<&str> = option_env!("OPTIMIZE_TESTS");
@@ -170,7 +171,7 @@ impl Life<'_> {
         let (start, end) = self.model().bounds();
         let to = start + (end - start) * (40 + self.dice.below(60) as i64) / 100;
         self.model().in_flight = InFlight { appended: Vec::new(), cut_to: Some(to) };
-        self.log.truncate_to(self.fs, Offset(to))?;
+        self.log.truncate_to(self.fs, Offset(to), Authority::UncleanElection)?;
         self.model().cut(to);
         let end = self.model().end();
         assert_eq!(self.log.log_end_offset().0, end);
@@ -180,7 +181,7 @@ impl Life<'_> {
     fn advance_start(&mut self) -> Done {
         let (start, end) = self.model().bounds();
         let to = start + (end - start) * self.dice.below(50) as i64 / 100;
-        self.log.advance_log_start(self.fs, Offset(to))?;
+        self.log.advance_log_start(self.fs, Offset(to), Authority::DeleteRecords)?;
         self.model().log_start = to.max(start);
         Ok(())
     }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use host::OpenMode;
 
 use super::*;
+use crate::Authority;
 use crate::Damage;
 
 /// The logs of these tests have this many batches of two records, in four segments. All batches have the same size.
@@ -211,9 +212,9 @@ fn a_truncation_inside_damage_removes_all_of_it() {
         write_log(fs, "t-0");
         change(fs, "t-0", (4, 0, 2 * stored(0).len()), |_| 0);
         let mut log = reopen(fs, "t-0", true);
-        log.truncate_to(fs, Offset(12)).expect("truncated");
+        log.truncate_to(fs, Offset(12), Authority::UncleanElection).expect("truncated");
         assert_eq!((log.log_end_offset().0, scrub(fs, &mut log)), (12, vec![(8, 12)]));
-        log.truncate_to(fs, Offset(10)).expect("truncated");
+        log.truncate_to(fs, Offset(10), Authority::UncleanElection).expect("truncated");
         assert_eq!((log.log_end_offset().0, scrub(fs, &mut log)), (8, vec![]));
     });
 }

@@ -46,6 +46,8 @@ fn open_and_compare(fs: &Fs, meta: &MetaProperties, what: &str) {
         recovery_point: checkpoint.recovery_point,
         log_start_offset: checkpoint.log_start_offset,
         cleaned_to: 0,
+        high_watermark: 0,
+        is_foreign: !dir.has_checksums(),
         clean: dir.was_clean(),
     };
     let mut log = Log::open(fs, &files, &LogConfig::default(), 0).expect(what);

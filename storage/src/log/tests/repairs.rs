@@ -4,6 +4,7 @@ use host::sim::CrashKind;
 
 use super::damaged_batches::*;
 use super::*;
+use crate::Authority;
 
 fn copy(fs: &Fs, log: &mut Log, from: i64, to: i64) -> IntactRange {
     let check = log.begin_check(fs, CheckPoint::at(from), 1 << 20, Depth::Records).expect("begun");
@@ -125,7 +126,7 @@ fn a_patch_from_before_a_truncation_is_not_written() {
     on_disk(|fs| {
         let mut log = zeroed(fs, "a-0", 4, 4);
         let patch = patch(fs, &mut log, &mut [zeroed(fs, "b-0", 9, 9)], false);
-        log.truncate_to(fs, Offset(6)).expect("truncated");
+        log.truncate_to(fs, Offset(6), Authority::UncleanElection).expect("truncated");
         assert!(!apply(fs, &mut log, patch).expect("it does not fail"));
     });
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::Authority;
 use crate::log::append::SEGMENTS_BY_RECORD_TIME_MAX;
 
 /// Appends a batch at a time of the wall clock.
@@ -132,7 +133,7 @@ fn deleted_segments_are_kept_until_the_caller_collects_them() {
         }
         log.set_high_watermark(log.log_end_offset());
         let start = log.segments[2].base_offset;
-        log.advance_log_start(fs, Offset(start)).expect("deleted");
+        log.advance_log_start(fs, Offset(start), Authority::DeleteRecords).expect("deleted");
         let deleted = log.take_deleted();
         let logs = deleted.iter().filter(|path| path.to_string_lossy().ends_with(".log.deleted")).count();
         assert_eq!(logs, 2);

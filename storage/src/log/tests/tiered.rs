@@ -3,6 +3,7 @@
 use host::sim::CrashKind;
 
 use super::*;
+use crate::Authority;
 use crate::BatchFile;
 
 const EVERYTHING: Offset = Offset(i64::MAX);
@@ -58,7 +59,7 @@ fn a_log_without_remote_records_starts_at_its_first_segment_again() {
             0,
             "older records are remote"
         );
-        log.advance_log_start(fs, Offset(90)).expect("advanced");
+        log.advance_log_start(fs, Offset(90), Authority::DeleteRecords).expect("advanced");
         let first = log.segments[0].base_offset;
         assert_eq!(open(fs, false, &small_segments()).log_start_offset(), Offset(first));
     });
@@ -108,7 +109,7 @@ fn a_truncation_into_the_remote_records_keeps_the_log_start() {
     on_disk(|fs| {
         let mut log = filled(fs);
         log.delete_copied_segments(fs, Offset(90)).expect("deleted");
-        log.truncate_to(fs, Offset(20)).expect("truncated");
+        log.truncate_to(fs, Offset(20), Authority::UncleanElection).expect("truncated");
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(0), Offset(20)));
         assert_eq!(log.last_record_epoch(), Some(0));
     });

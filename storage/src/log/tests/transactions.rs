@@ -8,6 +8,7 @@ use super::checks::read_all;
 use super::cleaning_cases::clean_stable;
 use super::crashes::Dice;
 use super::*;
+use crate::Authority;
 use crate::ProducerError::{self, InvalidEpoch, NotInTransaction, OutOfOrderSequence, VerificationExpired};
 use crate::{FirstBatch, VerificationGuard};
 
@@ -189,7 +190,7 @@ fn guards_are_dropped_by_age_by_number_and_by_truncation() {
         assert_eq!(leader.produce(id, 0, guards[0]), expired);
         assert_eq!(leader.produce((9_000, 0), 0, guards[9_000]), Ok(0));
         let guard = leader.guard(id, 0, 1);
-        leader.log.truncate_to(leader.fs, Offset(0)).expect("truncated");
+        leader.log.truncate_to(leader.fs, Offset(0), Authority::UncleanElection).expect("truncated");
         assert_eq!(leader.produce(id, 0, guard), expired);
     });
 }
@@ -234,7 +235,7 @@ fn a_truncation_reopens_only_the_transactions_whose_markers_it_removes() {
             leader.end((1, 0), commit, 1);
         }
         leader.log.set_high_watermark(Offset(3));
-        leader.log.truncate_to(leader.fs, Offset(3)).expect("truncated");
+        leader.log.truncate_to(leader.fs, Offset(3), Authority::UncleanElection).expect("truncated");
         assert_eq!(leader.log.last_stable_offset(), Offset(2));
         leader.end((1, 0), true, 1);
         leader.replicate();

@@ -1,0 +1,1 @@
+//! Removes the directories of whole logs.
