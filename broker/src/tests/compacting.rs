@@ -48,7 +48,8 @@ fn clients_see_how_much_of_a_compacted_log_is_dirty() {
         for _ in 0..15 {
             assert_eq!(rig.produce("compacted", 1, update()).await.error_code, 0);
         }
-        let response = rig.call(4, &DescribeLogDirsRequest { topics: None }).await.results;
+        let response =
+            rig.call(4, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await.results;
         let dirty = |name: &str| {
             let topic = response[0].topics.iter().find(|topic| topic.name == *name).expect("it is told of");
             topic.partitions[0].dirty_bytes

@@ -85,7 +85,9 @@ fn a_request_with_more_than_a_million_elements_closes_the_connection() {
     with_broker(&[], async |rig: Rig| {
         for (count, is_served) in [(1_000_000, true), (1_000_001, false)] {
             let topic = DescribableLogDirTopic { topic: "t".into(), partitions: vec![0; count] };
-            let response = rig.try_call(4, &DescribeLogDirsRequest { topics: Some(vec![topic]) }).await;
+            let response = rig
+                .try_call(4, &DescribeLogDirsRequest { topics: Some(vec![topic]), ..Default::default() })
+                .await;
             assert_eq!(response.is_ok(), is_served, "{count}");
         }
     });

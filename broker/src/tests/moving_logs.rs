@@ -15,7 +15,7 @@ use super::*;
 pub(super) async fn request_move(rig: &Rig, dir: &str, partition: i32) -> ErrorCode {
     let topic = AlterReplicaLogDirTopic { name: Str::from("t"), partitions: vec![partition] };
     let dir = AlterReplicaLogDir { path: Str::from(dir), topics: vec![topic] };
-    let response = rig.call(2, &AlterReplicaLogDirsRequest { dirs: vec![dir] }).await;
+    let response = rig.call(2, &AlterReplicaLogDirsRequest { dirs: vec![dir], ..Default::default() }).await;
     let result = &response.results[0];
     assert_eq!((result.topic_name.as_str(), result.partitions[0].partition_index), ("t", partition));
     code(result.partitions[0].error_code)
@@ -105,7 +105,8 @@ fn a_move_is_delayed_described_and_cancelled() {
         assert_eq!(request_move(&rig, other(&from), 0).await, ErrorCode::None);
         rig.sleep(5).await;
         assert_eq!(rig.log_dir(id), from, "it would take hours");
-        let response = rig.call(4, &DescribeLogDirsRequest { topics: None }).await.results;
+        let response =
+            rig.call(4, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await.results;
         let there = response.iter().find(|dir| dir.log_dir.as_str() == other(&from)).unwrap();
         let future = &there.topics[0].partitions[0];
         assert!(future.is_future_key && future.offset_lag > 0 && future.partition_size > 0, "{future:?}");
@@ -129,7 +130,8 @@ fn a_cordoned_log_dir_takes_no_new_replicas_and_keeps_those_that_it_has() {
             assert_eq!(rig.log_dir(new), PathBuf::from(other(&from)));
         }
         assert_eq!((rig.log_dir(id), fill(&rig, "t", 1).await), (from.clone(), ErrorCode::None));
-        let response = rig.call(5, &DescribeLogDirsRequest { topics: None }).await.results;
+        let response =
+            rig.call(5, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await.results;
         let described = |dir: &str| {
             response.iter().find(|response| response.log_dir.as_str() == dir).unwrap().is_cordoned
         };

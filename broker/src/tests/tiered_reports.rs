@@ -60,7 +60,7 @@ async fn write_for(rig: &Rig, topic: &str, minutes: usize) -> DescribeLogDirsRes
         assert_eq!(fill(rig, topic, 20).await, ErrorCode::None);
         rig.sleep(60).await;
     }
-    rig.call(4, &DescribeLogDirsRequest { topics: None }).await.results.remove(0)
+    rig.call(4, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await.results.remove(0)
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub struct Changes {
     pub topics: BTreeMap<Uuid, BTreeSet<i32>>,
     /// Deleted topics. The base image has their names and partitions.
     pub removed_topics: BTreeSet<Uuid>,
+    /// A snapshot has replaced the image. No record shows why a topic or replica is missing from it.
+    pub has_snapshot: bool,
     /// Brokers registered, changed or unregistered.
     pub brokers: BTreeSet<i32>,
     pub controllers: BTreeSet<i32>,
