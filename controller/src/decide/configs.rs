@@ -30,6 +30,7 @@ const OF_WEIR_VERSION_2: [&str; 4] = [
     "weir.remote.copy.max.delay.ms",
     "weir.remote.storage.id",
 ];
+const OF_WEIR_VERSION_3: [&str; 2] = ["weir.fetch.check.crcs", "weir.remote.restore.pending"];
 
 /// Kafka's `AlterConfigOp.OpType`.
 const OPERATIONS: [i8; 4] = [SET, DELETE, APPEND, SUBTRACT];
@@ -102,16 +103,20 @@ pub(super) fn check_creation_configs(
 /// A stored value may stay or be deleted at any level.
 fn check_weir_version(context: &Context<'_>, values: &Values, present: &Values) -> Result<(), Refusal> {
     let is_set = |name: &&str| values.get(*name).is_some_and(|value| present.get(*name) != Some(value));
-    match OF_WEIR_VERSION_2.into_iter().find(is_set).or_else(|| validation_configs::added(values, present)) {
-        Some(name) if !context.image.features.has_weir_formats_2() => {
-            let message = format!(
-                "{name} cannot be set dynamically while the upgrade can be rolled back: first run `weir cluster \
-                 features set weir.version=2`."
-            );
-            Err(Refusal::new(ErrorCode::InvalidConfig, message))
-        }
-        _ => Ok(()),
-    }
+    let features = &context.image.features;
+    let of_2 =
+        OF_WEIR_VERSION_2.into_iter().find(is_set).or_else(|| validation_configs::added(values, present));
+    let of_3 = OF_WEIR_VERSION_3.into_iter().find(is_set);
+    let (name, level) = match (of_2, of_3) {
+        (_, Some(name)) if !features.has_weir_formats_3() => (name, 3),
+        (Some(name), _) if !features.has_weir_formats_2() => (name, 2),
+        _ => return Ok(()),
+    };
+    let message = format!(
+        "{name} cannot be set dynamically while the upgrade can be rolled back: first run `weir cluster features set \
+         weir.version={level}`."
+    );
+    Err(Refusal::new(ErrorCode::InvalidConfig, message))
 }
 
 /// Rejects a cleanup policy that would delete a coordinator's state from its internal topic.
