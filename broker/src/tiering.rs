@@ -25,6 +25,7 @@ use metadata::{Image, Topic};
 use protocol::config::Value;
 use protocol::{InternalTopic, Uuid};
 use tiered::{CacheDir, TopicEntry, TransferLimits};
+use wire::client::ClientSecurity;
 
 use crate::cluster::controller_link::ControllerLink;
 use crate::partition::Partition;
@@ -41,7 +42,7 @@ const SEARCH_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const SMALL_CACHE_BYTES: u64 = 32 << 20;
 
 /// Runs until the broker stops.
-pub(crate) async fn run(logs: &LocalLogs, link: &Arc<ControllerLink>) {
+pub(crate) async fn run(logs: &LocalLogs, link: &Arc<ControllerLink>, _security: Option<ClientSecurity>) {
     let Some(store) = &logs.replicas.remote else { return warn_without_store(logs) };
     for dir in logs.log_dirs.all().filter(|dir| dir.is_usable()) {
         let path = dir.files.path().to_owned();

@@ -179,7 +179,7 @@ impl Broker {
         });
         self.keep_running("tiered storage", async |b| {
             b.ready().await;
-            tiering::run(&b.logs, &b.link).await;
+            tiering::run(&b.logs, &b.link, b.link_security.clone()).await;
         });
         self.keep_running("producer expiry", async |b| producer_expiry::run(&b.logs).await);
         self.keep_running("free space check", async |b| space_check::run(&b.logs).await);
