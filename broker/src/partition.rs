@@ -17,6 +17,7 @@ mod admin;
 mod append;
 mod checkpoint;
 mod cleaning;
+pub(crate) mod comparison;
 mod damage;
 mod failure;
 mod flushing;
@@ -139,6 +140,7 @@ struct State {
     checkpoint: checkpoint::Checkpoint,
     cleanup: cleaning::Cleanup,
     damages: damage::Damages,
+    comparisons: comparison::Comparisons,
     copy: mirrored::CopyFlow,
     tiers: tiers::Tiers,
     waiters: Waiters,
@@ -202,6 +204,7 @@ impl Partition {
             checkpoint: checkpoint::Checkpoint::new(&log),
             cleanup: cleaning::Cleanup::new(&mut log),
             damages: damage::Damages::default(),
+            comparisons: comparison::Comparisons::default(),
             copy: mirrored::CopyFlow::default(),
             tiers: tiers::Tiers::new(&log),
             waiters: Waiters::default(),

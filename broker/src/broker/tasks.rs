@@ -190,7 +190,9 @@ impl Broker {
         self.keep_running("log cleaner", async |b| {
             log_cleaner::run(&b.logs, &b.log_cleaner, &b.log_dir_moves).await;
         });
-        self.keep_running("scrub", async |b| crate::maintenance::scrub::run(&b.logs).await);
+        self.keep_running("scrub", async |b| {
+            crate::maintenance::scrub::run(&b.logs, b.link_security.clone()).await;
+        });
         self.keep_running("repairs", async |b| {
             Repairer::new(&b.logs, &b.log_cleaner, b.link_security.clone()).run().await;
         });

@@ -27,7 +27,7 @@ const STEP_BYTES_MIN: u64 = 64 << 10;
 const SUSPECT_BYTES_PER_SECOND: u64 = 16 << 20;
 
 /// Runs until the broker stops. Log dirs do not wait for each other.
-pub(crate) async fn run(logs: &LocalLogs) {
+pub(crate) async fn run(logs: &LocalLogs, _security: Option<wire::client::ClientSecurity>) {
     let dirs = logs.log_dirs.all().map(|dir| dir.files.path());
     join_all(dirs.map(|dir| join(scrub(logs, dir), check_suspects(logs, dir)))).await;
 }
