@@ -102,7 +102,7 @@ pub const CONTROLLER_PUBLISHED_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub const CONTROLLER_FETCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The longest wait of a metadata fetch.
 pub const CONTROLLER_FETCH_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The active controller resigns after this time without contact with a majority. Kafka uses 3 s.
+/// The active controller resigns after at least this time without contact with a majority. Kafka uses 3 s.
 pub const CONTROLLER_QUORUM_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// A controller that knows of no active controller holds DescribeCluster this long.
 pub const CONTROLLER_ELECTION_WAIT: Duration = Duration::from_secs(5);
@@ -110,7 +110,7 @@ pub const CONTROLLER_ELECTION_WAIT: Duration = Duration::from_secs(5);
 pub const CONTROLLER_OPERATION_TIMEOUT: Duration = Duration::from_secs(15);
 /// The write buffer of the key-value store that holds the metadata log.
 pub const CONTROLLER_KV_BUFFER_BYTES: usize = 4 * 1024 * 1024;
-/// A broker that loses its connection to the active controller is fenced unless it reconnects within this time.
+/// A broker whose connection has closed and whose listener is gone has at least this time to reconnect.
 pub const CONTROLLER_RECONNECT_WAIT: Duration = Duration::from_millis(100);
 /// How long a new active controller waits to hear from a broker that refuses connections.
 pub const CONTROLLER_PROBE_WAIT: Duration = Duration::from_secs(1);
@@ -163,7 +163,7 @@ pub const GROUP_RELOAD_WAIT: Duration = Duration::from_millis(100);
 
 // --- broker
 
-/// How long one request of a broker to a controller may take, connecting not included.
+/// `controller.quorum.request.timeout.ms`: the initial time-out of a request to a controller.
 pub const CONTROLLER_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// If a heartbeat has no response for this long, the broker also asks the other controllers, because the active one may
 /// hang and have been replaced. It waits at most half a heartbeat interval, so that its session does not expire.
