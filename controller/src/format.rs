@@ -35,11 +35,11 @@ use crate::raft::types::{Membership, RaftId, Voter};
 const VERSION: &str = "1";
 /// The version that a broker sets in a directory with tiered partitions. The content is the same.
 const TIERED_VERSION: &str = "2";
-const STARTED: &str = "controller.started";
+pub(crate) const STARTED: &str = "controller.started";
 /// The same file name as in Kafka.
-const BOOTSTRAP: &str = "bootstrap.checkpoint";
+pub(crate) const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// Kafka's file name for the checkpoint of an empty log.
-const FIRST_CHECKPOINT: &str = "00000000000000000000-0000000000.checkpoint";
+pub(crate) const FIRST_CHECKPOINT: &str = "00000000000000000000-0000000000.checkpoint";
 
 /// Why a metadata directory cannot be used.
 #[derive(Debug, thiserror::Error)]

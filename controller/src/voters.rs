@@ -484,7 +484,9 @@ async fn lead(node: &Node, metrics: &Metrics, members: &Members) {
             // The node has returned with a different directory id.
             || silence > ALIVE && others.any(|other| is_alive(metrics, other))
     };
-    let observer = stored.membership().learner_ids().find(|id| *id != node.id && is_expired(id));
+    let is_static = node.publisher.committed().image.features.level(KRAFT_VERSION) == 0;
+    let stays = |id: &RaftId| *id == node.id || is_static && id.is_vacancy();
+    let observer = stored.membership().learner_ids().find(|id| !stays(id) && is_expired(id));
     if let Some(observer) = observer.filter(|_| node.active().here) {
         tracing::info!(gone = %observer, "removing an observer that is not responding");
         if let Err(error) = node.forget(observer).await {
@@ -498,7 +500,10 @@ fn is_back(node: &Node, metrics: &Metrics, members: &Members, id: &RaftId) -> bo
     let voters = voters_of(metrics.membership_config.membership());
     let mut former = voters.iter().filter(|voter| voter.node == id.node);
     // Restore one voter at a time: with two missing, the voter set would no longer match the configuration.
-    let votes = |named: &i32| *named == id.node || voters.iter().any(|voter| voter.node == *named);
+    let votes = |named: &i32| {
+        let is_vacant = metrics.membership_config.membership().get_node(&RaftId::vacancy(*named)).is_some();
+        *named == id.node || is_vacant || voters.iter().any(|voter| voter.node == *named)
+    };
     node.voters.contains_key(&id.node)
         && node.voters.keys().all(votes)
         && decide::give_back_vote(&node.publisher.committed().image, &voters, *id).is_some()

@@ -60,7 +60,7 @@ pub use directories::assign_replicas_to_dirs;
 pub use documents::change_documents;
 pub use elections::{balance_leaders, elect_leaders, elect_missing_leaders};
 pub use partitions::create_partitions;
-pub use producer_ids::allocate_producer_ids;
+pub use producer_ids::{allocate_producer_ids, dated_producer_id};
 pub use reassignments::{alter_partition_reassignments, list_partition_reassignments};
 pub use scram_users::{alter_scram_credentials, scram_record};
 pub use tiering_configs::check_local_retention;

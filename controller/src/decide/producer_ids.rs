@@ -34,6 +34,11 @@ fn next_id(context: &Context<'_>, now_ms: i64) -> i64 {
     if !may_move || !has_store(context) {
         return next;
     }
+    dated_producer_id(now_ms)
+}
+
+/// An id above all that any cluster has given out until this time.
+pub fn dated_producer_id(now_ms: i64) -> i64 {
     DATED_IDS_MIN + now_ms.saturating_sub(DATED_IDS_FROM_MS).clamp(0, 1 << 48) * IDS_PER_MS
 }
 

@@ -20,6 +20,17 @@ pub struct RaftId {
     pub directory: Uuid,
 }
 
+impl RaftId {
+    /// Stands for a static voter that a forced quorum has dropped. It is a learner until that node returns.
+    pub(crate) fn vacancy(node: i32) -> RaftId {
+        RaftId { node, directory: Uuid::DIRECTORY_LOST }
+    }
+
+    pub(crate) fn is_vacancy(&self) -> bool {
+        *self == RaftId::vacancy(self.node)
+    }
+}
+
 impl fmt::Display for RaftId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.node, self.directory)
