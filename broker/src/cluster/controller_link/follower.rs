@@ -312,7 +312,7 @@ fn read_snapshot(link: &ControllerLink, bytes: Bytes, end_offset: i64) -> Result
 /// The changes to assume between images with no records between them: all topics, streams and brokers. Other config
 /// changes are detected by the image version.
 fn everything(before: &Image, after: &Image) -> Changes {
-    let mut changes = Changes { features: true, ..Changes::default() };
+    let mut changes = Changes { features: true, has_snapshot: true, ..Changes::default() };
     for topic in after.topics.iter() {
         changes.topics.insert(topic.id, topic.partitions.iter().map(|(index, _)| *index).collect());
     }
@@ -337,4 +337,5 @@ fn merge(changes: &mut Changes, later: Changes) {
     changes.brokers.extend(later.brokers);
     changes.configs.extend(later.configs);
     changes.features |= later.features;
+    changes.has_snapshot |= later.has_snapshot;
 }
