@@ -24,6 +24,8 @@ pub struct DiskFaults {
     /// The rate of jobs that are delayed by `stall`.
     pub stalls_per_million: u64,
     pub stall: Duration,
+    /// How much each sync delays the result of its job. Other jobs run meanwhile.
+    pub sync_time: Duration,
     /// No job of this directory runs while it is set.
     pub hung_dir: Option<PathBuf>,
     /// The rate of operations that fail with EIO.
@@ -43,6 +45,7 @@ impl Default for DiskFaults {
             delay_max: Duration::from_micros(200),
             stalls_per_million: 0,
             stall: Duration::from_millis(500),
+            sync_time: Duration::ZERO,
             hung_dir: None,
             write_errors_per_million: 0,
             read_errors_per_million: 0,
@@ -137,7 +140,15 @@ impl SimDisk {
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
         let (sender, result) = oneshot::channel();
-        self.push(Queued::Job(Box::new(move |fs| drop(sender.send(job(fs))))));
+        let node = Arc::clone(&self.node);
+        self.push(Queued::Job(Box::new(move |fs| {
+            let (output, syncing) = node.with_sync_time(|| job(fs));
+            let send_result = move || drop(sender.send(output));
+            if syncing.is_zero() {
+                return send_result();
+            }
+            node.executor.after(syncing, Some(node.life), send_result);
+        })));
         result.await.map_err(|_| DiskGone)
     }
 
@@ -193,15 +204,14 @@ impl SimDisk {
             Some(Queued::Sync(file, sender)) => {
                 // A sync covers only earlier writes. Later jobs may run before its result arrives.
                 let mut queue = self.dir.queue.lock().expect("the lock is never poisoned");
-                let result = if queue.has_failed {
-                    Err(io::Error::other("an earlier sync failed"))
-                } else {
-                    file.sync()
+                let (result, syncing) = match queue.has_failed {
+                    true => (Err(io::Error::other("an earlier sync failed")), Duration::ZERO),
+                    false => self.node.with_sync_time(|| file.sync()),
                 };
                 queue.has_failed = result.is_err();
                 drop(queue);
                 let send_result = move || drop(sender.send(result));
-                self.node.executor.after(self.node.delay(), Some(self.node.life), send_result);
+                self.node.executor.after(self.node.delay() + syncing, Some(self.node.life), send_result);
             }
             None => {}
         }
@@ -217,6 +227,15 @@ impl SimDisks {
 
     fn fs(&self) -> Fs {
         Fs(FsKind::Sim(SimFs::new(Arc::clone(&self.disk), Arc::clone(&self.executor), self.life)))
+    }
+
+    /// Runs `act`, and also returns how long its syncs take.
+    fn with_sync_time<T>(&self, act: impl FnOnce() -> T) -> (T, Duration) {
+        let disk = || self.disk.lock().expect("the lock is never poisoned");
+        let before = disk().syncs;
+        let output = act();
+        let disk = disk();
+        (output, disk.faults.sync_time * disk.syncs.wrapping_sub(before))
     }
 
     fn delay(&self) -> Duration {

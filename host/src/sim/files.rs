@@ -36,6 +36,8 @@ pub(crate) struct DiskState {
     pub(crate) crashed_in_job: Option<CrashKind>,
     /// Requests to drop the page cache have no effect: see `Node::keep_cache`.
     pub(crate) keeps_cache: bool,
+    /// Counts the syncs of files and directories.
+    pub(crate) syncs: u32,
 }
 
 pub(crate) type SharedDisk = Arc<Mutex<DiskState>>;
@@ -111,6 +113,7 @@ impl SimFs {
         if disk.crashed_in_job.is_some() {
             return Err(crashed());
         }
+        disk.syncs = disk.syncs.wrapping_add(u32::from(matches!(what, Operation::Sync)));
         match disk.operations_until_crash {
             Some((0, kind)) => {
                 disk.operations_until_crash = None;
