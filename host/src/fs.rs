@@ -118,6 +118,11 @@ impl Fs {
         either!(self, real::fs::room_bytes(path), s => Ok((s.capacity_bytes(), s.free_bytes())))
     }
 
+    /// The total and available inodes of the file system of `path`. The total is 0 if it has no such limit.
+    pub fn room_inodes(&self, path: &Path) -> io::Result<(u64, u64)> {
+        either!(self, real::fs::room_inodes(path), s => Ok(s.room_inodes()))
+    }
+
     pub fn read_to_end(&self, path: &Path) -> io::Result<Vec<u8>> {
         self.open(path, OpenMode::Read)?.read_to_end()
     }

@@ -64,6 +64,11 @@ pub(crate) fn room_bytes(path: &Path) -> io::Result<(u64, u64)> {
     Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
 }
 
+pub(crate) fn room_inodes(path: &Path) -> io::Result<(u64, u64)> {
+    let stat = operation(|| rustix::fs::statvfs(path))?;
+    Ok((stat.f_files, stat.f_favail))
+}
+
 pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {
     let stat = operation(|| rustix::fs::statvfs(path))?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))

@@ -37,6 +37,8 @@ pub struct DiskFaults {
     pub open_errors_per_million: u64,
     /// Writes beyond this fail with ENOSPC.
     pub capacity_bytes: u64,
+    /// Files and directories beyond this number fail with ENOSPC. 0 is unlimited.
+    pub capacity_inodes: u64,
 }
 
 impl Default for DiskFaults {
@@ -52,6 +54,7 @@ impl Default for DiskFaults {
             sync_errors_per_million: 0,
             open_errors_per_million: 0,
             capacity_bytes: u64::MAX,
+            capacity_inodes: 0,
         }
     }
 }

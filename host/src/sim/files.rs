@@ -59,6 +59,12 @@ impl DiskState {
             capacity => capacity.saturating_sub(self.tree.used_bytes()),
         }
     }
+
+    /// None without a limit.
+    fn free_inodes(&self) -> Option<u64> {
+        let capacity = self.faults.capacity_inodes;
+        (capacity > 0).then(|| capacity.saturating_sub(self.tree.used_inodes()))
+    }
 }
 
 /// A disk operation, as recorded in the trace.
@@ -157,7 +163,7 @@ impl SimFs {
             (Some(id), _) => id,
             (None, OpenMode::Read | OpenMode::ReadWrite) => return Err(not_found(path)),
             (None, OpenMode::Create | OpenMode::CreateNew) => {
-                if disk.free_bytes() == 0 {
+                if disk.free_bytes() == 0 || disk.free_inodes() == Some(0) {
                     return Err(no_space());
                 }
                 disk.tree.make(path, Inode::File(FileState::default()))?
@@ -169,7 +175,11 @@ impl SimFs {
     }
 
     pub(crate) fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.operation(Operation::Names, path)?.tree.make_dirs(path)
+        let mut disk = self.operation(Operation::Names, path)?;
+        if disk.free_inodes() == Some(0) && !disk.tree.is_dir(path) {
+            return Err(no_space());
+        }
+        disk.tree.make_dirs(path)
     }
 
     pub(crate) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -198,6 +208,11 @@ impl SimFs {
 
     pub(crate) fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.opening(Operation::Sync, path)?.tree.sync_dir(path)
+    }
+
+    pub(crate) fn room_inodes(&self) -> (u64, u64) {
+        let disk = self.disk.lock().expect("the lock is never poisoned");
+        (disk.faults.capacity_inodes, disk.free_inodes().unwrap_or(0))
     }
 
     pub(crate) fn capacity_bytes(&self) -> u64 {

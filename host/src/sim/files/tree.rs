@@ -252,6 +252,12 @@ impl Tree {
         used.sum()
     }
 
+    pub(super) fn used_inodes(&self) -> u64 {
+        let mut named = BTreeSet::new();
+        self.reach(&mut named, &|dir| dir.now.values().copied().collect());
+        named.len() as u64
+    }
+
     fn reach(&self, reached: &mut BTreeSet<InodeId>, children: &dyn Fn(&Dir) -> Vec<InodeId>) {
         let mut next = vec![ROOT];
         while let Some(id) = next.pop() {
