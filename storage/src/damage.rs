@@ -11,6 +11,8 @@ use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 
+use protocol::batch::HEADER_BYTES;
+
 /// Bytes of a segment that are not valid batches, and the offsets that they held.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is damaged at position {}; run `weir partition verify`", file.display(), positions.start)]
@@ -21,6 +23,11 @@ pub struct Damage {
 }
 
 impl Damage {
+    /// Whether the bytes of the batches are gone, and one unreadable header stands for them.
+    pub fn is_missing(&self) -> bool {
+        self.positions.end - self.positions.start == HEADER_BYTES as u64
+    }
+
     /// The damage that caused an error. Such an error is not a failure of the disk: all other batches stay usable.
     pub fn of(error: &io::Error) -> Option<&Damage> {
         error.get_ref()?.downcast_ref()

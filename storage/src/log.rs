@@ -18,11 +18,14 @@ mod check;
 mod clean;
 mod find;
 mod flush;
+mod gaps;
 mod hold;
+mod landmarks;
 mod list;
 mod lost_markers;
 mod open;
 mod patch;
+mod placeholders;
 mod read;
 mod records;
 mod recover;
@@ -50,6 +53,7 @@ use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
 use crate::segment::Segment;
 use crate::verification::Verifications;
+use landmarks::{Landmark, Landmarks};
 use unflushed::Unflushed;
 
 pub(crate) use append::marker_of;
@@ -58,6 +62,7 @@ pub use check::{Check, CheckPoint, Checked, Depth, IntactRange};
 pub use clean::{Cleanable, CleaningLags};
 pub use find::{FoundTimestamp, first_record};
 pub use flush::Flush;
+pub use gaps::Gap;
 pub use hold::{HeldSegment, Hold};
 pub(crate) use list::list_from;
 pub use list::{BatchList, ListedBatch};
@@ -145,6 +150,7 @@ pub struct Log {
     /// The offset up to which the log is compacted, or 0.
     cleaned_to: i64,
     unflushed: Unflushed,
+    landmarks: Landmarks,
     /// The range that a checkpoint may wrongly report as durable after a truncation.
     unsynced: Option<truncate::UnsyncedRange>,
     /// Bytes appended since the last producer snapshot.
@@ -454,6 +460,7 @@ impl Log {
         assert!(start.0 <= self.log_end_offset, "the log start is within the log");
         self.note_deleted_gaps(fs, start.0);
         self.guarded(|log| {
+            log.landmarks.set(fs, &log.dir, Landmark::LogStart, start.0)?;
             if start.0 >= log.local_log_start_offset {
                 log.set_tiered(fs, false)?;
             }
@@ -473,6 +480,8 @@ impl Log {
             return Ok(());
         }
         let base_offset = self.segments[keep_from].base_offset;
+        let landmark = if authority == Authority::Bucket { Landmark::LocalStart } else { Landmark::LogStart };
+        self.landmarks.raise(fs, &self.dir, landmark, base_offset)?;
         // Only this snapshot has the producer state of the deleted segments. Older snapshots become unusable.
         if let Some(snapshot) = producer_snapshot::file(fs, &self.dir, base_offset)? {
             snapshot.sync()?;

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use host::{File, Fs, OpenMode, lasting};
 use protocol::batch::{BatchHeader, HEADER_BYTES, NO_TIMESTAMP};
 
+pub(crate) use self::replace::Replacement;
 pub(crate) use self::search::Found;
 use crate::checker::Step;
 use crate::damage::Damage;
@@ -421,10 +422,15 @@ impl Segment {
     }
 
     /// Finds damaged transaction indexes. Returns the point from which batches must be read to rebuild them.
-    pub(crate) fn find_damaged_txn_indexes(fs: &Fs, segments: &mut [Segment]) -> io::Result<i64> {
+    pub(crate) fn find_damaged_txn_indexes(
+        fs: &Fs,
+        segments: &mut [Segment],
+        names: &[String],
+    ) -> io::Result<i64> {
         let mut from = i64::MAX;
         for segment in segments.iter_mut().rev() {
-            if segment.txn_index.find_damage(fs)? {
+            let has_checksum = names.binary_search(&file_name(segment.base_offset, "txncrc")).is_ok();
+            if segment.txn_index.find_damage(fs, has_checksum)? {
                 from = segment.base_offset;
             }
         }

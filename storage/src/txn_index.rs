@@ -4,6 +4,9 @@
 //!
 //! A fetch response for a read_committed consumer lists the aborted transactions that overlap the fetched range.
 //!
+//! A `.txncrc` file has the length and the checksum of the entries that were flushed. If the index does not begin with
+//! them, opening the log rebuilds it from the batches. So a stale or damaged `.txncrc` only costs time.
+//!
 //! Invariant: entries are ordered by last offset, which is in this segment. The first offset may be in an earlier one.
 
 use std::io;
@@ -64,16 +67,60 @@ pub(crate) struct TxnIndex {
     dirty: bool,
     /// The file is unchanged until it is fully rebuilt, because a partial one would be trusted after another crash.
     damaged: bool,
+    /// Of the whole file, if it is known.
+    checksum: Option<Checksum>,
+}
+
+/// The content of a `.txncrc` file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Checksum {
+    length: u32,
+    crc: u32,
+}
+
+impl Checksum {
+    fn append(self, bytes: &[u8]) -> Checksum {
+        let length = self.length.wrapping_add(bytes.len() as u32);
+        Checksum { length, crc: crc32c::crc32c_append(self.crc, bytes) }
+    }
+
+    /// None for a file that a power failure has emptied.
+    fn read(fs: &Fs, path: &Path) -> io::Result<Option<Checksum>> {
+        let both = fs.read_to_end(path)?.try_into().ok().map(u64::from_be_bytes);
+        Ok(both.map(|both| Checksum { length: (both >> 32) as u32, crc: both as u32 }))
+    }
+
+    fn write(self, fs: &Fs, path: &Path) -> io::Result<()> {
+        let both = u64::from(self.length) << 32 | u64::from(self.crc);
+        fs.open(path, OpenMode::Create)?.write_all_at(&both.to_be_bytes(), 0)
+    }
+
+    fn is_start_of(self, bytes: &[u8]) -> bool {
+        bytes.get(..self.length as usize).is_some_and(|start| Checksum::default().append(start) == self)
+    }
 }
 
 impl TxnIndex {
     pub(crate) fn new(dir: &Arc<Path>, base_offset: i64, exists: bool) -> TxnIndex {
         let last_offset_max = if exists { i64::MAX } else { -1 };
-        TxnIndex { dir: Arc::clone(dir), base_offset, exists, last_offset_max, dirty: false, damaged: false }
+        let (dir, checksum) = (Arc::clone(dir), (!exists).then(Checksum::default));
+        TxnIndex { dir, base_offset, exists, last_offset_max, dirty: false, damaged: false, checksum }
     }
 
     pub(crate) fn path(&self) -> PathBuf {
         self.dir.join(file_name(self.base_offset, "txnindex"))
+    }
+
+    pub(crate) fn checksum_path(&self) -> PathBuf {
+        self.dir.join(file_name(self.base_offset, "txncrc"))
+    }
+
+    fn write_checksum(&mut self, fs: &Fs) -> io::Result<()> {
+        let checksum = match self.checksum {
+            Some(checksum) => checksum,
+            None => Checksum::default().append(&fs.read_to_end(&self.path())?),
+        };
+        self.checksum.insert(checksum).write(fs, &self.checksum_path())
     }
 
     pub(crate) fn exists(&self) -> bool {
@@ -137,6 +184,7 @@ impl TxnIndex {
         let file = fs.open(&self.path(), OpenMode::Create)?;
         let end = file.len()? / ENTRY_BYTES as u64 * ENTRY_BYTES as u64;
         file.write_all_at(&aborted.to_bytes(), end)?;
+        self.checksum = self.checksum.map(|checksum| checksum.append(&aborted.to_bytes()));
         self.last_offset_max = self.last_offset_max.max(aborted.last_offset);
         self.dirty = true;
         Ok(!std::mem::replace(&mut self.exists, true))
@@ -149,8 +197,8 @@ impl TxnIndex {
         }
         let keep = self.count_valid(&self.entries(fs)?, offset);
         fs.open(&self.path(), OpenMode::ReadWrite)?.set_len((keep * ENTRY_BYTES) as u64)?;
-        self.dirty = true;
-        Ok(())
+        (self.dirty, self.checksum) = (true, None);
+        self.write_checksum(fs)
     }
 
     /// Counts the leading entries that are valid, in order, and have a marker below `offset`.
@@ -167,15 +215,22 @@ impl TxnIndex {
     }
 
     /// Whether the file is damaged or empty and must be rebuilt from the batches. It counts as empty until `replace`.
-    pub(crate) fn find_damage(&mut self, fs: &Fs) -> io::Result<bool> {
-        if !self.exists {
+    pub(crate) fn find_damage(&mut self, fs: &Fs, has_checksum: bool) -> io::Result<bool> {
+        if !self.exists && !has_checksum {
             return Ok(false);
         }
-        let length = fs.open(&self.path(), OpenMode::Read)?.len()?;
-        let entries = self.entries(fs)?;
+        let bytes = if self.exists { fs.read_to_end(&self.path())? } else { Vec::new() };
+        let stored = if has_checksum { Checksum::read(fs, &self.checksum_path())? } else { None };
+        let entries: Vec<_> = bytes.chunks_exact(ENTRY_BYTES).map(AbortedTransaction::from_bytes).collect();
         self.last_offset_max = entries.last().map_or(-1, |last| last.last_offset);
         let valid_bytes = self.count_valid(&entries, i64::MAX) * ENTRY_BYTES;
-        self.damaged = valid_bytes == 0 || valid_bytes as u64 != length;
+        self.damaged = valid_bytes == 0
+            || valid_bytes != bytes.len()
+            || stored.is_some_and(|stored| !stored.is_start_of(&bytes));
+        self.checksum = Some(Checksum::default().append(&bytes));
+        if stored.is_none() && !self.damaged {
+            self.write_checksum(fs)?;
+        }
         if self.damaged {
             tracing::warn!(file = %self.path().display(), "rebuilding an empty or damaged transaction index");
         }
@@ -188,11 +243,14 @@ impl TxnIndex {
 
     /// Durably replaces a damaged index with a complete one.
     pub(crate) fn replace(&mut self, fs: &Fs, aborted: &[AbortedTransaction]) -> io::Result<()> {
+        let entries: Vec<u8> = aborted.iter().flat_map(|aborted| aborted.to_bytes()).collect();
+        self.checksum = Some(Checksum::default().append(&entries));
         if aborted.is_empty() {
-            fs.remove_file(&self.path())?;
+            let paths = [self.path(), self.checksum_path()];
+            paths.iter().filter(|path| fs.exists(path)).try_for_each(|path| fs.remove_file(path))?;
         } else {
-            let entries: Vec<u8> = aborted.iter().flat_map(|aborted| aborted.to_bytes()).collect();
             fs.atomic_write(&self.path(), &entries)?;
+            self.write_checksum(fs)?;
         }
         self.last_offset_max = aborted.last().map_or(-1, |last| last.last_offset);
         (self.exists, self.dirty, self.damaged) = (!aborted.is_empty(), false, false);
@@ -207,8 +265,12 @@ impl TxnIndex {
         Ok(())
     }
 
-    /// The file, if it is not known to be durable.
-    pub(crate) fn unsynced(&self, fs: &Fs) -> io::Result<Option<File>> {
-        if self.dirty { fs.open(&self.path(), OpenMode::ReadWrite).map(Some) } else { Ok(None) }
+    /// The file, if it is not known to be durable. The caller syncs it, so this also writes the checksum.
+    pub(crate) fn unsynced(&mut self, fs: &Fs) -> io::Result<Option<File>> {
+        if !self.dirty {
+            return Ok(None);
+        }
+        self.write_checksum(fs)?;
+        fs.open(&self.path(), OpenMode::ReadWrite).map(Some)
     }
 }

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use host::Backoff;
-use protocol::batch::HEADER_BYTES;
 use protocol::messages::DescribeProducersRequest;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::{ErrorCode, stored_batches};
@@ -219,9 +218,7 @@ impl Repairer {
         for source in available {
             unasked = self.take_from(source, partition, &mut with_gaps, true).await.err().or(unasked);
         }
-        // A partial repair leaves one unreadable header. Its size says nothing about the lost batches.
-        let has_original_size = damage.positions.end - damage.positions.start != HEADER_BYTES as u64;
-        if with_gaps.is_exact() && has_original_size || self.logs.settings(partition, &image).compacted {
+        if with_gaps.is_exact() && !damage.is_missing() || self.logs.settings(partition, &image).compacted {
             *patch = with_gaps;
         }
         if unasked.is_none() {

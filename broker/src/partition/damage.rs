@@ -80,6 +80,8 @@ pub(super) struct Damages {
     attempt: Option<watch::Sender<()>>,
     /// See `is_restoring`.
     restores_until: Option<Instant>,
+    /// No source had the known damage at the last attempt.
+    has_no_copy: bool,
     /// Held during a repair.
     pub(super) turn: Option<Arc<tokio::sync::Mutex<()>>>,
 }
@@ -164,6 +166,7 @@ impl Partition {
                 "found damaged records; check the disk of this log dir"
             );
             self.dir_damage().found.fetch_add(1, Ordering::Relaxed);
+            self.state().damages.has_no_copy = false;
             self.request_repair();
         }
     }
@@ -197,7 +200,23 @@ impl Partition {
 
     /// Ends `is_restoring`, because all sources have supplied what they have.
     pub fn end_restoring(&self) {
-        self.state().damages.restores_until = None;
+        let damages = &mut self.state().damages;
+        (damages.restores_until, damages.has_no_copy) = (None, !damages.known.is_empty());
+    }
+
+    /// Where consumers begin: at the log start, or after first segments that are lost and have no other copy.
+    pub(super) fn first_readable(&self, log_start: Offset) -> Offset {
+        let damages = &self.state().damages;
+        let is_lost = |damage: &&Damage| damages.has_no_copy && damage.is_missing();
+        damages.known.iter().filter(is_lost).fold(log_start, |first, damage| {
+            if damage.offsets.contains(&first.0) { Offset(damage.offsets.end) } else { first }
+        })
+    }
+
+    /// Turns gaps at the ends of closed segments into damage, and requests their repair. Call it if another copy has
+    /// records among the offsets. Returns false if they overlap no such gap.
+    pub async fn note_missing(self: &Arc<Self>, offsets: Range<i64>) -> io::Result<bool> {
+        self.mend(move |fs, log| log.note_missing(fs, offsets)).await
     }
 
     /// Repeats the request for a repair, if there is one.

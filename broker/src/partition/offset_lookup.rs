@@ -152,7 +152,8 @@ impl Partition {
         };
         let at = |offset: Offset| Some(named(offset, log.leader_epoch_of(offset)));
         let found = match query {
-            OffsetQuery::Earliest => at(start),
+            OffsetQuery::Earliest if isolation == Isolation::LogEnd => at(start),
+            OffsetQuery::Earliest => at(self.first_readable(start).min(readable_end)),
             OffsetQuery::EarliestLocal => at(local),
             OffsetQuery::LatestTiered if is_tiered && copied_end() > start => at(Offset(copied_end().0 - 1)),
             OffsetQuery::EarliestPendingUpload if is_tiered => at(copied_end()),

@@ -100,7 +100,7 @@ impl Partition {
         Ok(is_done)
     }
 
-    async fn mend<T: Send + 'static>(
+    pub(super) async fn mend<T: Send + 'static>(
         self: &Arc<Self>,
         job: impl FnOnce(&Fs, &mut Log) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {

@@ -122,7 +122,8 @@ fn take_away(
     }
     for segment in &segments {
         let indexes = [segment.offset_index.path(), segment.time_index.path(), segment.txn_index.path()];
-        for path in indexes.iter().filter(|path| fs.exists(path)) {
+        let checksum = segment.txn_index.exists().then(|| segment.txn_index.checksum_path());
+        for path in indexes.iter().chain(&checksum).filter(|path| fs.exists(path)) {
             away(path)?;
         }
     }

@@ -16,7 +16,7 @@ use std::io;
 use host::Fs;
 use protocol::ids::Offset;
 
-use super::Log;
+use super::{Landmark, Log};
 use crate::cleaner::{CleanedSegment, Cleaning, CleaningRules, Plan, ProducerEnd, Source, cleaning_dir};
 use crate::deletion::{Authority, segments};
 use crate::producer_snapshot;
@@ -24,7 +24,7 @@ use crate::producer_state::Producer;
 use crate::segment::{Existing, Segment, file_name};
 
 /// The suffixes of a segment's files. The log comes first, because indexes are useless without it.
-pub(super) const SUFFIXES: [&str; 4] = ["log", "index", "timeindex", "txnindex"];
+pub(super) const SUFFIXES: [&str; 5] = ["log", "index", "timeindex", "txnindex", "txncrc"];
 pub(super) const SWAP: &str = ".swap";
 
 /// Compaction lags. A record's age counts from its append time, because clients can set any timestamp.
@@ -199,6 +199,8 @@ impl Log {
             }
             // The sources are durable, so any later gap at their ends is caused by compaction.
             log.unflushed.forget_below(fs, &log.dir, log.recovery_point)?;
+            let end_offset = log.end_of_segment(first + cleaned.sources.len() - 1);
+            log.landmarks.raise(fs, &log.dir, Landmark::Compacted, end_offset)?;
             let from = cleaning_dir(&log.dir);
             let mut existing = Vec::new();
             for name in SUFFIXES.map(|suffix| file_name(base_offset, suffix)) {
@@ -213,7 +215,7 @@ impl Log {
                 Existing::of(base_offset, |name| existing.contains(name)),
             );
             segment.size_bytes = cleaned.size_bytes;
-            segment.end_offset = log.end_of_segment(first + cleaned.sources.len() - 1);
+            segment.end_offset = end_offset;
             log.swaps += 1;
             segment.mark_durable(cleaned.size_bytes);
             let removed = log.segments.splice(first..first + cleaned.sources.len(), [segment]).collect();

@@ -1,5 +1,7 @@
 //! Opens a log. Its files are trusted after a clean shutdown; `recover` checks them after a crash.
 
+mod load;
+mod losses;
 mod swaps;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -9,23 +11,22 @@ use std::sync::Arc;
 
 use host::{Fs, OpenMode};
 use protocol::Uuid;
-use protocol::batch::{Batch, BatchHeader, HEADER_BYTES};
+use protocol::batch::{Batch, BatchHeader};
 use protocol::ids::Offset;
 
+use self::load::{Found, Recovered};
 use super::append::marker_of;
-use super::recover::{self, Recovery};
-use super::truncate::{self, UnsyncedRange};
-use super::unflushed::Unflushed;
-use super::{Log, LogConfig, tiered};
+use super::landmarks::{Landmark, Landmarks};
+use super::recover::Recovery;
+use super::{Log, LogConfig};
 use crate::append_times::AppendTimes;
 use crate::checker::Step;
 use crate::deletion::Authority;
 use crate::deletion::segments::Fate;
-use crate::leader_epochs::LeaderEpochs;
 use crate::partition_metadata;
 use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
-use crate::segment::{Existing, Segment};
+use crate::segment::Segment;
 use crate::txn_index::AbortedTransaction;
 use crate::verification::Verifications;
 
@@ -119,45 +120,31 @@ impl Log {
 
     fn open_files(fs: &Fs, files: &LogFiles, config: &LogConfig, now_ms: i64) -> io::Result<Log> {
         let dir: Arc<Path> = Arc::from(files.dir.as_path());
-        let mut names = swaps::finish(fs, &dir)?;
-        names.sort();
-        let mut segments = load_segments(fs, &dir, &names)?;
-        let unflushed = Unflushed::of(&names);
+        // Each of the three kinds of loss can need another pass.
+        let mut passes = (0..4).map(|_| Recovered::load(fs, &dir, files, config));
+        let loaded = passes.find_map(Result::transpose);
+        let loaded =
+            loaded.unwrap_or_else(|| Err(io::Error::other("cannot mark the lost offsets of the log")))?;
+        let Recovered { found, recovery, is_clean, unsynced, recovery_point } = loaded;
+        let Found { names, segments, unflushed, mut landmarks, mut leader_epochs, is_tiered, is_new } = found;
+        let Recovery { from, log_end_offset, checked_bytes, .. } = recovery;
+        leader_epochs.truncate_from_end(log_end_offset);
         // Removing a large file is slow, so opening the log does not wait for it.
         let deleted =
             names.iter().filter(|name| name.ends_with(".deleted")).map(|name| dir.join(name)).collect();
-        let is_new = segments.is_empty();
-        if is_new {
-            segments.push(Segment::create(fs, &dir, files.log_start_offset)?);
-        }
-        let mut leader_epochs = LeaderEpochs::load(fs, &dir.join("leader-epoch-checkpoint"))?;
-        // Records without a leader epoch mean that the log was not closed, so it needs recovery.
-        let has_records = segments.iter().any(|segment| segment.size_bytes > 0);
-        let is_clean = files.clean && (leader_epochs.latest().is_some() || !has_records);
-        let unsynced = if is_clean { None } else { UnsyncedRange::read(fs, &dir, files.recovery_point)? };
-        let recovery_point =
-            unsynced.map_or(files.recovery_point, |unsynced| files.recovery_point.min(unsynced.from));
-        let lost_aborts_from = Segment::find_damaged_txn_indexes(fs, &mut segments)?;
-        let durable_end = durable_end(files, recovery_point, &names, &segments, &unflushed);
-        mark_emptied_segments(fs, &mut segments, durable_end)?;
-        leader_epochs.find_lost(fs, &mut segments, recovery_point.max(durable_end))?;
-        let place = recover::Place { dir: &dir, recovery_point, durable_end, unflushed: &unflushed };
-        let recover = if is_clean { recover::load_active } else { recover::recover };
-        let recovery = recover(fs, place, &mut segments, &mut leader_epochs, config)?;
-        if !is_clean {
-            truncate::finish_cut(fs, &dir, segments.last_mut().expect("a log has a segment"), unsynced)?;
-        }
-        let Recovery { from, log_end_offset, checked_bytes, .. } = recovery;
-        leader_epochs.truncate_from_end(log_end_offset);
-        let local_start = files.log_start_offset.max(segments[0].base_offset);
-        let is_tiered = names.iter().any(|name| name == tiered::MARK);
+        let first_end = segments.get(1).map_or(log_end_offset, |second| second.base_offset - 1);
+        let start = log_start(files, &landmarks, first_end);
+        let local_start = start.max(segments[0].base_offset);
+        let log_start_offset = if is_tiered { start } else { local_start };
+        landmarks.set(fs, &dir, Landmark::LogStart, log_start_offset)?;
+        landmarks.set(fs, &dir, Landmark::LocalStart, if is_tiered { segments[0].base_offset } else { 0 })?;
         let recovery_point = if is_clean { log_end_offset } else { recovery_point };
         let append_times = AppendTimes::read(fs, &dir, Offset(log_end_offset))?;
         let mut log = Log {
             dir,
             topic_id: None,
             segments,
-            log_start_offset: if is_tiered { files.log_start_offset } else { local_start },
+            log_start_offset,
             local_log_start_offset: local_start,
             is_tiered,
             log_end_offset,
@@ -178,13 +165,14 @@ impl Log {
             lacks_producer_batches: false,
             cleaned_to: files.cleaned_to.min(log_end_offset),
             unflushed,
+            landmarks,
             unsynced,
             bytes_since_snapshot: 0,
             recovered_bytes: checked_bytes,
             deleted,
             append_times,
         };
-        log.bring_up_to_date(fs, files, is_clean, from.min(lost_aborts_from))?;
+        log.bring_up_to_date(fs, files, is_clean, from)?;
         Ok(log)
     }
 
@@ -303,68 +291,9 @@ pub(super) fn replay_segment(
     Ok(aborted)
 }
 
-/// The offset below which all batches were durable, so that an invalid one is damage and not the effect of a crash. The
-/// checkpoint may be old or lost, so the files are consulted too.
-fn durable_end(
-    files: &LogFiles,
-    recovery_point: i64,
-    names: &[String],
-    segments: &[Segment],
-    unflushed: &Unflushed,
-) -> i64 {
-    let bases = segments.iter().map(|segment| segment.base_offset);
-    let flushed =
-        bases.take_while(|base| *base == segments[0].base_offset || !unflushed.contains(*base)).last();
-    // Closing a log writes a snapshot at its end.
-    let closed = producer_snapshot::list(names).pop().filter(|_| files.clean);
-    let end = flushed.max(closed).map_or(recovery_point, |end| end.max(recovery_point));
-    // A recovery point at the log start does not mean that anything was flushed.
-    if end > files.log_start_offset { end } else { 0 }
-}
-
-/// An empty segment looks like a result of compaction, unless its time index shows that it had batches. Such a file gets
-/// an unreadable header, so that readers find damage and the broker repairs it.
-fn mark_emptied_segments(fs: &Fs, segments: &mut [Segment], durable_end: i64) -> io::Result<()> {
-    let closed = segments.len() - 1;
-    for segment in
-        segments[..closed].iter_mut().filter(|one| one.size_bytes == 0 && one.end_offset <= durable_end)
-    {
-        let time_index = segment.path().with_extension("timeindex");
-        if fs.exists(&time_index) && fs.read_to_end(&time_index)?.iter().any(|byte| *byte != 0) {
-            let file = fs.open(&segment.path(), OpenMode::ReadWrite)?;
-            file.write_all_at(&[0; HEADER_BYTES], 0)?;
-            file.sync()?;
-            (segment.size_bytes, segment.inherited_bytes) = (HEADER_BYTES as u64, HEADER_BYTES as u64);
-            segment.mark_durable(segment.size_bytes);
-        }
-    }
-    Ok(())
-}
-
-/// Loads the existing segments. `names` is the sorted listing of the log's directory.
-fn load_segments(fs: &Fs, dir: &Arc<Path>, names: &[String]) -> io::Result<Vec<Segment>> {
-    for name in names.iter().filter(|name| name.ends_with(".tmp")) {
-        fs.remove_file(&dir.join(name))?;
-    }
-    let is_orphan = |name: &String| {
-        let base = [".index", ".timeindex", ".txnindex"].iter().find_map(|suffix| name.strip_suffix(suffix));
-        base.is_some_and(|base| names.binary_search(&format!("{base}.log")).is_err())
-    };
-    for orphan in names.iter().filter(|name| is_orphan(name)) {
-        fs.remove_file(&dir.join(orphan))?;
-    }
-    let mut segments: Vec<Segment> = Vec::with_capacity(1);
-    for base in names.iter().filter_map(|n| n.strip_suffix(".log")?.parse::<i64>().ok()) {
-        let mut segment =
-            Segment::new(dir, base, Existing::of(base, |name| names.binary_search(name).is_ok()));
-        segment.size_bytes = segment.log_file(fs)?.len()?;
-        segment.mark_durable(segment.size_bytes);
-        segment.release();
-        segment.inherited_bytes = segment.size_bytes;
-        if let Some(previous) = segments.last_mut() {
-            previous.end_offset = base;
-        }
-        segments.push(segment);
-    }
-    Ok(segments)
+/// The log start. A number without a checksum counts only up to `first_end`, where it would delete a file.
+fn log_start(files: &LogFiles, landmarks: &Landmarks, first_end: i64) -> i64 {
+    let unchecked = if files.is_foreign { files.log_start_offset } else { landmarks.get(Landmark::LogStart) };
+    let checked = if files.is_foreign { 0 } else { files.log_start_offset };
+    if unchecked <= first_end { checked.max(unchecked) } else { checked }
 }

@@ -24,6 +24,7 @@ use crate::checker::{Checker, Cursor, Extent};
 use crate::damage::Damage;
 use crate::leader_epochs::{epoch_in, has_listed_epoch};
 use crate::scan::READ_BYTES;
+use crate::segment::Replacement;
 use crate::txn_index::AbortedTransaction;
 
 /// A patch stops growing at this size. The next one continues.
@@ -31,6 +32,8 @@ const PATCH_BYTES_MAX: u64 = 64 << 20;
 /// Discarded offsets get an empty batch each, so that every replica's log end is a batch boundary. Beyond this number,
 /// they share batches.
 const EMPTY_BATCHES_MAX: i64 = 100_000;
+
+const INDEX_INTERVAL_BYTES: u64 = 4096;
 
 /// The batches that replace a damaged range.
 #[derive(Clone, Debug)]
@@ -45,6 +48,8 @@ pub struct Patch {
     pub(super) first_offset: i64,
     /// This log's aborted transactions among the damaged offsets.
     pub(super) aborted: Vec<AbortedTransaction>,
+    /// The aborted transactions of other copies whose markers were lost here, perhaps with their index.
+    pub(super) adopted: BTreeMap<i64, AbortedTransaction>,
     /// By the first offset that each covers.
     pub(super) pieces: BTreeMap<i64, Piece>,
     /// The markers that `discard` writes instead of empty batches, by offset.
@@ -58,12 +63,13 @@ pub(super) struct Piece {
     batches: Vec<(Batch, bool)>,
 }
 
-fn is_aborted(aborted: &[AbortedTransaction], header: &BatchHeader) -> bool {
-    let holds = |t: &AbortedTransaction| {
+/// The aborted transaction that a batch or marker belongs to.
+fn aborted_with(aborted: &[AbortedTransaction], header: &BatchHeader) -> Option<AbortedTransaction> {
+    let holds = |t: &&AbortedTransaction| {
         t.producer_id == header.producer_id.0
-            && (t.first_offset..t.last_offset).contains(&header.base_offset.0)
+            && (t.first_offset..=t.last_offset).contains(&header.base_offset.0)
     };
-    header.is_transactional() && !header.is_control() && aborted.iter().any(holds)
+    header.is_transactional().then(|| aborted.iter().find(holds).copied())?
 }
 
 impl Patch {
@@ -179,7 +185,7 @@ impl Patch {
                     gap_end = if base >= end { end } else { piece.end_offset };
                     break;
                 }
-                let is_removed = is_aborted(&range.aborted, header) && !is_aborted(&self.aborted, header);
+                let is_removed = !self.knows_outcome(range, header);
                 piece.end_offset = next;
                 piece.batches.push((batch, is_removed));
             }
@@ -190,6 +196,26 @@ impl Patch {
                 self.pieces.insert(start, piece);
             }
         }
+    }
+
+    /// False for a batch of an aborted transaction that compaction has removed from this log.
+    fn knows_outcome(&mut self, range: &IntactRange, header: &BatchHeader) -> bool {
+        let Some(theirs) = aborted_with(&range.aborted, header) else { return true };
+        if aborted_with(&self.aborted, header).is_some() {
+            return true;
+        }
+        let is_lost = self.damage.is_missing() && self.damage.offsets.contains(&theirs.last_offset);
+        if is_lost {
+            // The last stable offset is not known. A low one only makes searches longer.
+            self.adopted.insert(theirs.last_offset, AbortedTransaction { last_stable_offset: 0, ..theirs });
+        }
+        is_lost || header.is_control()
+    }
+
+    /// The offset after the last batch, if the patch is complete and has no batch for its last offsets.
+    pub(super) fn gap_start(&self) -> Option<i64> {
+        let next = self.headers().last().map_or(self.damage.offsets.start, |last| last.next_offset().0);
+        Some(next).filter(|next| *next < self.damage.offsets.end && self.missing().is_empty())
     }
 
     /// Replaces the missing offsets within a range by empty batches. Returns those offsets. A batch with intact records
@@ -228,9 +254,8 @@ impl Patch {
 
     /// The new bytes, and the damage that remains among them. Missing offsets become an unreadable header, so that they
     /// do not look like a gap.
-    pub(super) fn encode(&self) -> (Vec<u8>, Vec<Damage>) {
-        let mut bytes = Vec::new();
-        let mut rest = Vec::new();
+    pub(super) fn encode(&self) -> Replacement {
+        let (mut bytes, mut rest, mut index) = (Vec::new(), Vec::new(), Vec::<(i64, u64)>::new());
         let is_exact = self.is_exact();
         let mut missing = self.missing().into_iter().peekable();
         let end = Piece { end_offset: i64::MAX, batches: Vec::new() };
@@ -242,6 +267,10 @@ impl Patch {
                 bytes.extend_from_slice(&[0; HEADER_BYTES]);
             }
             for (batch, is_removed) in &piece.batches {
+                let position = self.damage.positions.start + bytes.len() as u64;
+                if position > index.last().map_or(0, |(_, last)| *last) + INDEX_INTERVAL_BYTES {
+                    index.push((batch.header.last_offset().0, position));
+                }
                 // Without its entry in the index, an aborted batch would count as committed.
                 if *is_removed && !is_exact {
                     bytes.extend_from_slice(&batch.header.emptied().to_bytes());
@@ -251,7 +280,7 @@ impl Patch {
                 }
             }
         }
-        (bytes, rest)
+        Replacement { bytes, rest, index }
     }
 }
 

@@ -5,8 +5,8 @@
 //!                                 '- from the last index entry below the recovery point
 //!
 //! The log ends before the first invalid batch, or before the first gap that a power failure left between two segments
-//! (`unflushed`). All later data is removed. An invalid batch that is known to have been durable is damage instead: it
-//! stays for a repair, and so do the batches after it.
+//! (`unflushed`). All later data is removed, or set aside if it has committed batches. An invalid batch
+//! that is known to have been durable is damage instead: it stays for a repair, and so do the batches after it.
 //!
 //! Data after the recovery point is read from the disk, not from the page cache. A sync that failed before the restart
 //! leaves unwritten pages that are marked clean. Recovery would accept them, the next sync would succeed, and the next
@@ -26,12 +26,15 @@ use host::{Fs, OpenMode};
 
 use super::LogConfig;
 use super::unflushed::Unflushed;
-use crate::checker::{Checker, Cursor, Step};
+use crate::checker::{Checker, Cursor, Extent, Step};
 use crate::deletion::Authority;
 use crate::deletion::segments::{self, Fate};
 use crate::leader_epochs::LeaderEpochs;
 use crate::scan::{self, Located, READ_BYTES, SCAN_BYTES};
 use crate::segment::Segment;
+
+/// How far recovery looks for intact batches after an invalid one.
+const SEARCH_BYTES_MAX: u64 = 16 << 20;
 
 /// The result of a recovery.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +55,8 @@ pub(super) struct Place<'a> {
     pub(super) recovery_point: i64,
     /// The batches below this offset were durable.
     pub(super) durable_end: i64,
+    /// The batches below this offset were committed.
+    pub(super) high_watermark: i64,
     pub(super) unflushed: &'a Unflushed,
 }
 
@@ -78,7 +83,7 @@ pub(super) fn recover(
 ) -> io::Result<Recovery> {
     // Start at the segment of the last record below the recovery point. Indexes that an earlier recovery rebuilt may
     // not be durable, even if the recovery point is at the end of the segment.
-    let Place { dir, recovery_point, durable_end, unflushed } = place;
+    let Place { recovery_point, unflushed, .. } = place;
     let first = segments.partition_point(|s| s.base_offset < recovery_point).saturating_sub(1);
     let base_offset = segments[first].base_offset;
     let mut found =
@@ -88,12 +93,12 @@ pub(super) fn recover(
         let segment = &mut segments[at];
         let is_lost = found.is_cut || unflushed.contains(segment.base_offset);
         if at > first && segment.base_offset != found.log_end_offset && is_lost {
-            remove_behind_hole(fs, dir, segments.split_off(at))?;
+            remove_behind_hole(fs, place, segments.split_off(at))?;
             break;
         }
         distrust_indexes(fs, segment)?;
         let from = if at == first { recovery_point } else { segment.base_offset };
-        let part = recover_segment(fs, segment, (from, durable_end), epochs, config)?;
+        let part = recover_segment(fs, segment, (from, place), epochs, config)?;
         found.log_end_offset = part.log_end_offset;
         found.checked_bytes += part.checked_bytes;
         found.is_cut = part.is_cut;
@@ -106,7 +111,17 @@ pub(super) fn recover(
     Ok(found)
 }
 
-fn remove_behind_hole(fs: &Fs, dir: &Path, mut segments: Vec<Segment>) -> io::Result<()> {
+impl Place<'_> {
+    /// What happens to intact batches from an offset on, which follow the end of the log.
+    fn fate_from(&self, fs: &Fs, offset: i64) -> io::Result<Fate> {
+        if offset < self.high_watermark {
+            return Fate::set_aside(fs, self.dir, offset..self.high_watermark);
+        }
+        Ok(Fate::Deleted(Authority::UncommittedTail))
+    }
+}
+
+fn remove_behind_hole(fs: &Fs, place: Place<'_>, mut segments: Vec<Segment>) -> io::Result<()> {
     for segment in &segments {
         tracing::warn!(
             base_offset = segment.base_offset,
@@ -114,8 +129,10 @@ fn remove_behind_hole(fs: &Fs, dir: &Path, mut segments: Vec<Segment>) -> io::Re
             "removed a segment beyond the recovered end of the log"
         );
     }
+    let first = segments.iter().find(|segment| segment.size_bytes > 0);
+    let fate = place.fate_from(fs, first.map_or(i64::MAX, |first| first.base_offset))?;
     segments.reverse();
-    segments::remove(fs, dir, segments, &Fate::Deleted(Authority::UncommittedTail))
+    segments::remove(fs, place.dir, segments, &fate)
 }
 
 /// Drops a segment's indexes from the page cache, so that they are read from the disk.
@@ -132,11 +149,11 @@ fn distrust_indexes(fs: &Fs, segment: &mut Segment) -> io::Result<()> {
 fn recover_segment(
     fs: &Fs,
     segment: &mut Segment,
-    (from, flushed_end): (i64, i64),
+    (from, place): (i64, Place<'_>),
     epochs: &mut Epochs<'_>,
     config: &LogConfig,
 ) -> io::Result<Recovery> {
-    let length = segment.size_bytes;
+    let (length, flushed_end) = (segment.size_bytes, place.durable_end);
     let (position, believed_end) = believed(fs, segment, from)?;
     let is_whole =
         read_batches(fs, segment, Cursor::new(position, believed_end), flushed_end, epochs, config)?;
@@ -151,7 +168,9 @@ fn recover_segment(
             cut_bytes = length - end,
             "truncated the incomplete end of a segment"
         );
-        segment.truncate(fs, end, next, &Fate::Deleted(Authority::UncommittedTail))?;
+        let has_more = next < place.high_watermark && is_followed_by_batch(fs, segment, length)?;
+        let fate = place.fate_from(fs, if has_more { next } else { i64::MAX })?;
+        segment.truncate(fs, end, next, &fate)?;
     }
     segment.mark_dirty();
     Ok(Recovery {
@@ -160,6 +179,15 @@ fn recover_segment(
         checked_bytes: end - position,
         is_cut: end < length || !is_whole,
     })
+}
+
+/// Whether an intact batch follows the invalid one at which a segment now ends. `length` is that of its file.
+fn is_followed_by_batch(fs: &Fs, segment: &mut Segment, length: u64) -> io::Result<bool> {
+    let start = Cursor::new(segment.size_bytes, segment.end_offset);
+    let size_bytes = length.min(start.position + SEARCH_BYTES_MAX);
+    let extent = Extent { size_bytes, end_offset: i64::MAX, known: Vec::new(), ..segment.extent(fs)? };
+    let step = Checker::new(&extent, start, READ_BYTES)?.step()?;
+    Ok(step.is_some_and(|step| matches!(step, Step::Batch(_)) || step.end_position() < size_bytes))
 }
 
 /// Makes the segment end after its last valid batch from `start` on. Damage below `flushed_end` does not end it. Returns
@@ -247,7 +275,7 @@ pub(super) fn load_active(
     if !is_valid || end != length || place.durable_end > base_offset && next != place.durable_end {
         // The producer snapshot and the aborted transactions stay valid if only batches are damaged.
         let from = if is_valid { place.durable_end.max(base_offset) } else { base_offset };
-        return recover_segment(fs, segment, (from, place.durable_end), &mut Epochs::of(epochs), config);
+        return recover_segment(fs, segment, (from, place), &mut Epochs::of(epochs), config);
     }
     segment.end_offset = next;
     segment.load_timestamps(fs)?;

@@ -6,8 +6,8 @@
 //!   Patch::rewrite     without it       copies the segment with the patch to <segment>.log.tmp
 //!   finish_rewrite     with the log     renames the copy
 //! ```
-//! The size differs if replicas are compacted differently, or if offsets are missing or discarded. The damaged bytes are
-//! then saved in `<first offset>.damaged`, until retention deletes their segment.
+//! The size differs if replicas are compacted differently, or if offsets are missing or discarded. In both cases, the
+//! damaged bytes are saved in `<first offset>.damaged`, until retention deletes their segment.
 //!
 //! **Invariant:** a repair changes no offset and no intact batch, also if a crash interrupts it.
 
@@ -20,7 +20,7 @@ use host::{Fs, OpenMode, lasting};
 use protocol::ids::Offset;
 
 use super::patch::KnownEpochs;
-use super::{Log, Patch};
+use super::{Landmark, Log, Patch};
 use crate::damage::Damage;
 use crate::leader_epochs::has_listed_epoch;
 use crate::segment::{Found, SEGMENT_BYTES_MAX, copy_bytes, file_name, keep_modified};
@@ -48,7 +48,8 @@ impl Patch {
     /// # Errors
     /// When reading or writing fails, for example on a full disk. The log is unchanged.
     pub fn rewrite(&self, fs: &Fs) -> io::Result<()> {
-        self.save_damaged_bytes(fs).and_then(|()| self.write_copy(fs)).inspect_err(|_| {
+        let saved = if self.damage.is_missing() { Ok(()) } else { self.save_damaged_bytes(fs) };
+        saved.and_then(|()| self.write_copy(fs)).inspect_err(|_| {
             let _ = fs.remove_file(&self.copy_path());
         })
     }
@@ -66,7 +67,7 @@ impl Patch {
 
     fn write_copy(&self, fs: &Fs) -> io::Result<()> {
         let (source, Range { start, end }) = (&self.extent.file, self.damage.positions.clone());
-        let (bytes, _) = self.encode();
+        let bytes = self.encode().bytes;
         if self.extent.size_bytes - (end - start) + bytes.len() as u64 > SEGMENT_BYTES_MAX {
             return Err(io::Error::other("the repaired segment would be larger than 2 GiB"));
         }
@@ -109,6 +110,7 @@ impl Log {
             own: None,
             first_offset: start.max(self.local_log_start_offset),
             aborted: self.aborted_transactions(fs, Offset(start), Offset(end))?,
+            adopted: BTreeMap::new(),
             pieces: BTreeMap::new(),
             lost_markers: BTreeMap::new(),
             damage: damage.clone(),
@@ -140,8 +142,14 @@ impl Log {
     pub fn repair_in_place(&mut self, fs: &Fs, patch: &Patch) -> io::Result<bool> {
         assert!(patch.is_exact(), "only the damaged bytes are overwritten");
         let Some(at) = self.patched_segment(patch) else { return Ok(false) };
+        // An exact patch restores what was written, so it must also work on a full disk.
+        if let Err(error) = patch.save_damaged_bytes(fs) {
+            let file = patch.damage.file.display();
+            tracing::warn!(%file, %error, "cannot save damaged bytes before their repair");
+        }
         self.guarded(|log| {
-            log.segments[at].overwrite(fs, &patch.damage, &patch.encode().0)?;
+            log.adopt_aborted(fs, at, patch)?;
+            log.segments[at].overwrite(fs, &patch.damage, &patch.encode().bytes)?;
             log.after_repair(fs, at, patch).map_err(lasting)
         })?;
         Ok(true)
@@ -156,8 +164,20 @@ impl Log {
         if at + 1 == self.segments.len() {
             self.roll(fs)?;
         }
+        self.guarded(|log| log.adopt_aborted(fs, at, patch))?;
+        self.split_after(fs, at, patch)?;
         patch.extent = self.segments[at].extent(fs)?;
         Ok(true)
+    }
+
+    /// Must precede the batches, which would otherwise count as committed after a crash.
+    fn adopt_aborted(&mut self, fs: &Fs, at: usize, patch: &Patch) -> io::Result<()> {
+        if patch.adopted.is_empty() {
+            return Ok(());
+        }
+        let (index, mut all) = (&mut self.segments[at].txn_index, patch.adopted.clone());
+        all.extend(index.entries(fs)?.into_iter().map(|entry| (entry.last_offset, entry)));
+        index.replace(fs, &all.into_values().collect::<Vec<_>>())
     }
 
     /// Swaps in the rewritten segment. Returns false if the files have changed since the start of the patch.
@@ -171,9 +191,14 @@ impl Log {
             return Ok(false);
         };
         self.guarded(|log| {
-            let (bytes, rest) = patch.encode();
-            let replaced = (&patch.damage, bytes.len() as u64);
-            log.segments[at].replace_file(fs, &patch.copy_path(), replaced, rest).map_err(lasting)?;
+            let segment = &mut log.segments[at];
+            if let Some(start) = patch.gap_start().filter(|_| patch.damage.offsets.end == segment.end_offset)
+            {
+                // Otherwise the next start would take the gap for a loss.
+                log.landmarks.raise(fs, &log.dir, Landmark::Compacted, segment.end_offset)?;
+                segment.time_index.keep_valid(fs, start)?;
+            }
+            segment.replace_file(fs, &patch.copy_path(), &patch.damage, patch.encode()).map_err(lasting)?;
             // The other replica may have had records that compaction has removed here.
             log.cleaned_to = log.cleaned_to.min(patch.extent.base_offset);
             log.after_repair(fs, at, patch).map_err(lasting)

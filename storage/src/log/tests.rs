@@ -9,6 +9,7 @@ mod damaged_epochs;
 mod damaged_files;
 mod damaged_transactions;
 mod golden;
+mod lost_files;
 mod model;
 mod partial_batches;
 mod repairs;
@@ -30,7 +31,6 @@ use protocol::batch::{
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
 use super::*;
-use crate::Authority;
 
 fn files(clean: bool) -> LogFiles {
     let topic_id = Some(Uuid(77));

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use host::{Fs, OpenMode, lasting};
 use protocol::ids::Offset;
 
-use super::{Log, RemotePart};
+use super::{Landmark, Log, RemotePart};
 use crate::deletion::Authority;
 use crate::deletion::segments::{self, Fate};
 use crate::producer_snapshot;
@@ -24,6 +24,11 @@ use crate::segment::{Found, Segment};
 /// The marker file of a truncation that is in progress or may be newer than the checkpoint.
 fn mark(dir: &Path) -> PathBuf {
     dir.join("cut-in-progress")
+}
+
+/// Whether the marker of an interrupted truncation exists, and does not say which offsets were removed.
+pub(super) fn is_interrupted(fs: &Fs, dir: &Path) -> io::Result<bool> {
+    Ok(fs.exists(&mark(dir)) && fs.read_to_end(&mark(dir))?.is_empty())
 }
 
 pub(super) fn remove_mark(fs: &Fs, dir: &Path) -> io::Result<()> {
@@ -197,6 +202,8 @@ impl Log {
     }
 
     pub(super) fn restart(&mut self, fs: &Fs, start: i64, fate: &Fate) -> io::Result<()> {
+        self.landmarks.set(fs, &self.dir, Landmark::LogStart, start)?;
+        self.landmarks.set(fs, &self.dir, Landmark::LocalStart, 0)?;
         let mut removed = std::mem::take(&mut self.segments);
         removed.reverse();
         segments::remove(fs, &self.dir, removed, fate)?;

@@ -9,6 +9,15 @@ use protocol::batch::BatchHeader;
 use super::{Segment, keep_modified, later};
 use crate::damage::Damage;
 
+/// What takes the place of a damaged range.
+pub(crate) struct Replacement {
+    pub(crate) bytes: Vec<u8>,
+    /// The damage that remains among the bytes.
+    pub(crate) rest: Vec<Damage>,
+    /// Entries for the offset index.
+    pub(crate) index: Vec<(i64, u64)>,
+}
+
 impl Segment {
     /// Durably overwrites the damaged bytes. A crash leaves them damaged or repaired, and touches no other batch.
     pub(crate) fn overwrite(&mut self, fs: &Fs, damage: &Damage, bytes: &[u8]) -> io::Result<()> {
@@ -21,19 +30,22 @@ impl Segment {
         Ok(())
     }
 
-    /// Swaps in a durable copy of the file in which `size_bytes` replace the damaged bytes. `rest` is the damage among
-    /// those. The offset index is empty meanwhile, so after a crash it is valid for either file.
+    /// Swaps in a durable copy of the file with the replacement. The offset index is empty meanwhile, so
+    /// after a crash it is valid for either file.
     pub(crate) fn replace_file(
         &mut self,
         fs: &Fs,
         copy: &Path,
-        (damage, size_bytes): (&Damage, u64),
-        rest: Vec<Damage>,
+        damage: &Damage,
+        Replacement { bytes, rest, mut index }: Replacement,
     ) -> io::Result<()> {
-        let (start, end) = (damage.positions.start, damage.positions.end);
+        let (start, end, size_bytes) = (damage.positions.start, damage.positions.end, bytes.len() as u64);
         let moved =
             |position: u64| if position < end { position } else { position - end + start + size_bytes };
-        let entries = self.offset_index.take_all(fs)?;
+        let entries = self.offset_index.take_all(fs)?.into_iter();
+        let kept = entries.filter(|(_, at)| *at < self.size_bytes && !damage.positions.contains(at));
+        index.extend(kept.map(|(offset, position)| (offset, moved(position))));
+        index.sort_unstable_by_key(|(_, position)| *position);
         fs.rename(copy, &self.path())?;
         fs.sync_dir(&self.dir)?;
         (self.log, self.size_bytes) = (None, moved(self.size_bytes));
@@ -43,8 +55,8 @@ impl Segment {
             later.positions = moved(later.positions.start)..moved(later.positions.end);
         }
         rest.into_iter().for_each(|damage| self.note_damage(damage));
-        for (offset, position) in entries.into_iter().filter(|(_, at)| !damage.positions.contains(at)) {
-            self.offset_index.append(fs, offset, moved(position))?;
+        for (offset, position) in index {
+            self.offset_index.append(fs, offset, position)?;
         }
         self.mark_dirty();
         self.sync(fs)

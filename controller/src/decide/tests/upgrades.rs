@@ -157,3 +157,15 @@ fn configs_that_earlier_releases_do_not_know_need_weir_version_2() {
     let created = world.create_topics(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
     assert!(created.topics[0].error_message.as_deref().is_some_and(|why| why.contains(ADVICE)));
 }
+
+#[test]
+fn configs_that_release_0_2_does_not_know_need_weir_version_3() {
+    let mut world = World::new().with_brokers(1);
+    for name in ["weir.fetch.check.crcs", "weir.remote.restore.pending"] {
+        let set = change(4, "", &[(name, 0, Some("true"))]);
+        world.set_level(WEIR_VERSION, 2);
+        assert!(alter(&mut world, &set).1.contains("`weir cluster features set weir.version=3`"), "{name}");
+        world.set_level(WEIR_VERSION, 3);
+        assert_eq!(alter(&mut world, &set), ok());
+    }
+}

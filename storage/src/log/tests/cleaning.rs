@@ -18,7 +18,6 @@ use protocol::batch::{Batch, Record};
 use super::checks::read_all;
 use super::crashes::{Dice, seeds};
 use super::*;
-use crate::Authority;
 use crate::cleaner::{Cleaning, CleaningRules, CleaningStep};
 
 const KEYS: u64 = 7;

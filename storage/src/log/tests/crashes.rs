@@ -16,7 +16,6 @@ use protocol::batch::Batch;
 use super::checks::{check, read_all};
 use super::model::{InFlight, Model, Stored};
 use super::*;
-use crate::Authority;
 
 // Makes cargo recompile this test program when the variable changes. See tools/rustc.sh.
 const _: Option<&str> = option_env!("OPTIMIZE_TESTS");

@@ -5,7 +5,6 @@ use std::ops::Range;
 use host::OpenMode;
 
 use super::*;
-use crate::Authority;
 use crate::Damage;
 
 /// The logs of these tests have this many batches of two records, in four segments. All batches have the same size.

@@ -4,7 +4,6 @@ use host::sim::CrashKind;
 
 use super::damaged_batches::*;
 use super::*;
-use crate::Authority;
 
 fn copy(fs: &Fs, log: &mut Log, from: i64, to: i64) -> IntactRange {
     let check = log.begin_check(fs, CheckPoint::at(from), 1 << 20, Depth::Records).expect("begun");
@@ -18,7 +17,7 @@ pub(super) fn patch(fs: &Fs, log: &mut Log, sources: &mut [Log], allows_gaps: bo
     patch.take_own().expect("read");
     for source in sources {
         let mut from = damage.offsets.start;
-        while from < damage.offsets.end {
+        while from < damage.offsets.end && !patch.is_full() {
             let range = copy(fs, source, from, damage.offsets.end);
             patch.take(&range, allows_gaps);
             from = range.offsets.end;
@@ -54,6 +53,8 @@ fn a_repair_combines_the_intact_batches_of_damaged_copies() {
         assert_eq!((scrub(fs, &mut log), values(&mut log, fs, 0)), (vec![], records(0..BATCHES)));
         let bytes = |name| fs.read_to_end(&segment_path(name, 0)).expect("read");
         assert!(bytes("a-0") == bytes("intact-0"));
+        let saved = fs.read_to_end(&log.dir().join("00000000000000000012.damaged")).expect("set aside");
+        assert_eq!(saved, vec![0; 8 * stored(0).len()]);
     });
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::Authority;
 use crate::log::append::SEGMENTS_BY_RECORD_TIME_MAX;
 
 /// Appends a batch at a time of the wall clock.

@@ -3,7 +3,6 @@
 use host::sim::CrashKind;
 
 use super::*;
-use crate::Authority;
 use crate::BatchFile;
 
 const EVERYTHING: Offset = Offset(i64::MAX);
@@ -49,7 +48,7 @@ fn a_restart_does_not_raise_the_log_start_to_the_first_local_segment() {
 }
 
 #[test]
-fn a_log_without_remote_records_starts_at_its_first_segment_again() {
+fn a_log_without_remote_records_keeps_its_start_without_a_checkpoint() {
     on_disk(|fs| {
         let mut log = filled(fs);
         log.delete_copied_segments(fs, Offset(30)).expect("deleted");
@@ -60,8 +59,8 @@ fn a_log_without_remote_records_starts_at_its_first_segment_again() {
             "older records are remote"
         );
         log.advance_log_start(fs, Offset(90), Authority::DeleteRecords).expect("advanced");
-        let first = log.segments[0].base_offset;
-        assert_eq!(open(fs, false, &small_segments()).log_start_offset(), Offset(first));
+        let log = open(fs, false, &small_segments());
+        assert_eq!((log.log_start_offset(), log.has_remote_records()), (Offset(90), false));
     });
 }
 

@@ -8,7 +8,6 @@ use super::checks::read_all;
 use super::cleaning_cases::clean_stable;
 use super::crashes::Dice;
 use super::*;
-use crate::Authority;
 use crate::ProducerError::{self, InvalidEpoch, NotInTransaction, OutOfOrderSequence, VerificationExpired};
 use crate::{FirstBatch, VerificationGuard};
 

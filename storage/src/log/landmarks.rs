@@ -1,0 +1,79 @@
+//! Empty files whose names explain why a log lacks offsets. Opening the log treats other missing offsets as lost.
+//!
+//!     00000000000000000431.log-start      the records below were deleted
+//!     00000000000000001200.local-start    the records below are only in the bucket
+//!     00000000000000002377.compacted      below, compaction may have removed the end of a segment
+//!
+//! A name changes before the segments do, and file systems preserve the order of changes to a directory. The checkpoints
+//! have these offsets too, but only seconds later.
+//!
+//! **Invariant:** a landmark never causes the deletion of a file.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use host::{Fs, OpenMode};
+
+use crate::segment::file_name;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Landmark {
+    LogStart,
+    LocalStart,
+    Compacted,
+}
+
+const SUFFIXES: [&str; 3] = ["log-start", "local-start", "compacted"];
+
+/// The offset of each landmark. One at offset 0 has no file.
+#[derive(Debug, Default)]
+pub(super) struct Landmarks([i64; 3]);
+
+fn path(dir: &Path, kind: usize, offset: i64) -> PathBuf {
+    dir.join(file_name(offset, SUFFIXES[kind]))
+}
+
+impl Landmarks {
+    /// `names` is the sorted listing of the directory. Of several files of one kind, only the last stays.
+    pub(super) fn load(fs: &Fs, dir: &Path, names: &[String]) -> io::Result<Landmarks> {
+        let mut offsets = [0; 3];
+        for (offset, suffix) in names.iter().filter_map(|name| name.split_once('.')) {
+            let kind = SUFFIXES.iter().position(|known| *known == suffix);
+            let (Some(kind), Ok(offset @ 1..)) = (kind, offset.parse()) else { continue };
+            let earlier = std::mem::replace(&mut offsets[kind], offset);
+            if earlier > 0 {
+                fs.remove_file(&path(dir, kind, earlier))?;
+            }
+        }
+        Ok(Landmarks(offsets))
+    }
+
+    pub(super) fn get(&self, landmark: Landmark) -> i64 {
+        self.0[landmark as usize]
+    }
+
+    /// On a disk without free inodes, a new landmark is left out, so that retention can still free some.
+    pub(super) fn set(&mut self, fs: &Fs, dir: &Path, landmark: Landmark, offset: i64) -> io::Result<()> {
+        let (kind, offset) = (landmark as usize, offset.max(0));
+        let (from, to) = (path(dir, kind, self.0[kind]), path(dir, kind, offset));
+        let changed = match (self.0[kind], offset) {
+            (before, after) if before == after => Ok(()),
+            (_, 0) if fs.exists(&from) => fs.remove_file(&from),
+            (_, 0) => Ok(()),
+            (1.., _) if fs.exists(&from) => fs.rename(&from, &to),
+            _ => fs.open(&to, OpenMode::Create).map(drop),
+        };
+        match changed {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull && offset > self.0[kind] => {
+                return Ok(());
+            }
+            changed => changed?,
+        }
+        self.0[kind] = offset;
+        Ok(())
+    }
+
+    pub(super) fn raise(&mut self, fs: &Fs, dir: &Path, landmark: Landmark, offset: i64) -> io::Result<()> {
+        self.set(fs, dir, landmark, offset.max(self.get(landmark)))
+    }
+}

@@ -1,0 +1,283 @@
+//! Removes and shortens the files of a log. Opening it must find the loss, and delete nothing because of it.
+
+use std::ops::Range;
+
+use host::OpenMode;
+
+use super::checks::read_all;
+use super::damaged_batches::*;
+use super::repairs::{apply, patch};
+use super::*;
+
+const END: i64 = 2 * BATCHES;
+
+fn committed(name: &str) -> LogFiles {
+    LogFiles { high_watermark: END, ..files_of(name, false) }
+}
+
+fn open_with(fs: &Fs, files: &LogFiles) -> Log {
+    let mut log = Log::open(fs, files, &config(), 0).expect("it opens");
+    log.set_high_watermark(log.log_end_offset());
+    log
+}
+
+fn damaged(log: &Log) -> Option<Range<i64>> {
+    let damage = log.damage();
+    Some(damage.first()?.offsets.start..damage.last()?.offsets.end)
+}
+
+/// Removes the files of the segment with a batch: all of them, or only the one with the records.
+fn remove(fs: &Fs, name: &str, number: i64, is_all: bool) {
+    let path = segment_path(name, number);
+    let suffixes =
+        if is_all { &["log", "index", "timeindex", "snapshot", "txnindex", "txncrc"][..] } else { &["log"] };
+    for path in suffixes.iter().map(|suffix| path.with_extension(suffix)).filter(|path| fs.exists(path)) {
+        fs.remove_file(&path).expect("removed");
+    }
+}
+
+fn repair(fs: &Fs, log: &mut Log, source: &mut Log) {
+    while !log.damage().is_empty() {
+        let patch = patch(fs, log, std::slice::from_mut(source), false);
+        assert!(patch.is_useful() && apply(fs, log, patch).expect("written"));
+    }
+    assert_eq!(read_all(fs, log).expect("read"), read_all(fs, source).expect("read"));
+}
+
+fn strays(fs: &Fs) -> Vec<PathBuf> {
+    let names = fs.list(Path::new("/d")).expect("listed").into_iter();
+    names.filter(|name| name.ends_with("-stray")).map(|name| Path::new("/d").join(name)).collect()
+}
+
+#[test]
+fn lost_segments_are_damage_until_a_repair_brings_them_back() {
+    let cases: [(&[i64], _); 6] = [
+        (&[0], 0..32),
+        (&[0, 16], 0..64),
+        (&[16], 32..64),
+        (&[16, 32], 32..96),
+        (&[48], 96..END),
+        (&[0, 16, 32, 48], 0..END),
+    ];
+    for ((numbers, lost), is_all) in cases.into_iter().flat_map(|case| [(case.clone(), false), (case, true)])
+    {
+        on_disk(move |fs| {
+            ["a-0", "b-0"].iter().for_each(|name| write_log(fs, name));
+            numbers.iter().for_each(|number| remove(fs, "a-0", *number, is_all));
+            drop(open_with(fs, &committed("a-0")));
+            // The second start has no checkpoints, and must still know of the loss.
+            let mut log = open_with(fs, &LogFiles { recovery_point: 0, ..files_of("a-0", false) });
+            assert_eq!((log.log_start_offset().0, log.log_end_offset().0), (0, END), "{numbers:?}");
+            assert_eq!(damaged(&log), Some(lost), "{numbers:?} {is_all}");
+            repair(fs, &mut log, &mut reopen(fs, "b-0", true));
+            assert_eq!(damaged(&open_with(fs, &committed("a-0"))), None);
+        });
+    }
+}
+
+#[test]
+fn a_segment_that_ends_early_at_a_batch_boundary_is_damage_also_in_a_compacted_log() {
+    for (number, lost, cleaned_to) in [(20, 40..64, 0), (20, 40..64, 96), (50, 100..END, 0)] {
+        on_disk(move |fs| {
+            ["a-0", "b-0"].iter().for_each(|name| write_log(fs, name));
+            let file = fs.open(&segment_path("a-0", number), OpenMode::ReadWrite).expect("it exists");
+            file.set_len((number % PER_SEGMENT) as u64 * stored(0).len() as u64).expect("shortened");
+            let mut log = open_with(fs, &LogFiles { cleaned_to, ..committed("a-0") });
+            assert_eq!(damaged(&log), Some(lost));
+            repair(fs, &mut log, &mut reopen(fs, "b-0", true));
+        });
+    }
+}
+
+#[test]
+fn a_lost_first_segment_is_repaired_from_a_log_start_inside_a_batch() {
+    on_disk(|fs| {
+        let mut logs = ["a-0", "b-0"].map(|name| {
+            write_log(fs, name);
+            let mut log = reopen(fs, name, true);
+            log.advance_log_start(fs, Offset(41), Authority::DeleteRecords).expect("deleted");
+            log
+        });
+        // No checkpoint has the new start yet.
+        assert_eq!(damaged(&open_with(fs, &committed("a-0"))), None);
+        remove(fs, "a-0", 16, true);
+        let mut log = open_with(fs, &committed("a-0"));
+        assert_eq!((log.log_start_offset().0, damaged(&log).map(|lost| lost.end)), (41, Some(64)));
+        repair(fs, &mut log, &mut logs[1]);
+    });
+}
+
+#[test]
+fn a_log_start_without_a_checksum_deletes_no_segment() {
+    for (stored, start) in [(10, 10), (32, 0), (70, 0), (9100, 0)] {
+        on_disk(move |fs| {
+            write_log(fs, "a-0");
+            let log = open_with(
+                fs,
+                &LogFiles { log_start_offset: stored, is_foreign: true, ..files_of("a-0", false) },
+            );
+            assert_eq!(
+                (log.log_start_offset().0, log.segment_count(), log.log_end_offset().0),
+                (start, 4, END)
+            );
+        });
+    }
+}
+
+#[test]
+fn a_gap_that_an_earlier_release_left_is_accepted_until_a_comparison_disputes_it() {
+    on_disk(|fs| {
+        ["a-0", "b-0"].iter().for_each(|name| write_log(fs, name));
+        remove(fs, "a-0", 16, true);
+        drop(open_with(fs, &LogFiles { is_foreign: true, ..files_of("a-0", true) }));
+        let mut log = open_with(fs, &committed("a-0"));
+        assert!(!log.note_missing(fs, 70..80).expect("read") && log.damage().is_empty());
+        assert!(log.note_missing(fs, 40..42).expect("written"));
+        assert_eq!(damaged(&log), Some(32..64));
+        repair(fs, &mut log, &mut reopen(fs, "b-0", true));
+    });
+}
+
+#[test]
+fn a_truncation_sets_committed_records_aside_and_deletes_only_uncommitted_ones() {
+    on_disk(|fs| {
+        write_log(fs, "a-0");
+        let mut log = reopen(fs, "a-0", true);
+        let all = read_all(fs, &mut log).expect("read");
+        log.set_high_watermark(Offset(100));
+        log.truncate_to(fs, Offset(100), Authority::UncommittedTail).expect("truncated");
+        assert_eq!(strays(fs), [] as [PathBuf; 0]);
+        log.truncate_to(fs, Offset(40), Authority::UncommittedTail).expect("truncated");
+        assert_eq!(read_all(fs, &mut log).expect("read"), all[..20]);
+        let mut stray = open_with(fs, &LogFiles { dir: strays(fs).remove(0), ..files(false) });
+        assert_eq!(read_all(fs, &mut stray).expect("read"), all[20..50]);
+    });
+}
+
+#[test]
+fn recovery_sets_committed_batches_after_an_unflushed_damaged_one_aside() {
+    on_disk(|fs| {
+        write_log(fs, "a-0");
+        change(fs, "a-0", (50, 70, 1), |byte| !byte);
+        let log = open_with(fs, &LogFiles { recovery_point: 96, ..committed("a-0") });
+        assert_eq!(log.log_end_offset().0, 100);
+        let saved = fs.read_to_end(&strays(fs)[0].join(format!("{:020}.log", 100))).expect("it exists");
+        assert_eq!(saved.len(), 10 * stored(0).len());
+    });
+}
+
+/// Twenty aborted transactions of two records each, in several segments.
+fn write_aborts(fs: &Fs, name: &str) -> Vec<(i64, i64)> {
+    let mut log = open_with(fs, &LogFiles { recovery_point: 0, ..files_of(name, false) });
+    for sequence in 0..40 {
+        let (producer_id, base_sequence) = (ProducerId(9), sequence);
+        let options = BatchOptions {
+            transactional: true,
+            producer_id,
+            producer_epoch: 0,
+            base_sequence,
+            ..Default::default()
+        };
+        let mut batch = BatchBuilder::new(options);
+        batch.append(1, None, Some(b"value"), &[]);
+        append(&mut log, fs, &batch.finish().to_bytes(), &config());
+        if sequence % 2 == 1 {
+            let marker = end_transaction_batch(false, producer_id, 0, 3, 1);
+            log.append_own(fs, marker, LeaderEpoch(0), 1, &config()).expect("appended");
+        }
+    }
+    log.close(fs).expect("closed");
+    aborts(fs, &log)
+}
+
+fn aborts(fs: &Fs, log: &Log) -> Vec<(i64, i64)> {
+    let all = log.aborted_transactions(fs, Offset(0), log.log_end_offset()).expect("read");
+    all.iter().map(|one| (one.first_offset, one.last_offset)).collect()
+}
+
+#[test]
+fn a_changed_or_missing_index_of_aborted_transactions_is_rebuilt() {
+    let changes: [fn(&mut Vec<u8>); 3] = [|bytes| bytes[17] ^= 1, |bytes| bytes.truncate(34), Vec::clear];
+    for change in changes {
+        on_disk(move |fs| {
+            let (written, path) =
+                (write_aborts(fs, "a-0"), segment_path("a-0", 0).with_extension("txnindex"));
+            let mut bytes = fs.read_to_end(&path).expect("it exists");
+            change(&mut bytes);
+            if bytes.is_empty() { fs.remove_file(&path) } else { fs.atomic_write(&path, &bytes) }
+                .expect("changed");
+            let log = open_with(fs, &LogFiles { recovery_point: 60, ..files_of("a-0", true) });
+            assert_eq!((written.len(), aborts(fs, &log)), (20, written));
+        });
+    }
+}
+
+#[test]
+fn the_repair_of_a_lost_segment_brings_its_aborted_transactions_back() {
+    on_disk(|fs| {
+        let [written, _] = ["a-0", "b-0"].map(|name| write_aborts(fs, name));
+        let files = |name| LogFiles { recovery_point: 60, ..files_of(name, false) };
+        let second = open_with(fs, &files("a-0")).segments[1].path();
+        for suffix in ["log", "txnindex", "txncrc"] {
+            fs.remove_file(&second.with_extension(suffix)).expect("removed");
+        }
+        repair(fs, &mut open_with(fs, &files("a-0")), &mut open_with(fs, &files("b-0")));
+        assert_eq!(aborts(fs, &open_with(fs, &files("a-0"))), written);
+    });
+}
+
+#[test]
+fn a_tiered_log_keeps_its_start_without_its_mark_and_knows_its_lost_local_segments() {
+    on_disk(|fs| {
+        write_log(fs, "a-0");
+        assert_eq!(reopen(fs, "a-0", true).delete_copied_segments(fs, Offset(32)).expect("deleted"), 1);
+        fs.remove_file(&committed("a-0").dir.join("tiered")).expect("removed");
+        remove(fs, "a-0", 16, true);
+        let log = open_with(fs, &committed("a-0"));
+        assert_eq!((log.log_start_offset().0, log.local_log_start_offset().0), (0, 32));
+        assert_eq!(damaged(&log), Some(32..64));
+    });
+}
+
+#[test]
+fn the_repair_of_a_large_loss_fills_several_segments() {
+    on_disk(|fs| {
+        let config = LogConfig::default();
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.append(1, None, Some(&vec![7; 1_000_000]), &[]);
+        let large = builder.finish().to_bytes();
+        let [_, mut source] = ["a-0", "b-0"].map(|name| {
+            let mut log = open_with(fs, &LogFiles { recovery_point: 0, ..files_of(name, false) });
+            for _ in 0..70 {
+                append(&mut log, fs, &large, &config);
+            }
+            log.flush(fs).expect("flushed");
+            log
+        });
+        remove(fs, "a-0", 0, true);
+        let mut log = open_with(fs, &LogFiles { recovery_point: 70, ..committed("a-0") });
+        repair(fs, &mut log, &mut source);
+        let bases: Vec<i64> = log.segments.iter().map(|segment| segment.base_offset).collect();
+        assert_eq!(bases, [0, 68, 70]);
+    });
+}
+
+#[test]
+fn a_clean_shutdown_counts_only_if_the_logs_are_unchanged() {
+    let changes: [fn(&Fs) -> io::Result<()>; 5] = [
+        |_| Ok(()),
+        |fs| fs.remove_file(&segment_path("a-0", 16)),
+        |fs| fs.open(&segment_path("a-0", 50), OpenMode::ReadWrite)?.set_len(0),
+        |fs| fs.atomic_write(Path::new("/d/a-0/partition.metadata"), b"version: 0"),
+        |fs| fs.remove_dir_all(Path::new("/d/a-0")),
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        on_disk(move |fs| {
+            let open = || crate::LogDir::open(fs, Path::new("/d"), "c", 1, Uuid(500)).expect("it opens");
+            write_log(fs, "a-0");
+            open().close(fs, crate::CleanShutdown { broker_epoch: 7, unconfirmed: None }).expect("closed");
+            change(fs).expect("changed");
+            assert_eq!(open().was_clean(), number == 0, "change {number}");
+        });
+    }
+}
