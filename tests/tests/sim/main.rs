@@ -7,6 +7,7 @@ mod clocks;
 mod cluster;
 mod consumer;
 mod damage;
+mod damaged_files;
 mod delivery;
 mod group_lag;
 mod groups;
