@@ -12,11 +12,15 @@
 //!              /orders-0/  orders-1/                 the logs
 //!              /orders-2.<uuid>-delete/              a log that is being deleted
 //!              /orders-3.<uuid>-future/              a log that is being copied from another log dir
+//!              /orders-4.<uuid>-stray/               a log that was set aside; only an operator deletes it
 //!
 //! A node can have several log dirs. A failed one stays offline until the next start, and its partitions move.
 //!
 //! Invariant: only `close` writes the clean-shutdown file, after all logs in the directory are closed, and never in a
 //! failed directory. A checkpoint may be stale, but is never ahead of the durable data.
+
+mod strays;
+mod summary;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,9 +32,12 @@ use protocol::Uuid;
 use protocol::ids::METADATA_TOPIC;
 
 use crate::clean_shutdown::CleanShutdown;
+use crate::deletion::Authority;
+use crate::deletion::directories::{self, Step};
 use crate::meta_properties::MetaProperties;
 use crate::move_mark::MoveMark;
 use crate::offset_checkpoint::OffsetCheckpoint;
+use crate::partition_metadata;
 
 const LOCK: &str = ".lock";
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
@@ -150,8 +157,8 @@ impl CheckpointKind {
 pub struct FoundLogs {
     /// Each log, with the time of its move from another log dir, if any.
     pub present: Vec<((String, i32), Option<i64>)>,
-    /// Logs whose move to this directory was interrupted.
-    pub unfinished: Vec<(String, i32)>,
+    /// Logs whose move to this directory was interrupted, with the directory of the copy.
+    pub unfinished: Vec<((String, i32), PathBuf)>,
 }
 
 impl LogDir {
@@ -255,11 +262,10 @@ impl LogDir {
             .any(|(kind, stored)| stored.offsets.iter().any(|(log, stored)| more(kind, log, *stored)))
     }
 
-    /// Lists the logs by topic and partition. Removes unfinished copies left by Weir or Kafka, and ignores other
-    /// directories.
+    /// Lists the logs by topic and partition, and the unfinished copies left by Weir or Kafka. Ignores other directories.
     ///
     /// # Errors
-    /// When the directory cannot be read or a copy cannot be removed.
+    /// When the directory cannot be read.
     pub fn find_logs(&self, fs: &Fs) -> io::Result<FoundLogs> {
         let mut found = FoundLogs::default();
         for name in fs.list(&self.path)? {
@@ -268,15 +274,10 @@ impl LogDir {
                 match MoveMark::read(fs, &dir)? {
                     None => found.present.push((log, None)),
                     Some(MoveMark::Moved { at_ms }) => found.present.push((log, Some(at_ms))),
-                    Some(MoveMark::Copying) => {
-                        fs.remove_dir_all(&dir)?;
-                        found.unfinished.push(log);
-                    }
+                    Some(MoveMark::Copying) => found.unfinished.push((log, dir)),
                 }
-            } else if let Some((name, _)) = name.strip_suffix(FUTURE).and_then(|name| name.rsplit_once('.')) {
-                let Some(log) = parse_partition_dir(name) else { continue };
-                fs.remove_dir_all(&dir)?;
-                found.unfinished.push(log);
+            } else if let Some(log) = parse_marked_dir(&name, FUTURE) {
+                found.unfinished.push((log, dir));
             }
         }
         Ok(found)
@@ -324,12 +325,30 @@ impl LogDir {
         self.path.join(format!("{topic}-{partition}"))
     }
 
-    /// Renames a log for deletion and returns the directory to remove. The next start removes any that remain.
+    /// Renames the log in `dir` for deletion and returns the directory to remove. The next start removes any that remain.
     ///
     /// # Errors
     /// When there is no such log, or renaming fails.
-    pub fn mark_deleted(&self, fs: &Fs, topic: &str, partition: i32, unique: Uuid) -> io::Result<PathBuf> {
-        self.mark(fs, topic, partition, unique, DELETED)
+    pub fn mark_deleted(
+        &self,
+        fs: &Fs,
+        dir: &Path,
+        (topic, partition): (&str, i32),
+        unique: Uuid,
+        authority: Authority,
+    ) -> io::Result<PathBuf> {
+        let to = self.marked_dir(topic, partition, unique, DELETED);
+        directories::delete(fs, dir, Step::Rename(&to), authority)?;
+        fs.sync_dir(&self.path)?;
+        Ok(to)
+    }
+
+    /// Removes the directory of a log with all its files.
+    ///
+    /// # Errors
+    /// When removing fails.
+    pub fn remove_log(fs: &Fs, dir: &Path, authority: Authority) -> io::Result<()> {
+        directories::delete(fs, dir, Step::Remove, authority)
     }
 
     /// Renames a log that is not assigned to this broker, like Kafka's `LogManager`, and returns its new path. It is
@@ -338,15 +357,26 @@ impl LogDir {
     /// # Errors
     /// When there is no such log, or renaming fails.
     pub fn mark_stray(&self, fs: &Fs, topic: &str, partition: i32, unique: Uuid) -> io::Result<PathBuf> {
-        self.mark(fs, topic, partition, unique, STRAY)
+        self.set_aside(fs, &self.partition_dir(topic, partition), (topic, partition), unique)
     }
 
-    fn mark(&self, fs: &Fs, topic: &str, partition: i32, unique: Uuid, mark: &str) -> io::Result<PathBuf> {
-        let from = self.partition_dir(topic, partition);
-        let to = self.marked_dir(topic, partition, unique, mark);
-        fs.rename(&from, &to)?;
+    /// Like `mark_stray`, for the log in `dir`.
+    ///
+    /// # Errors
+    /// When renaming fails.
+    pub fn set_aside(&self, fs: &Fs, dir: &Path, log: (&str, i32), unique: Uuid) -> io::Result<PathBuf> {
+        let to = self.marked_dir(log.0, log.1, unique, STRAY);
+        fs.rename(dir, &to)?;
         fs.sync_dir(&self.path)?;
         Ok(to)
+    }
+
+    /// Rewrites a `partition.metadata` in which damage has changed a few bits of this id. Returns whether it did.
+    ///
+    /// # Errors
+    /// When reading or writing fails.
+    pub fn repair_topic_id(&self, fs: &Fs, topic: &str, partition: i32, topic_id: Uuid) -> io::Result<bool> {
+        partition_metadata::repair(fs, &self.partition_dir(topic, partition), topic_id)
     }
 
     /// The destination of a log that is being moved from another log dir.
@@ -363,8 +393,9 @@ impl LogDir {
     /// # Errors
     /// When removing fails.
     pub fn remove_deleted(&self, fs: &Fs) -> io::Result<()> {
+        // Only `mark_deleted` gives such a name, and it has demanded the authority.
         for name in fs.list(&self.path)?.iter().filter(|n| n.ends_with(DELETED)) {
-            fs.remove_dir_all(&self.path.join(name))?;
+            LogDir::remove_log(fs, &self.path.join(name), Authority::Metadata)?;
         }
         Ok(())
     }
@@ -444,8 +475,12 @@ impl LogDir {
             meta.write(fs, &self.path).map_err(io)?;
         }
         CleanShutdown::take(fs, &self.path).map_err(io)?;
-        let found = self.find_logs(fs).map_err(io)?.present.into_iter();
-        let strays = found.map(|((topic, partition), _)| self.mark_stray(fs, &topic, partition, unique()));
+        let FoundLogs { present, mut unfinished } = self.find_logs(fs).map_err(io)?;
+        unfinished.extend(present.into_iter().map(|(log, _)| {
+            let dir = self.partition_dir(&log.0, log.1);
+            (log, dir)
+        }));
+        let strays = unfinished.iter().map(|(log, dir)| self.set_aside(fs, dir, (&log.0, log.1), unique()));
         let strays = strays.collect::<io::Result<_>>().map_err(io)?;
         *self.lock.lock().expect("no code that holds this lock panics") = Some(lock);
         *self.is_tiered.lock().expect("no code that holds this lock panics") = false;
@@ -472,6 +507,11 @@ fn lock(fs: &Fs, dir: &Path) -> Result<LockGuard, LogDirError> {
         io::ErrorKind::WouldBlock => LogDirError::InUse { dir: dir.to_owned() },
         _ => LogDirError::Io { dir: dir.to_owned(), source },
     })
+}
+
+/// `orders-3.<uuid>-stray` is partition 3 of `orders`, with the mark `-stray`.
+fn parse_marked_dir(name: &str, mark: &str) -> Option<(String, i32)> {
+    parse_partition_dir(name.strip_suffix(mark)?.rsplit_once('.')?.0)
 }
 
 /// `orders-eu-3` is partition 3 of `orders-eu`.

@@ -53,7 +53,37 @@ pub(crate) fn write(fs: &Fs, dir: &Path, topic_id: Uuid) -> io::Result<()> {
     }
     let file = fs.open(&path, OpenMode::Create)?;
     file.set_len(0)?;
-    file.write_all_at(format!("version: 0\ntopic_id: {topic_id}").as_bytes(), 0)
+    file.write_all_at(text(topic_id).as_bytes(), 0)
+}
+
+pub(crate) fn text(topic_id: Uuid) -> String {
+    format!("version: 0\ntopic_id: {topic_id}")
+}
+
+/// Gives a log another id, durably.
+pub(crate) fn replace(fs: &Fs, dir: &Path, topic_id: Uuid) -> io::Result<()> {
+    for name in fs.list(dir)?.iter().filter(|name| name.ends_with(MARK_SUFFIX)) {
+        fs.remove_file(&dir.join(name))?;
+    }
+    fs.atomic_write(&dir.join(NAME), text(topic_id).as_bytes())
+}
+
+/// Whether `bytes` are the file of this topic with one or two changed bytes. The id of another topic cannot be that
+/// similar, because ids have 122 random bits. Reserved ids are small numbers, so they do not count.
+pub(crate) fn is_damaged_form(bytes: &[u8], topic_id: Uuid) -> bool {
+    let intact = text(topic_id);
+    let changed = bytes.iter().zip(intact.as_bytes()).filter(|(found, intact)| found != intact).count();
+    topic_id.0 >> 64 != 0 && bytes.len() == intact.len() && (1..=2).contains(&changed)
+}
+
+/// Rewrites the file if it is a damaged form of this topic's file. Returns whether it was.
+pub(crate) fn repair(fs: &Fs, dir: &Path, topic_id: Uuid) -> io::Result<bool> {
+    let path = dir.join(NAME);
+    if !fs.exists(&path) || !is_damaged_form(&fs.read_to_end(&path)?, topic_id) {
+        return Ok(false);
+    }
+    tracing::warn!(file = %path.display(), %topic_id, "partition.metadata has a damaged topic id; rewriting it");
+    replace(fs, dir, topic_id).map(|()| true)
 }
 
 pub(crate) fn sync(fs: &Fs, dir: &Path) -> io::Result<()> {
@@ -67,5 +97,23 @@ pub(crate) fn sync(fs: &Fs, dir: &Path) -> io::Result<()> {
     match fs.remove_file(&mark_path(dir, topic_id)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_changed_bit_is_damage_and_another_id_is_not() {
+        let id = Uuid(0x1234_5678_9abc_4ef0_8123_4567_89ab_cdef);
+        for bit in 0..text(id).len() * 8 {
+            let mut bytes = text(id).into_bytes();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            assert!(is_damaged_form(&bytes, id), "bit {bit}");
+        }
+        assert!(!is_damaged_form(text(id).as_bytes(), id));
+        assert!(!is_damaged_form(text(Uuid(id.0.rotate_left(7))).as_bytes(), id));
+        assert!(!is_damaged_form(text(Uuid(2)).as_bytes(), Uuid(3)));
     }
 }

@@ -8,6 +8,8 @@
 //! **Invariant:** a log in an unavailable dir is not recreated in another dir, because the controller relies on its
 //! records.
 
+mod moved_logs;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -102,7 +104,7 @@ impl LogDirs {
             None => expected_cluster_id(host, paths).await?,
         };
         let (mut dirs, mut unusable) = (Vec::new(), Vec::new());
-        let (mut logs, mut unfinished_moves, mut first_error) = (Vec::new(), Vec::new(), None);
+        let (mut logs, mut copies, mut first_error) = (Vec::new(), Vec::new(), None);
         for path in paths {
             let (files, disk, found) = match open(host, path, &cluster_id, node_id).await {
                 Ok(opened) => opened,
@@ -116,17 +118,14 @@ impl LogDirs {
             };
             let dir = Arc::new(Dir::new(files, disk));
             logs.extend(found.present.into_iter().map(|(log, moved_ms)| (log, dirs.len(), moved_ms)));
-            let unfinished = found.unfinished.into_iter();
-            unfinished_moves.extend(unfinished.map(|(topic, partition)| {
-                let to = Arc::clone(&dir);
-                UnfinishedMove { topic, partition, to }
-            }));
+            copies.extend(found.unfinished.into_iter().map(|(log, path)| (log, dirs.len(), path)));
             dirs.push(dir);
         }
         if let (Some(error), true) = (first_error, dirs.is_empty()) {
             return Err(error.into());
         }
-        let found = settle_moved(host, &dirs, logs).await;
+        let found = moved_logs::settle_moved(host, &dirs, logs).await;
+        let unfinished_moves = moved_logs::settle_unfinished(host, &dirs, &found, copies).await;
         Ok(LogDirs {
             dirs,
             unusable,
@@ -388,34 +387,6 @@ impl Dir {
     pub fn is_offline(&self) -> bool {
         self.offline.load(Ordering::SeqCst)
     }
-}
-
-/// Removes the leftovers of moves. If a log exists in two dirs, the destination of the move is kept.
-async fn settle_moved(
-    host: &Host,
-    dirs: &[Arc<Dir>],
-    mut logs: Vec<((String, i32), usize, Option<i64>)>,
-) -> FoundIn {
-    // Prefer the most recently moved log, then the first dir.
-    logs.sort_by_key(|(_, at, moved_ms)| (std::cmp::Reverse(*moved_ms), *at));
-    let mut has_moved = BTreeSet::new();
-    let mut found = FoundIn::new();
-    for (log, at, moved_ms) in logs {
-        if !has_moved.contains(&log) {
-            has_moved.extend(moved_ms.map(|_| log.clone()));
-            found.entry(log).or_default().push(at);
-            continue;
-        }
-        let (job_dir, unique) = (Arc::clone(&dirs[at]), Uuid::from_random(|| host.entropy().u128()));
-        let removed = dirs[at].disk.run_slow(move |fs| {
-            let gone = job_dir.files.mark_deleted(fs, &log.0, log.1, unique)?;
-            fs.remove_dir_all(&gone)
-        });
-        if let Ok(Err(error)) = removed.await {
-            tracing::warn!(%error, "cannot remove a moved log from its previous log dir");
-        }
-    }
-    found
 }
 
 /// Opens one dir, and lists the logs in it.

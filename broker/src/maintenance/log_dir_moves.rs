@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use protocol::Uuid;
 use protocol::config::Value;
 use protocol::ids::{Offset, PartitionId};
-use storage::CheckpointKind;
+use storage::{Authority, CheckpointKind};
 use tokio::sync::Notify;
 use tracing::Instrument;
 
@@ -181,13 +181,19 @@ async fn move_replica(context: &MoveContext<'_>, partition: &Arc<Partition>, to:
         context.logs.replicas.directory_assignments.submit(partition.id, to.files.directory_id());
         context.logs.replicas.write_checkpoints(&CheckpointKind::ALL).await;
     } else if let Some(dir) = copy_dir {
-        deleted_files::remove_log_later(&context.logs.host, to, dir, Duration::ZERO);
+        deleted_files::remove_log_later(&context.logs.host, to, dir, Duration::ZERO, Authority::OtherLogDir);
     }
     match ended {
         Ok(Outcome::Moved { former }) => {
             let seconds = (context.logs.host.clock().now() - began).as_secs();
             tracing::info!(%topic, partition = index, to = %to_dir, seconds, "moved replica to another log dir");
-            deleted_files::remove_log_later(&context.logs.host, &from, former, Duration::ZERO);
+            deleted_files::remove_log_later(
+                &context.logs.host,
+                &from,
+                former,
+                Duration::ZERO,
+                Authority::OtherLogDir,
+            );
         }
         Ok(Outcome::Cancelled) | Err(RelocationError::Retired | RelocationError::Disk(_)) => {}
         Err(error) if error.is_of_target() => {

@@ -18,8 +18,8 @@ use host::{DiskGone, FileRegion, Fs};
 use protocol::Uuid;
 use protocol::ids::Offset;
 use storage::{
-    AppendError, Authority, Check, Depth, Log, LogFiles, MoveMark, OpenError, Read, ReadError, ReadLimits,
-    RemotePart,
+    AppendError, Authority, Check, Depth, Log, LogDir, LogFiles, MoveMark, OpenError, Read, ReadError,
+    ReadLimits, RemotePart,
 };
 
 use super::follower::begin_within_batch;
@@ -300,7 +300,14 @@ impl Partition {
             return Err(RelocationError::Target(io::Error::other(reason.to_owned())));
         }
         // From here on, errors concern the old log directory.
-        let gone = from.files.mark_deleted(fs, &self.topic, self.id.partition, unique);
+        let former = from.files.partition_dir(&self.topic, self.id.partition);
+        let gone = from.files.mark_deleted(
+            fs,
+            &former,
+            (&self.topic, self.id.partition),
+            unique,
+            Authority::OtherLogDir,
+        );
         let gone = gone.map_err(RelocationError::Source)?;
         // A leftover mark is harmless.
         let _ = MoveMark::remove(fs, log.dir());
@@ -345,7 +352,7 @@ impl Partition {
         let opened = Log::open(fs, &files, &copy.settings.log, now_ms).map_err(target);
         let mut new = opened.inspect_err(|_| {
             // It is marked "copying", so the next start removes it if this fails.
-            let _ = fs.remove_dir_all(&files.dir);
+            let _ = LogDir::remove_log(fs, &files.dir, Authority::OtherLogDir);
         })?;
         if let Err(error) = (MoveMark::Moved { at_ms: now_ms }).write(fs, &files.dir) {
             // It is unknown which log a restart would use. They stay identical as long as neither is written.

@@ -8,6 +8,8 @@
 //! **Invariant:** every partition in the map is open and exists in the metadata. A recreated topic has a new id, so it
 //! never exposes data of the deleted topic.
 
+mod removal;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,16 +17,16 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use host::{Fs, Host, Map};
-use metadata::config_layers::ConfigLayers;
 use metadata::configs::ResourceType;
 use metadata::{Changes, Image, Topic};
-use protocol::config::{Configs, Value};
+use protocol::config::Configs;
 use protocol::ids::{Offset, PartitionId};
 use protocol::{Str, Uuid, bounds};
 use storage::{CheckpointKind, Log, LogCheckpoint, LogFiles, OpenError};
 use tiered::RemoteStore;
 use tokio::sync::Notify;
 
+use self::removal::Removal;
 use crate::cluster::directory_assignments::DirectoryAssignments;
 use crate::disks::log_dirs::{Dir, LogDirs};
 use crate::metrics::Metrics;
@@ -152,7 +154,7 @@ impl Replicas {
         for id in &changes.removed_topics {
             if let Some(topic) = before.topics.by_id(*id) {
                 let indexes: Vec<i32> = topic.partitions.iter().map(|(index, _)| *index).collect();
-                self.remove(image, topic, &indexes).await;
+                self.remove(image, topic.id, &indexes, Removal::of(changes)).await;
             }
         }
         let mut known: BTreeMap<PathBuf, Vec<(Arc<Partition>, Registration)>> = BTreeMap::new();
@@ -180,7 +182,7 @@ impl Replicas {
                     }
                 }
             }
-            self.remove(image, topic, &unassigned).await;
+            self.remove(image, topic.id, &unassigned, Removal::of(changes)).await;
         }
         let mut following = Following::new();
         for (path, partitions) in known {
@@ -361,33 +363,6 @@ impl Replicas {
         later
     }
 
-    /// Removes partitions from the map and deletes their logs.
-    async fn remove(&self, image: &Image, topic: &Arc<Topic>, indexes: &[i32]) {
-        for index in indexes {
-            let id = PartitionId { topic_id: topic.id, partition: *index };
-            self.log_dirs.forget(id);
-            let removed = self.partitions.write().expect("no code that holds this lock panics").remove(&id);
-            let Some(partition) = removed else { continue };
-            partition.retire();
-            self.fetchers.follow(vec![(Arc::clone(&partition), None)]);
-            let (disk, delay) = (partition.disk(), self.delete_delay(image));
-            let mut deletion =
-                Box::pin(delete_log(self.host.clone(), Arc::clone(&self.log_dirs), partition, delay));
-            if disk.unless_stalled(&mut deletion).await.is_none() {
-                // Its job is queued, so it precedes that of a new log with the same name.
-                self.host.spawn("delete log", deletion);
-            }
-        }
-    }
-
-    fn delete_delay(&self, image: &Image) -> Duration {
-        let configs = ConfigLayers::new(image, &self.server, self.node_id);
-        match configs.value("log.segment.delete.delay.ms") {
-            Value::Long(millis) => Duration::from_millis(u64::try_from(millis).unwrap_or(0)),
-            _ => Duration::ZERO,
-        }
-    }
-
     /// Rewrites the checkpoint files of all dirs, concurrently with appends because this is slow on a busy disk. Logs
     /// removed before the call are omitted. Returns false if a write failed temporarily.
     pub async fn write_checkpoints(self: &Arc<Self>, kinds: &[CheckpointKind]) -> bool {
@@ -462,34 +437,7 @@ impl Replicas {
     }
 }
 
-/// Deletes the log of a retired partition. A running move may still change its log dir once.
-async fn delete_log(host: Host, log_dirs: Arc<LogDirs>, partition: Arc<Partition>, delay: Duration) {
-    loop {
-        let place = partition.place();
-        let Some(dir) = log_dirs.dir(&place.log_dir).cloned() else { return };
-        let unique = Uuid::from_random(|| host.entropy().u128());
-        let (job_dir, retired) = (Arc::clone(&dir), Arc::clone(&partition));
-        let marked = dir.disk.run_slow(move |fs| {
-            // Appends that were queued before have run; later ones find a partition without a role.
-            let _log = retired.log();
-            let is_here = Arc::ptr_eq(&retired.place(), &place);
-            let mark = || job_dir.files.mark_deleted(fs, &retired.topic, retired.id.partition, unique);
-            is_here.then(mark).transpose()
-        });
-        match marked.await {
-            Ok(Ok(None)) => continue,
-            Ok(Ok(Some(log))) => deleted_files::remove_log_later(&host, &dir, log, delay),
-            Ok(Err(error)) => {
-                let (topic, partition) = (&partition.topic, partition.id.partition);
-                tracing::warn!(%topic, partition, %error, "cannot delete log");
-            }
-            Err(_) => {}
-        }
-        return;
-    }
-}
-
-/// Opens or creates a partition's log. First removes any log of a deleted topic with the same name.
+/// Opens or creates a partition's log. First sets aside any log of another topic with the same name.
 fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) -> Result<Log, OpenError> {
     let (topic, index) = (&opening.assigned.topic, opening.assigned.id.partition);
     let checkpoint = dir.files.checkpoint(topic, index);
@@ -504,18 +452,27 @@ fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) 
         clean: dir.files.was_clean(),
     };
     let io = |source| OpenError::Io { dir: dir.files.path().to_owned(), source };
-    if files.have_lost_topic_id(fs).map_err(io)? {
+    let repair_topic_id =
+        || dir.files.repair_topic_id(fs, topic, index, opening.assigned.id.topic_id).map_err(io);
+    if files.have_lost_topic_id(fs).map_err(io)? && !repair_topic_id()? {
         let path = dir.files.mark_stray(fs, topic, index, unique).map_err(io)?;
         tracing::warn!(path = %path.display(), "renamed a log that lost its topic id before its first flush");
     }
     if !fs.exists(&files.dir) {
         files.forget_checkpoints();
     }
-    match Log::open(fs, &files, &opening.settings.values.log, now_ms) {
-        Err(OpenError::OtherTopic { found, .. }) => {
-            tracing::info!(%topic, partition = index, %found, "removing the log of a deleted topic");
-            let gone = dir.files.mark_deleted(fs, topic, index, unique).map_err(io)?;
-            fs.remove_dir_all(&gone).map_err(io)?;
+    let mut opened = Log::open(fs, &files, &opening.settings.values.log, now_ms);
+    if matches!(opened, Err(OpenError::OtherTopic { .. })) && repair_topic_id()? {
+        opened = Log::open(fs, &files, &opening.settings.values.log, now_ms);
+    }
+    match opened {
+        Err(OpenError::OtherTopic { found, expected, .. }) => {
+            // The id proves no deletion: the file may be damaged, or the metadata may have been lost.
+            let to = dir.files.mark_stray(fs, topic, index, unique).map_err(io)?;
+            tracing::warn!(
+                %topic, partition = index, %found, %expected, to = %to.display(),
+                "renamed a stray log that has another topic id; see `weir storage stray list`"
+            );
             files.forget_checkpoints();
             Log::open(fs, &files, &opening.settings.values.log, now_ms)
         }

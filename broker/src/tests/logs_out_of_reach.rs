@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use ::metadata::Record;
+use ::metadata::{Changes, Record};
 use host::Fs;
 use host::sim::CrashKind;
-use protocol::messages::{DescribeLogDirsRequest, PartitionChangeRecord};
+use protocol::messages::{DescribeLogDirsRequest, PartitionChangeRecord, RemoveTopicRecord};
+use storage::{LogDir, MoveMark};
 
 use super::*;
 
@@ -40,6 +41,16 @@ impl Rig {
         again.disk(Path::new("/data")).run(change).await.unwrap();
         self.broker = Broker::start(&again, two_dirs(), self.controllers.clone()).await.expect("started");
         self.broker.ready().await;
+    }
+
+    /// The end offset of each stray log in a log dir.
+    async fn stray_ends(&self, dir: &'static str) -> Vec<i64> {
+        let ends = move |fs: &Fs| {
+            let logs = LogDir::stored_logs(fs, Path::new(dir)).unwrap().into_iter();
+            let strays = logs.filter(|log| log.is_stray).map(|log| Path::new(dir).join(log.name));
+            strays.map(|stray| LogDir::summarize(fs, &stray).unwrap().end_offset).collect()
+        };
+        self.broker.host.disk(Path::new(dir)).run(ends).await.unwrap()
     }
 
     async fn change(&self, topic_id: Uuid, change: PartitionChangeRecord) {
@@ -138,5 +149,71 @@ fn the_metadata_decides_between_copies_of_a_log_in_two_dirs() {
         let left = rig.names("/data").await;
         let is_aside = |name: &String| name.starts_with(&format!("{topic}-0.")) && name.ends_with("-stray");
         assert!(left.iter().any(is_aside) && !left.contains(&format!("{topic}-0")), "{left:?}");
+    });
+}
+
+fn copy_log(fs: &Fs, from: &Path, to: &Path) {
+    fs.create_dir_all(to).unwrap();
+    for name in fs.list(from).unwrap() {
+        fs.atomic_write(&to.join(&name), &fs.read_to_end(&from.join(&name)).unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn a_log_with_another_topic_id_is_set_aside() {
+    with_two_dirs(async |mut rig: Rig| {
+        let [(topic, _), _] = rig.topic_in_each().await;
+        let file = PathBuf::from(format!("/data/{topic}-0/partition.metadata"));
+        let text = format!("version: 0\ntopic_id: {}", Uuid(u128::MAX / 3));
+        rig.live_again(move |fs| fs.atomic_write(&file, text.as_bytes()).unwrap()).await;
+        assert_eq!(rig.stray_ends("/data").await, [1]);
+    });
+}
+
+#[test]
+fn the_copy_of_a_move_is_deleted_only_if_the_original_has_its_records() {
+    with_two_dirs(async |mut rig: Rig| {
+        let [(here, _), (there, _)] = rig.topic_in_each().await;
+        let change = move |fs: &Fs| {
+            let original = PathBuf::from(format!("/data/{here}-0"));
+            copy_log(fs, &original, Path::new(&format!("/other/{here}-0.{:032x}-future", 1)));
+            MoveMark::Copying.write(fs, Path::new(&format!("/other/{there}-0"))).unwrap();
+        };
+        rig.live_again(change).await;
+        assert_eq!(rig.stray_ends("/other").await, [1]);
+        let names = rig.names("/other").await;
+        assert!(!names.iter().any(|name| name.ends_with("1-future")), "{names:?}");
+        assert!(names.iter().any(|name| name.starts_with(there) && name.ends_with("-stray")), "{names:?}");
+    });
+}
+
+#[test]
+fn an_old_copy_with_the_mark_of_a_move_does_not_replace_a_longer_log() {
+    with_two_dirs(async |mut rig: Rig| {
+        let [(topic, _), _] = rig.topic_in_each().await;
+        let log = move |dir: &str| PathBuf::from(format!("{dir}/{topic}-0"));
+        rig.live_again(move |fs| copy_log(fs, &log("/data"), Path::new("/other/backup"))).await;
+        assert_eq!(rig.produce(topic, -1, batch(&["later"]).to_bytes()).await.base_offset, 1);
+        let put_back = move |fs: &Fs| {
+            fs.rename(Path::new("/other/backup"), &log("/other")).unwrap();
+            MoveMark::Moved { at_ms: 1 }.write(fs, &log("/other")).unwrap();
+        };
+        rig.live_again(put_back).await;
+        assert_eq!(records(&rig.fetch(&fetch_request(topic, 0)).await).len(), 2);
+        assert_eq!(rig.stray_ends("/other").await, [1]);
+    });
+}
+
+#[test]
+fn a_log_that_a_snapshot_lacks_is_set_aside_and_a_deleted_one_is_not() {
+    with_two_dirs(async |rig: Rig| {
+        let [(_, here), (_, there)] = rig.topic_in_each().await;
+        for (topic_id, has_snapshot) in [(here, true), (there, false)] {
+            let before = rig.broker.metadata.applied();
+            let image = before.with(&[Record::from(RemoveTopicRecord { topic_id, ..Default::default() })]);
+            let changes = Changes { removed_topics: [topic_id].into(), has_snapshot, ..Changes::default() };
+            rig.broker.replicas.apply(&before, &image, &changes).await;
+        }
+        assert_eq!((rig.stray_ends("/data").await, rig.stray_ends("/other").await), (vec![1], vec![]));
     });
 }

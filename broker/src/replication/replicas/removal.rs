@@ -1,0 +1,118 @@
+//! Takes replicas out of service, and deletes their logs or sets them aside.
+//!
+//! **Invariant:** a log with records is deleted only if this broker has applied the record that removes its replica.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::{Fs, Host};
+use metadata::config_layers::ConfigLayers;
+use metadata::{Changes, Image};
+use protocol::Uuid;
+use protocol::config::Value;
+use protocol::ids::{Offset, PartitionId};
+use storage::Authority;
+
+use super::Replicas;
+use crate::disks::log_dirs::{Dir, LogDirs};
+use crate::partition::Partition;
+use crate::replication::deleted_files;
+
+/// What happens to the log of a removed replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Removal {
+    Delete,
+    /// Unless it has never had a record.
+    SetAside,
+}
+
+impl Removal {
+    /// A snapshot also lacks a replica if the controllers have lost the records that created it.
+    pub(super) fn of(changes: &Changes) -> Removal {
+        if changes.has_snapshot { Removal::SetAside } else { Removal::Delete }
+    }
+}
+
+impl Replicas {
+    /// Removes partitions from the map, and their logs from their places.
+    pub(super) async fn remove(&self, image: &Image, topic_id: Uuid, indexes: &[i32], removal: Removal) {
+        for index in indexes {
+            let id = PartitionId { topic_id, partition: *index };
+            self.log_dirs.forget(id);
+            let removed = self.partitions.write().expect("no code that holds this lock panics").remove(&id);
+            let Some(partition) = removed else { continue };
+            partition.retire();
+            self.fetchers.follow(vec![(Arc::clone(&partition), None)]);
+            let (disk, delay) = (partition.disk(), self.delete_delay(image));
+            let (host, log_dirs) = (self.host.clone(), Arc::clone(&self.log_dirs));
+            let mut deletion = Box::pin(remove_log(host, log_dirs, partition, removal, delay));
+            if disk.unless_stalled(&mut deletion).await.is_none() {
+                // Its job is queued, so it precedes that of a new log with the same name.
+                self.host.spawn("delete log", deletion);
+            }
+        }
+    }
+
+    fn delete_delay(&self, image: &Image) -> Duration {
+        let configs = ConfigLayers::new(image, &self.server, self.node_id);
+        match configs.value("log.segment.delete.delay.ms") {
+            Value::Long(millis) => Duration::from_millis(u64::try_from(millis).unwrap_or(0)),
+            _ => Duration::ZERO,
+        }
+    }
+}
+
+/// The result of one attempt.
+enum Renamed {
+    Deleted(PathBuf, Authority),
+    SetAside(PathBuf),
+    /// A running move has changed the log dir, which happens at most once.
+    Elsewhere,
+}
+
+async fn remove_log(
+    host: Host,
+    log_dirs: Arc<LogDirs>,
+    partition: Arc<Partition>,
+    removal: Removal,
+    delay: Duration,
+) {
+    let (topic, index) = (&partition.topic, partition.id.partition);
+    loop {
+        let Some(dir) = log_dirs.dir(&partition.place().log_dir).cloned() else { return };
+        let unique = Uuid::from_random(|| host.entropy().u128());
+        let (job_dir, retired) = (Arc::clone(&dir), Arc::clone(&partition));
+        match dir.disk.run_slow(move |fs| rename(fs, &job_dir, &retired, removal, unique)).await {
+            Ok(Ok(Renamed::Elsewhere)) => continue,
+            Ok(Ok(Renamed::Deleted(log, authority))) => {
+                deleted_files::remove_log_later(&host, &dir, log, delay, authority);
+            }
+            Ok(Ok(Renamed::SetAside(to))) => {
+                let to = to.display().to_string();
+                tracing::warn!(%topic, partition = index, to, "renamed a stray log that no replica of this broker uses");
+            }
+            Ok(Err(error)) => tracing::warn!(%topic, partition = index, %error, "cannot delete log"),
+            Err(_) => {}
+        }
+        return;
+    }
+}
+
+fn rename(fs: &Fs, dir: &Dir, retired: &Partition, removal: Removal, unique: Uuid) -> io::Result<Renamed> {
+    // Appends that were queued before have run; later ones find a partition without a role.
+    let mut log = retired.log();
+    if retired.place().log_dir != dir.files.path() {
+        return Ok(Renamed::Elsewhere);
+    }
+    let (topic, index) = (retired.topic.as_str(), retired.id.partition);
+    if removal == Removal::SetAside && log.log_end_offset() > Offset::ZERO {
+        // A log that cannot be closed still has records.
+        let _ = log.close(fs);
+        return dir.files.mark_stray(fs, topic, index, unique).map(Renamed::SetAside);
+    }
+    let path = dir.files.partition_dir(topic, index);
+    let authority = if removal == Removal::Delete { Authority::Metadata } else { Authority::Empty };
+    Ok(Renamed::Deleted(dir.files.mark_deleted(fs, &path, (topic, index), unique, authority)?, authority))
+}
