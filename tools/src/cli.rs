@@ -54,7 +54,7 @@ pub use schema::{
 };
 pub use security::{SecurityArgs, SecurityCommand};
 pub use size::ClusterSizeArgs;
-pub use storage::{FirstControllers, StorageArgs, StorageCommand};
+pub use storage::{FirstControllers, StorageArgs, StorageCommand, StrayArgs, StrayCommand};
 pub use token::{TokenArgs, TokenCommand};
 pub use topic::{TopicArgs, TopicCommand};
 pub use transaction::{TransactionAbortArgs, TransactionArgs, TransactionCommand, TransactionListArgs};
@@ -114,7 +114,7 @@ pub enum Command {
     Audit(AuditArgs),
     /// Generate certificates and configuration files for a secured cluster
     Security(SecurityArgs),
-    /// Format and inspect the directories of a node, and show storage autoscaling
+    /// Format and inspect the directories of a node, recover logs, and show storage autoscaling
     Storage(StorageArgs),
     /// Produce one record for each line of standard input
     Produce(ProduceArgs),

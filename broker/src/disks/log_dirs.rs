@@ -9,6 +9,7 @@
 //! records.
 
 mod moved_logs;
+mod strays;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -42,6 +43,7 @@ pub struct Dir {
     pub files: LogDir,
     pub disk: Disk,
     pub room: Arc<FreeSpace>,
+    pub strays: strays::Strays,
     /// A checkpoint writer takes this lock before it collects the offsets.
     pub checkpoints: Mutex<()>,
     offline: AtomicBool,
@@ -228,6 +230,12 @@ impl LogDirs {
         named.cloned().or_else(|| roomiest(&free, count))
     }
 
+    /// Makes `place` select this dir, in which the partition has got a log.
+    pub fn add_found(&self, topic: &str, partition: i32, dir: &Arc<Dir>) {
+        let at = self.dirs.iter().position(|other| Arc::ptr_eq(other, dir));
+        self.found().insert((topic.to_owned(), partition), at.into_iter().collect());
+    }
+
     /// The dir in which a log was found at startup. If there are several, the metadata decides.
     fn take_found(&self, topic: &str, partition: i32, wanted: Option<Uuid>) -> Option<Arc<Dir>> {
         let mut found = self.found();
@@ -353,7 +361,7 @@ impl LogDirs {
 impl Dir {
     fn new(files: LogDir, disk: Disk) -> Dir {
         let (room, checkpoints, offline, cordoned, released) = Default::default();
-        Dir { files, disk, room, checkpoints, offline, cordoned, released }
+        Dir { files, disk, room, strays: Default::default(), checkpoints, offline, cordoned, released }
     }
 
     /// The disk's size and free space. None if the file system reports neither, for example after it was removed.

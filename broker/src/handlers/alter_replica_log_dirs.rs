@@ -3,6 +3,8 @@
 //! A new replica is created in that dir. An existing replica moves while it stays in use. A request for its current dir
 //! keeps it there.
 
+mod strays;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -27,6 +29,15 @@ pub async fn handle(
     if !cx.allowed(Operation::Alter, Resource::CLUSTER) {
         return Reply::Now(refused(&request));
     }
+    if request.stray_action != 0 {
+        // A task, so that a closed connection does not end the turn of an adoption that has begun.
+        let host = broker.host.clone();
+        let acted = host.spawn("stray log", async move { strays::handle(&broker, &request).await }).await;
+        let stray_error_code = ErrorCode::UnknownServerError.code();
+        return Reply::Now(
+            acted.unwrap_or(AlterReplicaLogDirsResponse { stray_error_code, ..Default::default() }),
+        );
+    }
     let image = broker.metadata.current();
     let mut topics: BTreeMap<Str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
     for ((topic, partition_index), dir) in by_partition(&request) {
@@ -48,7 +59,8 @@ fn refused(request: &AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse 
         partitions: topic.partitions.iter().map(partition).collect(),
     };
     let results = request.dirs.iter().flat_map(|dir| &dir.topics).map(topic).collect();
-    AlterReplicaLogDirsResponse { results, ..Default::default() }
+    let stray_error_code = if request.stray_action == 0 { -1 } else { error_code };
+    AlterReplicaLogDirsResponse { results, stray_error_code, ..Default::default() }
 }
 
 /// The requested dir of each replica. If a replica is listed twice, the last dir wins, as in Kafka.

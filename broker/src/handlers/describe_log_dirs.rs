@@ -27,8 +27,16 @@ pub async fn handle(
     }
     let mut response = DescribeLogDirsResponse::default();
     for dir in broker.log_dirs.all() {
-        response.results.push(describe(&broker, &request, dir).await);
+        let mut result = describe(&broker, &request, dir).await;
+        if request.include_strays && dir.is_usable() {
+            match dir.describe_strays().await {
+                Some(strays) => response.strays.extend(strays),
+                None => result.error_code = ErrorCode::KafkaStorageError.code(),
+            }
+        }
+        response.results.push(result);
     }
+    response.lists_strays = request.include_strays;
     let unusable = broker.log_dirs.unusable().iter().map(|path| DescribeLogDirsResult {
         log_dir: Str::from(absolute(path).to_string_lossy().into_owned()),
         error_code: ErrorCode::KafkaStorageError.code(),

@@ -8,6 +8,7 @@
 //! **Invariant:** every partition in the map is open and exists in the metadata. A recreated topic has a new id, so it
 //! never exposes data of the deleted topic.
 
+mod adoption;
 mod removal;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,8 @@ use storage::{CheckpointKind, Log, LogCheckpoint, LogFiles, OpenError};
 use tiered::RemoteStore;
 use tokio::sync::Notify;
 
+pub(crate) use self::adoption::Adoption;
+use self::adoption::Adoptions;
 use self::removal::Removal;
 use crate::cluster::directory_assignments::DirectoryAssignments;
 use crate::disks::log_dirs::{Dir, LogDirs};
@@ -48,6 +51,7 @@ pub struct Replicas {
     pub(super) fetchers: ReplicaFetchers,
     pub(crate) postponed: Postponed,
     pub(crate) holds: Holds,
+    pub(crate) adoptions: Adoptions,
     /// A checkpoint file may still name a removed log.
     has_stale_checkpoints: AtomicBool,
     pub(crate) directory_assignments: Arc<DirectoryAssignments>,
@@ -74,6 +78,8 @@ struct Assignment {
 struct LogToOpen {
     assigned: Assignment,
     settings: CachedSettings,
+    /// The offsets of a log that was a stray log.
+    adopted: Option<std::ops::Range<i64>>,
 }
 
 /// Partitions, each with the leader that it follows, if any.
@@ -104,6 +110,7 @@ impl Replicas {
             fetchers,
             postponed: Postponed::default(),
             holds: Holds::default(),
+            adoptions: Adoptions::default(),
             has_stale_checkpoints: AtomicBool::new(false),
             directory_assignments,
             remote,
@@ -170,6 +177,7 @@ impl Replicas {
                 }
                 let id = PartitionId { topic_id: *topic_id, partition: *index };
                 let registration = Registration { registered: Arc::clone(registered), node_id: self.node_id };
+                self.adopt_if_due(image, id, registered).await;
                 match self.find(id) {
                     Some(partition) => {
                         let place = partition.place();
@@ -266,7 +274,7 @@ impl Replicas {
         self.report_directory(assigned.id, &assigned.registration, dir.files.directory_id());
         let settings = CachedSettings::of(image, &self.server, self.node_id, &assigned.topic);
         let entry = new.entry(dir.files.path().to_owned()).or_insert_with(|| (dir, Vec::new()));
-        entry.1.push(LogToOpen { assigned, settings });
+        entry.1.push(LogToOpen { adopted: self.adoptions.unopened(assigned.id), assigned, settings });
     }
 
     async fn update(&self, path: &Path, partitions: Vec<(Arc<Partition>, Registration)>) {
@@ -344,6 +352,7 @@ impl Replicas {
             match partition {
                 Ok(Err(opening)) => later.push(opening),
                 Ok(Ok(partition)) => {
+                    self.adoptions.forget(id);
                     deleted_files::remove_later(&self.host, &self.log_dirs, &partition, Duration::ZERO);
                     following.push((Arc::clone(&partition), leader));
                     let is_flushed_by_time = partition.flush_interval().is_some();
@@ -451,6 +460,9 @@ fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) 
         is_foreign: !dir.files.has_checksums(),
         clean: dir.files.was_clean(),
     };
+    if let Some(offsets) = &opening.adopted {
+        return adoption::open(fs, files, offsets, &opening.settings.values.log, now_ms);
+    }
     let io = |source| OpenError::Io { dir: dir.files.path().to_owned(), source };
     let repair_topic_id =
         || dir.files.repair_topic_id(fs, topic, index, opening.assigned.id.topic_id).map_err(io);

@@ -36,7 +36,7 @@ impl LogDir {
     /// When the directory cannot be read.
     pub fn stored_logs(fs: &Fs, path: &Path) -> io::Result<Vec<StoredLog>> {
         let mut logs: Vec<StoredLog> = fs.list(path)?.into_iter().filter_map(stored).collect();
-        logs.retain(|log| fs.is_dir(&path.join(&log.name)));
+        logs.retain(|log| !log.is_stray || fs.is_dir(&path.join(&log.name)));
         logs.sort_by(|a, b| (&a.topic, a.partition, &a.name).cmp(&(&b.topic, b.partition, &b.name)));
         Ok(logs)
     }

@@ -59,6 +59,50 @@ pub enum StorageCommand {
         #[arg(long, conflicts_with = "history")]
         dry_run: bool,
     },
+    /// List, adopt or discard the logs that brokers have set aside
+    Stray(StrayArgs),
     /// Generate a random UUID
     RandomUuid,
+}
+
+#[derive(Debug, Args)]
+pub struct StrayArgs {
+    /// Only the stray logs of this broker
+    #[arg(long, global = true, value_name = "ID")]
+    pub broker: Option<i32>,
+    #[command(subcommand)]
+    pub command: StrayCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum StrayCommand {
+    /// List the stray logs with their offsets and sizes
+    List,
+    /// Make stray logs the logs of their partitions, and create the topic if it does not exist
+    Adopt {
+        /// The directories, as `weir storage stray list` names them
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+        /// The topic that gets the records. Default: the topic in the name
+        #[arg(long, value_name = "TOPIC")]
+        topic: Option<String>,
+        /// Also adopt a log if its partition has records. They are set aside
+        #[arg(long)]
+        replace: bool,
+        /// Adopt the logs. Without it, the command only shows what would change
+        #[arg(long)]
+        execute: bool,
+    },
+    /// Delete stray logs for good
+    Discard {
+        /// The directories, as `weir storage stray list` names them
+        #[arg(value_name = "NAME", required_unless_present = "topic", conflicts_with = "topic")]
+        names: Vec<String>,
+        /// All stray logs of this topic
+        #[arg(long, value_name = "TOPIC")]
+        topic: Option<String>,
+        /// Delete the logs. Without it, the command only shows what would be lost
+        #[arg(long)]
+        execute: bool,
+    },
 }

@@ -11,6 +11,7 @@ use crate::output::Output;
 use crate::server::read_plan;
 
 mod autoscaling;
+mod stray;
 
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: StorageCommand) -> Result<Output, String> {
@@ -34,6 +35,7 @@ pub async fn run(client: Client, command: StorageCommand) -> Result<Output, Stri
         }
         StorageCommand::Info { server } => info(&host, &read_plan(&server)?).await,
         StorageCommand::Autoscaling { history, dry_run } => autoscaling::run(&client, history, dry_run).await,
+        StorageCommand::Stray(args) => stray::run(&client, args).await,
         StorageCommand::RandomUuid => {
             let mut output = Output::new(&["uuid"]).bare();
             output.row(vec![random_id(&host).to_string().into()]);

@@ -41,6 +41,7 @@ impl Replicas {
         for index in indexes {
             let id = PartitionId { topic_id, partition: *index };
             self.log_dirs.forget(id);
+            self.adoptions.forget(id);
             let removed = self.partitions.write().expect("no code that holds this lock panics").remove(&id);
             let Some(partition) = removed else { continue };
             partition.retire();
