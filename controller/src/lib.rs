@@ -19,6 +19,7 @@ pub mod decide;
 mod delegation_tokens;
 pub mod dispatch;
 mod fencing;
+pub mod forced_quorum;
 pub mod format;
 pub mod handlers;
 mod joining;

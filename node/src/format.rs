@@ -156,9 +156,13 @@ impl First {
         scram_users: &[String],
     ) -> Result<First, String> {
         let quorum = FirstQuorum::new(host, plan, voters)?;
-        let users = scram_users.iter().map(|text| first_users::record(host, text));
-        Ok(First { quorum, records: users.collect::<Result<_, String>>()? })
+        Ok(First { quorum, records: scram_records(host, scram_users)? })
     }
+}
+
+/// The records for the values of `--add-scram`.
+pub(crate) fn scram_records(host: &Host, scram_users: &[String]) -> Result<Vec<Record>, String> {
+    scram_users.iter().map(|text| first_users::record(host, text)).collect()
 }
 
 /// Checks all directories before it formats any. Returns those that it has formatted, with their ids.

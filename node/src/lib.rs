@@ -11,6 +11,7 @@ mod kubernetes;
 mod lifecycle;
 pub mod operator_command;
 mod plan;
+pub mod recovery;
 mod remote_storage;
 mod services;
 pub mod settings;

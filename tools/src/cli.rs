@@ -54,7 +54,7 @@ pub use schema::{
 };
 pub use security::{SecurityArgs, SecurityCommand};
 pub use size::ClusterSizeArgs;
-pub use storage::{FirstControllers, StorageArgs, StorageCommand, StrayArgs, StrayCommand};
+pub use storage::{FirstControllers, RebuildArgs, StorageArgs, StorageCommand, StrayArgs, StrayCommand};
 pub use token::{TokenArgs, TokenCommand};
 pub use topic::{TopicArgs, TopicCommand};
 pub use transaction::{TransactionAbortArgs, TransactionArgs, TransactionCommand, TransactionListArgs};

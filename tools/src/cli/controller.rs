@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::Target;
+use super::{ServerArgs, Target};
 
 #[derive(Debug, Args)]
 pub struct ControllerArgs {
@@ -39,6 +39,14 @@ pub enum ControllerCommand {
         /// Directory id. Default: that of the voter with this node id
         #[arg(long, value_name = "UUID")]
         directory_id: Option<String>,
+    },
+    /// Make a stopped controller the only voter, after a majority of the voters has lost its disks
+    ForceQuorum {
+        #[command(flatten)]
+        server: ServerArgs,
+        /// Change the quorum. Without it, the command only shows what may be lost
+        #[arg(long)]
+        execute: bool,
     },
     /// Delete the registration of a controller that has been removed and stopped
     Unregister {

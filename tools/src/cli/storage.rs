@@ -1,5 +1,7 @@
 //! Options of `weir storage`.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 
 use super::{ServerArgs, Target};
@@ -59,10 +61,41 @@ pub enum StorageCommand {
         #[arg(long, conflicts_with = "history")]
         dry_run: bool,
     },
+    /// List the logs in the directories of a stopped node
+    Logs {
+        #[command(flatten)]
+        server: ServerArgs,
+    },
+    /// Replace lost metadata with the topics whose logs are on the disks. Run it on every node while all are stopped
+    RebuildMetadata(RebuildArgs),
     /// List, adopt or discard the logs that brokers have set aside
     Stray(StrayArgs),
     /// Generate a random UUID
     RandomUuid,
+}
+
+#[derive(Debug, Args)]
+pub struct RebuildArgs {
+    #[command(flatten)]
+    pub server: ServerArgs,
+    /// The output of `weir storage logs -o json` of every broker; not needed for a single node
+    #[arg(long, value_name = "FILE", num_args = 1.., requires = "controller")]
+    pub logs: Vec<PathBuf>,
+    /// The controller that gets the new metadata; the same on all nodes
+    #[arg(long, value_name = "NODE_ID")]
+    pub controller: Option<i32>,
+    /// Prefer this topic to others with the same name; may be repeated
+    #[arg(long, value_name = "UUID", allow_hyphen_values = true)]
+    pub topic_id: Vec<String>,
+    /// A SCRAM user for the new metadata, as for `weir storage format`; may be repeated
+    #[arg(short = 'S', long = "add-scram", value_name = "USER")]
+    pub add_scram: Vec<String>,
+    /// Also set aside metadata that is intact and has topics
+    #[arg(long)]
+    pub replace: bool,
+    /// Rebuild the metadata. Without it, the command only shows the topics and what is lost
+    #[arg(long)]
+    pub execute: bool,
 }
 
 #[derive(Debug, Args)]

@@ -12,6 +12,8 @@ use protocol::{Str, Uuid};
 use crate::cli::ControllerCommand;
 use crate::output::Output;
 
+mod force_quorum;
+
 /// Runs the command and returns its output.
 pub async fn run(client: Client, command: ControllerCommand) -> Result<Output, String> {
     match command {
@@ -20,6 +22,9 @@ pub async fn run(client: Client, command: ControllerCommand) -> Result<Output, S
             add(&client, id, directory_id, address, !no_wait).await
         }
         ControllerCommand::Remove { id, directory_id } => remove(&client, id, directory_id).await,
+        ControllerCommand::ForceQuorum { server, execute } => {
+            force_quorum::run(&client.host, &server, execute).await
+        }
         ControllerCommand::Unregister { id } => unregister(&client, id).await,
     }
 }

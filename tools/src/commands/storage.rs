@@ -11,6 +11,7 @@ use crate::output::Output;
 use crate::server::read_plan;
 
 mod autoscaling;
+mod rebuild;
 mod stray;
 
 /// Runs the command and returns its output.
@@ -35,6 +36,8 @@ pub async fn run(client: Client, command: StorageCommand) -> Result<Output, Stri
         }
         StorageCommand::Info { server } => info(&host, &read_plan(&server)?).await,
         StorageCommand::Autoscaling { history, dry_run } => autoscaling::run(&client, history, dry_run).await,
+        StorageCommand::Logs { server } => rebuild::logs(&host, &read_plan(&server)?).await,
+        StorageCommand::RebuildMetadata(args) => rebuild::run(&host, args).await,
         StorageCommand::Stray(args) => stray::run(&client, args).await,
         StorageCommand::RandomUuid => {
             let mut output = Output::new(&["uuid"]).bare();
