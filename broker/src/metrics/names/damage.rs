@@ -1,4 +1,4 @@
-//! Names of the metrics of damaged records.
+//! Names of the metrics of damaged records and stray logs.
 
 use super::{Name, counter, gauge};
 
@@ -12,3 +12,7 @@ pub(crate) const DAMAGE_REPAIRED: Name =
     counter("weir_log_dir_damage_repaired_total", "Damaged ranges of offsets that were repaired completely.");
 pub(crate) const SCRUBBED_BYTES: Name =
     counter("weir_log_dir_scrubbed_bytes_total", "Bytes that the background scrub has checked.");
+pub(crate) const STRAY_LOGS: Name =
+    gauge("weir_log_dir_stray_logs", "Logs that were set aside, and wait for an operator.");
+pub(crate) const STRAY_BYTES: Name =
+    gauge("weir_log_dir_stray_bytes", "The size of the segments of stray logs.");

@@ -1,4 +1,4 @@
-//! Metrics of damaged records, by log dir.
+//! Metrics of damaged records and stray logs, by log dir.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -23,6 +23,13 @@ pub(super) fn write(sources: &BrokerSources, text: &mut MetricsText) {
         text.family(name);
         for (path, values) in &dirs {
             text.sample(&[("logDirectory", &path.to_string_lossy())], values[at] as f64);
+        }
+    }
+    for (at, name) in [&names::STRAY_LOGS, &names::STRAY_BYTES].into_iter().enumerate() {
+        text.family(name);
+        for dir in sources.logs.log_dirs.all() {
+            let value = [dir.strays.logs(), dir.strays.bytes()][at];
+            text.sample(&[("logDirectory", &dir.files.path().to_string_lossy())], value as f64);
         }
     }
 }

@@ -126,7 +126,15 @@ pub(super) fn open(
     now_ms: i64,
 ) -> Result<Log, OpenError> {
     let (log_start_offset, recovery_point) = (offsets.start, offsets.end);
-    let files = LogFiles { recovery_point, log_start_offset, cleaned_to: 0, clean: false, ..files };
+    let files = LogFiles {
+        recovery_point,
+        log_start_offset,
+        cleaned_to: 0,
+        high_watermark: 0,
+        is_foreign: true,
+        clean: false,
+        ..files
+    };
     let mut log = Log::open(fs, &files, config, now_ms)?;
     // A cluster that has lost its metadata gives the same producer ids out again. Their batches are no duplicates.
     log.expire_producers(Duration::ZERO, &LogConfig { producer_expiration: Duration::ZERO, ..*config });
