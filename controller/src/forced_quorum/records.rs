@@ -98,6 +98,13 @@ fn configs(settings: &Settings, topic: &RebuiltTopic) -> Vec<(&'static str, Stri
     configs.into_iter().map(|(name, value)| (name, value.to_owned())).collect()
 }
 
+/// A log lacks the epochs in which it got no record, but clients and manifests remember them. One epoch for every two
+/// seconds since 2020 is above these, also after an earlier rebuild.
+fn dated_leader_epoch(now_ms: i64) -> i32 {
+    const FROM_MS: i64 = 1_577_836_800_000;
+    (now_ms.saturating_sub(FROM_MS) / 2000).clamp(0, 1_000_000_000) as i32
+}
+
 /// The image of a new cluster with these topics.
 pub(super) fn rebuilt(settings: &Settings, topics: &[RebuiltTopic], now_ms: i64) -> Image {
     let empty = Image::default().with_kraft_version(if settings.dynamic_quorum { DYNAMIC_VOTERS } else { 0 });
@@ -120,7 +127,7 @@ pub(super) fn rebuilt(settings: &Settings, topics: &[RebuiltTopic], now_ms: i64)
             let partition = Partition {
                 replicas: found.replicas.clone(),
                 directories: vec![Uuid::DIRECTORY_UNASSIGNED; found.replicas.len()],
-                leader_epoch: found.last_epoch,
+                leader_epoch: found.last_epoch.max(dated_leader_epoch(now_ms)),
                 ..Partition::default()
             };
             let partition = without_leader(&image, &partition, found.best);

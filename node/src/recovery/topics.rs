@@ -92,12 +92,13 @@ impl FoundTopic {
         self.partitions.iter().flatten()
     }
 
-    pub fn is_compacted(&self) -> bool {
-        self.name == SCHEMAS || self.logs().any(|log| log.is_compacted)
+    /// It may have had another policy since then, so it does not get this one back.
+    pub fn was_compacted(&self) -> bool {
+        self.logs().any(|log| log.is_compacted)
     }
 
     pub fn is_tiered(&self) -> bool {
-        !self.is_compacted() && self.logs().any(|log| log.is_tiered)
+        !self.was_compacted() && self.logs().any(|log| log.is_tiered)
     }
 
     /// `new_id` is used if no log has one.
@@ -119,7 +120,7 @@ impl FoundTopic {
         RebuiltTopic {
             name: self.name.clone(),
             id: self.id.unwrap_or(new_id),
-            is_compacted: self.is_compacted(),
+            is_compacted: self.name == SCHEMAS,
             is_tiered: self.is_tiered(),
             partitions: self.partitions.iter().enumerate().map(partition).collect(),
         }

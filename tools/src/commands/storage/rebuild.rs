@@ -7,7 +7,7 @@ use admin::words::name_some;
 use host::{Fs, Host};
 use node::Plan;
 use node::recovery::{DiskLog, FoundTopic, Rebuild, StoppedNode};
-use protocol::{ClusterId, InternalTopic, Uuid};
+use protocol::{ClusterId, Uuid};
 use serde_json::Value;
 
 use crate::cli::RebuildArgs;
@@ -193,19 +193,14 @@ fn table(topics: &[FoundTopic]) -> Output {
         "offsets",
         "size_bytes",
         "from_strays",
-        "policy",
+        "was_compacted",
+        "tiered",
     ];
     let mut output = Output::new(&columns);
     for topic in topics {
         let best = || topic.partitions.iter().filter_map(|logs| logs.first());
         let offsets =
             best().map(|log| log.end_offset.saturating_sub(log.start_offset)).fold(0, i64::saturating_add);
-        let policy = match InternalTopic::of(&topic.name) {
-            Some(internal) => internal.cleanup_policy(),
-            None if topic.is_compacted() => "compact",
-            None if topic.is_tiered() => "tiered",
-            None => "delete",
-        };
         output.row(vec![
             topic.name.as_str().into(),
             topic.id.map(|id| id.to_string()).into(),
@@ -215,7 +210,8 @@ fn table(topics: &[FoundTopic]) -> Output {
             offsets.into(),
             best().map(|log| log.size_bytes).fold(0, u64::saturating_add).into(),
             topic.logs().any(|log| log.is_stray).into(),
-            policy.into(),
+            topic.was_compacted().into(),
+            topic.is_tiered().into(),
         ]);
     }
     output
