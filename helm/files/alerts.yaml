@@ -120,6 +120,16 @@ groups:
             Consumers stop at them. `weir partition verify` lists the offsets. Start any stopped replica, or give the
             offsets up with `weir partition discard-damaged`.
 
+      - alert: StrayLogs
+        expr: weir_log_dir_stray_bytes{job="weir"} > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Records in {{ $labels.logDirectory }} on {{ $labels.instance }} were set aside.
+          description: >-
+            No partition serves them, and they may be the only copy. `weir storage stray list` shows them. Adopt or
+            discard them with `weir storage stray`.
+
       - alert: LogDirectoryStalled
         expr: max_over_time(weir_log_dir_stalled{job="weir"}[5m]) == 1
         labels:

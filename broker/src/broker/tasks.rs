@@ -205,6 +205,10 @@ impl Broker {
             let context = MoveContext { logs: &b.logs, moves, cleaner: &b.log_cleaner, throttle };
             log_dir_moves::run(&context).await;
         });
+        self.keep_running("stray logs", async |b| {
+            b.ready().await;
+            b.log_dirs.count_strays(b.host.clock()).await;
+        });
         self.keep_running("released log dirs", async |b| {
             b.ready().await;
             released_dirs::run(&b.logs, &b.log_dir_moves, &b.link).await;
