@@ -4,7 +4,7 @@ SEED ?=
 SEEDS ?= 5000
 SECONDS_PER_TARGET ?= 60
 PREFIX ?= /usr/local
-FROM ?= 55b9c6e3
+FROM ?= a5a8a259
 
 ##@ Build and run
 .PHONY: help run demo examples build deps install package package-profiled clean-data
@@ -111,7 +111,7 @@ console: build test-deps ## run the long browser tests of the console
 mirror-long: build test-deps ## mirror a Kafka under load for ten minutes, with 50 broker kills and 50 connection failures
 	WEIR_MIRROR_KILLS=50 WEIR_MIRROR_SECONDS=600 WEIR_MIRROR_CUTS=50 cargo test --release --locked --workspace --test migration -- --nocapture kafka_is_mirrored_exactly repeated_disconnects
 
-upgrade: build test-deps target/released/$(FROM)/weir ## upgrade three nodes under load from the commit FROM=55b9c6e3, and roll back (the first run builds it)
+upgrade: build test-deps target/released/$(FROM)/weir ## upgrade three nodes under load from the commit FROM=a5a8a259, and roll back (the first run builds it)
 	RELEASED_WEIR="$(CURDIR)/target/released/$(FROM)/weir" cargo test --release --locked --workspace --test release rolling_upgrade -- --ignored --nocapture
 
 target/released/%/weir: | deps

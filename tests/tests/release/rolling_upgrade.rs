@@ -5,7 +5,7 @@ mod workload;
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use tests::command::{stdout, weir, weir_command};
 use tests::process::{CLUSTER_ID, Node, runtimes, weir_binary};
@@ -29,7 +29,7 @@ const SETTINGS: &[&str] = &[
     "weir.remote.backup.interval.ms=1000",
 ];
 const FINALIZE: &str = "cluster features set metadata.version=4.4 transaction.version=2 share.version=2 \
-    streams.version=1 weir.version=2";
+    streams.version=1 weir.version=3";
 
 #[test]
 #[ignore = "needs the binary of an earlier release in RELEASED_WEIR; run `make upgrade`"]
@@ -48,6 +48,7 @@ fn an_upgrade_and_its_rollback_lose_and_duplicate_nothing() {
     Node::launch_all(&mut nodes);
     let bootstrap = Node::bootstrap_of(&nodes);
     let mut workload = Workload::start(&nodes);
+    let release = stdout(&Command::new(&old).arg("--version").output().unwrap());
 
     workload.run_during("the old release", || ());
     workload.run_during("the upgrade", || restart_all(&mut nodes, &new));
@@ -55,7 +56,7 @@ fn an_upgrade_and_its_rollback_lose_and_duplicate_nothing() {
     // The old release reads the objects that the new one has written.
     workload.read_tiered();
     workload.run_during("the second upgrade", || restart_all(&mut nodes, &new));
-    assert!(!has_marked_store(&bootstrap));
+    assert_eq!(has_marked_store(&bootstrap), !release.starts_with("weir 0.1"));
     workload.run_during("the new feature levels", || {
         let dry_run = || weir(&bootstrap, &format!("{FINALIZE} --dry-run"));
         WAIT.until_value("all nodes support the levels", dry_run, |output| output.code == 0);

@@ -190,7 +190,9 @@ fn open(release: &Path, kind: &Kind) {
 /// Raises the feature levels as an operator does after an upgrade, and lowers `transaction.version` again.
 fn finalize(node: &Node) {
     let latest = format!("metadata.version={}", metadata::MetadataVersion::LATEST.level());
-    for level in [&latest, "weir.version=2", "transaction.version=2", "transaction.version=1"] {
+    for level in
+        [&latest, "weir.version=2", "weir.version=3", "transaction.version=2", "transaction.version=1"]
+    {
         // A controller may not have registered the features of this release yet.
         let set = || node.weir(&["cluster", "features", "set", level]);
         WAIT.until_value(&format!("{level} is set"), set, |output| output.status.success());
