@@ -14,6 +14,7 @@ mod records;
 mod relay;
 mod security;
 mod share_starts;
+mod timeout_growth;
 
 pub use cluster::{Cluster, ClusterError, ClusterOptions, Leader, PartitionView, TopicView, View};
 pub use connection::{CallError, Connection, ConnectionOptions, Pending};
@@ -31,6 +32,7 @@ pub use security::{
     AwsCredentialSource, ClientSecurity, FoundCredentials, IamOptions, ServiceTrust, file_of_url,
     iam_message, key_in_options, with_java_names, without_files,
 };
+pub use timeout_growth::TimeoutGrowth;
 
 pub use crate::security::SecurityError;
 

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use protocol::bounds::{CONTROLLER_CALL_TIMEOUT, CONTROLLER_FETCH_BYTES_MAX, CONTROLLER_SNAPSHOT_BYTES_MAX};
+use protocol::bounds::{CONTROLLER_FETCH_BYTES_MAX, CONTROLLER_SNAPSHOT_BYTES_MAX};
 use protocol::ids::METADATA_TOPIC;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use protocol::messages::fetch_response::NodeEndpoint;
@@ -107,7 +107,7 @@ impl MetadataLog {
             replica_state: ReplicaState { replica_id: self.replica_id, ..Default::default() },
             ..Default::default()
         };
-        let response = self.session.call_within(wait + CONTROLLER_CALL_TIMEOUT, &request).await?;
+        let response = self.session.call_within(wait + self.session.request_timeout(), &request).await?;
         check(response.error_code, -1)?;
         let endpoints = response.node_endpoints;
         let topic = response.responses.into_iter().next().ok_or(Malformed("it has no topic"))?;

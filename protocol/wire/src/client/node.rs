@@ -3,8 +3,8 @@
 //!     call -> session -> connected?  yes: use it
 //!                                    no:  wait for the back-off, connect, ApiVersions, authenticate, use it
 //!
-//! **Invariant:** at most one connection attempt runs at a time. A request that times out closes its connection, so a
-//! late response is never delivered.
+//! **Invariant:** at most one connection attempt runs at a time, and it continues if its caller stops waiting. A request
+//! that times out closes its connection, so a late response is never delivered.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Backoff, Host, Instant, Stream};
+use host::{Backoff, Host, Instant, Stream, Task};
 use protocol::bounds::{
     CLIENT_CONNECT_TIMEOUT, CLIENT_RECONNECT_WAIT_MAX, CLIENT_RECONNECT_WAIT_MIN, CLIENT_REQUEST_TIMEOUT,
 };
@@ -25,6 +25,7 @@ use tokio::sync::Mutex;
 use super::connection::{CallError, Connection, ConnectionOptions, decode_body, encode_body};
 use super::relay::{HUNG, Relay, until_hung};
 use super::security::ClientSecurity;
+use super::timeout_growth::TimeoutGrowth;
 use crate::reply::Body;
 use crate::{BoxFuture, ServerHandle};
 
@@ -77,6 +78,8 @@ pub struct NodeOptions {
     pub request_timeout: Duration,
     /// How long connecting may take, ApiVersions included.
     pub connect_timeout: Duration,
+    /// How often both time-outs may double after they have expired.
+    pub timeout_doublings_max: u32,
     /// `reconnect.backoff.ms` and `reconnect.backoff.max.ms`
     pub reconnect_wait_min: Duration,
     pub reconnect_wait_max: Duration,
@@ -91,6 +94,7 @@ impl Default for NodeOptions {
             connection: ConnectionOptions::default(),
             request_timeout: CLIENT_REQUEST_TIMEOUT,
             connect_timeout: CLIENT_CONNECT_TIMEOUT,
+            timeout_doublings_max: 0,
             reconnect_wait_min: CLIENT_RECONNECT_WAIT_MIN,
             reconnect_wait_max: CLIENT_RECONNECT_WAIT_MAX,
             security: None,
@@ -106,32 +110,47 @@ pub struct Node {
 }
 
 struct Inner {
-    host: Host,
-    target: Target,
-    options: NodeOptions,
+    connector: Arc<Connector>,
     /// The total number of failed connection attempts.
     failed: AtomicU64,
     state: Mutex<State>,
 }
 
+/// What the attempts and the sessions of a node share.
+#[derive(Debug)]
+struct Connector {
+    host: Host,
+    target: Target,
+    options: NodeOptions,
+    growth: TimeoutGrowth,
+}
+
 struct State {
     session: Option<Session>,
+    attempt: Option<Attempt>,
     backoff: Backoff,
     not_before: Instant,
     last_error: Option<CallError>,
+}
+
+/// A connection attempt. It returns its result, and the time at which it ended.
+struct Attempt(Task<(Result<Session, CallError>, Instant)>);
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
 }
 
 /// A connection and the API versions that the server supports.
 #[derive(Clone, Debug)]
 pub struct Session {
     connection: Connection,
-    host: Host,
-    request_timeout: Duration,
+    connector: Arc<Connector>,
     /// When the SASL session expires. The server accepts no requests after that.
     ends: Option<Instant>,
     served: Arc<BTreeMap<i16, RangeInclusive<i16>>>,
     api_versions: Arc<ApiVersionsResponse>,
-    relay: Option<Arc<dyn Relay>>,
 }
 
 impl Node {
@@ -141,14 +160,15 @@ impl Node {
             None => target,
         };
         let backoff = Backoff::new(host.entropy(), options.reconnect_wait_min, options.reconnect_wait_max);
-        let state =
-            Mutex::new(State { session: None, backoff, not_before: Instant::default(), last_error: None });
-        let inner = Inner { host: host.clone(), target, options, failed: AtomicU64::new(0), state };
+        let not_before = Instant::default();
+        let state = Mutex::new(State { session: None, attempt: None, backoff, not_before, last_error: None });
+        let connector = Connector { host: host.clone(), target, options, growth: TimeoutGrowth::default() };
+        let inner = Inner { connector: Arc::new(connector), failed: AtomicU64::new(0), state };
         Node { inner: Arc::new(inner) }
     }
 
     pub fn name(&self) -> &str {
-        self.inner.target.name()
+        self.inner.connector.target.name()
     }
 
     /// Sends a request in the newest common version and waits for the response.
@@ -163,15 +183,12 @@ impl Node {
 
     /// Returns the current session, or connects. After a failure, it first waits with exponential back-off.
     ///
-    /// Cancellation is safe, because a cancelled attempt does not count as a failure.
+    /// Cancellation is safe: the attempt continues, and the next caller gets its connection.
     pub async fn session(&self) -> Result<Session, CallError> {
         let inner = &*self.inner;
         let failed_before = inner.failed.load(Ordering::SeqCst);
         let mut state = inner.state.lock().await;
-        if let Some(session) = &state.session
-            && !session.connection.is_closed()
-            && session.ends.is_none_or(|ends| inner.host.clock().now() < ends)
-        {
+        if let Some(session) = state.session.as_ref().filter(|session| session.is_usable()) {
             return Ok(session.clone());
         }
         inner.reconnect(&mut state, failed_before).await
@@ -192,10 +209,6 @@ impl std::fmt::Debug for Node {
 }
 
 impl Inner {
-    fn connect_error(&self, reason: impl Into<Arc<str>>) -> CallError {
-        CallError::Connect { peer: Arc::clone(self.target.name()), reason: reason.into() }
-    }
-
     /// The future is boxed here, so it is compiled once and does not enlarge the future of every call.
     fn reconnect<'a>(
         &'a self,
@@ -203,38 +216,76 @@ impl Inner {
         failed_before: u64,
     ) -> BoxFuture<'a, Result<Session, CallError>> {
         Box::pin(async move {
-            state.session = None;
             if let Some(error) = &state.last_error
                 && self.failed.load(Ordering::SeqCst) != failed_before
             {
                 // Another caller's attempt failed while this one waited. All waiting callers share that error.
                 return Err(error.clone());
             }
-            let clock = self.host.clock();
-            if clock.now() < state.not_before {
-                clock.sleep_until(state.not_before).await;
-            }
-            // A failed handshake counts as a failed connection attempt.
-            let connected = clock.timeout(self.options.connect_timeout, Box::pin(self.connect())).await;
-            match connected.unwrap_or_else(|_| Err(self.connect_error("time-out"))) {
-                Ok(session) => {
-                    // The back-off also applies if a peer accepts and immediately closes the connection.
-                    state.not_before = clock.now() + self.options.reconnect_wait_min;
-                    state.backoff.reset();
-                    state.session = Some(session.clone());
-                    Ok(session)
-                }
-                Err(error) => {
-                    state.not_before = clock.now() + state.backoff.next_wait();
-                    state.last_error = Some(error.clone());
-                    self.failed.fetch_add(1, Ordering::SeqCst);
-                    Err(error)
+            let called_at = self.connector.host.clock().now();
+            loop {
+                let (connected, ended_at) = self.finish_attempt(state).await;
+                // The result of an attempt that ended before this call may be outdated.
+                if ended_at >= called_at || connected.as_ref().is_ok_and(Session::is_usable) {
+                    return connected;
                 }
             }
         })
     }
 
-    async fn connect(&self) -> Result<Session, CallError> {
+    /// Waits for the running attempt or a new one, and stores its result.
+    async fn finish_attempt(&self, state: &mut State) -> (Result<Session, CallError>, Instant) {
+        let (connector, not_before) = (&self.connector, state.not_before);
+        let attempt = state.attempt.get_or_insert_with(|| {
+            let attempt = Box::pin(Arc::clone(connector).attempt(not_before));
+            Attempt(connector.host.spawn_isolated("wire connect", attempt))
+        });
+        let (connected, ended_at) = (&mut attempt.0).await.unwrap_or_else(|ended| {
+            (Err(connector.connect_error(ended.to_string())), connector.host.clock().now())
+        });
+        state.attempt = None;
+        // An expiring session stays open until now, because the server may take its end for a failure of this node.
+        state.session = connected.as_ref().ok().cloned();
+        match &connected {
+            Ok(_) => {
+                // The back-off also applies if a peer accepts and immediately closes the connection.
+                state.not_before = ended_at + connector.options.reconnect_wait_min;
+                state.backoff.reset();
+            }
+            Err(error) => {
+                state.not_before = ended_at + state.backoff.next_wait();
+                state.last_error = Some(error.clone());
+                self.failed.fetch_add(1, Ordering::SeqCst);
+            }
+        }
+        (connected, ended_at)
+    }
+}
+
+impl Connector {
+    fn connect_error(&self, reason: impl Into<Arc<str>>) -> CallError {
+        CallError::Connect { peer: Arc::clone(self.target.name()), reason: reason.into() }
+    }
+
+    fn timed_out(&self) {
+        self.growth.timed_out(self.options.timeout_doublings_max, self.host.clock().now());
+    }
+
+    /// A failed handshake counts as a failed connection attempt.
+    async fn attempt(self: Arc<Self>, not_before: Instant) -> (Result<Session, CallError>, Instant) {
+        let clock = self.host.clock();
+        if clock.now() < not_before {
+            clock.sleep_until(not_before).await;
+        }
+        let limit = self.growth.apply(self.options.connect_timeout, clock.now());
+        let connected = clock.timeout(limit, Box::pin(self.connect())).await.unwrap_or_else(|_| {
+            self.timed_out();
+            Err(self.connect_error("time-out"))
+        });
+        (connected, clock.now())
+    }
+
+    async fn connect(self: &Arc<Self>) -> Result<Session, CallError> {
         // Cancellation is safe: it closes the new connection.
         tokio::select! {
             biased;
@@ -243,7 +294,7 @@ impl Inner {
         }
     }
 
-    async fn open_session(&self) -> Result<Session, CallError> {
+    async fn open_session(self: &Arc<Self>) -> Result<Session, CallError> {
         let stream = match &self.target {
             Target::Address(address) => self.host.net().connect(address).await,
             Target::Through(_, connect) => connect().await,
@@ -275,13 +326,11 @@ impl Inner {
         };
         Ok(Session {
             connection,
-            host: self.host.clone(),
-            request_timeout: self.options.request_timeout,
+            connector: Arc::clone(self),
             // Like Kafka's clients, authenticates again shortly before the session expires.
             ends: lifetime.map(|lifetime| self.host.clock().now() + lifetime.mul_f64(0.85)),
             served: Arc::new(api_versions.api_keys.iter().map(range).collect()),
             api_versions: Arc::new(api_versions),
-            relay: self.options.relay.clone(),
         })
     }
 
@@ -317,6 +366,19 @@ fn read_api_versions(version: i16, body: Bytes) -> Result<(ApiVersionsResponse, 
 }
 
 impl Session {
+    fn is_usable(&self) -> bool {
+        !self.connection.is_closed() && self.ends.is_none_or(|ends| self.connector.host.clock().now() < ends)
+    }
+
+    /// The current time limit of a call.
+    pub(super) fn request_timeout(&self) -> Duration {
+        let Connector { host, options, growth, .. } = &*self.connector;
+        match options.timeout_doublings_max {
+            0 => options.request_timeout,
+            _ => growth.apply(options.request_timeout, host.clock().now()),
+        }
+    }
+
     pub fn connection(&self) -> &Connection {
         &self.connection
     }
@@ -336,12 +398,12 @@ impl Session {
     }
 
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, CallError> {
-        self.call_in(self.version(R::KEY)?, self.request_timeout, request).await
+        self.call_in(self.version(R::KEY)?, self.request_timeout(), request).await
     }
 
     /// Like `call`, but with a maximum version, for requests whose newer versions need other fields.
     pub async fn call_up_to<R: Request>(&self, version: i16, request: &R) -> Result<R::Response, CallError> {
-        self.call_in(self.version(R::KEY)?.min(version), self.request_timeout, request).await
+        self.call_in(self.version(R::KEY)?.min(version), self.request_timeout(), request).await
     }
 
     /// Like `call`, for an API that the server does not list in ApiVersions.
@@ -350,7 +412,7 @@ impl Session {
         version: i16,
         request: &R,
     ) -> Result<R::Response, CallError> {
-        self.call_in(version, self.request_timeout, request).await
+        self.call_in(version, self.request_timeout(), request).await
     }
 
     /// Queues a request. Requests are sent in call order. The returned future waits up to `limit` for the response.
@@ -374,7 +436,7 @@ impl Session {
     }
 
     pub async fn call_raw(&self, key: ApiKey, version: i16, body: Body) -> Result<Bytes, CallError> {
-        self.exchange((key, version), self.request_timeout, body).await
+        self.exchange((key, version), self.request_timeout(), body).await
     }
 
     async fn call_in<R: Request>(
@@ -407,11 +469,14 @@ impl Session {
         // Cancellation is safe: the connection is closed, so the response is never delivered.
         let error = tokio::select! {
             biased;
-            response = self.host.clock().timeout(limit, response) => match response {
+            response = self.connector.host.clock().timeout(limit, response) => match response {
                 Ok(response) => return response,
-                Err(_) => CallError::TimedOut { peer: Arc::from(peer), key },
+                Err(_) => {
+                    self.connector.timed_out();
+                    CallError::TimedOut { peer: Arc::from(peer), key }
+                }
             },
-            () = until_hung(self.relay.as_deref(), peer) => {
+            () = until_hung(self.connector.options.relay.as_deref(), peer) => {
                 CallError::Closed { peer: Arc::from(peer), reason: Arc::from(HUNG) }
             }
         };

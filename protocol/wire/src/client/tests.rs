@@ -262,3 +262,41 @@ fn all_waiting_callers_share_a_connection_failure() {
     let took = took.unwrap();
     assert!(took < Duration::from_secs(2), "{took:?}: not a hundred attempts in a row");
 }
+
+#[test]
+fn a_connection_attempt_outlives_callers_that_give_up() {
+    let site = Site::new(1, |_| {});
+    site.world.set_latency(Duration::from_millis(50), Duration::from_millis(50));
+    let (node, host) = (node(&site, NodeOptions::default()), site.world.host());
+    site.run(async move {
+        let mut calls = 0;
+        while host.clock().timeout(Duration::from_millis(30), node.session()).await.is_err() {
+            calls += 1;
+            assert!(calls < 10, "two round trips take seven calls");
+        }
+        assert!(calls > 0);
+    });
+}
+
+#[test]
+fn timeouts_grow_until_a_distant_server_responds() {
+    let site = Site::new(1, |_| {});
+    site.world.set_latency(Duration::from_millis(150), Duration::from_millis(150));
+    let limit = Duration::from_millis(100);
+    let options = |timeout_doublings_max| NodeOptions {
+        request_timeout: limit,
+        connect_timeout: limit,
+        timeout_doublings_max,
+        ..NodeOptions::default()
+    };
+    let nodes = [(node(&site, options(0)), 0), (node(&site, options(3)), 3)];
+    site.run(async move {
+        for (node, expected) in nodes {
+            let mut responses = 0;
+            for _ in 0..6 {
+                responses += u32::from(node.call(&MetadataRequest::default()).await.is_ok());
+            }
+            assert_eq!(responses, expected);
+        }
+    });
+}
