@@ -42,6 +42,8 @@ use crate::raft::log_store::LogStore;
 use crate::raft::network::{Addresses, Network};
 use crate::raft::service::Service;
 use crate::raft::state_machine::StateMachine;
+use crate::raft::timers;
+use crate::raft::timing::Timing;
 use crate::raft::types::{Raft, RaftId, Voter};
 use crate::writer::{Active, Writer};
 use crate::{balancing, delegation_tokens, dispatch, fencing, listener, quorum_check, registering, voters};
@@ -167,7 +169,8 @@ impl Controller {
         let store = open_store(host, &config.metadata_dir, kv).await?;
         let publisher = Arc::new(Publisher::default());
         let mut security = node_security(host, &config, &publisher, &first_records);
-        let access = PeerAccess::new(host, own_link(&mut security, &config)?, &publisher.activity);
+        let link = own_link(&mut security, &config)?;
+        let access = PeerAccess::new(host, link, &publisher.activity, &config.properties);
         let machine = StateMachine::open(host, store.clone(), publisher.clone()).map_err(StartError::Log)?;
         let addresses = Arc::new(Addresses::new(voters.clone()));
         let (for_network, of_cluster) = (addresses.clone(), cluster_id.clone());
@@ -177,7 +180,7 @@ impl Controller {
         let is_dynamic = voters.is_empty() || first_voters.is_some();
         let settings = decision_settings(&config, &cluster_id, is_dynamic, first_records);
         let intervals = balancing::Intervals::of(&settings);
-        let writer = Writer::start(host, raft.clone(), id, publisher.clone(), settings, active_sender);
+        let writer = Writer::start(&access, raft.clone(), id, publisher.clone(), settings, active_sender);
         let node = Arc::new(Node {
             host: host.clone(),
             access: access.clone(),
@@ -192,7 +195,7 @@ impl Controller {
             changing: AtomicBool::new(false),
             tend_now: Notify::new(),
             progress: Mutex::default(),
-            service: Service::new(host, raft.clone(), id, cluster_id.clone()),
+            service: Service::new(host, raft.clone(), id, cluster_id.clone(), access.timing.clone()),
             raft: raft.clone(),
             writer,
             publisher,
@@ -297,7 +300,7 @@ impl Controller {
     }
 
     async fn raft_failed(&self) -> String {
-        // Server metrics change rarely and close when Raft stops. The full metrics change on every tick.
+        // Server metrics change rarely and close when Raft stops. The full metrics change with every heartbeat.
         let mut seldom = self.node.raft.server_metrics();
         while seldom.changed().await.is_ok() {}
         match &self.node.raft.metrics().borrow_watched().running_state {
@@ -327,6 +330,7 @@ fn tend(node: &Arc<Node>, store: &LogStore, intervals: balancing::Intervals) -> 
     node.tend_now.notify_one();
     let (of_tokens, of_balancing) = (node.clone(), node.clone());
     vec![
+        host.spawn("controller timers", timers::run(node.clone())),
         host.spawn("controller voters", voters::tend(node.clone())),
         host.spawn("controller quorum check", quorum_check::check_controllers(node.clone())),
         host.spawn_restarting("controller delegation tokens", move || {
@@ -486,13 +490,15 @@ async fn open_store(host: &Host, metadata_dir: &Path, kv: Arc<dyn Kv>) -> Result
     })
 }
 
-/// A follower waits for openraft's lease (the longer time-out) plus a random time-out: 750 to 1000 ms of silence in all.
-fn raft_config() -> openraft::Config {
+/// `raft/timers.rs` replaces openraft's timers, so the intervals here only limit requests and leases.
+fn raft_config(timing: &Timing) -> openraft::Config {
+    let limit_ms = timing.request_timeout_max().as_millis() as u64;
     openraft::Config {
         cluster_name: "metadata".to_owned(),
-        heartbeat_interval: 100,
-        election_timeout_min: 250,
-        election_timeout_max: 500,
+        enable_tick: false,
+        heartbeat_interval: limit_ms,
+        election_timeout_min: limit_ms + 1,
+        election_timeout_max: limit_ms + 2,
         install_snapshot_timeout: 30_000,
         max_payload_entries: 256,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(bounds::CONTROLLER_LOG_ENTRIES_PER_SNAPSHOT),
@@ -501,8 +507,6 @@ fn raft_config() -> openraft::Config {
         enable_pre_vote: Some(true),
         // Each incarnation leads in a new epoch, so that brokers can distinguish them.
         enable_leader_restore: Some(false),
-        // A leader that cannot reach a majority steps down.
-        quorum_loss_probe_interval: Some(1_000),
         // Resend the log to a voter that lost entries because its disk was restored from a backup.
         allow_log_reversion: Some(true),
         ..openraft::Config::default()
@@ -526,7 +530,8 @@ async fn start_raft(
     store: LogStore,
     machine: StateMachine,
 ) -> Result<Raft, StartError> {
-    let config = Arc::new(raft_config().validate().map_err(|error| StartError::Raft(error.to_string()))?);
+    let config = raft_config(&network.access.timing).validate();
+    let config = Arc::new(config.map_err(|error| StartError::Raft(error.to_string()))?);
     let starting = host.spawn("raft start", Raft::new(id, config, network, store, machine));
     let started = starting.await.map_err(|ended| StartError::Raft(ended.to_string()))?;
     started.map_err(|error| StartError::Raft(error.to_string()))

@@ -20,7 +20,6 @@ use crate::node::Node;
 use crate::raft::network::{CallError, ObserverResponse, observe};
 use crate::raft::types::{Metrics, RaftId};
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long requests must fail before the failure is logged.
 const WARNING_DELAY: Duration = Duration::from_secs(5);
 
@@ -86,16 +85,7 @@ pub(crate) async fn request_to_observe(node: &Node, metrics: &Metrics) -> Result
         if !requested.insert(address.clone()) {
             continue;
         }
-        match observe(
-            &node.access,
-            &address,
-            &node.cluster_id,
-            node.id,
-            &node.advertised_address,
-            RESPONSE_TIMEOUT,
-        )
-        .await
-        {
+        match observe(&node.access, &address, &node.cluster_id, node.id, &node.advertised_address).await {
             Ok(ObserverResponse::Accepted) => return Ok(()),
             Ok(ObserverResponse::Elsewhere(leader)) => candidates.extend(leader),
             Err(error) => {

@@ -26,7 +26,6 @@ use crate::raft::types::{Raft, RaftId, Voter};
 
 /// The interval between rounds of requests.
 const ROUND: Duration = Duration::from_millis(50);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before the first warning about missing voters. It repeats at ten times this interval.
 const WARNING_DELAY: Duration = Duration::from_secs(3);
 
@@ -71,7 +70,7 @@ impl Quorum {
         };
         if initialized {
             if self.raft.voter_ids().eq([self.id]) {
-                // A sole voter starts the election without waiting for a tick.
+                // A sole voter starts the election without waiting for a time-out.
                 self.log_failure(self.raft.trigger().elect(false).await.err());
             }
             return;
@@ -105,7 +104,7 @@ impl Quorum {
                 if known.contains_key(node) {
                     continue;
                 }
-                match hello(&self.access, address, &self.cluster_id, self.id, RESPONSE_TIMEOUT).await {
+                match hello(&self.access, address, &self.cluster_id, self.id).await {
                     Ok(There { id, initialized: true, .. }) => {
                         tracing::info!(
                             %address,

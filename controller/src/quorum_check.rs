@@ -27,7 +27,6 @@ use crate::raft::types::{Metrics, RaftId};
 const ROUND: Duration = Duration::from_secs(1);
 /// The longest interval between rounds. Another controller may be down for a long time.
 const ROUND_MAX: Duration = Duration::from_secs(30);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn list(nodes: &BTreeSet<i32>) -> String {
     let nodes: Vec<String> = nodes.iter().map(i32::to_string).collect();
@@ -68,7 +67,7 @@ pub(crate) async fn check_controllers(node: Arc<Node>) {
     let mut backoff = Backoff::new(node.host.entropy(), ROUND, ROUND_MAX);
     while !unproven.is_empty() {
         for (address, expected) in unproven.clone() {
-            match hello(&node.access, &address, &node.cluster_id, node.id, RESPONSE_TIMEOUT).await {
+            match hello(&node.access, &address, &node.cluster_id, node.id).await {
                 Ok(there) => match wrong(&node, there, &address, expected) {
                     Some(what) => {
                         seen.wrong(&address, what, is_in_the_right(&node, there), node.host.clock().now())

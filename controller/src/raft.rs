@@ -20,6 +20,8 @@ pub mod rpc;
 pub mod runtime;
 pub mod service;
 pub mod state_machine;
+pub(crate) mod timers;
+pub mod timing;
 pub mod types;
 
 #[cfg(test)]

@@ -17,7 +17,6 @@ use crate::decide;
 use crate::node::{Node, host_and_port};
 use crate::peer::Peer;
 
-const LIMIT: Duration = Duration::from_secs(2);
 /// The retry delay if there is no active controller or it does not respond.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
 
@@ -83,7 +82,7 @@ async fn register(node: &Node, request: &ControllerRegistrationRequest) -> io::R
     }
     let address = active.node_id.and_then(|id| node.address(id));
     let (host, port) = address.ok_or_else(|| io::Error::other("there is no active controller"))?;
-    let response = Peer::new(&node.access, format!("{host}:{port}")).request(request, LIMIT).await?;
+    let response = Peer::new(&node.access, format!("{host}:{port}")).request(request, Duration::ZERO).await?;
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => Ok(()),
         error => Err(io::Error::other(error.to_string())),

@@ -30,19 +30,14 @@ use crate::decide::{self, Refusal};
 use crate::node::Node;
 use crate::observing::{Refused, announce_self, request_to_observe};
 use crate::quorum_check;
-use crate::raft::network::{There, hello};
+use crate::raft::network::{CallError, There, hello};
 use crate::raft::rpc::Response;
 use crate::raft::runtime::HostInstant;
 use crate::raft::types::{Membership, Metrics, RaftId, Voter};
-use crate::writer::{Error, QuorumChange, is_cut_off};
+use crate::writer::{Error, QuorumChange};
 
 /// The interval between quorum checks.
 const ROUND: Duration = Duration::from_millis(500);
-/// After this long without a message from a leader, a controller requests the log. Longer than an election takes.
-const SILENCE: Duration = Duration::from_secs(2);
-/// A member that has responded within this time counts as alive.
-const ALIVE: Duration = Duration::from_secs(2);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between auto-join attempts.
 const JOIN_WAIT: Duration = Duration::from_secs(2);
 
@@ -89,20 +84,26 @@ pub(crate) fn silence(metrics: &Metrics, id: &RaftId) -> Option<Duration> {
     Some(HostInstant::now() - acknowledged.into_inner())
 }
 
-fn is_alive(metrics: &Metrics, id: &RaftId) -> bool {
-    *id == metrics.id || silence(metrics, id).is_some_and(|silence| silence < ALIVE)
+fn is_alive(metrics: &Metrics, id: &RaftId, timeout: Duration) -> bool {
+    *id == metrics.id || silence(metrics, id).is_some_and(|silence| silence < timeout)
 }
 
 /// Another live member with the same node id. A node that lost its disk no longer responds under its old directory id.
-fn twin(metrics: &Metrics, id: RaftId) -> Option<Voter> {
+fn twin(metrics: &Metrics, id: RaftId, timeout: Duration) -> Option<Voter> {
     let mut members = metrics.membership_config.membership().nodes();
-    let twin = members.find(|(other, _)| other.node == id.node && **other != id && is_alive(metrics, other));
+    let twin = members
+        .find(|(other, _)| other.node == id.node && **other != id && is_alive(metrics, other, timeout));
     twin.map(|(_, node)| node.clone())
 }
 
 impl Node {
     pub(crate) fn metrics(&self) -> Metrics {
         self.raft.metrics().borrow_watched().clone()
+    }
+
+    /// A member that has responded within this time counts as alive.
+    fn member_timeout(&self) -> Duration {
+        self.access.timing.member_timeout()
     }
 
     fn check_active(&self) -> Result<(), Error> {
@@ -137,7 +138,9 @@ impl Node {
         self.check_active()?;
         let changing = Changing::begin(self)?;
         self.check(|image, voters| decide::add_voter(image, voters, new).map(drop))?;
-        match hello(&self.access, &address, &self.cluster_id, self.id, limit.min(RESPONSE_TIMEOUT)).await {
+        let greeted =
+            self.host.clock().timeout(limit, hello(&self.access, &address, &self.cluster_id, self.id));
+        match greeted.await.unwrap_or_else(|_| Err(CallError::Io(std::io::ErrorKind::TimedOut.into()))) {
             Ok(there) if there.id == new => {}
             Ok(There { id, .. }) => {
                 return Err(timed_out(format!("The controller at {address} is {id}, not {new}")));
@@ -229,8 +232,8 @@ impl Node {
     pub async fn remove_voter(&self, old: RaftId) -> Result<(), Error> {
         self.check_active()?;
         let _changing = Changing::begin(self)?;
-        let metrics = self.metrics();
-        let is_there = move |voter: &RaftId| is_alive(&metrics, voter);
+        let (metrics, timeout) = (self.metrics(), self.member_timeout());
+        let is_there = move |voter: &RaftId| is_alive(&metrics, voter, timeout);
         let is_old_alive = is_there(&old);
         let change = move |membership: &Membership, image: &Image| {
             let voters = decide::remove_voter(image, &voters_of(membership), old, &is_there)?;
@@ -250,7 +253,7 @@ impl Node {
     /// Restores a static voter that lost its directory, under its new directory id, once it has caught up.
     async fn give_back_vote(&self, back: RaftId) -> Result<(), Error> {
         let _changing = Changing::begin(self)?;
-        self.catch_up(back, ROUND).await?;
+        self.catch_up(back, ROUND + 2 * self.access.timing.response_time()).await?;
         tracing::info!(%back, "making a controller a voter again after it lost its metadata directory");
         for _out_then_in in 0..2 {
             let change = move |membership: &Membership, image: &Image| {
@@ -300,15 +303,14 @@ impl Node {
         if membership.get_node(&id) == Some(&node) {
             return Response::Observing;
         }
-        if let Some(twin) = twin(&metrics, id) {
+        if let Some(twin) = twin(&metrics, id, self.member_timeout()) {
             return Response::IdTaken { address: twin.address };
         }
-        let admitted =
-            match hello(&self.access, &node.address, &self.cluster_id, self.id, RESPONSE_TIMEOUT).await {
-                Ok(there) if there.id == id => self.let_observe(id, node).await.map_err(|e| e.to_string()),
-                Ok(there) => Err(format!("the controller at {} is {}", node.address, there.id)),
-                Err(error) => Err(format!("cannot reach a controller at {}: {error}", node.address)),
-            };
+        let admitted = match hello(&self.access, &node.address, &self.cluster_id, self.id).await {
+            Ok(there) if there.id == id => self.let_observe(id, node).await.map_err(|e| e.to_string()),
+            Ok(there) => Err(format!("the controller at {} is {}", node.address, there.id)),
+            Err(error) => Err(format!("cannot reach a controller at {}: {error}", node.address)),
+        };
         match admitted {
             Ok(()) => Response::Observing,
             Err(why) => Response::Refused(why),
@@ -352,7 +354,10 @@ impl Node {
         let mut metrics = self.raft.metrics();
         let now = metrics.borrow_watched().clone();
         // If all nodes stop together, those that do not respond have already stopped.
-        let others = now.membership_config.voter_ids().filter(|id| *id != self.id && is_alive(&now, id));
+        let others = now
+            .membership_config
+            .voter_ids()
+            .filter(|id| *id != self.id && is_alive(&now, id, self.member_timeout()));
         let matched = |id: &RaftId| {
             let matched = now.replication.as_ref().and_then(|r| r.get(id).copied().flatten());
             matched.map(|log_id| log_id.index)
@@ -391,16 +396,13 @@ pub(crate) async fn tend(node: Arc<Node>) {
             return;
         }
         if metrics.state == ServerState::Leader {
-            if is_cut_off(&metrics) {
-                node.writer.wake();
-            }
-            members.follow(&metrics, clock.now());
+            members.follow(&metrics, clock.now(), node.member_timeout());
             node.update_progress(&metrics);
             lead(&node, &metrics, &members).await;
             continue;
         }
         members = Members::default();
-        if node.service.silence() > SILENCE {
+        if node.service.silence() > node.member_timeout() {
             let why = request_to_observe(&node, &metrics).await.err();
             refused = why.map(|why| Refused::again(refused.take(), why, clock.now()));
             if let Some(why) =
@@ -431,7 +433,7 @@ struct Members {
 
 impl Members {
     /// Updates the members, and logs voters that stop or resume responding.
-    fn follow(&mut self, metrics: &Metrics, now: Instant) {
+    fn follow(&mut self, metrics: &Metrics, now: Instant, timeout: Duration) {
         let nodes = nodes_of(metrics.membership_config.membership());
         self.now = Some(now);
         self.known_since.retain(|id, _| nodes.contains_key(id));
@@ -439,7 +441,7 @@ impl Members {
             self.known_since.entry(*id).or_insert(now);
         }
         let others = metrics.membership_config.voter_ids().filter(|id| *id != metrics.id);
-        let silent: BTreeSet<RaftId> = others.filter(|id| self.silent_for(metrics, id) > ALIVE).collect();
+        let silent: BTreeSet<RaftId> = others.filter(|id| self.silent_for(metrics, id) > timeout).collect();
         for id in silent.difference(&self.silent) {
             let address = nodes.get(id).map(|node| node.address.as_str());
             tracing::warn!(node = id.node, directory = %id.directory, address, "quorum voter is not responding");
@@ -477,12 +479,13 @@ async fn lead(node: &Node, metrics: &Metrics, members: &Members) {
     {
         tracing::debug!(%back, %error, "cannot make the controller a voter again; will retry");
     }
+    let timeout = node.member_timeout();
     let is_expired = |id: &RaftId| {
         let silence = members.silent_for(metrics, id);
         let mut others = nodes.keys().filter(|other| other.node == id.node && *other != id);
         silence > bounds::CONTROLLER_OBSERVER_SESSION
             // The node has returned with a different directory id.
-            || silence > ALIVE && others.any(|other| is_alive(metrics, other))
+            || silence > timeout && others.any(|other| is_alive(metrics, other, timeout))
     };
     let is_static = node.publisher.committed().image.features.level(KRAFT_VERSION) == 0;
     let stays = |id: &RaftId| *id == node.id || is_static && id.is_vacancy();
@@ -507,6 +510,6 @@ fn is_back(node: &Node, metrics: &Metrics, members: &Members, id: &RaftId) -> bo
     node.voters.contains_key(&id.node)
         && node.voters.keys().all(votes)
         && decide::give_back_vote(&node.publisher.committed().image, &voters, *id).is_some()
-        && is_alive(metrics, id)
-        && former.all(|former| members.silent_for(metrics, former) > ALIVE)
+        && is_alive(metrics, id, node.member_timeout())
+        && former.all(|former| members.silent_for(metrics, former) > node.member_timeout())
 }

@@ -16,6 +16,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::Bytes;
 use host::Host;
@@ -27,9 +28,11 @@ use protocol::{ErrorCode, bounds};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use crate::decide::{Context, Decision, Random, Refusal, Settings, bootstrap_records};
+use crate::peer::PeerAccess;
 use crate::publisher::Publisher;
 use crate::raft::batches::{self, Stamp};
 use crate::raft::runtime::HostInstant;
+use crate::raft::timing::Timing;
 use crate::raft::types::{Applied, Membership, Metrics, Proposal, Raft, RaftId, TypeConfig, Voter};
 
 /// The reason why an operation failed or has an unknown outcome.
@@ -124,19 +127,17 @@ pub struct Writer {
     wake: Arc<Notify>,
 }
 
-/// Whether a leader has been without a majority long enough for the others to elect a new one. Raft considers it the
-/// leader until it learns of the election, so its brokers would follow stale metadata.
-pub(crate) fn is_cut_off(metrics: &Metrics) -> bool {
-    let silence = metrics.last_quorum_acked.as_ref().map(|at| HostInstant::now() - at.into_inner());
-    metrics.state == ServerState::Leader
-        && metrics.membership_config.voter_ids().nth(1).is_some()
-        && silence.is_some_and(|silence| silence > bounds::CONTROLLER_QUORUM_SILENCE_MAX)
+/// The age of the leader's newest request that a majority has acknowledged.
+pub(crate) fn quorum_silence(metrics: &Metrics) -> Option<Duration> {
+    metrics.last_quorum_acked.as_ref().map(|at| HostInstant::now() - at.into_inner())
 }
 
-/// Whether this leader is the only member, so that heartbeats and elections are unnecessary. Raft's timer would then
-/// only waste CPU: most of what an idle node uses.
-fn leads_alone(metrics: &Metrics) -> bool {
-    metrics.state == ServerState::Leader && metrics.membership_config.nodes().nth(1).is_none()
+/// Whether a leader has been without a majority long enough for the others to elect a new one. Raft considers it the
+/// leader until it learns of the election, so its brokers would follow stale metadata.
+pub(crate) fn is_cut_off(metrics: &Metrics, timing: &Timing) -> bool {
+    metrics.state == ServerState::Leader
+        && metrics.membership_config.voter_ids().nth(1).is_some()
+        && quorum_silence(metrics).is_some_and(|silence| silence > timing.member_timeout())
 }
 
 impl Writer {
@@ -147,7 +148,7 @@ impl Writer {
 
     /// Starts the writer's task.
     pub fn start(
-        host: &Host,
+        PeerAccess { host, timing, .. }: &PeerAccess,
         raft: Raft,
         id: RaftId,
         publisher: Arc<Publisher>,
@@ -161,6 +162,7 @@ impl Writer {
         let state = State {
             wake: Arc::clone(&wake),
             host: host.clone(),
+            timing: Arc::clone(timing),
             raft,
             id,
             publisher,
@@ -323,6 +325,7 @@ impl Draft {
 struct State {
     wake: Arc<Notify>,
     host: Host,
+    timing: Arc<Timing>,
     raft: Raft,
     id: RaftId,
     publisher: Arc<Publisher>,
@@ -386,13 +389,12 @@ impl State {
     /// Activates or deactivates this controller according to Raft's state.
     fn observe(&mut self) {
         let metrics = self.raft.metrics();
-        let (leader, term, state, applied_term, is_alone) = {
+        let (leader, term, state, applied_term) = {
             let now = metrics.borrow_watched();
             let applied_term = now.last_applied.map(|id| id.leader_id.term);
-            let leader = now.current_leader.filter(|_| !is_cut_off(&now));
-            (leader, now.current_term, now.state, applied_term, leads_alone(&now))
+            let leader = now.current_leader.filter(|_| !is_cut_off(&now, &self.timing));
+            (leader, now.current_term, now.state, applied_term)
         };
-        self.raft.runtime_config().tick(!is_alone);
         let leads = state == ServerState::Leader && leader == Some(self.id);
         if self.active_term.as_ref().is_some_and(|s| !leads || s.term != term) {
             self.stand_down();

@@ -21,11 +21,10 @@ use protocol::{ClusterId, Uuid, bounds};
 
 use super::rpc::{self, Header, Request, Response, SnapshotPart};
 use super::state_machine::Checkpoint;
-use super::types::{Membership, RaftId, Snapshot, TypeConfig, Vote, Voter};
+use super::types::{LogId, Membership, RaftId, Snapshot, TypeConfig, Vote, Voter};
 use crate::peer::{Peer, PeerAccess};
 
-/// The append time-out. A follower responds after its fsync, and a slow disk must not look like a failed voter.
-const APPEND_LIMIT: Duration = Duration::from_secs(2);
+/// The last part is installed before its response.
 const SNAPSHOT_PART_LIMIT: Duration = Duration::from_secs(10);
 
 /// The addresses of the quorum members.
@@ -44,6 +43,8 @@ struct Learned {
     seen: BTreeMap<RaftId, String>,
     /// The address at which a member last failed to respond.
     silent: BTreeMap<RaftId, String>,
+    /// The outcome of the last request for a node's vote.
+    votes: BTreeMap<i32, String>,
 }
 
 impl Addresses {
@@ -67,6 +68,11 @@ impl Addresses {
         if learned.seen.len() < SEEN_MAX || learned.seen.contains_key(&id) {
             learned.seen.insert(id, address.to_owned());
         }
+    }
+
+    /// Describes the outcome of the last request for a member's vote.
+    pub(super) fn last_vote(&self, id: &RaftId) -> String {
+        self.learned().votes.get(&id.node).cloned().unwrap_or_else(|| "no response yet".to_owned())
     }
 
     /// A member's registered address, or the address where it was last seen if the registered one does not respond.
@@ -162,7 +168,7 @@ impl From<CallError> for RPCError<TypeConfig> {
 }
 
 impl Client {
-    async fn call(&mut self, request: &Request, limit: Duration) -> Result<Response, CallError> {
+    async fn call(&mut self, request: &Request, limit_min: Duration) -> Result<Response, CallError> {
         // openraft reuses a client while its target is a member, even if the address changes.
         if let Some(moved) = self.addresses.of(&self.target).filter(|address| address != self.peer.address())
         {
@@ -171,7 +177,7 @@ impl Client {
         let address = self.peer.address().to_owned();
         let mut in_flight =
             InFlight { addresses: &self.addresses, target: self.target, address, has_response: false };
-        let result = call(&mut self.peer, &self.header, request, limit).await;
+        let result = call(&mut self.peer, &self.header, request, limit_min).await;
         in_flight.has_response = result.is_ok();
         result
     }
@@ -179,12 +185,25 @@ impl Client {
     async fn request_vote(
         &mut self,
         request: Request,
-        limit: Duration,
+        own_log: Option<LogId>,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.call(&request, limit).await? {
+        let result = self.call(&request, Duration::ZERO).await.and_then(|response| match response {
             Response::Vote(response) => Ok(response),
-            _ => Err(CallError::Unexpected.into()),
+            _ => Err(CallError::Unexpected),
+        });
+        let outcome = match &result {
+            Ok(response) if response.vote_granted => "granted".to_owned(),
+            Ok(response) if response.last_log_id > own_log => "refused, because its log is newer".to_owned(),
+            Ok(_) => "refused, because it follows another leader or candidate".to_owned(),
+            Err(error) => format!("{error} (at {})", self.peer.address()),
+        };
+        self.addresses.learned().votes.insert(self.target.node, outcome);
+        if result.is_ok() {
+            self.access.timing.record_response(self.peer.response_time());
         }
+        // openraft creates a client for each vote.
+        self.peer.release();
+        Ok(result?)
     }
 
     async fn send_snapshot(&mut self, vote: Vote, snapshot: Snapshot) -> Result<Vote, CallError> {
@@ -215,8 +234,11 @@ impl RaftNetworkV2<TypeConfig> for Client {
         append: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.call(&Request::Append(append), APPEND_LIMIT).await? {
-            Response::Append(response) => Ok(response),
+        match self.call(&Request::Append(append), Duration::ZERO).await? {
+            Response::Append(response) => {
+                self.access.timing.record_response(self.peer.response_time());
+                Ok(response)
+            }
             _ => Err(CallError::Unexpected.into()),
         }
     }
@@ -224,17 +246,19 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(Request::Vote(request), option.soft_ttl()).await
+        let own_log = request.last_log_id;
+        self.request_vote(Request::Vote(request), own_log).await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(Request::PreVote(request), option.soft_ttl()).await
+        let own_log = request.last_log_id;
+        self.request_vote(Request::PreVote(request), own_log).await
     }
 
     async fn full_snapshot(
@@ -257,9 +281,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn transfer_leader(
         &mut self,
         transfer: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.call(&Request::TransferLeader(transfer), option.soft_ttl()).await? {
+        match self.call(&Request::TransferLeader(transfer), Duration::ZERO).await? {
             Response::TransferLeader(_) => Ok(Ok(())),
             _ => Err(CallError::Unexpected.into()),
         }
@@ -289,10 +313,9 @@ pub async fn hello(
     address: &str,
     cluster_id: &ClusterId,
     from: RaftId,
-    limit: Duration,
 ) -> Result<There, CallError> {
     let header = Header { cluster_id: cluster_id.clone(), from, to: None };
-    match call_once(access, address, header, &Request::Hello, limit).await? {
+    match call_once(access, address, header, &Request::Hello).await? {
         Response::Hello { id, life, initialized } => Ok(There { id, life, initialized }),
         _ => Err(CallError::Unexpected),
     }
@@ -312,11 +335,10 @@ pub async fn observe(
     cluster_id: &ClusterId,
     from: RaftId,
     own: &str,
-    limit: Duration,
 ) -> Result<ObserverResponse, CallError> {
     let request = Request::Observe { address: own.to_owned() };
     let header = Header { cluster_id: cluster_id.clone(), from, to: None };
-    match call_once(access, address, header, &request, limit).await? {
+    match call_once(access, address, header, &request).await? {
         Response::Observing => Ok(ObserverResponse::Accepted),
         Response::NotObserving { leader } => Ok(ObserverResponse::Elsewhere(leader)),
         _ => Err(CallError::Unexpected),
@@ -328,9 +350,8 @@ async fn call_once(
     address: &str,
     header: Header,
     request: &Request,
-    limit: Duration,
 ) -> Result<Response, CallError> {
-    call(&mut Peer::new(access, address.to_owned()), &header, request, limit).await
+    call(&mut Peer::new(access, address.to_owned()), &header, request, Duration::ZERO).await
 }
 
 /// Sends one request and returns the response. A rejection is returned as an error.
@@ -338,9 +359,9 @@ async fn call(
     peer: &mut Peer,
     header: &Header,
     request: &Request,
-    limit: Duration,
+    limit_min: Duration,
 ) -> Result<Response, CallError> {
-    let bytes = peer.call(rpc::encode_request(header, request), limit).await?;
+    let bytes = peer.call(rpc::encode_request(header, request), limit_min).await?;
     match rpc::decode_response(bytes).map_err(io::Error::other)? {
         Response::Refused(why) => Err(CallError::Refused(why)),
         Response::AnotherCluster(cluster_id) => Err(CallError::AnotherCluster(cluster_id)),

@@ -8,13 +8,17 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use host::{Clock, Host, Instant};
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Infallible;
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
 use protocol::{ClusterId, Uuid, bounds};
 
 use super::rpc::{self, Header, Request, Response, SnapshotPart};
 use super::state_machine::Checkpoint;
+use super::timing::Timing;
 use super::types::{Raft, RaftId, Snapshot, TypeConfig, Vote, Voter};
+use crate::writer::is_cut_off;
 
 /// Handles requests from other voters.
 #[derive(Clone)]
@@ -25,6 +29,7 @@ pub struct Service {
     life: Uuid,
     cluster_id: ClusterId,
     clock: Clock,
+    timing: Arc<Timing>,
     /// The time of the last message from a leader.
     heard_at: Arc<Mutex<Option<Instant>>>,
     incoming: Arc<Mutex<Incoming>>,
@@ -40,10 +45,19 @@ struct Incoming {
 type Error = openraft::errors::RaftError<TypeConfig, Infallible>;
 
 impl Service {
-    pub fn new(host: &Host, raft: Raft, id: RaftId, cluster_id: ClusterId) -> Service {
+    pub fn new(host: &Host, raft: Raft, id: RaftId, cluster_id: ClusterId, timing: Arc<Timing>) -> Service {
         let clock = host.clock().clone();
         let life = Uuid::from_random(|| host.entropy().u128());
-        Service { raft, id, life, cluster_id, clock, heard_at: Arc::default(), incoming: Arc::default() }
+        Service {
+            raft,
+            id,
+            life,
+            cluster_id,
+            clock,
+            timing,
+            heard_at: Arc::default(),
+            incoming: Arc::default(),
+        }
     }
 
     pub fn life(&self) -> Uuid {
@@ -102,15 +116,17 @@ impl Service {
                 Response::Hello { id: self.id, life: self.life, initialized }
             }
             Request::Append(append) => {
+                let handling = self.timing.handle(append.vote);
                 let response = self.raft.append_entries(append).await?;
                 // A sender with an outdated vote is no longer the leader.
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                     self.heard();
+                    handling.accept();
                 }
                 Response::Append(response)
             }
-            Request::Vote(vote) => Response::Vote(self.raft.vote(vote).await?),
-            Request::PreVote(vote) => Response::Vote(self.raft.pre_vote(vote).await?),
+            Request::Vote(vote) => Response::Vote(self.vote(vote).await?),
+            Request::PreVote(vote) => Response::Vote(self.pre_vote(vote).await?),
             Request::TransferLeader(transfer) => self.transfer(transfer).await?,
             Request::Snapshot(part) => {
                 self.heard();
@@ -118,6 +134,41 @@ impl Service {
             }
             Request::Observe { .. } => unreachable!("it is handled above"),
         })
+    }
+
+    /// Whether a candidate would replace a leader that works. That leader may be this node.
+    async fn has_leader(&self) -> Result<bool, Error> {
+        let state = self.raft.with_raft_state(|state| state.server_state).await.map_err(Error::Fatal)?;
+        Ok(match state {
+            ServerState::Leader => !is_cut_off(&self.raft.metrics().borrow_watched(), &self.timing),
+            _ => self.timing.has_recent_contact(),
+        })
+    }
+
+    /// Applies openraft's rules, but with `has_leader` in place of its lease.
+    async fn pre_vote(&self, request: VoteRequest<TypeConfig>) -> Result<VoteResponse<TypeConfig>, Error> {
+        let (term, last_log_id) = (request.vote.leader_id.term, request.last_log_id);
+        let mut own = self.raft.pre_vote(request).await?;
+        let is_eligible =
+            own.vote_granted || term > own.vote.leader_id.term && last_log_id >= own.last_log_id;
+        own.vote_granted = is_eligible && !self.has_leader().await?;
+        Ok(own)
+    }
+
+    async fn vote(&self, mut request: VoteRequest<TypeConfig>) -> Result<VoteResponse<TypeConfig>, Error> {
+        if !request.leadership_transfer && self.has_leader().await? {
+            let mut own = self.raft.pre_vote(request).await?;
+            own.vote_granted = false;
+            return Ok(own);
+        }
+        // This only makes openraft ignore its lease. It still compares the votes and the logs.
+        request.leadership_transfer = true;
+        let handling = self.timing.handle(request.vote);
+        let response = self.raft.vote(request).await?;
+        if response.vote_granted {
+            handling.accept();
+        }
+        Ok(response)
     }
 
     async fn transfer(&self, transfer: TransferLeaderRequest<TypeConfig>) -> Result<Response, Error> {
