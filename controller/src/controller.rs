@@ -211,6 +211,7 @@ impl Controller {
             server: describe_configs::static_configs(&config.properties),
             cluster_time: Mutex::default(),
             log_reports: Mutex::default(),
+            broker_listener: config.properties.get("inter.broker.listener.name").cloned(),
             has_authorizer: has_authorizer(&config),
             table: Arc::new(dispatch::table()),
         });

@@ -1,10 +1,18 @@
 //! Fences brokers whose session has expired. Runs on the active controller.
+//!
+//! A broker without a connection may be dead, or only reconnecting. The controller connects to its listener to find out:
+//!
+//! | the listener | the broker has this long to reconnect |
+//! |---|---|
+//! | keeps the connection open | the rest of its session |
+//! | refuses or closes it | 100 ms, or eight round trips |
+//! | cannot be reached | a third of a session |
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use host::Instant;
 use protocol::bounds;
 
 use crate::decide;
@@ -12,6 +20,26 @@ use crate::node::Node;
 
 /// The check interval when there are no sessions.
 const IDLE: Duration = Duration::from_secs(1);
+/// Enough for TCP, TLS, ApiVersions, SCRAM and a heartbeat.
+const RECONNECT_ROUND_TRIPS: u32 = 8;
+/// How long the first probe stays connected. A dying process may accept a connection and never reset it.
+const HOLD_MIN: Duration = Duration::from_millis(50);
+
+/// Why a broker is probed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Suspicion {
+    /// Its last connection has closed.
+    Disconnected,
+    /// If the last active controller was a combined node, its broker failed too, and no controller saw that.
+    Failover,
+}
+
+/// The result of a probe.
+enum Listener {
+    Open,
+    Gone { round_trip: Duration },
+    Unreachable,
+}
 
 /// Runs until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
@@ -48,26 +76,76 @@ fn begin(node: &Arc<Node>) {
     node.liveness().begin(brokers, now);
     *node.log_reports() = Default::default();
     for broker in image.cluster.brokers().filter(|broker| !broker.fenced) {
-        if let Some(listener) = broker.listeners.first() {
-            let address = format!("{}:{}", listener.host, listener.port);
-            let probe = probe(node.clone(), (broker.id, broker.epoch), address, now);
-            node.host.spawn("controller probe", probe);
-        }
+        start_probe(node, (broker.id, broker.epoch), Suspicion::Failover);
     }
 }
 
-/// If the active controller was a combined node, its broker failed too, and no controller saw the connection close. A
-/// refused connection reveals that immediately.
-async fn probe(node: Arc<Node>, (id, epoch): (i32, i64), address: String, began: Instant) {
-    let limit = bounds::CONTROLLER_PROBE_WAIT;
-    let connected = node.host.clock().timeout(limit, node.host.net().connect(&address)).await;
-    if let Ok(Err(error)) = connected
-        && error.kind() == std::io::ErrorKind::ConnectionRefused
-    {
-        tracing::info!(broker = id, %address, "connection to a broker was refused");
-        // A live broker whose address is unreachable from here still sends a heartbeat within this limit.
-        node.liveness().is_missing(id, epoch, began + limit);
+/// Shortens the session of a broker without a connection if there is further evidence that it is dead.
+pub(crate) fn start_probe(node: &Arc<Node>, (id, epoch): (i32, i64), suspicion: Suspicion) {
+    let image = node.publisher.committed().image;
+    let listener = image.cluster.broker(id).and_then(|broker| {
+        let named = node.broker_listener.as_ref().and_then(|name| broker.listener(name));
+        named.or(broker.listeners.first())
+    });
+    if let Some(listener) = listener {
+        let (host, port) = (&listener.host, listener.port);
+        let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        node.host.spawn("controller probe", probe(node.clone(), (id, epoch), address, suspicion));
+    }
+}
+
+/// Ends with the broker's session at the latest.
+async fn probe(node: Arc<Node>, (id, epoch): (i32, i64), address: String, suspicion: Suspicion) {
+    let clock = node.host.clock();
+    let (began, unreachable_max, mut hold) = (clock.now(), node.liveness().timeout() / 3, HOLD_MIN);
+    let reconnect_wait = match suspicion {
+        Suspicion::Disconnected => bounds::CONTROLLER_RECONNECT_WAIT,
+        // The brokers must first find this controller.
+        Suspicion::Failover => bounds::CONTROLLER_PROBE_WAIT,
+    };
+    while node.active().here && node.liveness().is_disconnected(id, epoch) {
+        let probed_at = clock.now();
+        let deadline = match connect(&node, &address, unreachable_max, hold).await {
+            Listener::Open => {
+                hold = (2 * hold).min(bounds::CONTROLLER_PROBE_WAIT);
+                continue;
+            }
+            Listener::Gone { round_trip } if node.liveness().trusts_refusal(id, epoch) => {
+                tracing::info!(broker = id, %address, "connection to a broker was refused");
+                (began + reconnect_wait).max(clock.now() + RECONNECT_ROUND_TRIPS * round_trip)
+            }
+            _ if suspicion == Suspicion::Failover => return,
+            Listener::Gone { .. } | Listener::Unreachable => probed_at + unreachable_max,
+        };
+        node.liveness().is_missing(id, epoch, deadline);
         node.wake_fencing.notify_one();
+        return;
+    }
+}
+
+/// Stays connected for `hold`, because a proxy also accepts connections for a dead broker, and then closes them.
+async fn connect(node: &Node, address: &str, limit: Duration, hold: Duration) -> Listener {
+    let clock = node.host.clock();
+    let began = clock.now();
+    let connected = clock.timeout(limit, node.host.net().connect(address)).await;
+    let round_trip = clock.now() - began;
+    match connected {
+        Ok(Ok(stream)) => {
+            let (mut read, _write) = stream.split();
+            // A broker never sends first.
+            let mut buffer = bytes::BytesMut::with_capacity(1);
+            match clock.timeout(hold + 2 * round_trip, read.read_into(&mut buffer)).await {
+                Ok(Ok(0) | Err(_)) => Listener::Gone { round_trip },
+                Ok(Ok(_)) => Listener::Unreachable,
+                Err(_) => Listener::Open,
+            }
+        }
+        Ok(Err(error))
+            if matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset) =>
+        {
+            Listener::Gone { round_trip }
+        }
+        Ok(Err(_)) | Err(_) => Listener::Unreachable,
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   heartbeat ---------------------> the session is renewed
-//!   connection reset or closed ----> it expires unless the broker reconnects within 100 ms
+//!   connection reset or closed ----> it expires early only if the broker's listener is gone too (`fencing.rs`)
 //!   no heartbeat ------------------> it expires after broker.session.timeout.ms
 //!   new active controller ---------> every broker gets the full time-out, or one second if it refuses connections
 //! ```
@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use host::Instant;
-use protocol::bounds;
 
 use crate::decide::{Contact, HeartbeatFacts};
 use crate::progress::Progress;
@@ -53,11 +52,25 @@ pub struct Follower {
 pub struct Liveness {
     timeout: Duration,
     sessions: BTreeMap<i32, Session>,
+    /// The brokers whose listeners have refused this controller.
+    refusals: BTreeMap<i32, Refusal>,
+}
+
+#[derive(Debug)]
+struct Refusal {
+    epoch: i64,
+    /// The same incarnation made contact afterwards, so its advertised address does not work from here.
+    was_alive: bool,
 }
 
 impl Liveness {
     pub fn new(timeout: Duration) -> Liveness {
-        Liveness { timeout, sessions: BTreeMap::new() }
+        Liveness { timeout, sessions: BTreeMap::new(), refusals: BTreeMap::new() }
+    }
+
+    /// `broker.session.timeout.ms`
+    pub fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     /// A new epoch begins: every registered broker that is not fenced gets the full time-out.
@@ -94,12 +107,26 @@ impl Liveness {
         self.session(id, epoch, now);
     }
 
-    /// Shortens the session to `deadline` for a broker that refuses connections and has made no contact in this epoch.
+    /// Whether this incarnation has a session, but no connection.
+    pub fn is_disconnected(&self, id: i32, epoch: i64) -> bool {
+        self.sessions.get(&id).is_some_and(|session| session.epoch == epoch && session.connections.is_empty())
+    }
+
+    /// Shortens the session to `deadline`, unless the broker has connected meanwhile.
     pub fn is_missing(&mut self, id: i32, epoch: i64, deadline: Instant) {
-        let unheard = |session: &&mut Session| session.epoch == epoch && session.connections.is_empty();
-        if let Some(session) = self.sessions.get_mut(&id).filter(unheard) {
+        if self.is_disconnected(id, epoch)
+            && let Some(session) = self.sessions.get_mut(&id)
+        {
             session.deadline = session.deadline.min(deadline);
         }
+    }
+
+    /// Records that a broker's listener refuses connections. False if it has done so while the broker was alive.
+    pub fn trusts_refusal(&mut self, id: i32, epoch: i64) -> bool {
+        let is_known = |refusal: &Refusal| refusal.epoch == epoch && refusal.was_alive;
+        let was_alive = self.refusals.get(&id).is_some_and(is_known);
+        self.refusals.insert(id, Refusal { epoch, was_alive });
+        !was_alive
     }
 
     /// Whether the broker made contact recently. This determines whether another incarnation may take its id.
@@ -128,6 +155,9 @@ impl Liveness {
         metadata_offset: i64,
         now: Instant,
     ) -> bool {
+        if let Some(refusal) = self.refusals.get_mut(&id) {
+            refusal.was_alive |= refusal.epoch == epoch;
+        }
         let deadline = now + self.timeout;
         let session = self.session(id, epoch, now);
         session.deadline = deadline;
@@ -174,19 +204,16 @@ impl Liveness {
         }
     }
 
-    /// Gives brokers that lost their last connection a short time to reconnect. Returns the time of the next check.
-    pub fn closed(&mut self, connection: ConnectionId, now: Instant) -> Option<Instant> {
-        let soon = now + bounds::CONTROLLER_RECONNECT_WAIT;
-        let mut recheck_at = None;
-        for session in self.sessions.values_mut() {
-            let before = session.connections.len();
-            session.connections.retain(|c| *c != connection);
-            if before > 0 && session.connections.is_empty() {
-                session.deadline = session.deadline.min(soon);
-                recheck_at = Some(soon);
+    /// Returns the ids and epochs of the brokers for which this was the last connection.
+    pub fn closed(&mut self, connection: ConnectionId) -> Vec<(i32, i64)> {
+        let mut disconnected = Vec::new();
+        for (id, session) in &mut self.sessions {
+            if session.connections == [connection] {
+                disconnected.push((*id, session.epoch));
             }
+            session.connections.retain(|c| *c != connection);
         }
-        recheck_at
+        disconnected
     }
 
     /// The ids and epochs of brokers whose sessions have expired. Each is returned once.
@@ -206,6 +233,7 @@ impl Liveness {
 
     pub fn forget(&mut self, id: i32) {
         self.sessions.remove(&id);
+        self.refusals.remove(&id);
     }
 }
 
@@ -235,26 +263,39 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_has_100_ms_to_reconnect() {
+    fn a_closed_connection_alone_does_not_shorten_a_session() {
         let mut lost = live();
-        assert_eq!(lost.closed(100, at(1_000)), Some(at(1_100)));
+        assert_eq!(lost.closed(100), [(1, 10)]);
+        assert_eq!(lost.next_deadline(), Some(at(9_000)));
+        lost.is_missing(1, 10, at(1_100));
         assert_eq!(lost.expire(at(1_099)), []);
         assert_eq!(lost.expire(at(1_100)), [(1, 10)]);
 
         let mut back = live();
-        back.closed(100, at(1_000));
+        back.closed(100);
+        back.is_missing(1, 10, at(1_100));
         back.record_contact(1, 10, 101, 5, at(1_050));
         assert_eq!(back.expire(at(1_100)), []);
         assert_eq!(back.next_deadline(), Some(at(10_050)));
     }
 
     #[test]
+    fn a_refusal_proves_nothing_if_the_incarnation_has_outlived_one() {
+        let mut live = live();
+        assert!(live.trusts_refusal(1, 10));
+        live.record_contact(1, 10, 101, 5, at(500));
+        assert!(!live.trusts_refusal(1, 10));
+        live.record_contact(1, 11, 102, 5, at(900));
+        assert!(live.trusts_refusal(1, 11));
+    }
+
+    #[test]
     fn one_of_two_connections_may_close() {
         let mut live = live();
         live.record_contact(1, 10, 101, 5, at(10));
-        assert_eq!(live.closed(100, at(20)), None);
+        assert_eq!(live.closed(100), []);
         assert_eq!(live.last_contact(1, at(30)), Contact::Recent);
-        assert_eq!(live.closed(999, at(20)), None, "an unknown connection");
+        assert_eq!(live.closed(999), [], "an unknown connection");
     }
 
     #[test]

@@ -16,6 +16,7 @@ use crate::cluster_quotas::ClusterQuotas;
 use crate::cluster_time::ClusterTime;
 use crate::decide::{Context, Decision, Random, Refusal};
 use crate::delegation_tokens::TokenSettings;
+use crate::fencing::{self, Suspicion};
 use crate::liveness::Liveness;
 use crate::peer::PeerAccess;
 use crate::progress::Progress;
@@ -70,6 +71,8 @@ pub struct Node {
     pub server: Configs,
     pub(crate) cluster_time: Mutex<ClusterTime>,
     pub(crate) log_reports: Mutex<Reports>,
+    /// `inter.broker.listener.name`
+    pub(crate) broker_listener: Option<Str>,
     /// Whether `authorizer.class.name` is set, so that ACLs are enforced.
     pub has_authorizer: bool,
     /// The served APIs, as listed by ApiVersions.
@@ -115,7 +118,7 @@ impl Node {
         host_and_port(&self.voters.get(&node).cloned().or_else(from_log)?)
     }
 
-    /// Renews a broker's session and watches the connection. If it closes, the broker has a short time to reconnect.
+    /// Renews a broker's session and watches the connection. If it closes, the broker is probed.
     pub fn record_contact(
         self: &Arc<Self>,
         broker: i32,
@@ -136,8 +139,9 @@ impl Node {
             let closed = cx.closed();
             self.host.spawn("controller broker connection", async move {
                 closed.await;
-                if node.liveness().closed(connection, node.host.clock().now()).is_some() {
-                    node.wake_fencing.notify_one();
+                let disconnected = node.liveness().closed(connection);
+                for broker in disconnected {
+                    fencing::start_probe(&node, broker, Suspicion::Disconnected);
                 }
             });
         }

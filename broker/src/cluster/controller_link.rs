@@ -1,7 +1,7 @@
 //! The connections to the active controller: registration, heartbeats, metadata and forwarded requests.
 //!
 //! ```text
-//!   heartbeat  registration, heartbeats  (closing it signals that this broker is gone)
+//!   heartbeat  registration, heartbeats  (if it closes, the controller probes this broker)
 //!   follow     Fetch, FetchSnapshot      (long polls; responses name the active controller)
 //!   isr        AlterPartition            (commits wait for it)
 //!   forward    Envelope
@@ -49,6 +49,9 @@ pub struct ControllerEndpoints {
 
 /// Controllers known only by address get ids that count down from this value, as in Kafka.
 const FIRST_NAMELESS: i32 = -2;
+/// A response may wait for the syncs of several earlier changes. A longer time-out does not delay a failover, because
+/// late heartbeats also go to the other controllers.
+const TIMEOUT_DOUBLINGS_MAX: u32 = 3;
 
 impl ControllerEndpoints {
     /// Adds a controller that listens on `host:port`.
@@ -147,6 +150,7 @@ impl ControllerLink {
         let options = NodeOptions {
             request_timeout: bounds::CONTROLLER_CALL_TIMEOUT,
             connect_timeout: bounds::CONTROLLER_CALL_TIMEOUT,
+            timeout_doublings_max: TIMEOUT_DOUBLINGS_MAX,
             reconnect_wait_min: bounds::CONTROLLER_RETRY_WAIT,
             reconnect_wait_max: bounds::CONTROLLER_RETRY_WAIT_MAX,
             security,
@@ -172,6 +176,17 @@ impl ControllerLink {
             twin: Mutex::default(),
             refused: watch::Sender::new(None),
         }
+    }
+
+    /// Applies `controller.quorum.request.timeout.ms`.
+    pub fn with_request_timeout(mut self, timeout: Duration) -> ControllerLink {
+        let timeout = timeout.max(bounds::HEARTBEAT_WAIT_LIMIT_MIN);
+        self.options.request_timeout = timeout;
+        self.options.connect_timeout = timeout.max(bounds::CONTROLLER_CALL_TIMEOUT);
+        for known in self.known().values_mut() {
+            *known = KnownController::new(&self.host, &known.target, &self.options, known.is_given);
+        }
+        self
     }
 
     /// Resolves with an error message if the first registration of this broker fails permanently.
@@ -315,7 +330,7 @@ impl ControllerLink {
         &self,
         request: &AllocateProducerIdsRequest,
     ) -> Result<AllocateProducerIdsResponse, LinkError> {
-        let deadline = self.host.clock().now() + bounds::CONTROLLER_CALL_TIMEOUT;
+        let deadline = self.host.clock().now() + self.options.request_timeout;
         loop {
             let id = self.active();
             let lines = self.lines(id);

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::select_all;
 use host::Clock;
 use metadata::Image;
 use protocol::messages::broker_heartbeat_request::ReplicaLog;
@@ -56,9 +57,7 @@ pub async fn beat(
                     quotas.shares.set(&response.quota_shares, brokers);
                     apply_controller_time(link.host.clock(), response.time_ms);
                     pause_log.update(link.host.clock(), &metadata.applied());
-                    let woken = link.beat_now.notified();
-                    // The next heartbeat is due after either a wake-up or the time-out.
-                    let _ = link.host.clock().timeout(interval, woken).await;
+                    let _ = link.host.clock().timeout(interval, until_urgent(&link)).await;
                 }
                 Err(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) => break,
                 Err(_) => link.host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await,
@@ -66,6 +65,23 @@ pub async fn beat(
         }
         tracing::warn!("the controller no longer has this broker's registration; registering again");
         link.caught_up.store(false, Ordering::SeqCst);
+    }
+}
+
+/// Completes when a heartbeat must not wait for its interval. After the connection has closed, the controller may
+/// suspect that this broker is dead.
+async fn until_urgent(link: &ControllerLink) {
+    let lines = link.lines(link.active());
+    let closed = async {
+        lines.heartbeat.until_disconnected().await;
+        // The pause limits the rate of heartbeats if this is not the connection that they use.
+        link.host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
+    };
+    // Cancellation is safe: both only wait.
+    tokio::select! {
+        biased;
+        () = link.beat_now.notified() => {}
+        () = Box::pin(closed) => {}
     }
 }
 
@@ -226,7 +242,7 @@ async fn send(
 }
 
 /// Returns the controller that responds, and its response. A slow controller's connection stays open, because closing
-/// it would signal that this broker has stopped.
+/// it would suggest that this broker has stopped.
 async fn call_active(
     link: &ControllerLink,
     request: &BrokerHeartbeatRequest,
@@ -243,30 +259,32 @@ async fn call_active(
     tokio::select! {
         biased;
         result = call => (id, result),
-        (other, response) = Box::pin(call_others(link, id, request, wait_limit)) => (other, Ok(response)),
+        (other, response) = Box::pin(call_others(link, id, request)) => (other, Ok(response)),
     }
 }
 
-/// Tries the other controllers until one of them is active.
+/// Tries the other controllers until one of them is active. The calls are concurrent, so that a second hung controller
+/// does not block the search, and a distant one gets all the time that it needs.
 async fn call_others(
     link: &ControllerLink,
     id: i32,
     request: &BrokerHeartbeatRequest,
-    wait_limit: Duration,
 ) -> (i32, BrokerHeartbeatResponse) {
-    loop {
-        for other in link.others(id) {
-            let lines = link.lines(other);
-            // A second hung controller must not block the search.
-            let result = link.host.clock().timeout(wait_limit, lines.heartbeat.call(request)).await;
-            if let Ok(Ok(response)) = result
+    let until_active = |other: i32| async move {
+        loop {
+            if let Ok(response) = link.lines(other).heartbeat.call(request).await
                 && response.error_code != ErrorCode::NotController.code()
             {
                 return (other, response);
             }
+            link.host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
         }
-        link.host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
+    };
+    let calls: Vec<_> = link.others(id).into_iter().map(|other| Box::pin(until_active(other))).collect();
+    if calls.is_empty() {
+        return std::future::pending().await;
     }
+    select_all(calls).await.0
 }
 
 /// Requests a controlled shutdown until the controller approves it. Returns false on a time-out or if no controller is

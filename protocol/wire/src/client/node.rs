@@ -194,6 +194,14 @@ impl Node {
         inner.reconnect(&mut state, failed_before).await
     }
 
+    /// Completes when the current connection has ended, or immediately if there is none.
+    pub async fn until_disconnected(&self) {
+        let closed = self.inner.state.lock().await.session.as_ref().map(|it| it.connection.closed());
+        if let Some(closed) = closed {
+            closed.await;
+        }
+    }
+
     /// Closes the connection, if there is one. The next call reconnects.
     pub async fn disconnect(&self) {
         if let Some(session) = self.inner.state.lock().await.session.take() {
