@@ -10,6 +10,7 @@
 //! partitions and leader epochs of their request. Only a fetch that overlaps with no other can cause a truncation.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use host::{Clock, Instant};
 use protocol::ErrorCode;
@@ -25,6 +26,11 @@ use super::pace::Pace;
 use super::session::FetchSession;
 use crate::clients::fetch_sessions::INITIAL_EPOCH;
 
+/// A reconnection is worth its cost only if the fetch in flight lasts for more than this many round trips.
+const GRACE_ROUND_TRIPS: u32 = 10;
+/// The grace period of the first fetch of a connection. It doubles for each connection that gets no response.
+const FIRST_FETCH_GRACE: Duration = Duration::from_millis(500);
+
 pub(super) struct Pipeline {
     pub(super) node: Node,
     pub(super) pace: Pace,
@@ -35,6 +41,10 @@ pub(super) struct Pipeline {
     version: u64,
     /// When the next fetch is due although others are in flight.
     next_at: Option<Instant>,
+    /// The shortest duration of a fetch.
+    round_trip: Option<Duration>,
+    /// The connections that were given up since the last response.
+    abandoned: u32,
 }
 
 struct SentFetch {
@@ -47,7 +57,17 @@ struct SentFetch {
 impl Pipeline {
     pub(super) fn new(node: Node, limits: FetchLimits) -> Pipeline {
         let (pace, session, in_flight) = Default::default();
-        Pipeline { node, pace, limits, session, in_flight, version: 0, next_at: None }
+        Pipeline {
+            node,
+            pace,
+            limits,
+            session,
+            in_flight,
+            version: 0,
+            next_at: None,
+            round_trip: None,
+            abandoned: 0,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -59,10 +79,19 @@ impl Pipeline {
         !self.is_empty() && self.version != version
     }
 
+    /// How long the fetches in flight may continue after the partitions have changed.
+    pub(super) fn grace_period(&self) -> Duration {
+        match self.round_trip.filter(|_| self.abandoned == 0) {
+            Some(round_trip) => GRACE_ROUND_TRIPS * round_trip,
+            None => FIRST_FETCH_GRACE * (1 << self.abandoned.min(8)),
+        }
+    }
+
     /// Gives up the fetches in flight. The next one starts a new session, so the leader sends their contents again.
     pub(super) async fn restart(&mut self) {
         self.session.restart();
         if !std::mem::take(&mut self.in_flight).is_empty() {
+            self.abandoned = self.abandoned.saturating_add(1);
             self.node.disconnect().await;
         }
     }
@@ -74,7 +103,12 @@ impl Pipeline {
         due: &mut DueList,
     ) -> Result<(), CallError> {
         let clock = context.host.clock();
-        let limits = due.next_due.map_or(self.limits, |next| self.limits.waiting_at_most(next - clock.now()));
+        let mut limits =
+            due.next_due.map_or(self.limits, |next| self.limits.waiting_at_most(next - clock.now()));
+        if self.round_trip.is_none() || self.abandoned > 0 {
+            // This fetch measures the round trip, and ends by itself before a change may interrupt it.
+            limits.wait = Duration::ZERO;
+        }
         if let Some(newest) = self.in_flight.back() {
             self.session.continue_after(newest.session_epoch);
         }
@@ -103,15 +137,27 @@ impl Pipeline {
         Ok(())
     }
 
-    /// The response to the oldest fetch, or None when another fetch is due. Cancellation is safe.
-    pub(super) async fn receive(&mut self, clock: &Clock) -> Result<Option<FetchResponse>, NoResponse> {
+    /// The response to the oldest fetch, or None when another fetch is due. After a change of the partitions,
+    /// no fetch is due until all have ended. Cancellation is safe.
+    pub(super) async fn receive(
+        &mut self,
+        clock: &Clock,
+        is_current: impl Fn() -> bool,
+    ) -> Result<Option<FetchResponse>, NoResponse> {
         let has_room = self.in_flight.len() < self.limits.in_flight_max as usize;
         let Some(oldest) = self.in_flight.front_mut() else { return Ok(None) };
-        let response = match self.next_at.filter(|_| has_room) {
-            Some(next_at) => clock.timeout_at(clock.deadline_near(next_at), &mut oldest.response).await.ok(),
-            None => Some((&mut oldest.response).await),
+        let early = match self.next_at.filter(|_| has_room) {
+            Some(next_at) => match clock.timeout_at(clock.deadline_near(next_at), &mut oldest.response).await
+            {
+                Err(_) if is_current() => return Ok(None),
+                response => response.ok(),
+            },
+            None => None,
         };
-        let Some(response) = response else { return Ok(None) };
+        let response = match early {
+            Some(response) => response,
+            None => (&mut oldest.response).await,
+        };
         let sent = self.in_flight.pop_front().expect("the oldest fetch has this response");
         self.accept(&sent, response?, clock.now()).map(Some)
     }
@@ -122,6 +168,8 @@ impl Pipeline {
         response: FetchResponse,
         now: Instant,
     ) -> Result<FetchResponse, NoResponse> {
+        let took = now - sent.sent_at;
+        (self.round_trip, self.abandoned) = (Some(self.round_trip.map_or(took, |it| it.min(took))), 0);
         let partitions = || response.responses.iter().flat_map(|topic| &topic.partitions);
         if (sent.follows_another || !self.is_empty()) && !partitions().all(continues_log) {
             return Err(NoResponse::Overlapping);

@@ -4,13 +4,16 @@
 //!   due partitions --> Fetch (long poll) --> responses --> disk jobs --> repeat
 //! ```
 //!
-//! A long poll blocks its connection. A fetcher that gets a new partition therefore reconnects, so that the partition
-//! need not wait for the running poll.
+//! A long poll blocks its connection. A fetcher that gets a new partition therefore reconnects if the running poll lasts
+//! longer than that would take. The first fetch of the new connection does not wait for records.
+//!
+//! **Invariant:** changes of the partitions, however frequent, do not keep responses from being applied.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use host::{Clock, Instant};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Str, bounds};
 use wire::client::{Node, NodeOptions, Target};
@@ -75,11 +78,23 @@ async fn exchange(
     pipeline: &mut Pipeline,
     due: &mut DueList,
 ) -> Result<bool, NoResponse> {
-    let clock = context.host.clock();
-    let Some(sent) = unless_changed(fetcher, pipeline.send(context, due)).await else { return Ok(false) };
+    let (clock, version) = (context.host.clock(), due.version());
+    let sent = tokio::select! {
+        biased;
+        sent = pipeline.send(context, due) => sent,
+        // Cancellation is safe: nothing was sent, and the connection attempt continues.
+        () = until_changed(fetcher, version) => return Ok(false),
+    };
     sent?;
+    let mut changed_at = None;
     while !pipeline.is_empty() {
-        let Some(response) = unless_changed(fetcher, pipeline.receive(clock)).await else { return Ok(false) };
+        let grace_period = pipeline.grace_period();
+        let response = tokio::select! {
+            biased;
+            response = pipeline.receive(clock, || fetcher.version() == version) => response,
+            // Cancellation is safe: the next fetch starts from the same offsets.
+            () = until_overdue(clock, (fetcher, version), &mut changed_at, grace_period) => return Ok(false),
+        };
         let Some(response) = response? else { break };
         let (responses, began) = (fetch::match_responses(&due.items, response), clock.now());
         let has_records =
@@ -98,14 +113,27 @@ async fn exchange(
     Ok(true)
 }
 
-/// None if the fetcher's partitions change before `work` is done.
-async fn unless_changed<T>(fetcher: &Fetcher, work: impl Future<Output = T>) -> Option<T> {
-    // Cancellation is safe: the next fetch starts from the same offsets.
-    tokio::select! {
-        biased;
-        done = work => Some(done),
-        () = fetcher.changed.notified() => None,
+/// Completes when the partitions differ from those of `version`.
+async fn until_changed(fetcher: &Fetcher, version: u64) {
+    loop {
+        fetcher.changed.notified().await;
+        if fetcher.version() != version {
+            return;
+        }
     }
+}
+
+/// Completes `grace_period` after the partitions have changed. `changed_at` keeps that time for the next call.
+async fn until_overdue(
+    clock: &Clock,
+    (fetcher, version): (&Fetcher, u64),
+    changed_at: &mut Option<Instant>,
+    grace_period: Duration,
+) {
+    if changed_at.is_none() {
+        until_changed(fetcher, version).await;
+    }
+    clock.sleep_until(*changed_at.get_or_insert_with(|| clock.now()) + grace_period).await;
 }
 
 /// The initial and maximum backoff after a failure.
