@@ -21,6 +21,10 @@ use tokio::sync::watch;
 
 use crate::activity::Activity;
 
+/// The entries that stay in memory after a checkpoint covers them. Each costs about 100 bytes more than its length, so
+/// the bound for bytes does not suffice.
+const ENTRIES_MAX: usize = 4 * bounds::CONTROLLER_LOG_ENTRIES_PER_SNAPSHOT as usize;
+
 /// The latest committed state.
 #[derive(Clone, Debug, Default)]
 pub struct Committed {
@@ -188,7 +192,7 @@ impl Log {
     /// Drops batches that a checkpoint covers, oldest first, once there are too many.
     fn trim_to(&mut self, bytes_max: usize) {
         let covered = self.checkpoint.as_ref().map_or(0, |c| c.end_offset);
-        while self.bytes > bytes_max {
+        while self.bytes > bytes_max || self.batches.len() > ENTRIES_MAX {
             match self.batches.front() {
                 Some(first) if first.end_offset <= covered => {
                     self.bytes -= first.bytes.len();
@@ -287,6 +291,14 @@ mod tests {
         assert_eq!(publisher.read(0, -1, 100), Read::Checkpoint { end_offset: 512, epoch: 3 });
         assert_eq!(publisher.read(511, 2, 100), Read::Checkpoint { end_offset: 512, epoch: 3 });
         assert!(matches!(publisher.read(512, 3, 100), Read::Batches(b) if b.len() == 1));
+    }
+
+    #[test]
+    fn small_entries_are_evicted_by_their_number() {
+        let (publisher, end) = (Publisher::default(), ENTRIES_MAX as i64 + 100);
+        (1..=end).for_each(|end_offset| entry(&publisher, end_offset, 1, 1));
+        publisher.set_checkpoint(Checkpoint { end_offset: end, epoch: 1, bytes: Bytes::new() });
+        assert_eq!(publisher.log_start_offset(), 100);
     }
 
     #[test]

@@ -309,15 +309,14 @@ impl Draft {
 
     /// The entry, and the image after it.
     fn finish(self, term: u64, stamp: Stamp) -> (Proposal, Image) {
-        let mut bytes = Vec::with_capacity(self.values_bytes + 1024);
-        for batch in &self.control {
-            bytes.extend_from_slice(batch);
-        }
         let mut offset = self.base_offset + self.control.len() as i64;
+        let mut parts = self.control;
         for chunk in self.values.chunks(bounds::CONTROLLER_SNAPSHOT_BATCH_RECORDS_MAX) {
-            bytes.extend_from_slice(&batches::data(offset, stamp, chunk));
+            parts.push(batches::data(offset, stamp, chunk));
             offset += chunk.len() as i64;
         }
+        // The buffer has no spare capacity, which the bounds of the log would not count.
+        let bytes = parts.concat();
         (Proposal { epoch: term, base_offset: self.base_offset, batch: bytes.into() }, self.delta.finish())
     }
 }

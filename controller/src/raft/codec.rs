@@ -117,7 +117,9 @@ pub fn entry(input: &mut Decoder) -> Result<Entry, DecodeError> {
         NORMAL => {
             let epoch = u64(input)?;
             let base_offset = input.i64()?;
-            EntryPayload::Normal(Proposal { epoch, base_offset, batch: blob(input)? })
+            // A slice would keep the whole buffer of its request in memory.
+            let batch = Bytes::copy_from_slice(&blob(input)?);
+            EntryPayload::Normal(Proposal { epoch, base_offset, batch })
         }
         MEMBERSHIP => EntryPayload::Membership(json::<Membership>(input)?),
         other => return Err(DecodeError::Unknown { what: "kind of Raft entry", value: other.into() }),

@@ -68,6 +68,8 @@ impl Unpublished {
         let mut state = self.state();
         for (sequence, mut text) in (first..).zip(lines) {
             text.truncate(text.trim_end().len());
+            // The bound counts only the length.
+            text.shrink_to_fit();
             state.bytes += text.len();
             state.lines.push_back(NumberedLine { sequence, text });
         }
