@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use host::Host;
 use openraft::async_runtime::WatchReceiver as _;
 use protocol::config::Configs;
-use protocol::{ClusterId, Str};
+use protocol::{ClusterId, ErrorCode, Str};
 use security::ClientQuotas;
 use tokio::sync::{Notify, watch};
 use wire::{Context as RequestContext, Table};
@@ -98,6 +98,13 @@ impl Node {
         decide: impl FnOnce(&Context<'_>, &mut Random<'_>) -> Result<Decision<A>, Refusal> + Send + 'static,
     ) -> Result<A, Error> {
         self.writer.perform(decide).await.map(|(response, _)| response)
+    }
+
+    /// The error code for a request that is safe to repeat. Any other than NOT_CONTROLLER shows a broker that this
+    /// controller is active.
+    pub(crate) fn code_for_broker(&self, error: &Error) -> ErrorCode {
+        let is_replaced = *error == Error::OutcomeUnknown || *error == Error::TimedOut && !self.active().here;
+        if is_replaced { ErrorCode::NotController } else { error.code() }
     }
 
     /// Host and port of a voter.

@@ -9,31 +9,34 @@
 //! ```
 //!
 //! **Invariant:** every decision sees the committed image plus all earlier proposals. Its records enter the log at
-//! exactly the offset they were decided for, or not at all. When the controller loses leadership, pending operations
-//! fail with NOT_CONTROLLER and the state reverts to the committed image. Only the next active controller knows whether
-//! those operations were committed.
+//! exactly the offset they were decided for, or not at all. When the controller loses leadership, the state reverts to
+//! the committed image. NOT_CONTROLLER means that an operation has no effect, so one with proposed records waits for
+//! Raft's verdict.
+
+mod draft;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
 use host::Host;
-use metadata::{Delta, Image, Record, record};
+use metadata::{Delta, Image, Record};
 use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::ClientWriteError;
 use openraft::rt::Instant as _;
 use openraft::{ChangeMembers, EntryPayload, Precondition, ServerState};
 use protocol::{ErrorCode, bounds};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+use self::draft::{ActiveTerm, Draft};
 use crate::decide::{Context, Decision, Random, Refusal, Settings, bootstrap_records};
 use crate::peer::PeerAccess;
 use crate::publisher::Publisher;
 use crate::raft::batches::{self, Stamp};
 use crate::raft::runtime::HostInstant;
 use crate::raft::timing::Timing;
-use crate::raft::types::{Applied, Membership, Metrics, Proposal, Raft, RaftId, TypeConfig, Voter};
+use crate::raft::types::{Applied, Membership, Metrics, Raft, RaftId, TypeConfig, Voter};
 
 /// The reason why an operation failed or has an unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,6 +47,8 @@ pub enum Error {
     Busy,
     #[error("the operation timed out; it may still be committed")]
     TimedOut,
+    #[error("the active controller changed; the operation may still be committed")]
+    OutcomeUnknown,
     #[error("internal controller error while handling this request; see the controller's log")]
     Panicked,
     #[error(transparent)]
@@ -64,8 +69,7 @@ impl Error {
     pub fn code(&self) -> ErrorCode {
         match self {
             Error::NotController => ErrorCode::NotController,
-            Error::Busy => ErrorCode::RequestTimedOut,
-            Error::TimedOut => ErrorCode::RequestTimedOut,
+            Error::Busy | Error::TimedOut | Error::OutcomeUnknown => ErrorCode::RequestTimedOut,
             Error::Panicked => ErrorCode::UnknownServerError,
             Error::Refused(refusal) => refusal.code,
         }
@@ -83,13 +87,26 @@ pub struct Active {
 }
 
 type Written = openraft::raft::ClientWriteResponse<TypeConfig>;
-type WriteError = openraft::errors::RaftError<TypeConfig, openraft::errors::ClientWriteError<TypeConfig>>;
+type WriteError = openraft::errors::RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 type Decide = Box<dyn FnOnce(&Context<'_>, &mut Random<'_>) -> Decided + Send>;
 type Responder = Box<dyn FnOnce(Result<i64, Error>) + Send>;
 
 struct Decided {
     records: Vec<Record>,
     response: Responder,
+}
+
+/// A response that waits for a proposal.
+struct Waiter {
+    respond: Responder,
+    /// Whether the proposal contains a change that this operation has decided.
+    has_effect: bool,
+}
+
+impl Waiter {
+    fn finish(self, outcome: Result<i64, Error>) {
+        (self.respond)(outcome.map_err(|error| if self.has_effect { error } else { Error::NotController }));
+    }
 }
 
 /// An operation in the queue.
@@ -243,84 +260,6 @@ impl Writer {
     }
 }
 
-/// The state of the active controller during one epoch.
-struct ActiveTerm {
-    term: u64,
-    /// The committed state plus all proposed records.
-    image: Image,
-}
-
-/// An entry under construction. The next decision uses its image.
-struct Draft {
-    base_offset: i64,
-    delta: Delta,
-    /// Control batches that the entry begins with, one record each.
-    control: Vec<Bytes>,
-    values: Vec<Bytes>,
-    values_bytes: usize,
-}
-
-impl ActiveTerm {
-    fn draft(&self) -> Draft {
-        let delta = Delta::new(&self.image);
-        Draft {
-            base_offset: self.image.end_offset,
-            delta,
-            control: Vec::new(),
-            values: Vec::new(),
-            values_bytes: 0,
-        }
-    }
-}
-
-impl Draft {
-    fn control(&mut self, batch: Bytes) {
-        assert!(self.values.is_empty(), "control batches come first");
-        self.control.push(batch);
-        self.delta.skip_offsets(1);
-    }
-
-    /// Finalizes a level of `kraft.version`.
-    fn raise(&mut self, level: i16, stamp: Stamp) {
-        self.control(batches::kraft_version(self.delta.image().end_offset, stamp, level));
-        self.delta.set_kraft_version(level);
-    }
-
-    fn add(&mut self, records: &[Record]) {
-        for record in records {
-            self.delta.apply(record);
-            // A feature level applies to its own record and to later ones.
-            let level = self.delta.image().features.metadata_version();
-            let value = record::encode(record, level)
-                .expect("decide makes records that the finalized level can carry");
-            self.values_bytes += value.len();
-            self.values.push(value);
-        }
-    }
-
-    fn is_empty(&self) -> bool {
-        self.values.is_empty() && self.control.is_empty()
-    }
-
-    fn is_full(&self) -> bool {
-        self.values.len() >= bounds::CONTROLLER_PROPOSAL_RECORDS_MAX
-            || self.values_bytes >= bounds::CONTROLLER_PROPOSAL_BYTES_MAX
-    }
-
-    /// The entry, and the image after it.
-    fn finish(self, term: u64, stamp: Stamp) -> (Proposal, Image) {
-        let mut offset = self.base_offset + self.control.len() as i64;
-        let mut parts = self.control;
-        for chunk in self.values.chunks(bounds::CONTROLLER_SNAPSHOT_BATCH_RECORDS_MAX) {
-            parts.push(batches::data(offset, stamp, chunk));
-            offset += chunk.len() as i64;
-        }
-        // The buffer has no spare capacity, which the bounds of the log would not count.
-        let bytes = parts.concat();
-        (Proposal { epoch: term, base_offset: self.base_offset, batch: bytes.into() }, self.delta.finish())
-    }
-}
-
 struct State {
     wake: Arc<Notify>,
     host: Host,
@@ -333,19 +272,19 @@ struct State {
     active_term: Option<ActiveTerm>,
     /// The term whose leader change was proposed already.
     led: Option<u64>,
-    in_flight: BTreeMap<u64, Vec<Responder>>,
+    in_flight: BTreeMap<u64, Vec<Waiter>>,
     /// The proposal that changes the quorum: one at a time.
     changing: Option<u64>,
     next_proposal: u64,
     /// Signals that Raft has received the last proposal, or never will.
     turn: oneshot::Receiver<()>,
-    completions: mpsc::Sender<(u64, Option<i64>)>,
+    completions: mpsc::Sender<(u64, Result<i64, Error>)>,
 }
 
 /// An event that wakes the writer.
 enum Event {
     Leadership,
-    Completed(u64, Option<i64>),
+    Completed(u64, Result<i64, Error>),
     Change(Option<Change>),
     Operation(Option<Operation>),
 }
@@ -355,7 +294,7 @@ impl State {
         mut self,
         mut queue: mpsc::Receiver<Operation>,
         mut changes: mpsc::Receiver<Change>,
-        mut completed: mpsc::Receiver<(u64, Option<i64>)>,
+        mut completed: mpsc::Receiver<(u64, Result<i64, Error>)>,
     ) {
         let mut metrics = self.raft.metrics();
         loop {
@@ -369,19 +308,21 @@ impl State {
                     Err(_) => break,
                 },
                 () = self.wake.notified() => Event::Leadership,
-                Some((proposal, end_offset)) = completed.recv() => Event::Completed(proposal, end_offset),
+                Some((proposal, outcome)) = completed.recv() => Event::Completed(proposal, outcome),
                 change = changes.recv(), if room && self.changing.is_none() => Event::Change(change),
                 operation = queue.recv(), if room => Event::Operation(operation),
             };
             match event {
                 Event::Leadership => {}
-                Event::Completed(proposal, end_offset) => self.complete(proposal, end_offset),
+                Event::Completed(proposal, outcome) => self.complete(proposal, &outcome),
                 Event::Change(Some(change)) => self.take_change(change),
                 Event::Operation(Some(first)) => self.take(first, &mut queue),
                 Event::Change(None) | Event::Operation(None) => break,
             }
         }
         self.stand_down();
+        let unfinished = std::mem::take(&mut self.in_flight).into_values().flatten();
+        unfinished.for_each(|waiter| waiter.finish(Err(Error::OutcomeUnknown)));
         self.publish_active(Active::default());
     }
 
@@ -446,8 +387,9 @@ impl State {
         if let Some(active_term) = self.active_term.take() {
             tracing::info!(epoch = active_term.term, "this node is no longer the active controller");
         }
-        for response in self.in_flight.values_mut().flat_map(std::mem::take) {
-            response(Err(Error::NotController));
+        for waiters in self.in_flight.values_mut() {
+            let unaffected = waiters.extract_if(.., |waiter| !waiter.has_effect);
+            unaffected.for_each(|waiter| waiter.finish(Err(Error::NotController)));
         }
     }
 
@@ -472,7 +414,8 @@ impl State {
                 Some(decided) => {
                     self.publisher.activity.count_elections(&decided.records);
                     draft.add(&decided.records);
-                    responders.push(decided.response);
+                    responders
+                        .push(Waiter { respond: decided.response, has_effect: !decided.records.is_empty() });
                 }
                 // The caller may have stopped waiting.
                 None => drop(operation.refuse.send(Error::Panicked)),
@@ -483,11 +426,11 @@ impl State {
     }
 
     /// Proposes one entry. If it has no records, its responses wait for the earlier proposals that they depend on.
-    fn propose(&mut self, draft: Draft, responders: Vec<Responder>) {
+    fn propose(&mut self, draft: Draft, responders: Vec<Waiter>) {
         if draft.is_empty() {
             match self.in_flight.last_entry() {
                 Some(mut last) => last.get_mut().extend(responders),
-                None => responders.into_iter().for_each(|response| response(Ok(draft.base_offset))),
+                None => responders.into_iter().for_each(|waiter| waiter.finish(Ok(draft.base_offset))),
             }
             return;
         }
@@ -512,6 +455,7 @@ impl State {
             Err(refusal) => return response(Err(refusal.into())),
         };
         self.changing = Some(self.next_proposal);
+        let response = Waiter { respond: response, has_effect: true };
         let raft = self.raft.clone();
         // Reject the change if the membership has changed since the decision.
         let only_after = [Precondition::LastMembershipLogId { last_membership_log_id: *members.log_id() }];
@@ -537,7 +481,7 @@ impl State {
     /// Submits an entry to Raft, in order. Its responses are sent once it is applied.
     fn submit(
         &mut self,
-        responders: Vec<Responder>,
+        responders: Vec<Waiter>,
         write: impl Future<Output = Result<Written, WriteError>> + Send + 'static,
     ) {
         let number = self.next_proposal;
@@ -559,30 +503,31 @@ impl State {
                 Poll::Ready(written) => written,
                 Poll::Pending => writing.await,
             };
-            let end_offset = match written.map(|written| written.data) {
-                Ok(Applied { accepted: true, end_offset }) => Some(end_offset),
-                Ok(_) => None,
+            let outcome = match written.map(|written| written.data) {
+                Ok(Applied { accepted: true, end_offset }) => Ok(end_offset),
+                Ok(_) => Err(Error::NotController),
                 Err(error) => {
                     tracing::info!(%error, "a proposal was not committed");
-                    None
+                    // Another voter may still commit an entry that this one has discarded.
+                    let is_rejected = error
+                        .api_error()
+                        .is_some_and(|error| !matches!(error, ClientWriteError::LogEntryDiscarded(_)));
+                    Err(if is_rejected { Error::NotController } else { Error::OutcomeUnknown })
                 }
             };
-            end_offset.iter().for_each(|_| activity.count_commit(clock.now() - began));
+            outcome.iter().for_each(|_| activity.count_commit(clock.now() - began));
             // The writer is gone when the controller stops.
-            let _ = completions.send((number, end_offset)).await;
+            let _ = completions.send((number, outcome)).await;
         });
     }
 
-    fn complete(&mut self, proposal: u64, end_offset: Option<i64>) {
+    fn complete(&mut self, proposal: u64, outcome: &Result<i64, Error>) {
         let responders = self.in_flight.remove(&proposal).unwrap_or_default();
         self.changing = self.changing.filter(|changing| *changing != proposal);
-        match end_offset {
-            Some(end_offset) => responders.into_iter().for_each(|response| response(Ok(end_offset))),
-            None => {
-                responders.into_iter().for_each(|response| response(Err(Error::NotController)));
-                // Later decisions depend on the failed proposal.
-                self.stand_down();
-            }
+        responders.into_iter().for_each(|waiter| waiter.finish(outcome.clone()));
+        if outcome.is_err() {
+            // Later decisions depend on the failed proposal.
+            self.stand_down();
         }
     }
 }

@@ -110,19 +110,31 @@ async fn call_controller<R: Request>(
     };
     let deadline = broker.host.clock().now() + bounds::FORWARD_TIMEOUT;
     let envelope = envelope(cx, R::KEY, version, body).ok()?;
-    let frame = match broker.link.forward(&envelope, deadline).await {
-        Ok(frame) => frame,
-        Err(ForwardError::TimedOut) => {
+    let (body, mut response, errors) = loop {
+        let frame = match broker.link.forward(&envelope, deadline).await {
+            Ok(frame) => frame,
+            Err(ForwardError::TimedOut) => {
+                return whole((api.refuse)(request, ErrorCode::RequestTimedOut, version), local);
+            }
+            // The controller does not support this request version, so it should not have been advertised to the client.
+            Err(ForwardError::Refused(ErrorCode::UnsupportedVersion)) => return None,
+            Err(ForwardError::Refused(error)) => return whole((api.refuse)(request, error, version), local),
+        };
+        let mut input = Decoder::new(frame);
+        decode_response_header(&mut input, R::KEY, version).ok()?;
+        let body = input.clone().into_rest();
+        let response = R::Response::decode(&mut input, version).ok()?;
+        // The response is encoded again only to count its error codes. The client gets the controller's bytes.
+        let errors = encoded(&response, version)?.errors;
+        // The controller lost its role after it had opened the envelope. The next one gets the request, as in Kafka.
+        if !errors.others.iter().any(|(code, _)| *code == ErrorCode::NotController.code()) {
+            break (body, response, errors);
+        }
+        broker.host.clock().sleep(bounds::CONTROLLER_RETRY_WAIT).await;
+        if broker.host.clock().now() >= deadline {
             return whole((api.refuse)(request, ErrorCode::RequestTimedOut, version), local);
         }
-        // The controller does not support this request version, so it should not have been advertised to the client.
-        Err(ForwardError::Refused(ErrorCode::UnsupportedVersion)) => return None,
-        Err(ForwardError::Refused(error)) => return whole((api.refuse)(request, error, version), local),
     };
-    let mut input = Decoder::new(frame);
-    decode_response_header(&mut input, R::KEY, version).ok()?;
-    let body = input.clone().into_rest();
-    let mut response = R::Response::decode(&mut input, version).ok()?;
     if let Some(wait_ms) = response.throttle_time_ms()
         && let Ok(wait_ms @ 1..) = u64::try_from(*wait_ms)
     {
@@ -135,10 +147,7 @@ async fn call_controller<R: Request>(
     if local.is_some() {
         return whole(response, local);
     }
-    // The response is encoded again only to count its error codes. The client gets the controller's bytes.
-    let mut counted = Encoder::new();
-    response.encode(&mut counted, version).ok()?;
-    Some(Body { errors: counted.take_errors(), ..Body::from(body) })
+    Some(Body { errors, ..Body::from(body) })
 }
 
 fn encoded<M: Message>(message: &M, version: i16) -> Option<Body> {

@@ -42,7 +42,7 @@ pub async fn handle(
             recoveries::report(&node, (id, epoch), logs).await;
             BrokerHeartbeatResponse { quota_shares, time_ms, ..response }
         }
-        Err(error) => refused(error.code()),
+        Err(error) => refused(node.code_for_broker(&error)),
     }
 }
 

@@ -23,6 +23,9 @@ pub async fn handle(
             node.record_contact(id, response.broker_epoch, -1, &cx);
             response
         }
-        Err(error) => BrokerRegistrationResponse { error_code: error.code().code(), ..Default::default() },
+        Err(error) => BrokerRegistrationResponse {
+            error_code: node.code_for_broker(&error).code(),
+            ..Default::default()
+        },
     }
 }

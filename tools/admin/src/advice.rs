@@ -67,7 +67,13 @@ pub fn sentence(what: &str, code: ErrorCode, message: Option<&str>) -> String {
 }
 
 pub(crate) fn sentence_without_advice(what: &str, code: ErrorCode, message: Option<&str>) -> String {
-    let mut text = format!("{what}: {code}");
+    let mut text = match what.rsplit_once(" was not ") {
+        // After a time-out, the change may still take effect.
+        Some((subject, verb)) if code == ErrorCode::RequestTimedOut => {
+            format!("{subject} may not have been {verb}: {code}")
+        }
+        _ => format!("{what}: {code}"),
+    };
     if let Some(message) = message.filter(|message| !message.is_empty()) {
         append(&mut text, message);
     }

@@ -61,7 +61,7 @@ fn only_the_full_message_names_options_of_the_command() {
         (ClusterError::NoBootstrap.into(), "no bootstrap broker given", "; use -b host:port"),
         (
             refused(ErrorCode::RequestTimedOut),
-            "topic t was not created: REQUEST_TIMED_OUT: No",
+            "topic t may not have been created: REQUEST_TIMED_OUT: No",
             ": the operation may still complete; check the result, or increase --timeout. A majority of the \
              controllers must be up",
         ),
