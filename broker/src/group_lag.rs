@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex};
 
 use coordinator::{GroupMeasure, TopicPartition};
 use protocol::{Str, bounds};
-use wire::client::ClientSecurity;
+use wire::client::{ClientSecurity, TimeoutGrowth};
 
 use crate::group_coordinator::{GroupCoordinator, share_key};
 use crate::partition::{Offsets, Rest, Unread};
@@ -189,6 +189,7 @@ pub(crate) struct GroupLag {
     shares: Arc<SharePartitions>,
     /// The credentials with which this broker connects to brokers.
     security: Option<ClientSecurity>,
+    connect_growth: TimeoutGrowth,
     memory: Mutex<Memory>,
 }
 
@@ -199,7 +200,14 @@ impl GroupLag {
         shares: Arc<SharePartitions>,
         security: Option<ClientSecurity>,
     ) -> GroupLag {
-        GroupLag { logs, groups, shares, security, memory: Mutex::default() }
+        GroupLag {
+            logs,
+            groups,
+            shares,
+            security,
+            connect_growth: TimeoutGrowth::default(),
+            memory: Mutex::default(),
+        }
     }
 
     /// Measures the named groups, or all groups of this coordinator if `wanted` is empty.

@@ -51,6 +51,8 @@ impl Probe {
         self.host.spawn_isolated("console probe", async move {
             // An error is not silence: the waiting request gets its own.
             if let Ok(session) = probe.node.session().await {
+                // A completed handshake is a sign of life, and took several round trips.
+                probe.sent.send_replace(Some(probe.host.clock().now()));
                 let _ = session.call_up_to(0, &ApiVersionsRequest::default()).await;
             }
             probe.sent.send_replace(None);

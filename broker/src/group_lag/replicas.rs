@@ -190,9 +190,16 @@ async fn query_leader(group_lag: &GroupLag, image: &Image, leader: i32, query: &
     let options = NodeOptions { security: group_lag.security.clone(), ..NodeOptions::default() };
     let node = Node::new(&group_lag.logs.host, target, options);
     let clock = group_lag.logs.host.clock();
-    let response = clock.timeout(bounds::METRICS_LOOK_UP_TIMEOUT, node.call(&request(query))).await;
+    // The handshakes with a distant leader must not use up the time of the request.
+    let limit = group_lag.connect_growth.apply(bounds::METRICS_LOOK_UP_TIMEOUT, clock.now());
+    let Ok(connected) = clock.timeout(limit, node.session()).await else {
+        group_lag.connect_growth.timed_out(1, clock.now());
+        return LagResults::new();
+    };
+    let Ok(session) = connected else { return LagResults::new() };
+    let response = session.call_within(bounds::METRICS_LOOK_UP_TIMEOUT, &request(query)).await;
     node.disconnect().await;
-    let Ok(Ok(response)) = response else { return LagResults::new() };
+    let Ok(response) = response else { return LagResults::new() };
     let now_ms = clock.wall_ms();
     let partitions = response.topics.into_iter().flat_map(|topic| {
         let name = topic.name;

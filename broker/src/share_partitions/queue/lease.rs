@@ -11,8 +11,10 @@ use host::Instant;
 pub(super) const LEASE: Duration = Duration::from_millis(250);
 /// Longer than the lease, because the clocks of two brokers run at slightly different rates.
 pub(super) const SUCCESSOR_WAIT: Duration = Duration::from_millis(300);
-/// Fetches wait this long for a renewal. After that they serve their other partitions without waiting.
-const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Fetches wait this long for a renewal, plus the time of two writes: the running one may grant too short a lease. After
+/// that they serve their other partitions without waiting.
+const RENEWAL_WAIT_MIN: Duration = Duration::from_secs(1);
+const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Lease {
@@ -21,6 +23,8 @@ pub(super) struct Lease {
     pending_end: Option<Instant>,
     is_requested: bool,
     awaited_since: Option<Instant>,
+    /// The durations of the last two successful writes. The shorter one counts, because one may include an election.
+    write_times: [Duration; 2],
 }
 
 impl Lease {
@@ -31,7 +35,8 @@ impl Lease {
     /// Requests a lease that covers `time`. Returns how long to wait for it.
     pub(super) fn request(&mut self, time: Instant, now: Instant) -> Instant {
         self.is_requested |= self.pending_end < Some(time);
-        *self.awaited_since.get_or_insert(now) + RENEWAL_WAIT_MAX
+        let write_time = self.write_times[0].min(self.write_times[1]);
+        *self.awaited_since.get_or_insert(now) + RENEWAL_WAIT_MAX.min(RENEWAL_WAIT_MIN + 2 * write_time)
     }
 
     /// Whether the current write grants a lease that covers `time`.
@@ -47,12 +52,28 @@ impl Lease {
         (self.pending_end, self.is_requested) = (Some(now + LEASE), false);
     }
 
-    pub(super) fn end_write(&mut self, has_succeeded: bool) {
+    pub(super) fn end_write(&mut self, has_succeeded: bool, now: Instant) {
         let end = self.pending_end.take();
         if has_succeeded {
             (self.ends, self.awaited_since) = (end, None);
+            self.write_times = [end.map_or(Duration::ZERO, |end| now + LEASE - end), self.write_times[0]];
         } else {
             self.is_requested = true;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetch_waits_long_enough_for_slow_writes() {
+        let (mut lease, at) = (Lease::default(), |s| Instant::from_start(Duration::from_secs(s)));
+        for (began, wait_s) in [(0, 1), (2, 1), (4, 5)] {
+            assert_eq!(lease.request(at(began), at(began)), at(began + wait_s));
+            lease.begin_write(at(began));
+            lease.end_write(true, at(began + 2));
         }
     }
 }

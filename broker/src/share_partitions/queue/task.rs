@@ -78,7 +78,7 @@ impl QueueTask {
                 continue;
             };
             let result = self.write(change, &mut written).await.map_err(client_error);
-            lock(&queue.state).lease.end_write(result.is_ok());
+            lock(&queue.state).lease.end_write(result.is_ok(), queue.clock().now());
             match result {
                 Ok(()) => self.mark_stored(version),
                 Err(ErrorCode::CoordinatorNotAvailable) => queue.clock().sleep(RETRY_WAIT).await,
