@@ -11,6 +11,7 @@ mod cluster;
 mod discovery;
 mod panics;
 mod restored;
+mod slowness;
 mod voters;
 
 use std::time::Duration;

@@ -46,6 +46,7 @@ use crate::group_sim::SESSION;
 const CLUSTER_ID: Uuid = Uuid(0x5eed_5eed_5eed_5eed_5eed_5eed_5eed_5eed);
 /// `broker.session.timeout.ms` of a simulated cluster: short, so that a paused broker is fenced within a run.
 const SESSION_TIMEOUT: Duration = Duration::from_millis(1500);
+const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(9);
 /// What else is shorter than by default, so that much happens within a run.
 const BROKER_SETTINGS: &[(&str, &str)] = &[
     ("process.roles", "broker"),
@@ -108,6 +109,8 @@ pub struct Layout {
     pub stamps_records: bool,
     /// Everybody has to log in, and an authorizer judges him.
     pub is_secured: bool,
+    /// All time-outs and intervals have their defaults.
+    pub has_default_times: bool,
     /// Broker settings that override all others.
     /// `{id}` in a value becomes the broker's id.
     pub settings: &'static [(&'static str, &'static str)],
@@ -288,7 +291,11 @@ impl Cluster {
             listeners: vec![listen],
             metadata_dir: PathBuf::from(METADATA_DIR),
             cluster_id: Some(CLUSTER_ID.into()),
-            session_timeout: SESSION_TIMEOUT,
+            session_timeout: if self.layout.has_default_times {
+                DEFAULT_SESSION_TIMEOUT
+            } else {
+                SESSION_TIMEOUT
+            },
             properties: std::iter::once(min_isr).chain(secured).chain(tiered).chain(replicas).collect(),
             text_fetcher: None,
             auditor: None,
@@ -340,6 +347,9 @@ impl Cluster {
         let expiring = if self.layout.expires { chaos::RETENTION } else { &[] };
         let shared = BROKER_SETTINGS
             .iter()
+            .filter(|(name, _)| {
+                !self.layout.has_default_times || !name.ends_with(".ms") || name.starts_with("group.")
+            })
             .chain(secured)
             .chain(expiring)
             .chain(self.layout.settings)

@@ -270,7 +270,7 @@ fn a_broker_joins_on_the_real_host_with_rocksdb_and_after_a_restart() {
 }
 
 #[test]
-fn a_broker_whose_connection_is_lost_is_fenced_after_a_hundred_milliseconds() {
+fn a_broker_whose_connection_and_listener_are_gone_is_fenced_after_a_hundred_milliseconds() {
     simulate(|host, controller| async move {
         let broker = Broker::become_active(&host, &controller, 5).await;
         let mut committed = controller.committed();

@@ -107,7 +107,7 @@ fn start(seed: u64, broken: Broken) -> Chaos {
         is_secured: seed / 16 % 2 == 1,
         expires: true,
         stamps_records: seed / 32 % 2 == 1,
-        settings: &[],
+        ..Layout::default()
     };
     let cluster = Cluster::start(seed, layout, broken);
     let security = layout.is_secured.then(security::client);

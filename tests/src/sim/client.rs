@@ -74,6 +74,10 @@ impl Client {
             security,
             ..NodeOptions::default()
         };
+        Client::with_options(host, brokers, options)
+    }
+
+    pub fn with_options(host: Host, brokers: Vec<(i32, String)>, options: NodeOptions) -> Client {
         let (promises, stopped) = Default::default();
         Client { pool: Pool::new(&host, options), host, brokers, promises, stopped }
     }

@@ -5,6 +5,7 @@
 
 mod distance;
 mod failed_syncs;
+mod slowness;
 mod stalled_disks;
 mod unclean_recovery;
 
