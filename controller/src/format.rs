@@ -37,7 +37,7 @@ const VERSION: &str = "1";
 const TIERED_VERSION: &str = "2";
 pub(crate) const STARTED: &str = "controller.started";
 /// The same file name as in Kafka.
-pub(crate) const BOOTSTRAP: &str = "bootstrap.checkpoint";
+const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// Kafka's file name for the checkpoint of an empty log.
 pub(crate) const FIRST_CHECKPOINT: &str = "00000000000000000000-0000000000.checkpoint";
 
@@ -71,14 +71,15 @@ pub enum Error {
     #[error(
         "{0} is missing, so this node has lost its metadata log and its recorded vote. Remove meta.properties \
          and controller.started too, and format the directory again, so that the node joins with a new \
-         directory id"
+         directory id. If no controller has the metadata, run `weir storage rebuild-metadata` instead"
     )]
     StoreMissing(PathBuf),
     #[error(
         "{path} is damaged ({source}); this node must not vote without its metadata log and its recorded \
          vote. If the other controllers have a majority, remove {path}, meta.properties and \
          controller.started, and format the directory again, so that the node joins with a new directory id. \
-         Otherwise restore the directory from a backup"
+         Otherwise run `weir controller force-quorum` on a controller with intact metadata, or \
+         `weir storage rebuild-metadata` if there is none"
     )]
     StoreDamaged { path: PathBuf, source: io::Error },
     #[error("{0} contains the metadata log of a Kafka controller, which Weir cannot import yet")]
