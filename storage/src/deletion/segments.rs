@@ -81,6 +81,16 @@ pub(crate) fn mark_deleted(
     Ok(marked)
 }
 
+/// Removes the files of segments whose compacted replacement is complete, after a crash has interrupted the swap.
+pub(crate) fn remove_replaced<'a>(
+    fs: &Fs,
+    dir: &Path,
+    mut names: impl Iterator<Item = &'a String>,
+) -> io::Result<()> {
+    tracing::debug!(log = %dir.display(), authority = ?Authority::Compaction, "deleting segments");
+    names.try_for_each(|name| fs.remove_file(&dir.join(name)))
+}
+
 /// Ends the file of a segment at a position. The remaining batches end at or below `end_offset`.
 pub(crate) fn shorten(
     fs: &Fs,

@@ -13,6 +13,7 @@ use std::path::Path;
 use host::{Fs, OpenMode};
 
 use crate::cleaner::{CLEANING_DIR, cleaning_dir};
+use crate::deletion::segments;
 use crate::log::clean::{SUFFIXES, SWAP};
 use crate::scan::{self, SCAN_BYTES};
 use crate::segment::file_name;
@@ -43,7 +44,13 @@ pub(super) fn finish(fs: &Fs, dir: &Path) -> io::Result<Vec<String>> {
     for log in whole.iter().filter(|name| name.ends_with(&log_swap)) {
         let Some(base_offset) = offset_of(log) else { continue };
         fetch_indexes(fs, dir, base_offset)?;
-        let end = end_of(fs, &dir.join(log), base_offset)?;
+        // No checksum covers the base offset of a batch. Compaction never includes the active segment.
+        let active =
+            names.iter().filter(|name| name.ends_with(".log")).filter_map(|name| offset_of(name)).max();
+        let compacted =
+            names.iter().filter(|name| name.ends_with(".compacted")).filter_map(|name| offset_of(name));
+        let limits = compacted.chain(active).filter(|limit| *limit > base_offset);
+        let end = limits.fold(end_of(fs, &dir.join(log), base_offset)?, i64::min);
         let is_replaced = |name: &&String| {
             let is_of_segment = SUFFIXES
                 .iter()
@@ -51,7 +58,7 @@ pub(super) fn finish(fs: &Fs, dir: &Path) -> io::Result<Vec<String>> {
             is_of_segment
                 && offset_of(name).is_some_and(|o| o == base_offset || (base_offset..end).contains(&o))
         };
-        names.iter().filter(is_replaced).try_for_each(remove)?;
+        segments::remove_replaced(fs, dir, names.iter().filter(is_replaced))?;
     }
     for name in fs.list(dir)? {
         if let Some(to) = name.strip_suffix(SWAP) {

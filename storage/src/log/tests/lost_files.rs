@@ -166,6 +166,18 @@ fn recovery_sets_committed_batches_after_an_unflushed_damaged_one_aside() {
     });
 }
 
+#[test]
+fn a_wrong_offset_in_the_output_of_an_interrupted_compaction_deletes_no_other_segment() {
+    on_disk(|fs| {
+        write_log(fs, "a-0");
+        let first = segment_path("a-0", 0);
+        change(fs, "a-0", (PER_SEGMENT - 1, 6, 1), |byte| byte ^ 1);
+        fs.rename(&first, &first.with_extension("log.swap")).expect("renamed");
+        fs.atomic_write(&segment_path("a-0", PER_SEGMENT).with_extension("compacted"), &[]).expect("written");
+        assert_eq!(damaged(&open_with(fs, &committed("a-0"))), Some(30..32));
+    });
+}
+
 /// Twenty aborted transactions of two records each, in several segments.
 fn write_aborts(fs: &Fs, name: &str) -> Vec<(i64, i64)> {
     let mut log = open_with(fs, &LogFiles { recovery_point: 0, ..files_of(name, false) });
