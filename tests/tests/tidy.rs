@@ -1,10 +1,12 @@
 //! Checks the rules of CONTRIBUTING.md: lengths of files and functions, module headers, licences and documentation.
 //! `tidy/structure.rs` checks the dependencies between crates and modules, and the dispatch tables.
-//! `tidy/words.rs` rejects vague words.
+//! `tidy/words.rs` rejects vague words, and `tidy/deletions.rs` deletions of records without an authority.
 //!
 //! `tests/tidy-exceptions.txt` lists the exceptions to the length limits. An entry may shrink, but never grow.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+#[path = "tidy/deletions.rs"]
+mod deletions;
 #[path = "tidy/structure.rs"]
 mod structure;
 #[path = "tidy/words.rs"]
