@@ -9,6 +9,7 @@
 //!
 //! Invariant: entries are ordered by last offset, which is in this segment. The first offset may be in an earlier one.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -255,6 +256,31 @@ impl TxnIndex {
         self.last_offset_max = aborted.last().map_or(-1, |last| last.last_offset);
         (self.exists, self.dirty, self.damaged) = (!aborted.is_empty(), false, false);
         Ok(())
+    }
+
+    /// Durably completes the index with transactions that it lacks, or that began earlier than it says. `offsets` are
+    /// those of its segment.
+    pub(crate) fn merge(
+        &mut self,
+        fs: &Fs,
+        offsets: Range<i64>,
+        more: &[AbortedTransaction],
+    ) -> io::Result<()> {
+        let stored = self.entries(fs)?;
+        let mut all: BTreeMap<i64, AbortedTransaction> =
+            stored.iter().map(|one| (one.last_offset, *one)).collect();
+        for one in more {
+            // It was open when these ended, so a search must not stop at them.
+            for (_, other) in all.range_mut(one.first_offset.min(one.last_offset)..one.last_offset) {
+                other.last_stable_offset = other.last_stable_offset.min(one.first_offset);
+            }
+            if offsets.contains(&one.last_offset) {
+                let entry = all.entry(one.last_offset).or_insert(*one);
+                entry.first_offset = entry.first_offset.min(one.first_offset);
+            }
+        }
+        let merged: Vec<AbortedTransaction> = all.into_values().collect();
+        if merged == stored { Ok(()) } else { self.replace(fs, &merged) }
     }
 
     pub(crate) fn sync(&mut self, fs: &Fs) -> io::Result<()> {

@@ -133,10 +133,10 @@ impl Repairer {
     ) -> Result<Vec<Damage>, RepairError> {
         let _turn = partition.repair_turn().await;
         let (mut offset, mut restarts, mut all_discarded, mut failure) = (i64::MIN, 0, Vec::new(), None);
-        let mut has_asked_all = true;
+        let mut has_reached_all = true;
         while let Some((damage, mut patch)) = partition.begin_repair(offset).await.map_err(PatchError::Log)? {
             let unasked = self.fill(partition, &damage, &mut patch).await;
-            has_asked_all &= unasked.is_none();
+            has_reached_all &= unasked.is_none();
             let (is_full, is_repaired) = (patch.is_full(), patch.is_useful());
             if discard.is_some() && !is_full && !patch.missing().is_empty() {
                 patch = partition.find_lost_markers(patch).await.map_err(PatchError::Log)?;
@@ -173,7 +173,7 @@ impl Repairer {
             }
             offset = damage.offsets.end;
         }
-        if has_asked_all {
+        if has_reached_all {
             partition.end_restoring();
         }
         failure.map_or(Ok(all_discarded), |error| Err(error.into()))

@@ -4,7 +4,7 @@ mod load;
 mod losses;
 mod swaps;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -241,14 +241,16 @@ impl Log {
         if aborted.is_empty() {
             return Ok(());
         }
-        let mut entries = segment.txn_index.entries(fs)?;
-        let known: BTreeSet<i64> = entries.iter().map(|t| t.last_offset).collect();
-        let missing = || aborted.iter().filter(|aborted| !known.contains(&aborted.last_offset));
-        if missing().any(|aborted| known.last().is_some_and(|last| *last > aborted.last_offset)) {
-            // The marker was damaged when the index was rebuilt.
-            entries.extend(missing());
-            entries.sort_by_key(|aborted| aborted.last_offset);
-            return segment.txn_index.replace(fs, &entries);
+        let entries = segment.txn_index.entries(fs)?;
+        let known: BTreeMap<i64, i64> = entries.iter().map(|t| (t.last_offset, t.first_offset)).collect();
+        let missing = || aborted.iter().filter(|aborted| !known.contains_key(&aborted.last_offset));
+        let is_incomplete = |aborted: &AbortedTransaction| match known.range(aborted.last_offset..).next() {
+            Some((last, first)) => *last > aborted.last_offset || *first > aborted.first_offset,
+            None => false,
+        };
+        if aborted.iter().any(is_incomplete) {
+            // A marker or the first batch of a transaction was damaged when the index was rebuilt.
+            return segment.txn_index.merge(fs, segment.base_offset..i64::MAX, aborted);
         }
         for aborted in missing() {
             let is_new = segment.txn_index.append(fs, *aborted)?;

@@ -48,7 +48,10 @@ pub struct Patch {
     pub(super) first_offset: i64,
     /// This log's aborted transactions among the damaged offsets.
     pub(super) aborted: Vec<AbortedTransaction>,
-    /// The aborted transactions of other copies whose markers were lost here, perhaps with their index.
+    /// Compaction has reached the damaged offsets.
+    pub(super) is_compacted: bool,
+    /// The aborted transactions that only other copies list, because the index here was lost, or was rebuilt without the
+    /// damaged batches.
     pub(super) adopted: BTreeMap<i64, AbortedTransaction>,
     /// By the first offset that each covers.
     pub(super) pieces: BTreeMap<i64, Piece>,
@@ -204,12 +207,13 @@ impl Patch {
         if aborted_with(&self.aborted, header).is_some() {
             return true;
         }
-        let is_lost = self.damage.is_missing() && self.damage.offsets.contains(&theirs.last_offset);
-        if is_lost {
+        let is_damaged = self.damage.offsets.contains(&theirs.last_offset);
+        let is_removed = self.is_compacted && !(is_damaged && self.damage.is_missing());
+        if !is_removed && (is_damaged || theirs.last_offset < range.committed_end) {
             // The last stable offset is not known. A low one only makes searches longer.
             self.adopted.insert(theirs.last_offset, AbortedTransaction { last_stable_offset: 0, ..theirs });
         }
-        is_lost || header.is_control()
+        !is_removed || header.is_control()
     }
 
     /// The offset after the last batch, if the patch is complete and has no batch for its last offsets.

@@ -110,6 +110,7 @@ impl Log {
             own: None,
             first_offset: start.max(self.local_log_start_offset),
             aborted: self.aborted_transactions(fs, Offset(start), Offset(end))?,
+            is_compacted: start < self.cleaned_to.max(self.landmarks.get(Landmark::Compacted)),
             adopted: BTreeMap::new(),
             pieces: BTreeMap::new(),
             lost_markers: BTreeMap::new(),
@@ -148,7 +149,7 @@ impl Log {
             tracing::warn!(%file, %error, "cannot save damaged bytes before their repair");
         }
         self.guarded(|log| {
-            log.adopt_aborted(fs, at, patch)?;
+            log.adopt_aborted(fs, patch)?;
             log.segments[at].overwrite(fs, &patch.damage, &patch.encode().bytes)?;
             log.after_repair(fs, at, patch).map_err(lasting)
         })?;
@@ -164,20 +165,25 @@ impl Log {
         if at + 1 == self.segments.len() {
             self.roll(fs)?;
         }
-        self.guarded(|log| log.adopt_aborted(fs, at, patch))?;
+        self.guarded(|log| log.adopt_aborted(fs, patch))?;
         self.split_after(fs, at, patch)?;
         patch.extent = self.segments[at].extent(fs)?;
         Ok(true)
     }
 
     /// Must precede the batches, which would otherwise count as committed after a crash.
-    fn adopt_aborted(&mut self, fs: &Fs, at: usize, patch: &Patch) -> io::Result<()> {
-        if patch.adopted.is_empty() {
+    fn adopt_aborted(&mut self, fs: &Fs, patch: &Patch) -> io::Result<()> {
+        let adopted: Vec<_> = patch.adopted.range(..self.log_end_offset).map(|(_, one)| *one).collect();
+        let (Some(first_offset), Some(last)) =
+            (adopted.iter().map(|one| one.first_offset).min(), adopted.last())
+        else {
             return Ok(());
+        };
+        for at in self.segment_of(first_offset)..=self.segment_of(last.last_offset) {
+            let offsets = self.segments[at].base_offset..self.end_of_segment(at);
+            self.segments[at].txn_index.merge(fs, offsets, &adopted)?;
         }
-        let (index, mut all) = (&mut self.segments[at].txn_index, patch.adopted.clone());
-        all.extend(index.entries(fs)?.into_iter().map(|entry| (entry.last_offset, entry)));
-        index.replace(fs, &all.into_values().collect::<Vec<_>>())
+        Ok(())
     }
 
     /// Swaps in the rewritten segment. Returns false if the files have changed since the start of the patch.

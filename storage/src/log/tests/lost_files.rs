@@ -239,6 +239,25 @@ fn the_repair_of_a_lost_segment_brings_its_aborted_transactions_back() {
 }
 
 #[test]
+fn a_repair_completes_aborted_transactions_that_recovery_has_listed_without_their_first_batch() {
+    for is_lost in [false, true] {
+        on_disk(move |fs| {
+            let [written, _] = ["a-0", "b-0"].map(|name| write_aborts(fs, name));
+            let files = |name| LogFiles { recovery_point: 0, ..files_of(name, false) };
+            if is_lost {
+                remove(fs, "a-0", 0, false);
+            } else {
+                change(fs, "a-0", (0, 65, 1), |byte| !byte);
+            }
+            let mut log = open_with(fs, &files("a-0"));
+            assert_ne!(aborts(fs, &log), written);
+            repair(fs, &mut log, &mut open_with(fs, &files("b-0")));
+            assert_eq!(aborts(fs, &log), written);
+        });
+    }
+}
+
+#[test]
 fn a_tiered_log_keeps_its_start_without_its_mark_and_knows_its_lost_local_segments() {
     on_disk(|fs| {
         write_log(fs, "a-0");

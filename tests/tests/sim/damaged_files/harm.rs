@@ -50,10 +50,15 @@ fn batch_ends(content: &[u8]) -> Vec<usize> {
 }
 
 impl Harm {
-    /// Each type of file is equally likely, except that segments get a third of the cases.
+    /// Each type of file is equally likely, except that segments get a third of the cases. `FILE_TYPE` selects one.
     pub(super) fn choose(random: &mut Random, files: &Files, older: &Files) -> Harm {
         let mut by_type = BTreeMap::<&str, Vec<&String>>::new();
         files.keys().for_each(|path| by_type.entry(file_type(path)).or_default().push(path));
+        if let Some(selected) =
+            std::env::var("FILE_TYPE").ok().filter(|name| by_type.contains_key(name.as_str()))
+        {
+            by_type.retain(|name, _| *name == selected);
+        }
         let segments = by_type.get("log").cloned().filter(|_| random.once_in(3));
         let of_type = segments.unwrap_or_else(|| random.one_of(&by_type.into_values().collect::<Vec<_>>()));
         let path = random.one_of(&of_type).clone();
