@@ -74,7 +74,9 @@ impl Broker {
         let http = http::bind(host, config.http.as_ref(), &mut security, &metrics.registry).await?;
         let endpoints = endpoints(&config.listeners, &bound);
         let identity = identity(host, &config, &log_dirs, endpoints);
-        let link = Arc::new(ControllerLink::new(host, identity, &controllers, links.to_controllers));
+        let timeout_ms = config.server.int("controller.quorum.request.timeout.ms").unsigned_abs();
+        let link = ControllerLink::new(host, identity, &controllers, links.to_controllers);
+        let link = Arc::new(link.with_request_timeout(std::time::Duration::from_millis(timeout_ms.into())));
         let quotas = Arc::new(ReplicationQuotas::new(host.clock(), &config.server));
         let to_brokers = links.to_brokers;
         let logs = local_logs(host, config, (metadata, log_dirs), (&link, &to_brokers), &quotas, &metrics);
