@@ -12,6 +12,7 @@ mod follower;
 mod leader;
 mod load_backup;
 mod mark;
+mod other_replicas;
 mod round;
 
 use std::collections::BTreeSet;
@@ -30,9 +31,11 @@ use wire::client::ClientSecurity;
 use crate::cluster::controller_link::ControllerLink;
 use crate::partition::Partition;
 use crate::replication::local_logs::LocalLogs;
+use crate::replication::peers::Peers;
 use mark::Marking;
 
 pub(crate) use mark::{check_store, store_id};
+pub(crate) use other_replicas::OtherReplicas;
 
 /// How often the caches are trimmed and the free space is checked, if the metadata does not change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,14 +45,14 @@ const SEARCH_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const SMALL_CACHE_BYTES: u64 = 32 << 20;
 
 /// Runs until the broker stops.
-pub(crate) async fn run(logs: &LocalLogs, link: &Arc<ControllerLink>, _security: Option<ClientSecurity>) {
+pub(crate) async fn run(logs: &LocalLogs, link: &Arc<ControllerLink>, security: Option<ClientSecurity>) {
     let Some(store) = &logs.replicas.remote else { return warn_without_store(logs) };
     for dir in logs.log_dirs.all().filter(|dir| dir.is_usable()) {
         let path = dir.files.path().to_owned();
         // The files are empty, so a failure does no harm.
         let _ = dir.disk.run_beside(move |fs| CacheDir::clean(fs, &path)).await;
     }
-    let marking = Marking::default();
+    let (marking, peers) = (Marking::default(), Peers::new(logs, security));
     let mut configs = Arc::clone(&logs.metadata.applied().configs);
     let (mut running, mut replicas) = (BTreeSet::new(), FuturesUnordered::new());
     let (mut searched, mut was_short) = (None, false);
@@ -70,7 +73,7 @@ pub(crate) async fn run(logs: &LocalLogs, link: &Arc<ControllerLink>, _security:
             };
             for partition in logs.replicas.all().into_iter().filter(|p| needs_rounds(logs, p, &image)) {
                 if running.insert(partition.id) {
-                    replicas.push(round::repeat(logs, link, store, &marking, partition));
+                    replicas.push(round::repeat(logs, link, store, (&marking, &peers), partition));
                 } else if is_due(&partition) {
                     partition.request_tiering();
                 }

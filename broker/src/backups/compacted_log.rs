@@ -209,7 +209,7 @@ impl Round<'_> {
         }
         let complete_ms = records.next_appended_ms.unwrap_or(i64::MAX).min(self.confirmed_ms);
         let log = (records.log_start.0, &records.parts[..]);
-        Ok((writer.extend(log, (read_ms, complete_ms), &partition.disk()).await?, records.log_size))
+        Ok((writer.extend(log, (read_ms, complete_ms), &partition.as_replica()).await?, records.log_size))
     }
 }
 

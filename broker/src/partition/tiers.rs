@@ -6,6 +6,7 @@
 
 mod backup;
 mod checks;
+mod objects;
 
 use std::io;
 use std::ops::Range;
@@ -42,6 +43,7 @@ pub(super) struct Tiers {
     noted_empty: Option<Option<Offset>>,
     error: Option<String>,
     backup_set_aside_bytes: u64,
+    discards: Vec<objects::BucketDiscard>,
 }
 
 /// What is stored where. Followers do not know the current manifest, so only `local_start` and `error` are exact there.
@@ -89,6 +91,7 @@ impl Tiers {
             noted_empty: None,
             error: None,
             backup_set_aside_bytes: 0,
+            discards: Vec::new(),
         }
     }
 

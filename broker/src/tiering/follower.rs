@@ -11,14 +11,19 @@ pub(super) async fn run(round: &Round<'_>) -> Result<Next, RoundError> {
     if let Some(leader_local_start) = round.partition.redirect(round.role.1) {
         return start_from_bucket(round, leader_local_start).await;
     }
-    if let Some(end) = round.locally_expired().await?
+    // The leader may have replaced an object that a consumer could not read.
+    if !round.remote.take_suspects().is_empty() {
+        round.remote.load().await?;
+    }
+    if let Some(expired) = round.locally_expired().await?
         && let Some((manifest, _)) = round.remote.load().await?
     {
         round.partition.compare_with(manifest.clone()).await?;
-        if let Some(end) = round.partition.deletable_end(manifest.clone(), end).await?
-            && let Some(lost) = round.delete_checked(&manifest, end).await?.first()
-        {
-            return Err(round.remote.loss_of(lost).into());
+        if let Some(end) = round.partition.deletable_end(manifest.clone(), expired).await? {
+            return match round.delete_checked(&manifest, end).await?.into_iter().next() {
+                Some((_, flaw)) => Err(RoundError::Flaw(flaw)),
+                None => Ok(round.after_deletion(&manifest, end, expired)),
+            };
         }
     }
     Ok(Next::Regular)

@@ -5,9 +5,9 @@
 //!   load       once in a leader epoch, and after a failed write; rebuild a manifest that is damaged or missing
 //!   expire     compare the manifest with the log, apply retention, and write it; the first write fences former leaders
 //!   copy       upload segments, then list them in the manifest
-//!   free       delete local segments whose objects exist
+//!   free       delete local segments whose copies were downloaded, and equal them
 //!   sweep      compare the objects with the manifest
-//!   repair     upload segments again whose objects are missing
+//!   repair     replace the segments whose objects are missing or damaged
 //!   delete     delete the objects that the manifest has dropped
 //! ```
 //! The steps after `expire` need a known manifest, but not each other: if one fails, the next ones still run.
@@ -50,7 +50,7 @@ struct Claim {
     /// The manifest was compared with the log and written since it was loaded.
     is_reconciled: bool,
     sweep_at: Instant,
-    /// The names of listed segments that lack an object.
+    /// The names of listed segments that may have a flaw.
     lost: BTreeSet<String>,
 }
 
@@ -166,7 +166,7 @@ impl Claim {
     async fn work(&mut self, round: &Round<'_>, expired: Option<Offset>) -> Option<Next> {
         let copied = round.step(self.copy(round).await);
         self.is_usable()?;
-        round.step(self.free(round, expired).await);
+        let freed = round.step(self.free(round, expired).await);
         self.is_usable()?;
         round.step(self.sweep(round).await);
         self.is_usable()?;
@@ -176,11 +176,13 @@ impl Claim {
         }
         let repaired = round.step(self.repair(round).await);
         self.is_usable()?;
+        round.step(self.give_up(round).await);
+        self.is_usable()?;
         round.step(self.discard(round).await);
         self.is_usable()?;
         round.step(self.writer.delete_dropped().await.map_err(RoundError::from));
         round.step(self.adopt_store(round).await);
-        [copied, repaired].into_iter().flatten().find(|next| *next == Next::Now)
+        [copied, freed, repaired].into_iter().flatten().find(|next| *next == Next::Now)
     }
 
     fn is_usable(&self) -> Option<()> {
@@ -289,15 +291,17 @@ impl Claim {
     }
 
     /// Deletes the local segments below `expired` that the bucket has now, whatever it had when they were copied.
-    async fn free(&mut self, round: &Round<'_>, expired: Option<Offset>) -> Result<(), RoundError> {
-        let (Some(expired), manifest) = (expired, Arc::clone(self.writer.manifest())) else { return Ok(()) };
-        if let Some(end) = round.partition.deletable_end(Arc::clone(&manifest), expired).await?
+    async fn free(&mut self, round: &Round<'_>, expired: Option<Offset>) -> Result<Next, RoundError> {
+        let manifest = Arc::clone(self.writer.manifest());
+        if let Some(expired) = expired
+            && let Some(end) = round.partition.deletable_end(Arc::clone(&manifest), expired).await?
             && (round.logs.config.broken.trusts_listed_objects || self.writer.is_current().await?)
         {
-            let lost = round.delete_checked(&manifest, end).await?;
-            self.lost.extend(lost.into_iter().map(|segment| segment.name));
+            let flaws = round.delete_checked(&manifest, end).await?;
+            self.lost.extend(flaws.into_iter().map(|(name, _)| name));
+            return Ok(round.after_deletion(&manifest, end, expired));
         }
-        Ok(())
+        Ok(Next::Regular)
     }
 
     async fn discard(&mut self, round: &Round<'_>) -> Result<(), RoundError> {

@@ -1,14 +1,16 @@
 //! The rounds of one replica: when they run, what they share, and how their failures are reported.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use host::Backoff;
 use metadata::Image;
 use metadata::config_layers::Source;
 use protocol::ids::{Offset, PartitionId};
 use storage::{ClosedSegment, Hold, Retention};
-use tiered::{Manifest, RemoteError, RemoteLog, RemoteSegment, RemoteStore};
+use tiered::{Flaw, Manifest, RemoteError, RemoteLog, RemoteSegment, RemoteStore};
 use tracing::Instrument;
 
 use super::leader::Leadership;
@@ -18,6 +20,7 @@ use crate::cluster::controller_link::ControllerLink;
 use crate::partition::{Partition, Role};
 use crate::replication::deleted_files;
 use crate::replication::local_logs::LocalLogs;
+use crate::replication::peers::Peers;
 use crate::settings::tiering::Tiering;
 use crate::settings::topic_settings::TopicSettings;
 
@@ -28,6 +31,8 @@ pub(super) enum RoundError {
     Remote(#[from] RemoteError),
     #[error("the local log failed: {0}")]
     Log(#[from] std::io::Error),
+    #[error("{0}")]
+    Flaw(Flaw),
 }
 
 /// When the next round is needed.
@@ -41,6 +46,8 @@ pub(super) enum Next {
 }
 
 const SOON: Duration = Duration::from_secs(1);
+/// The segments of one replica that are checked at the same time.
+const CHECKS_AT_ONCE: usize = 8;
 
 /// One round of one replica.
 pub(super) struct Round<'a> {
@@ -48,6 +55,7 @@ pub(super) struct Round<'a> {
     pub(super) link: &'a Arc<ControllerLink>,
     pub(super) store: &'a RemoteStore,
     pub(super) marking: &'a Marking,
+    pub(super) peers: &'a Peers,
     pub(super) partition: &'a Arc<Partition>,
     pub(super) remote: &'a Arc<RemoteLog>,
     pub(super) image: Arc<Image>,
@@ -67,7 +75,7 @@ pub(super) async fn repeat(
     logs: &LocalLogs,
     link: &Arc<ControllerLink>,
     store: &RemoteStore,
-    marking: &Marking,
+    (marking, peers): (&Marking, &Peers),
     partition: Arc<Partition>,
 ) -> PartitionId {
     let (clock, partition) = (logs.host.clock(), &partition);
@@ -93,6 +101,7 @@ pub(super) async fn repeat(
             link,
             store,
             marking,
+            peers,
             partition,
             remote,
             image,
@@ -129,7 +138,17 @@ pub(super) async fn repeat(
         if has_failed {
             wait = wait.min(backoff.next_wait());
         }
-        let _ = clock.timeout(wait, partition.tiering_due()).await;
+        let _ = clock.timeout(wait, due(partition, remote, has_failed)).await;
+    }
+}
+
+/// Waits until a round is needed before its regular time. Cancellation is safe.
+async fn due(partition: &Partition, remote: &RemoteLog, has_failed: bool) {
+    tokio::select! {
+        biased;
+        () = partition.tiering_due() => {}
+        // Consumers that retry a damaged object must not end the pause after each failure.
+        () = remote.suspected(), if !has_failed => {}
     }
 }
 
@@ -180,7 +199,10 @@ impl Round<'_> {
     pub(super) fn step<T>(&self, result: Result<T, RoundError>) -> Option<T> {
         let note = |error: RoundError| {
             let mut failure = self.failure();
-            if matches!((&*failure, &error), (None, _) | (Some(RoundError::Remote(_)), RoundError::Log(_))) {
+            if matches!(
+                (&*failure, &error),
+                (None, _) | (Some(RoundError::Remote(_) | RoundError::Flaw(_)), RoundError::Log(_))
+            ) {
                 *failure = Some(error);
             }
         };
@@ -214,13 +236,21 @@ impl Round<'_> {
         self.image.features.has_weir_formats_2()
     }
 
-    pub(super) async fn upload(&self, segment: &ClosedSegment) -> Result<RemoteSegment, RemoteError> {
-        let saves_timeline = self.image.features.has_weir_formats_2();
-        let uploaded = self.remote.upload(segment, self.role.1, saves_timeline, self.partition.disk()).await;
+    pub(super) async fn upload(&self, segment: &ClosedSegment) -> Result<RemoteSegment, RoundError> {
+        let (saves_timeline, replica) =
+            (self.image.features.has_weir_formats_2(), self.partition.as_replica());
+        let uploaded = self.remote.upload(segment, self.role.1, saves_timeline, &replica).await;
         if let Err(RemoteError::Local(_)) = uploaded {
             self.partition.distrust_check_for_copy();
         }
-        Ok(uploaded?.0)
+        let uploaded = uploaded?;
+        if let Some(end) = uploaded.wrong_aborts_end {
+            let (topic, partition, from) =
+                (&self.partition.topic, self.partition.id.partition, segment.offsets.start);
+            tracing::warn!(%topic, partition, %from, "a transaction index contradicts the markers of its log; tiered storage has the list of the markers");
+            self.step(self.partition.correct_aborts(from.0..end).await.map_err(RoundError::from));
+        }
+        Ok(uploaded.entry)
     }
 
     pub(super) fn is_short_of_space(&self) -> bool {
@@ -250,20 +280,50 @@ impl Round<'_> {
         Ok(self.partition.locally_expired(self.role, retention, self.now_ms).await?)
     }
 
-    /// Deletes the local segments below `end` whose objects exist. Returns the segments that lack an object.
+    /// Checks some offsets of a segment in the bucket, unless a recent check has found a flaw there.
+    pub(super) async fn flaw_of(
+        &self,
+        segment: &RemoteSegment,
+        offsets: Range<i64>,
+    ) -> Result<Option<Flaw>, RemoteError> {
+        match self.remote.known_flaw(segment, &offsets) {
+            None => self.partition.find_flaw(segment, offsets).await,
+            known => Ok(known),
+        }
+    }
+
+    /// Deletes the local segments below `end` whose copies are intact and have their records. Returns the names and
+    /// the flaws of the other copies.
     pub(super) async fn delete_checked(
         &self,
         manifest: &Arc<Manifest>,
-        end: Offset,
-    ) -> Result<Vec<RemoteSegment>, RoundError> {
-        let listed = manifest.segments_from(self.partition.local_start().0);
-        let listed = &listed[..listed.partition_point(|segment| segment.base_offset < end.0)];
-        let lost = match self.logs.config.broken.trusts_listed_objects {
-            true => Vec::new(),
-            false => self.remote.lost_among(listed).await?,
-        };
-        self.delete_copied(manifest, lost.first().map_or(end, |first| Offset(first.base_offset))).await?;
-        Ok(lost)
+        mut end: Offset,
+    ) -> Result<Vec<(String, Flaw)>, RoundError> {
+        let (start, broken) = (self.partition.local_start().0, &self.logs.config.broken);
+        // The check would correct the second bug.
+        let is_trusted = broken.trusts_listed_objects || broken.copies_unstable_segments;
+        let listed = manifest.segments_from(start).iter();
+        let listed: Vec<_> =
+            listed.take_while(|segment| segment.base_offset < end.0 && !is_trusted).collect();
+        let checks: Vec<_> = (listed.iter())
+            .map(|one| self.flaw_of(one, one.base_offset.max(start)..one.end_offset.min(end.0)))
+            .collect();
+        let results: Vec<_> = stream::iter(checks).buffered(CHECKS_AT_ONCE).try_collect().await?;
+        let mut flaws = Vec::new();
+        for (segment, flaw) in listed.into_iter().zip(results) {
+            if let Some(flaw) = flaw {
+                end = end.min(Offset(segment.base_offset));
+                flaws.push((segment.name.clone(), flaw));
+            }
+        }
+        self.delete_copied(manifest, end).await?;
+        Ok(flaws)
+    }
+
+    /// The next round after one that was to delete the segments below `end`, because those below `expired` are due.
+    pub(super) fn after_deletion(&self, manifest: &Manifest, end: Offset, expired: Offset) -> Next {
+        let has_more = self.partition.local_start() >= end && end.0 < expired.0.min(manifest.end());
+        if has_more { Next::Now } else { Next::Regular }
     }
 
     pub(super) async fn delete_copied(

@@ -51,6 +51,8 @@ pub struct ClosedSegment {
     pub last_crc: Option<u32>,
     /// When its batches were appended. The first mark is at its start.
     pub append_marks: Vec<AppendMark>,
+    /// Below this offset, compaction may have removed records that other replicas have.
+    pub compacted_to: i64,
 }
 
 /// A segment from the bucket that will precede the first local one. The log is not locked while it is written.
@@ -111,6 +113,16 @@ pub struct Remainder {
     pub bytes: u64,
     pub closed_bytes: u64,
     pub closed_segments: usize,
+}
+
+impl ProducerState {
+    /// The content of a snapshot file.
+    ///
+    /// # Errors
+    /// When the state is too large.
+    pub fn to_snapshot(&self) -> io::Result<Vec<u8>> {
+        producer_snapshot::encode(self)
+    }
 }
 
 fn mark(dir: &Path) -> PathBuf {
@@ -218,6 +230,7 @@ impl Log {
             leader_epochs: self.leader_epochs().to_vec(),
             last_crc: self.batch_crc(fs, Offset(end.0 - 1))?,
             append_marks: self.append_times.earliest(from..end),
+            compacted_to: self.cleaned_to,
         })
     }
 
@@ -301,6 +314,43 @@ impl Log {
     /// The base offset of the local segment that holds `offset`, or of the nearest one.
     pub fn segment_start(&self, offset: Offset) -> Offset {
         Offset(self.segments[self.segment_of(offset.0)].base_offset)
+    }
+
+    /// The end of the local segment that holds `offset`, or of the nearest one.
+    pub fn segment_end(&self, offset: Offset) -> Offset {
+        Offset(self.end_of_segment(self.segment_of(offset.0)))
+    }
+
+    /// The end of the first segments that have `bytes` together, or of the first `count_max`.
+    pub fn end_of_first_segments(&self, bytes: u64, count_max: usize) -> Offset {
+        let mut sum = 0;
+        let before =
+            self.segments.iter().take(count_max.min(self.segments.len()) - 1).take_while(|segment| {
+                sum += segment.size_bytes;
+                sum < bytes
+            });
+        Offset(self.end_of_segment(before.count()))
+    }
+
+    /// Skips the segments from `from` on after which the snapshots show all these producers still in the transactions
+    /// that they had at `from`.
+    ///
+    /// # Errors
+    /// When reading fails.
+    pub fn skip_open_transactions(&self, fs: &Fs, from: i64, producers: &[i64]) -> io::Result<i64> {
+        let mut skipped_to = from;
+        for base_offset in self.segments[self.segment_of(from) + 1..].iter().map(|next| next.base_offset) {
+            if !fs.exists(&producer_snapshot::path(&self.dir, base_offset)) {
+                break;
+            }
+            let state = producer_snapshot::read(fs, &self.dir, base_offset)?.unwrap_or_default();
+            let first_offset = |id: &i64| state.producers().get(id)?.transaction_first_offset;
+            if !producers.iter().all(|id| first_offset(id).is_some_and(|first| first < from)) {
+                break;
+            }
+            skipped_to = base_offset;
+        }
+        Ok(skipped_to)
     }
 
     /// Records that this log is rightly empty, or removes that record. Its loss does no harm, so it is not synced.

@@ -12,6 +12,14 @@ use serde::de::DeserializeOwned;
 
 use crate::error::RemoteError;
 
+/// Whether the bytes are a whole document of any kind.
+pub fn has_valid_checksum(bytes: &[u8]) -> bool {
+    let parts = std::str::from_utf8(bytes).ok().and_then(|text| text.split_once('\n'));
+    parts.is_some_and(|(header, body)| {
+        header.ends_with(&format!(" {:08x}", crc_fast::crc32_iscsi(body.as_bytes())))
+    })
+}
+
 pub trait Document: Serialize + DeserializeOwned + Send + Sync {
     /// One word for the header line.
     const KIND: &'static str;

@@ -2,6 +2,9 @@
 
 use bucket::StoreError;
 
+/// A response may be incomplete, so one wrong checksum does not prove damage.
+pub(crate) const READS_OF_DAMAGE: usize = 3;
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RemoteError {
     #[error(transparent)]
@@ -28,6 +31,11 @@ pub enum RemoteError {
     Fenced(i32),
     #[error("the local disk failed: {0}")]
     Local(String),
+    #[error(
+        "an intact copy may still exist: broker {broker} cannot be reached ({why}). Try again when it is available, or \
+         use --force"
+    )]
+    Unreachable { broker: i32, why: String },
     #[error("the cache for remote records is full: raise weir.remote.cache.bytes")]
     CacheFull,
     #[error(
@@ -61,4 +69,17 @@ impl From<host::DiskGone> for RemoteError {
     fn from(error: host::DiskGone) -> RemoteError {
         RemoteError::Local(error.to_string())
     }
+}
+
+/// Repeats a read that finds damage.
+pub(crate) async fn repeated<T, F: Future<Output = Result<T, RemoteError>>>(
+    read: impl Fn() -> F,
+) -> Result<T, RemoteError> {
+    for _ in 1..READS_OF_DAMAGE {
+        match read().await {
+            Err(RemoteError::Damaged { .. }) => {}
+            result => return result,
+        }
+    }
+    read().await
 }

@@ -3,8 +3,10 @@
 mod check;
 mod download;
 mod find;
+mod mend;
 mod read;
 mod upload;
+mod verify;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -12,6 +14,7 @@ use bucket::Version;
 use host::Instant;
 use protocol::ids::{Offset, PartitionId};
 use storage::{ProducerState, RemotePart};
+use tokio::sync::Notify;
 
 use crate::counters::{Counters, counted};
 use crate::error::RemoteError;
@@ -22,7 +25,10 @@ use crate::segment_index::SegmentIndex;
 
 pub use download::CacheDir;
 pub use find::{FindError, TimeQuery};
+pub use mend::{Broken, Rewritten, Run, Sources, missing_in};
 pub use read::CachedBlock;
+pub use upload::Uploaded;
+pub use verify::{Flaw, FlawKind, Scope};
 
 #[derive(Debug)]
 pub struct RemoteLog {
@@ -33,6 +39,8 @@ pub struct RemoteLog {
     manifest: Mutex<Option<Arc<Manifest>>>,
     /// When this broker may write the manifest again.
     pub(crate) writable_at: Mutex<Option<Instant>>,
+    findings: Mutex<verify::Findings>,
+    suspected: Notify,
 }
 
 impl RemoteLog {
@@ -48,6 +56,8 @@ impl RemoteLog {
             counters,
             manifest: Mutex::default(),
             writable_at: Mutex::default(),
+            findings: Mutex::default(),
+            suspected: Notify::new(),
         })
     }
 
@@ -80,7 +90,18 @@ impl RemoteLog {
     }
 
     pub async fn load_index(&self, segment_name: &str) -> Result<SegmentIndex, RemoteError> {
-        SegmentIndex::load(&self.store.bucket, &self.keys, segment_name).await
+        SegmentIndex::load(&self.store.bucket, &self.keys, segment_name)
+            .await
+            .inspect_err(|error| self.note(error))
+    }
+
+    /// Makes the segment a suspect if an error says that one of its objects is damaged.
+    fn note(&self, error: &RemoteError) {
+        if let RemoteError::Damaged { key, .. } = error
+            && let Some(name) = self.keys.segment_of(key)
+        {
+            self.suspect(name);
+        }
     }
 
     /// What a replica needs to continue its log after `last`, or after an empty manifest.

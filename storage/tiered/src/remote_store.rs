@@ -20,6 +20,9 @@ const INDEX_BYTES_MAX: u64 = 64 << 20;
 /// CPU time of a long read, because the kernel reuses their pages and never writes them to the disk.
 const USED_BLOCK_BYTES_MAX: u64 = 64 << 20;
 
+/// The memory for the checks of segments in the bucket.
+const CHECK_BYTES_MAX: usize = 64 << 20;
+
 /// The limits that can change while a broker runs.
 #[derive(Clone, Copy, Debug)]
 pub struct TransferLimits {
@@ -42,6 +45,7 @@ pub struct RemoteStore {
     pub(crate) manifests: Arc<Cache<()>>,
     pub(crate) uploads: Transfers,
     pub(crate) downloads: Transfers,
+    pub(crate) check_bytes: Semaphore,
     /// The id in the mark of the store, when it was last read.
     pub(crate) seen_mark: Mutex<Option<String>>,
 }
@@ -77,6 +81,7 @@ impl RemoteStore {
             manifests: Cache::new(host, 0, u64::MAX),
             uploads: transfers(uploads),
             downloads: transfers(downloads),
+            check_bytes: Semaphore::new(CHECK_BYTES_MAX),
             seen_mark: Mutex::default(),
         }
     }

@@ -37,6 +37,13 @@ pub struct SegmentIndex {
     /// None below `weir.version` 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<Timeline>,
+    /// Below this offset, compaction may have removed records that other replicas have.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub compacted_to: i64,
+}
+
+fn is_zero(offset: &i64) -> bool {
+    *offset == 0
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

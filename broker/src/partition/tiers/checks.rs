@@ -12,6 +12,10 @@ use tiered::{Manifest, RemoteError, RemoteLog, SegmentIndex};
 use super::is_empty;
 use crate::partition::{Partition, Role};
 
+/// One round deletes about this much, because it downloads the copies first and must not delay the uploads.
+const DELETION_BYTES: u64 = 256 << 20;
+const DELETION_SEGMENTS_MAX: usize = 64;
+
 /// Whether the log may have a batch with this checksum before `end`. An unknown checksum contradicts nothing.
 fn may_end_with(fs: &Fs, log: &mut Log, end: i64, crc: Option<u32>) -> io::Result<bool> {
     let Some(crc) = crc else { return Ok(true) };
@@ -36,17 +40,19 @@ impl Partition {
         self.inspect(move |partition, fs, log| partition.confirmed_end_in(fs, log, &manifest)).await
     }
 
-    /// The end of the local segments below `end` that `manifest` lists, if there are any.
+    /// The end of the first local segments below `end` that `manifest` lists, if there are any.
     pub async fn deletable_end(
         self: &Arc<Self>,
         manifest: Arc<Manifest>,
         end: Offset,
     ) -> io::Result<Option<Offset>> {
-        if manifest.end() <= self.local_start().0 {
+        // The bucket may lack the first records, until the log start of the leader has arrived.
+        if !(manifest.start()..manifest.end()).contains(&self.local_start().0) {
             return Ok(None);
         }
         self.inspect(move |partition, fs, log| {
             let end = end.min(partition.confirmed_end_in(fs, log, &manifest)?).min(log.high_watermark());
+            let end = end.min(log.end_of_first_segments(DELETION_BYTES, DELETION_SEGMENTS_MAX));
             Ok(Some(log.segment_start(end)).filter(|end| *end > log.local_log_start_offset()))
         })
         .await

@@ -2,14 +2,16 @@
 //!
 //! **Invariant:** a complete segment is deleted only if the log has the same records, or starts after them.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::ids::Offset;
-use tiered::{LocalView, Manifest, RemoteSegment};
+use tiered::{Broken, FlawKind, LocalView, Manifest, RemoteSegment, missing_in};
 
 use super::{COMMIT_BYTES, COMMIT_SEGMENTS_MAX, Claim};
 use crate::tiering::round::{Next, Round, RoundError};
+use crate::tiering::{OtherReplicas, check_store};
 
 /// A former leader's upload may arrive after the sweep of the new one.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(6 * 3600);
@@ -61,7 +63,7 @@ impl Claim {
             return Ok(());
         }
         if !round.logs.config.broken.trusts_listed_objects {
-            self.lost = survey.lost.iter().map(|segment| segment.name.clone()).collect();
+            self.lost.extend(survey.lost.iter().map(|segment| segment.name.clone()));
         }
         let mut next = Manifest::clone(self.writer.manifest());
         let view = round.partition.compare_with(Arc::clone(self.writer.manifest())).await?;
@@ -80,47 +82,134 @@ impl Claim {
         Ok(())
     }
 
-    /// Uploads the records of lost segments again if the disk has them, and reports the others.
+    /// Replaces the segments with a flaw if a replica has their records, and reports the others.
     pub(super) async fn repair(&mut self, round: &Round<'_>) -> Result<Next, RoundError> {
+        self.lost.extend(round.remote.take_suspects());
         if self.lost.is_empty() {
             return Ok(Next::Regular);
         }
         let mut next = Manifest::clone(self.writer.manifest());
-        let lost: Vec<RemoteSegment> =
+        let mut lost: Vec<RemoteSegment> =
             next.segments.iter().filter(|s| self.lost.contains(&s.name)).cloned().collect();
         self.lost = lost.iter().map(|segment| segment.name.clone()).collect();
+        // The segments that the disk has come first, because they keep it from deleting later ones.
         let local_start = round.partition.local_start().0;
-        let (remote, local) =
-            lost.split_at(lost.partition_point(|segment| segment.end_offset <= local_start));
-        let (mut segments, mut bytes) = (0, 0);
-        for segment in local.iter().take(COMMIT_SEGMENTS_MAX) {
-            let from = Offset(segment.base_offset.max(local_start));
-            let Some(copies) =
-                round.step(copy_again(round, from, Offset(segment.end_offset)).await).flatten()
-            else {
-                break;
-            };
-            next.replace(copies);
-            (segments, bytes) = (segments + 1, bytes + segment.size_bytes);
+        lost.sort_by_key(|segment| segment.end_offset <= local_start);
+        let (mut segments, mut bytes, mut failure) = (0, 0, None);
+        for segment in lost.iter().take(COMMIT_SEGMENTS_MAX) {
+            match replacement(round, &next, segment).await {
+                // An operator may have restored the objects.
+                Ok(None) => drop(self.lost.remove(&segment.name)),
+                Ok(Some(copies)) => {
+                    next.replace(copies);
+                    (segments, bytes) = (segments + 1, bytes + segment.size_bytes);
+                }
+                Err(error @ RoundError::Flaw(_)) => failure = failure.or(Some(error)),
+                Err(error) => {
+                    failure = Some(error);
+                    break;
+                }
+            }
             if bytes >= COMMIT_BYTES {
                 break;
             }
         }
-        if segments > 0 {
-            self.commit(round, next).await?;
-            let (topic, partition) = (&round.partition.topic, round.partition.id.partition);
-            tracing::warn!(%topic, partition, segments, "objects were missing in tiered storage; copied their segments again");
-            return Ok(Next::Now);
+        if segments == 0 {
+            return failure.map_or(Ok(if self.lost.is_empty() { Next::Regular } else { Next::Now }), Err);
         }
-        // An operator may have restored the objects.
-        for segment in remote.iter().chain(local).take(COMMIT_SEGMENTS_MAX) {
-            if !round.remote.lost_among(std::slice::from_ref(segment)).await?.is_empty() {
-                return Err(round.remote.loss_of(segment).into());
-            }
-            self.lost.remove(&segment.name);
-        }
+        self.commit(round, next).await?;
+        let (topic, partition) = (&round.partition.topic, round.partition.id.partition);
+        tracing::warn!(%topic, partition, segments, "objects were missing in tiered storage; copied their segments again");
         Ok(Next::Now)
     }
+
+    /// Carries out the decisions of operators to give up lost objects.
+    pub(super) async fn give_up(&mut self, round: &Round<'_>) -> Result<(), RoundError> {
+        while !self.writer.is_stale()
+            && let Some(discard) = round.partition.next_bucket_discard()
+        {
+            let result = self.give_up_within(round, &discard.offsets, discard.is_forced).await;
+            // The client may have gone.
+            let _ = discard.done.send(result.map_err(|error| error.to_string()));
+            round.partition.request_tiering();
+        }
+        Ok(())
+    }
+
+    async fn give_up_within(
+        &mut self,
+        round: &Round<'_>,
+        offsets: &Range<i64>,
+        is_forced: bool,
+    ) -> Result<Vec<Range<i64>>, RoundError> {
+        // In a wrong or unmounted store, every object would look lost.
+        check_store(round.logs, &round.image).await?;
+        let (manifest, partition) = (Arc::clone(self.writer.manifest()), round.partition);
+        let listed = manifest.segments_from(offsets.start).iter();
+        let mut all_lost = Vec::new();
+        for segment in listed.take_while(|segment| segment.base_offset < offsets.end) {
+            let own = offsets.start.max(segment.base_offset)..offsets.end.min(segment.end_offset);
+            let Some(flaw) = partition.find_flaw(segment, own).await? else { continue };
+            if segment.end_offset > partition.local_start().0 {
+                // The step `repair` first copies what the disk has.
+                self.lost.insert(segment.name.clone());
+                return Err(RoundError::Flaw(flaw));
+            }
+            let others = OtherReplicas { needs_all: !is_forced, ..other_replicas(round) };
+            // Records below the log start were deleted before.
+            let start = if offsets.start <= partition.offsets().log_start.0 { 0 } else { offsets.start };
+            let new = rewrite(round, &manifest, segment, (&others, start..offsets.end)).await?;
+            let mut next = Manifest::clone(self.writer.manifest());
+            next.replace(vec![new.segment]);
+            next.abandoned
+                .extend(new.has_remains.then(|| (segment.clone(), round.logs.host.clock().latest_ms())));
+            self.commit(round, next).await?;
+            for lost in &new.lost {
+                let (topic, first_offset, last_offset) = (&partition.topic, lost.start, lost.end - 1);
+                tracing::warn!(%topic, partition = partition.id.partition, first_offset, last_offset, object = flaw.key, "discarded records of a lost object in tiered storage on request");
+            }
+            all_lost.extend(new.lost);
+        }
+        Ok(all_lost)
+    }
+}
+
+fn other_replicas<'a>(round: &'a Round<'_>) -> OtherReplicas<'a> {
+    OtherReplicas { logs: round.logs, peers: round.peers, partition: round.partition, needs_all: false }
+}
+
+/// New copies of a segment or of its end. None if it has no flaw.
+async fn replacement(
+    round: &Round<'_>,
+    manifest: &Manifest,
+    segment: &RemoteSegment,
+) -> Result<Option<Vec<RemoteSegment>>, RoundError> {
+    let (start, end) = (segment.base_offset.max(round.partition.offsets().log_start.0), segment.end_offset);
+    let Some(flaw) = round.flaw_of(segment, start..end).await? else { return Ok(None) };
+    let local_start = round.partition.local_start();
+    if flaw.kind == FlawKind::Differs {
+        return Err(RoundError::Flaw(flaw));
+    } else if end > local_start.0 {
+        let copies = copy_again(round, local_start.max(Offset(start)), Offset(end)).await?;
+        return copies.map(Some).ok_or(RoundError::Flaw(flaw));
+    }
+    let others = other_replicas(round);
+    if missing_in(&others, segment, &flaw.offsets).await?.iter().any(|missing| missing.end > start) {
+        return Err(RoundError::Flaw(flaw));
+    }
+    Ok(Some(vec![rewrite(round, manifest, segment, (&others, 0..start)).await?.segment]))
+}
+
+/// Writes a new segment from the intact blocks of `segment` and from other replicas.
+async fn rewrite(
+    round: &Round<'_>,
+    manifest: &Manifest,
+    segment: &RemoteSegment,
+    (others, given_up): (&OtherReplicas<'_>, Range<i64>),
+) -> Result<tiered::Rewritten, RoundError> {
+    let (aborted, disk) = (round.partition.aborted_at(segment.end_offset).await?, round.partition.disk());
+    let broken = Broken { manifest, segment, aborted_at_end: aborted.as_deref() };
+    Ok(Box::pin(round.remote.rewrite(broken, (others, given_up), round.role.1, &disk)).await?)
 }
 
 /// Whether an unlisted segment has only records that were deleted, or that the log has in one of its tiers.

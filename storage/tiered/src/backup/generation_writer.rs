@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use host::Disk;
 use storage::ClosedSegment;
 
 use super::Coverage;
@@ -12,7 +11,8 @@ use crate::error::RemoteError;
 use crate::layout::PartitionKeys;
 use crate::manifest::{Manifest, Validity};
 use crate::manifest_writer::ManifestWriter;
-use crate::remote_log::RemoteLog;
+use crate::remote_log::{RemoteLog, Uploaded};
+use crate::replica::Replica;
 
 /// Each object counts as this many bytes more, because it costs requests in a restore and an entry in the manifest.
 const OBJECT_COST_BYTES: u64 = 256 << 10;
@@ -82,7 +82,7 @@ impl GenerationWriter {
         &mut self,
         (log_start, parts): (i64, &[ClosedSegment]),
         (read_ms, complete_ms): (i64, i64),
-        disk: &Disk,
+        replica: &dyn Replica,
     ) -> Result<bool, RemoteError> {
         let mut next = Manifest::clone(self.manifest());
         let is_new = !self.writer.exists();
@@ -92,8 +92,8 @@ impl GenerationWriter {
             return Ok(false);
         }
         for part in parts {
-            let (entry, is_compacted) =
-                self.log.upload(part, self.writer.leader_epoch(), true, disk.clone()).await?;
+            let Uploaded { entry, is_compacted, .. } =
+                self.log.upload(part, self.writer.leader_epoch(), true, replica).await?;
             if is_compacted && !is_new {
                 return Ok(false);
             } else if is_compacted {

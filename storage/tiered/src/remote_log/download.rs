@@ -55,7 +55,8 @@ impl RangeRequest {
     /// The cache file of the block at this index of the request, and its size.
     pub(super) async fn file(self, index: usize) -> Result<(BatchFile, u64), RemoteError> {
         let RangeRequest { log, files } = self;
-        let attempt = async { files.await?[index].clone() };
+        let attempt =
+            async { files.await.and_then(|files| files[index].clone()).inspect_err(|it| log.note(it)) };
         let file = counted((&log.counters.fetch_requests, &log.counters.fetch_errors), attempt).await?;
         let size_bytes = file.size_bytes();
         Ok((file, size_bytes))
@@ -140,7 +141,8 @@ impl RemoteLog {
             };
             disk.run_beside(verified).await?.ok_or_else(|| damaged(&key, &block))
         };
-        counted((&self.counters.fetch_requests, &self.counters.fetch_errors), attempt).await
+        let result = counted((&self.counters.fetch_requests, &self.counters.fetch_errors), attempt).await;
+        result.inspect_err(|error| self.note(error))
     }
 
     /// Waits for the limits of downloads. Keep the result until the download has ended.

@@ -5,20 +5,33 @@ use std::io;
 use bucket::Condition;
 use bytes::Bytes;
 use host::{Disk, FileRegion};
-use protocol::batch::{BatchHeader, NO_TIMESTAMP};
-use storage::ClosedSegment;
+use protocol::batch::{BatchHeader, NO_TIMESTAMP, batches};
+use storage::{ClosedSegment, ProducerState};
 
 use super::RemoteLog;
+use crate::aborts::AbortScan;
 use crate::counters::{add, counted};
 use crate::document::Document;
 use crate::error::RemoteError;
 use crate::layout::segment_name;
 use crate::manifest::RemoteSegment;
+use crate::replica::Replica;
 use crate::segment_index::{BLOCK_BYTES, Block, SegmentIndex};
 use crate::timeline::Timeline;
 
+/// A segment whose objects are complete.
+#[derive(Debug)]
+pub struct Uploaded {
+    /// For the manifest.
+    pub entry: RemoteSegment,
+    /// Compaction has changed the records.
+    pub is_compacted: bool,
+    /// The replica's list of aborted transactions is wrong below this offset. The index has the right one.
+    pub wrong_aborts_end: Option<i64>,
+}
+
 impl RemoteLog {
-    /// Returns the entry for the manifest, and whether compaction has changed the records. Only a cluster with
+    /// The index lists the aborted transactions that the markers of `replica` show. Only a cluster with
     /// `weir.version` 2 may save the timeline.
     ///
     /// Cancellation is safe: it leaves objects that no manifest lists, and the next sweep deletes them.
@@ -27,13 +40,25 @@ impl RemoteLog {
         segment: &ClosedSegment,
         leader_epoch: i32,
         saves_timeline: bool,
-        disk: Disk,
-    ) -> Result<(RemoteSegment, bool), RemoteError> {
+        replica: &dyn Replica,
+    ) -> Result<Uploaded, RemoteError> {
         let _slot = self.store.uploads.slots.acquire().await.expect("the semaphore is never closed");
         let name = segment_name(segment.offsets.start.0, leader_epoch, self.store.host.entropy().u64());
         let attempt = async {
             let mut timeline = Timeline::new(&segment.append_marks);
-            let blocks = self.upload_records(&name, &segment.region, &mut timeline, &disk).await?;
+            let listed = segment.aborted.iter().map(|a| (a.producer_id, a.first_offset, a.last_offset));
+            let (listed, end): (Vec<_>, _) = (listed.collect(), segment.offsets.end.0);
+            let mut scan = AbortScan::new(segment.offsets.start.0..end, &listed);
+            let visitors = (&mut timeline, &mut scan);
+            let blocks = self.upload_records(&name, &segment.region, visitors, &replica.disk()).await?;
+            scan.add_open(
+                &ProducerState::from_snapshot(segment.producer_snapshot.clone()).unwrap_or_default(),
+            );
+            scan.read_markers(replica).await?;
+            let is_exact = scan.is_exact();
+            let aborted = if is_exact { listed } else { scan.into_list() };
+            let wrong_aborts_end =
+                (!is_exact).then(|| aborted.last().map_or(end, |last| end.max(last.2 + 1)));
             let is_compacted = timeline.is_compacted(segment.offsets.end - segment.offsets.start);
             let mut entry = RemoteSegment {
                 name: name.clone(),
@@ -47,13 +72,13 @@ impl RemoteLog {
                 last_crc: segment.last_crc,
             };
             entry.set_epochs(&segment.leader_epochs);
-            let aborted = segment.aborted.iter().map(|a| (a.producer_id, a.first_offset, a.last_offset));
-            let mut index =
-                SegmentIndex { name: name.clone(), blocks, aborted: aborted.collect(), ..Default::default() };
+            let mut index = SegmentIndex { name: name.clone(), blocks, aborted, ..Default::default() };
+            index.compacted_to =
+                if segment.compacted_to > entry.base_offset { segment.compacted_to } else { 0 };
             (index.segment, index.timeline) = (Some(entry.clone()), saves_timeline.then_some(timeline));
             index.set_producer_snapshot(&segment.producer_snapshot);
             index.write(&self.store.bucket, &self.keys.index(&name), Condition::Always).await?;
-            Ok::<_, RemoteError>((entry, is_compacted))
+            Ok::<_, RemoteError>(Uploaded { entry, is_compacted, wrong_aborts_end })
         };
         counted((&self.counters.copy_requests, &self.counters.copy_errors), attempt).await
     }
@@ -62,7 +87,7 @@ impl RemoteLog {
         &self,
         name: &str,
         region: &FileRegion,
-        timeline: &mut Timeline,
+        (timeline, scan): (&mut Timeline, &mut AbortScan),
         disk: &Disk,
     ) -> Result<Vec<Block>, RemoteError> {
         let store = &self.store;
@@ -76,6 +101,7 @@ impl RemoteLog {
             let region = region.clone();
             let (block, bytes) = disk.read_slow(move |_| read_block(&region, position)).await??;
             timeline.add(&bytes, store.host.clock().wall_ms());
+            batches(bytes.clone()).map_while(Result::ok).for_each(|batch| scan.add(&batch));
             store.uploads.pace(&store.host, block.size_bytes).await;
             match &mut upload {
                 Some(upload) => upload.write(bytes).await?,

@@ -45,16 +45,11 @@ const CHANGES: [Change; 4] = [
 
 #[test]
 fn a_changed_or_deleted_object_makes_only_its_records_unavailable_until_it_is_restored() {
-    for (is_index, change) in
-        [false, true].into_iter().flat_map(|is_index| CHANGES.map(|one| (is_index, one)))
-    {
+    for change in CHANGES {
         simulate(ONE_BROKER, async move |case: Case| {
             case.write(35).await;
             let (store, keys) = (&case.cluster.store, tiered_logs::layout().partition(case.id));
-            let [key, other] = [1, 2].map(|at| {
-                let name = &case.manifest().segments[at].name;
-                if is_index { keys.index(name) } else { keys.records(name) }
-            });
+            let [key, other] = [1, 2].map(|at| keys.records(&case.manifest().segments[at].name));
             let original = store.remove(&key).unwrap();
             if let Some(changed) = change(original.clone(), store.object(&other).unwrap()) {
                 store.insert(&key, changed);
@@ -64,6 +59,23 @@ fn a_changed_or_deleted_object_makes_only_its_records_unavailable_until_it_is_re
             assert_eq!(case.read(20, false).await, Ok(case.written(20..35)));
             store.insert(&key, original);
             // The broker reports the last failure for up to ten seconds.
+            case.sleep(11).await;
+            case.assert_log(0..35).await;
+        });
+    }
+}
+
+#[test]
+fn a_changed_or_deleted_index_is_rebuilt_when_a_consumer_needs_it() {
+    for change in CHANGES {
+        simulate(ONE_BROKER, async move |case: Case| {
+            case.write(35).await;
+            let (store, keys) = (&case.cluster.store, tiered_logs::layout().partition(case.id));
+            let [key, other] = [1, 2].map(|at| keys.index(&case.manifest().segments[at].name));
+            if let Some(changed) = change(store.remove(&key).unwrap(), store.object(&other).unwrap()) {
+                store.insert(&key, changed);
+            }
+            assert_eq!(case.fetch(11, 10).await.map(|it| it.records).unwrap_or_default(), []);
             case.sleep(11).await;
             case.assert_log(0..35).await;
         });
