@@ -17,6 +17,7 @@ mod compacted_log;
 mod compacted_logs;
 mod group_offsets;
 mod progress;
+mod renewal;
 mod schemas_topic;
 mod topic_dirs;
 
@@ -40,11 +41,13 @@ use crate::cluster::auto_creation::{AutoCreation, Requester};
 use crate::group_coordinator::GroupCoordinator;
 use crate::replication::local_logs::LocalLogs;
 use crate::settings::config::backup_secret;
+use crate::settings::tiering::LogBackup;
 use crate::tiering::{check_store, lineage};
 pub(crate) use schemas_topic::enable_schemas_backup;
 use topic_dirs::TopicDirs;
 
 const OFFSETS_TOPIC: &str = InternalTopic::ConsumerOffsets.name();
+const COPY_DELAY: &str = "weir.remote.copy.max.delay.ms";
 /// The minimum pause between two rounds, so that many changes of topics share one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// A leader reads its documents again after this time, and repairs those that were changed by hand.
@@ -120,7 +123,7 @@ async fn keep_cluster(context: &BackupContext<'_>) {
     let mut memory: Option<(Term, Writers<ClusterState>, TopicDirs)> = None;
     let mut saving = Warning::new("cannot back up topics and settings");
     let mut purging = Warning::new("cannot update or delete topics in the bucket");
-    let mut needs_lineage = false;
+    let (mut needs_lineage, mut renewed_in) = (false, 0);
     loop {
         let image = metadata.applied();
         // The need remains if the only tiered topic is deleted: its objects must be deleted too.
@@ -132,13 +135,22 @@ async fn keep_cluster(context: &BackupContext<'_>) {
         let term = context.term(&image, 0);
         memory = memory.filter(|(earlier, ..)| Some(*earlier) == term);
         if let Some(term) = term {
+            // A wrong or unmounted store must get no objects, and lose none.
+            let mut store = check_store(context.logs, &image).await.map(drop);
+            if matches!(store, Err(RemoteError::WrongStore(_) | RemoteError::Damaged { .. }))
+                && renewal::restore_mark(context, &image, term).await == Ok(true)
+            {
+                // The other objects of the same age may be missing too.
+                (store, memory) = (Ok(()), None);
+            }
+            if store.is_ok() && renewed_in < term.period && renewal::renew(context, term).await.is_ok() {
+                (renewed_in, memory) = (term.period, None);
+            }
             let keys = context.keys(term);
             let (newest, history) =
                 (BackupWriter::new(keys.cluster()), HistoryWriter::new(keys.cluster_history()));
             let (_, writers, dirs) =
                 memory.get_or_insert((term, Writers { newest, history }, TopicDirs::default()));
-            // A wrong or unmounted store must get no objects, and lose none.
-            let store = check_store(context.logs, &image).await.map(drop);
             let save = async {
                 store.clone()?;
                 save_cluster(context, &image, term, writers).await
@@ -183,7 +195,11 @@ async fn keep_offsets(context: &BackupContext<'_>) {
     let mut writers = BTreeMap::new();
     let mut saving = Warning::new("cannot back up the offsets of groups");
     loop {
-        context.logs.host.clock().sleep(context.interval()).await;
+        let limit_ms = match context.logs.configs(&context.logs.metadata.applied()).value(COPY_DELAY) {
+            Value::Long(ms) if ms >= 0 => Some(ms),
+            _ => None,
+        };
+        context.logs.host.clock().sleep(LogBackup::interval(context.interval(), limit_ms)).await;
         let image = context.logs.metadata.applied();
         let shards = context.groups.partitions().into_iter();
         let terms: Vec<Term> = shards.filter_map(|shard| context.term(&image, shard)).collect();

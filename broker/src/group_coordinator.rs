@@ -11,6 +11,7 @@ use coordinator::{
     GroupConfig, GroupMeasure, GroupOperation, GroupShard, PartitionErrors, ShareOperation, ShareStateChange,
     StreamsOperation, Ticket,
 };
+use metadata::config_layers::ConfigLayers;
 use metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use metadata::{Changes, Image};
 use protocol::batch::Compression;
@@ -38,6 +39,7 @@ pub struct Groups {
     serves_consumers: bool,
     serves_streams: bool,
     metadata: Arc<MetadataCache>,
+    broker: Arc<BrokerConfig>,
     share_calls: ShareCalls,
     /// The features whose absence was logged.
     logged_as_disabled: Mutex<BTreeSet<&'static str>>,
@@ -52,6 +54,7 @@ impl Groups {
             serves_consumers: serves("consumer"),
             serves_streams: serves("streams"),
             metadata: Arc::clone(&logs.metadata),
+            broker: Arc::clone(&logs.config),
             share_calls: ShareCalls::new(&logs.host, share_state),
             logged_as_disabled: Mutex::default(),
         }
@@ -117,6 +120,19 @@ impl GroupCoordinator {
     /// Like `check_serves_consumers`, for share groups. Only their feature disables them.
     pub fn check_serves_shares(&self) -> Result<(), ErrorCode> {
         self.check_feature(SHARE_VERSION, true)
+    }
+
+    /// Whether the cluster waits for a restore. A consumer would find no offset, and commit another position.
+    pub(crate) fn awaits_restore(&self) -> bool {
+        let Groups { metadata, broker, .. } = self.kind();
+        ConfigLayers::new(&metadata.current(), &broker.server, broker.node_id)
+            .is_on("weir.remote.restore.pending")
+    }
+
+    /// Rejects a member with a retriable error while the cluster waits for a restore. The sessions of earlier members
+    /// expire, so that the restore can commit offsets.
+    pub(crate) fn check_restored(&self) -> Result<(), ErrorCode> {
+        if self.awaits_restore() { Err(ErrorCode::CoordinatorLoadInProgress) } else { Ok(()) }
     }
 
     fn check_feature(&self, feature: &str, is_configured: bool) -> Result<(), ErrorCode> {

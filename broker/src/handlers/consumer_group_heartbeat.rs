@@ -28,6 +28,9 @@ pub async fn handle(
     if names.into_iter().any(|name| !cx.allowed(Operation::Describe, Resource::topic(name))) {
         return Reply::Now(refused(ErrorCode::TopicAuthorizationFailed));
     }
+    if let (0.., Err(error)) = (request.member_epoch, broker.groups.check_restored()) {
+        return Reply::Now(refused(error));
+    }
     // A member joins with epoch 0.
     let is_new = request.member_epoch == 0;
     let beat = ConsumerHeartbeat {

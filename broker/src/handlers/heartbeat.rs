@@ -17,6 +17,10 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: HeartbeatRequest)
     if let Err(error) = check_group_id(&request.group_id) {
         return Reply::Now(response(error));
     }
+    if broker.groups.awaits_restore() {
+        // The member gives up its assignment, and cannot join again before the restore has ended.
+        return Reply::Now(response(ErrorCode::UnknownMemberId));
+    }
     let group = request.group_id.clone();
     let reply = match broker.groups.submit(&group, |ticket| GroupOperation::Heartbeat(request, ticket)) {
         Ok(reply) => reply,

@@ -46,6 +46,7 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: JoinGroupRequest)
     let admission = is_new.then(|| broker.mirrors.admission(&group)).flatten();
     let submit = move || {
         check_join(&join.request, broker.groups.config())?;
+        broker.groups.check_restored()?;
         broker.groups.submit(&group, |ticket| GroupOperation::Join(join, ticket))
     };
     if let Some(admission) = admission {

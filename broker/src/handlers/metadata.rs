@@ -163,7 +163,10 @@ impl ResponseBuilder<'_> {
             if !may_create {
                 return refused(ErrorCode::TopicAuthorizationFailed);
             }
-            missing.push(name.clone());
+            // A restore never overwrites a topic.
+            if topic_view::is_internal(name) || !self.broker.groups.awaits_restore() {
+                missing.push(name.clone());
+            }
         }
         refused(ErrorCode::UnknownTopicOrPartition)
     }

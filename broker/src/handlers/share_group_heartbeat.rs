@@ -45,6 +45,9 @@ fn check(broker: &Broker, cx: &Context, request: &ShareGroupHeartbeatRequest) ->
     if topics.any(|name| !cx.allowed(Operation::Describe, Resource::topic(name))) {
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
+    if request.member_epoch >= 0 {
+        broker.groups.check_restored()?;
+    }
     Ok(check_share_heartbeat(request)?)
 }
 

@@ -116,3 +116,8 @@ pub fn segment_name(base_offset: i64, leader_epoch: i32, random: u64) -> String 
 pub(crate) fn base_offset_of(segment_name: &str) -> Option<i64> {
     segment_name.split_once('-')?.0.parse().ok()
 }
+
+/// The epoch of the leader that uploaded a segment.
+pub(crate) fn leader_epoch_of(segment_name: &str) -> Option<i32> {
+    segment_name.split('-').nth(1)?.parse().ok()
+}

@@ -9,6 +9,7 @@
 
 mod copy;
 mod cut;
+mod listing;
 mod log_copies;
 mod markers;
 mod point;
@@ -34,8 +35,8 @@ use stored::Stored;
 pub use cut::CLOCK_ERROR_MS;
 pub use point::{Found, Obstacle, Point, PointQuery, find_point};
 pub use sources::{
-    ClusterSource, Entries, SavedGroups, cluster_sources, entries, group_offsets, partition_count,
-    postpone_purge,
+    ClusterSource, Entries, SavedGroups, Summary, cluster_sources, copied_ends, entries, group_offsets,
+    partition_count, postpone_purge,
 };
 pub use stored::Selection;
 
@@ -132,6 +133,12 @@ pub struct Receipt {
     pub omitted_offsets: i64,
     /// The number of transactions that are aborted, because they were committed after the point in time.
     pub undone_transactions: usize,
+    /// The keys of the missing or damaged manifests and indexes, which were rebuilt from the other objects.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rebuilt: Vec<String>,
+    /// Transactions are aborted because the index with their outcome is lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_doubtful_transactions: bool,
 }
 
 impl Document for Receipt {
@@ -200,6 +207,8 @@ impl Plan {
             may_lack_records: tail.is_some_and(|tail| tail.may_lack_records),
             uncopied: self.stored.uncopied(),
             has_set_aside: self.stored.has_set_aside,
+            rebuilt: self.stored.rebuilt_keys(),
+            has_doubtful_transactions: self.stored.reindexed.values().any(|rebuilt| rebuilt.is_doubtful),
             ..Receipt::of(source, &blueprint.manifest)
         }
     }

@@ -6,6 +6,7 @@ use std::sync::MutexGuard;
 use bucket::{Bucket, Condition};
 use serde::{Deserialize, Serialize};
 
+use crate::backup::read_for_update;
 use crate::document::Document;
 use crate::error::RemoteError;
 use crate::layout::Layout;
@@ -47,6 +48,15 @@ impl RemoteStore {
             Some(found) if found == id => Ok(()),
             _ => Err(RemoteError::WrongStore(self.bucket.location())),
         }
+    }
+
+    /// Writes the mark with this id if it is missing or damaged. Returns whether it was.
+    pub async fn restore_mark(&self, id: &str) -> Result<bool, RemoteError> {
+        let key = self.layout.mark();
+        let (None, condition) = read_for_update::<StoreMark>(&self.bucket, &key).await? else {
+            return Ok(false);
+        };
+        StoreMark { id: id.to_owned() }.write(&self.bucket, &key, condition).await.map(|_| true)
     }
 
     /// Returns the id in the mark, after creating the mark if there is none.

@@ -7,6 +7,7 @@
 //! | `holds` | retention that waits for deliveries, with and without tiering |
 //! | `replicas` | reassignments, log directories, new partitions, elections, lost disks |
 //! | `damage` | objects and checkpoints that were changed by hand, a wrong bucket, a full disk |
+//! | `objects` | the checks before a segment is deleted; repairing and giving up objects |
 //! | `accidents` | old disk backups, empty stores and vanished objects, in an order that the seed selects |
 //! | `backups` | the generations of a compacted log's backup, and the history of the cluster |
 
@@ -15,6 +16,7 @@ mod backups;
 mod case;
 mod damage;
 mod holds;
+mod objects;
 mod reads;
 mod replicas;
 mod retention;

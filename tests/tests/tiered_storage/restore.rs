@@ -4,6 +4,7 @@ mod backups;
 mod compacted;
 mod deliveries;
 mod points;
+mod recovery;
 #[allow(dead_code)] // Other tests use the rest.
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;

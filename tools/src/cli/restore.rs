@@ -61,6 +61,12 @@ pub struct ClusterRestoreArgs {
     /// Only check the objects, and show what they would restore
     #[arg(long)]
     pub dry_run: bool,
+    /// With --dry-run: check the backup of this cluster, and show its latest point in time
+    #[arg(long, requires = "dry_run", conflicts_with = "source")]
+    pub own: bool,
+    /// With --own: fail if the latest point in time is older than this, such as 15m
+    #[arg(long, value_name = "DURATION", requires = "own", conflicts_with = "time")]
+    pub max_age: Option<String>,
     /// With --dry-run: do not download the records to verify their checksums
     #[arg(long, requires = "dry_run")]
     pub skip_checksums: bool,

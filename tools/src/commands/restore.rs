@@ -4,6 +4,7 @@
 //! **Invariant:** a restore only adds. It never replaces a topic, a setting, a committed offset, a quota or a delivery.
 
 mod access;
+mod admission;
 pub(crate) mod cluster;
 pub(crate) mod deleted_topic;
 mod deliveries;
@@ -11,6 +12,7 @@ mod documents;
 mod groups;
 mod point;
 mod report;
+mod source;
 mod topics;
 mod users;
 
@@ -33,6 +35,7 @@ const ENDPOINT: &str = "weir.remote.storage.endpoint";
 const REGION: &str = "weir.remote.storage.region";
 const STORE_ID: &str = "weir.remote.storage.id";
 const WEAK_CERTIFICATES: &str = "weir.ssl.weak.certificates.enable";
+const PENDING: &str = "weir.remote.restore.pending";
 const RETENTION: &str = "weir.remote.deleted.retention.ms";
 
 /// The cluster that receives the topics, and its bucket.
@@ -57,7 +60,7 @@ impl Destination {
         let metadata = client.metadata(None).await?;
         let broker = metadata.brokers.first().ok_or("the cluster has no live broker")?;
         let entity = Entity { kind: EntityKind::Broker, name: broker.node_id.to_string() };
-        let keys = [ENABLE, URL, ENDPOINT, REGION, RETENTION, STORE_ID, WEAK_CERTIFICATES]
+        let keys = [ENABLE, URL, ENDPOINT, REGION, RETENTION, STORE_ID, WEAK_CERTIFICATES, PENDING]
             .map(Str::from_static)
             .to_vec();
         let settings: BTreeMap<String, String> = match described(client, &entity, Some(keys)).await {
@@ -115,6 +118,7 @@ impl Destination {
 fn is_restored(setting: &str) -> bool {
     !setting.starts_with("weir.mirror")
         && setting != STORE_ID
+        && setting != PENDING
         && !setting.contains(".replication.throttled.")
         && setting != topics::RESTORED_FROM
 }

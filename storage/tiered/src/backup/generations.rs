@@ -67,6 +67,12 @@ impl Generations {
 }
 
 impl Generation {
+    /// When its first copy began.
+    pub fn begun_ms(&self) -> i64 {
+        let name = self.keys.dir.rsplit_once('/').and_then(|(_, name)| name.split_once('-'));
+        name.and_then(|(ms, _)| ms.parse().ok()).unwrap_or(0)
+    }
+
     /// None unless the generation is complete and its manifest is intact.
     pub fn intact(&self) -> Option<&Manifest> {
         self.manifest.as_ref()?.as_ref().ok()

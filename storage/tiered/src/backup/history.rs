@@ -13,7 +13,7 @@ pub struct History {
 }
 
 impl History {
-    fn key(&self, written_ms: i64) -> String {
+    pub fn key(&self, written_ms: i64) -> String {
         format!("{}/{written_ms:020}", self.dir)
     }
 

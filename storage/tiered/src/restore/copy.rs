@@ -37,7 +37,6 @@ pub(super) struct Blueprint {
 impl Blueprint {
     /// Leaves out the missing segments. It only reads.
     pub(super) async fn of(bucket: &Bucket, source: &Stored) -> Result<Blueprint, RemoteError> {
-        let keys = source.keys();
         let manifest =
             Manifest { revision: 1, leader_epoch: -1, segments: Vec::new(), ..source.manifest.clone() };
         let mut blueprint = Blueprint { manifest, ..Blueprint::default() };
@@ -50,21 +49,21 @@ impl Blueprint {
         let end = tail_end.map_or(last.end_offset, |batch| batch.header.next_offset().0);
         blueprint.manifest.epochs.retain(|(_, start)| *start < end);
         for segment in blueprint.copied.clone() {
-            blueprint.append(bucket, &keys, segment).await?;
+            blueprint.append(bucket, source, segment).await?;
         }
         let start = blueprint.manifest.start();
         blueprint.manifest.advance_start(start);
 
         let tail = match &source.tail {
             Some(tail) => tail.clone(),
-            None => open_transactions(bucket, &keys, &blueprint.copied).await?,
+            None => open_transactions(bucket, source, &blueprint.copied).await?,
         };
         blueprint.has_transactions = tail.has_transactions;
         blueprint.commits = tail.endings.iter().filter(|ending| ending.is_commit).count();
         let endings: Vec<(i64, &Ending)> = (end..).zip(&tail.endings).collect();
         let markers = markers::segment(&blueprint.manifest, &last, &tail, &endings);
         let aborted = markers.as_ref().map_or(&[][..], |markers| &markers.index.aborted);
-        blueprint.change_indexes(bucket, &keys, &last, aborted).await?;
+        blueprint.change_indexes(bucket, source, &last, aborted).await?;
         blueprint.add_markers(markers);
         Ok(blueprint)
     }
@@ -74,13 +73,16 @@ impl Blueprint {
     async fn change_indexes(
         &mut self,
         bucket: &Bucket,
-        keys: &PartitionKeys,
+        source: &Stored,
         last: &RemoteSegment,
         aborted: &[(i64, i64, i64)],
     ) -> Result<(), RemoteError> {
         let first = aborted.iter().map(|(_, first, _)| *first).fold(last.end_offset - 1, i64::min);
-        for segment in self.copied.iter().filter(|segment| segment.end_offset > first) {
-            let mut index = SegmentIndex::load(bucket, keys, &segment.name).await?;
+        let (changed, others): (Vec<_>, Vec<_>) = self.copied.iter().partition(|one| one.end_offset > first);
+        let rebuilt = others.iter().filter_map(|segment| source.reindexed.get(&segment.name));
+        self.indexes.extend(rebuilt.map(|rebuilt| rebuilt.index.clone()));
+        for segment in changed {
+            let mut index = source.index(bucket, &segment.name).await?;
             index.aborted.retain(|(.., marker)| *marker < last.end_offset);
             index.aborted.extend(aborted.iter().filter(|(_, first, _)| *first < segment.end_offset));
             if segment == last {
@@ -99,12 +101,12 @@ impl Blueprint {
     async fn append(
         &mut self,
         bucket: &Bucket,
-        keys: &PartitionKeys,
+        source: &Stored,
         mut segment: RemoteSegment,
     ) -> Result<(), RemoteError> {
         if let Some(before) = self.manifest.segments.last().filter(|one| one.end_offset < segment.base_offset)
         {
-            let index = SegmentIndex::load(bucket, keys, &before.name).await?;
+            let index = source.index(bucket, &before.name).await?;
             let gap = before.end_offset..segment.base_offset;
             let lost =
                 index.aborted.iter().filter(|(_, first, marker)| *first < gap.start && gap.contains(marker));
@@ -134,12 +136,12 @@ impl Blueprint {
 /// The transactions that are open after the segments, with the outcome that they had at the source.
 async fn open_transactions(
     bucket: &Bucket,
-    keys: &PartitionKeys,
+    source: &Stored,
     segments: &[RemoteSegment],
 ) -> Result<Tail, RemoteError> {
     let Some(last) = segments.last() else { return Ok(Tail::default()) };
-    let index = SegmentIndex::load(bucket, keys, &last.name).await?;
-    let producers = markers::producers_at_end(bucket, keys, segments).await?;
+    let index = source.index(bucket, &last.name).await?;
+    let producers = markers::producers_at_end(bucket, source, segments).await?;
     let endings = markers::endings(&producers, &index, last.end_offset);
     let has_markers = producers.producers().values().any(|one| one.coordinator_epoch >= 0);
     Ok(Tail { has_transactions: has_markers || !endings.is_empty(), endings, ..Tail::default() })
@@ -206,7 +208,7 @@ impl PartitionCopy<'_> {
     fn absent(&self, segment: &RemoteSegment, present: &BTreeMap<String, u64>) -> Vec<(String, String)> {
         let name = &segment.name;
         let mut absent = Vec::new();
-        if present.get(&self.to.records(name)) != Some(&segment.size_bytes) {
+        if present.get(&self.to.records(name)).is_none_or(|size_bytes| *size_bytes < segment.size_bytes) {
             absent.push((self.from.records(name), self.to.records(name)));
         }
         if present.get(&self.to.index(name)).is_none_or(|size_bytes| *size_bytes == 0) {

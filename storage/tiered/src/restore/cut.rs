@@ -12,11 +12,11 @@
 use std::collections::BTreeMap;
 
 use bucket::Bucket;
-use protocol::batch::{Batch, BatchHeader, ControlRecord, end_transaction_batch};
-use protocol::bounds::DECOMPRESSED_BATCH_BYTES_MAX;
+use protocol::batch::{Batch, BatchHeader, end_transaction_batch};
 
 use super::markers::{Ending, producers_at_end};
 use super::stored::{Stored, read_block};
+use crate::aborts::marker_of;
 use crate::error::RemoteError;
 use crate::manifest::{Manifest, RemoteSegment};
 use crate::segment_index::SegmentIndex;
@@ -58,8 +58,16 @@ pub(super) struct Tail {
 pub(super) enum Outcome {
     /// The segments that are copied unchanged, and what follows them.
     Cut(Box<Manifest>, Tail),
-    /// The bucket lacks records or markers. No point after this time is possible.
-    Incomplete(i64),
+    Incomplete(Limit),
+}
+
+/// The bucket lacks records or markers for a point.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Limit {
+    /// No later point is possible. None if nothing is known about an earlier one.
+    pub(super) time_ms: Option<i64>,
+    /// These offsets were copied, but their objects are missing.
+    pub(super) missing: Option<(i64, i64)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,23 +109,24 @@ pub(super) async fn find(bucket: &Bucket, stored: &Stored, target: Target) -> Re
     let mut scan = Scan::new(target, stored.manifest.start());
     let is_earlier = |segment: &&RemoteSegment| segment.appended_ms.1 <= scan.time_ms - CLOCK_ERROR_MS;
     let first = if target.has_snapshots { segments.iter().take_while(is_earlier).count() } else { 0 };
-    let mut last_index = None;
+    let (mut last_index, mut missing) = (None, None);
     if let Some(before) = segments[..first].last() {
         scan.pass(before.end_offset, before.appended_ms.1);
         if stored.has(before) {
-            let producers = producers_at_end(bucket, &keys, &segments[..first]).await?;
+            let producers = producers_at_end(bucket, stored, &segments[..first]).await?;
             scan.resume(&producers, &stored.manifest);
-            last_index = Some((SegmentIndex::load(bucket, &keys, &before.name).await?, before.end_offset));
+            last_index = Some((stored.index(bucket, &before.name).await?, before.end_offset));
         }
     }
     for segment in &segments[first..] {
         if !stored.has(segment) && target.complete_ms < i64::MAX {
             scan.target.complete_ms = segment.appended_ms.0;
+            missing = Some((segment.base_offset, segment.end_offset));
             break;
         } else if scan.is_finished() || !stored.has(segment) {
             continue;
         }
-        let index = SegmentIndex::load(bucket, &keys, &segment.name).await?;
+        let index = stored.index(bucket, &segment.name).await?;
         scan.segment(bucket, &keys.records(&segment.name), segment, &index).await?;
         last_index = Some((index, segment.end_offset));
     }
@@ -125,7 +134,7 @@ pub(super) async fn find(bucket: &Bucket, stored: &Stored, target: Target) -> Re
         scan.end_aborted(&index, end);
     }
     match scan.incomplete_after() {
-        Some(time_ms) => Ok(Outcome::Incomplete(time_ms)),
+        Some(time_ms) => Ok(Outcome::Incomplete(Limit { time_ms: Some(time_ms), missing })),
         None => scan.cut(bucket, stored).await,
     }
 }
@@ -313,16 +322,6 @@ impl Scan {
             );
         }
         Ok(Outcome::Cut(Box::new(manifest), tail))
-    }
-}
-
-/// Whether a marker commits, and its coordinator epoch. None for other batches.
-fn marker_of(batch: &Batch) -> Option<(bool, i32)> {
-    let mut records = batch.header.is_control().then(|| batch.records(DECOMPRESSED_BATCH_BYTES_MAX))?.ok()?;
-    match ControlRecord::read(&records.next()?.ok()?).ok()?? {
-        ControlRecord::Commit(marker) => Some((true, marker.coordinator_epoch)),
-        ControlRecord::Abort(marker) => Some((false, marker.coordinator_epoch)),
-        _ => None,
     }
 }
 

@@ -2,13 +2,16 @@
 
 use bucket::Bucket;
 
-use super::cut::{self, CLOCK_ERROR_MS, Outcome, Target};
+use super::cut::{self, CLOCK_ERROR_MS, Limit, Outcome, Target};
+use super::listing::{self, Listing};
 use super::stored::{Selection, Stored};
 use crate::backup::{Coverage, Generation, Generations};
-use crate::document::Document;
 use crate::error::RemoteError;
 use crate::layout::PartitionKeys;
 use crate::manifest::{Manifest, Validity};
+
+/// The first copy of a generation is read within this time after the one in its name.
+const FIRST_READ_MS: i64 = 1000;
 
 /// One manifest. Its objects are checked when it is first used.
 struct Candidate {
@@ -42,26 +45,49 @@ impl Candidate {
         Candidate { validity: manifest.validity.unwrap_or_default(), manifest, stored, is_checked: false }
     }
 
+    fn of(keys: &PartitionKeys, Listing { manifest, is_rebuilt }: Listing) -> Candidate {
+        let mut candidate = Candidate::new(keys, manifest);
+        candidate.stored.is_rebuilt = is_rebuilt;
+        candidate
+    }
+
+    /// A generation without an intact manifest. Only coverages show until when it is complete.
+    async fn rebuilt(bucket: &Bucket, generation: &Generation) -> Result<Candidate, RemoteError> {
+        let mut candidate =
+            Candidate::of(&generation.keys, listing::read(bucket, &generation.keys, 0).await?);
+        if candidate.stored.is_rebuilt {
+            candidate.validity.since_ms = generation.begun_ms().saturating_add(FIRST_READ_MS);
+        }
+        Ok(candidate)
+    }
+
     async fn cut(
         &mut self,
         bucket: &Bucket,
         manifest: Manifest,
         target: Target,
-    ) -> Result<Result<Stored, i64>, RemoteError> {
+    ) -> Result<Result<Stored, Limit>, RemoteError> {
         if !self.is_checked {
             self.stored.check(bucket).await?;
             self.is_checked = true;
         }
-        let (dir, missing) = (self.stored.dir.clone(), self.stored.missing.clone());
-        let stored =
-            Stored { dir, manifest, missing, tail: None, has_set_aside: !self.manifest.abandoned.is_empty() };
+        let Stored { dir, missing, reindexed, is_rebuilt, .. } = &self.stored;
+        let stored = Stored {
+            dir: dir.clone(),
+            manifest,
+            is_rebuilt: *is_rebuilt,
+            missing: missing.clone(),
+            reindexed: reindexed.clone(),
+            tail: None,
+            has_set_aside: !self.manifest.abandoned.is_empty(),
+        };
         Ok(match cut::find(bucket, &stored, target).await? {
             Outcome::Cut(manifest, mut tail) => {
                 tail.may_lack_records =
                     target.time_ms.is_some() && self.manifest.uncopied_deleted_ms > target.time_ms;
                 Ok(Stored { manifest: *manifest, tail: Some(tail), ..stored })
             }
-            Outcome::Incomplete(time_ms) => Err(time_ms),
+            Outcome::Incomplete(limit) => Err(limit),
         })
     }
 }
@@ -73,9 +99,8 @@ impl LogCopies {
         keys: &PartitionKeys,
         coverages: Vec<Coverage>,
     ) -> Result<LogCopies, RemoteError> {
-        let manifest =
-            Manifest::read(bucket, &keys.manifest()).await?.map(|(found, _)| found).unwrap_or_default();
-        Ok(LogCopies { candidates: vec![Candidate::new(keys, manifest)], is_tiered: true, coverages })
+        let listing = listing::read(bucket, keys, covered_end(&coverages)).await?;
+        Ok(LogCopies { candidates: vec![Candidate::of(keys, listing)], is_tiered: true, coverages })
     }
 
     pub(super) async fn compacted(
@@ -84,19 +109,32 @@ impl LogCopies {
         coverages: Vec<Coverage>,
     ) -> Result<LogCopies, RemoteError> {
         let candidate = |one: &Generation| Some(Candidate::new(&one.keys, one.intact()?.clone()));
-        let candidates = generations.list(bucket).await?.iter().filter_map(candidate).collect();
+        let all = generations.list(bucket).await?;
+        let mut candidates: Vec<Candidate> = all.iter().filter_map(candidate).collect();
+        // The newest generation lacks a manifest during its first copy too, but then no coverage goes beyond the others.
+        let end = candidates.iter().map(|one| one.manifest.end()).max();
+        let is_needed = !coverages.is_empty() && end < Some(covered_end(&coverages));
+        let is_lost = |one: &&Generation| one.manifest.as_ref().map_or(is_needed, Result::is_err);
+        for generation in all.iter().filter(is_lost) {
+            candidates.insert(0, Candidate::rebuilt(bucket, generation).await?);
+        }
+        if candidates.is_empty() && is_needed && covered_end(&coverages) == 0 {
+            // The manifest of an empty log was the only object of its generation.
+            candidates.push(Candidate::new(&generations.restored(), Manifest::default()));
+        }
         Ok(LogCopies { candidates, is_tiered: false, coverages })
     }
 
-    /// The log at a point in time. If the bucket lacks it, the error is the latest earlier time that may be possible,
-    /// or None if nothing is known about one.
+    /// The log at a point in time. The inner error says why the bucket lacks it.
     pub(super) async fn at(
         &mut self,
         bucket: &Bucket,
         request: Request,
-    ) -> Result<Result<Stored, Option<i64>>, RemoteError> {
+    ) -> Result<Result<Stored, Limit>, RemoteError> {
         let time_ms = request.time_ms;
-        let mut earlier_ms = None;
+        let end = covered_end(&self.coverages);
+        let is_lost = end > 0 && self.candidates.iter().all(|one| one.manifest == Manifest::default());
+        let mut limit = Limit { time_ms: None, missing: is_lost.then_some((0, end)) };
         let is_old_enough = |one: &&mut Candidate| one.validity.since_ms <= time_ms - CLOCK_ERROR_MS;
         for candidate in self.candidates.iter_mut().rev().filter(is_old_enough) {
             // The offsets of a later leader's coverages mean other records than those that were set aside.
@@ -119,11 +157,19 @@ impl LogCopies {
                 candidate.manifest.as_of(if request.includes_expired { i64::MIN } else { time_ms });
             match candidate.cut(bucket, manifest, target).await? {
                 Ok(stored) => return Ok(Ok(stored)),
-                Err(limit_ms) => earlier_ms = earlier_ms.max(Some(limit_ms).filter(|ms| *ms > 0)),
+                Err(own) => {
+                    limit.time_ms = limit.time_ms.max(own.time_ms.filter(|ms| *ms > 0));
+                    limit.missing = limit.missing.or(own.missing);
+                }
             }
         }
-        Ok(Err(earlier_ms))
+        Ok(Err(limit))
     }
+}
+
+/// The bucket has had the records up to this offset.
+fn covered_end(coverages: &[Coverage]) -> i64 {
+    coverages.iter().map(|coverage| coverage.end_offset).max().unwrap_or(0)
 }
 
 /// All records of the selected generation of a compacted log.
@@ -140,17 +186,19 @@ pub(super) async fn whole_generation(
     };
     // The damaged manifest may be the newest one, unless the leader has begun another generation since.
     let is_newer = |one: &&Generation| selected.is_none_or(|selected| one.keys.dir > selected.keys.dir);
-    if let Some(error) = all.iter().filter(is_newer).find_map(|one| one.manifest.as_ref()?.as_ref().err()) {
-        return Err(error.clone());
-    }
-    let Some((keys, manifest)) = selected.and_then(|one| Some((&one.keys, one.intact()?))) else {
-        return Ok(Stored::default());
+    let is_lost = |one: &&Generation| one.manifest.as_ref().map_or(selected.is_none(), Result::is_err);
+    let lost =
+        all.iter().filter(is_newer).rfind(is_lost).filter(|_| !matches!(selection, Selection::SetAside(_)));
+    let mut candidate = match (lost, selected.and_then(|one| Some((&one.keys, one.intact()?)))) {
+        (Some(lost), _) => Candidate::rebuilt(bucket, lost).await?,
+        (None, Some((keys, manifest))) => Candidate::new(keys, manifest.clone()),
+        (None, None) => return Ok(Stored::default()),
     };
+    let manifest = &candidate.manifest;
     let wanted = if selection == Selection::Expired { manifest.with_expired() } else { manifest.live() };
     let target = Target { time_ms: None, complete_ms: i64::MAX, read_until: 0, has_snapshots: false };
-    let stored =
-        Candidate::new(keys, manifest.clone()).cut(bucket, wanted, target).await?.unwrap_or_default();
-    let is_other = |one: &Generation| one.is_set_aside() && one.keys != *keys;
+    let stored = candidate.cut(bucket, wanted, target).await?.unwrap_or_default();
+    let is_other = |one: &Generation| one.is_set_aside() && one.keys.dir != stored.dir;
     Ok(Stored {
         has_set_aside: !matches!(selection, Selection::SetAside(_)) && all.iter().any(is_other),
         ..stored

@@ -10,9 +10,9 @@ use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use storage::{Marker, Producer, ProducerState};
 
 use super::cut::Tail;
-use super::stored::read_block;
+use super::stored::{Stored, read_block};
 use crate::error::RemoteError;
-use crate::layout::{PartitionKeys, segment_name};
+use crate::layout::segment_name;
 use crate::manifest::{Manifest, RemoteSegment};
 use crate::segment_index::{BLOCK_BYTES, Block, SegmentIndex};
 
@@ -53,13 +53,14 @@ pub(super) struct MarkerSegment {
 /// batches are applied to the snapshot before it.
 pub(super) async fn producers_at_end(
     bucket: &Bucket,
-    keys: &PartitionKeys,
+    stored: &Stored,
     segments: &[RemoteSegment],
 ) -> Result<ProducerState, RemoteError> {
+    let keys = stored.keys();
     let mut producers = ProducerState::default();
     let mut shortened = Vec::new();
     for segment in segments.iter().rev() {
-        let index = SegmentIndex::load(bucket, keys, &segment.name).await?;
+        let index = stored.index(bucket, &segment.name).await?;
         if index.blocks.last().is_none_or(|block| block.end_offset <= segment.end_offset) {
             let damaged = || RemoteError::damaged(&keys.index(&segment.name), "its producers are unreadable");
             producers = index.producer_state().ok_or_else(damaged)?;

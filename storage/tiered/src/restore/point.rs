@@ -10,7 +10,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::ids::PartitionId;
 use protocol::{InternalTopic, Uuid};
 
-use super::cut::CLOCK_ERROR_MS;
+use super::cut::{CLOCK_ERROR_MS, Limit};
 use super::log_copies::{LogCopies, Request};
 use super::stored::Stored;
 use super::{Plan, point_offsets};
@@ -19,7 +19,7 @@ use crate::backup::{
     SavedGroup, SavedTopic, has_backup, is_in_bucket, is_on,
 };
 use crate::document::Document;
-use crate::error::RemoteError;
+use crate::error::{RemoteError, repeated};
 use crate::layout::Layout;
 
 const LOGS_AT_ONCE: usize = 16;
@@ -47,6 +47,8 @@ pub struct Point {
     pub ignored_topics: Vec<String>,
     /// The topics whose grace period has ended.
     pub purged_topics: Vec<String>,
+    /// The share groups that existed, and whose offsets were not saved yet.
+    pub unsaved_groups: Vec<String>,
 }
 
 /// What rules out a point.
@@ -60,6 +62,8 @@ pub enum Obstacle {
     HistoryEnds(i64),
     /// The bucket lacks records of this topic and partition.
     Log(String, i32),
+    /// The bucket had these offsets of this topic and partition, and has lost their objects.
+    Missing(String, i32, (i64, i64)),
 }
 
 /// The result of a search.
@@ -69,6 +73,8 @@ pub struct Found {
     pub point: Option<Point>,
     /// Why it is not later. None if it is the requested time.
     pub obstacle: Option<Obstacle>,
+    /// The damaged objects without which the point may be earlier.
+    pub errors: Vec<RemoteError>,
 }
 
 /// The latest time that may be possible if a point is not, and the reason.
@@ -96,6 +102,21 @@ struct Visit<'a> {
     is_later: bool,
 }
 
+/// The progress of all brokers, and the errors of the damaged documents.
+pub(super) async fn read_progress(
+    bucket: &Bucket,
+    keys: &BackupKeys,
+) -> Result<(Vec<Progress>, Vec<RemoteError>), RemoteError> {
+    let (mut progress, mut errors) = (Vec::new(), Vec::new());
+    for object in bucket.list(&keys.progress_dir()).await? {
+        match repeated(|| Progress::read(bucket, &object.key)).await {
+            Err(error @ RemoteError::Damaged { .. }) => errors.push(error),
+            read => progress.extend(read?.map(|(found, _)| found)),
+        }
+    }
+    Ok((progress, errors))
+}
+
 /// Only reads.
 pub async fn find_point(
     bucket: &Bucket,
@@ -104,14 +125,7 @@ pub async fn find_point(
     query: &PointQuery,
 ) -> Result<Found, RemoteError> {
     let keys = BackupKeys::new(layout, lineage);
-    let mut progress = Vec::new();
-    for object in bucket.list(&keys.progress_dir()).await? {
-        match Progress::read(bucket, &object.key).await {
-            // Without it, the point is only earlier.
-            Err(RemoteError::Damaged { .. }) => {}
-            read => progress.extend(read?.map(|(found, _)| found)),
-        }
-    }
+    let (progress, errors) = read_progress(bucket, &keys).await?;
     let versions = keys.cluster_history().times(bucket).await?;
     let purged =
         PurgedTopics::read(bucket, &keys.purged()).await?.map(|(found, _)| found).unwrap_or_default();
@@ -121,18 +135,19 @@ pub async fn find_point(
     let mut obstacle = None;
     for _ in 0..PASSES_MAX {
         match search.pass(time_ms).await? {
-            Ok(point) => return Ok(Found { point: Some(point), obstacle }),
+            Ok(point) => return Ok(Found { point: Some(point), obstacle, errors }),
             Err((_, last @ (Obstacle::NoHistory | Obstacle::HistoryBegins(_)))) => {
-                let first = obstacle.filter(|one| matches!(one, Obstacle::Log(..)));
-                return Ok(Found { point: None, obstacle: first.or(Some(last)) });
+                let first = obstacle.filter(|one| matches!(one, Obstacle::Log(..) | Obstacle::Missing(..)));
+                return Ok(Found { point: None, obstacle: first.or(Some(last)), errors });
             }
             Err((earlier_ms, why)) => {
                 time_ms = search.while_it_counts(&why, earlier_ms, time_ms).await?.min(time_ms - 1);
-                obstacle = Some(why);
+                // The loss of an object matters more than the limits of the points before it.
+                obstacle = obstacle.filter(|one| matches!(one, Obstacle::Missing(..))).or(Some(why));
             }
         }
     }
-    Ok(Found { point: None, obstacle })
+    Ok(Found { point: None, obstacle, errors })
 }
 
 impl Search<'_> {
@@ -155,10 +170,12 @@ impl Search<'_> {
             None => Vec::new(),
         };
         let topics = with_later_topics(&backup.state.topics, later);
-        let groups = match self.groups(&topics, time_ms).await? {
+        let mut groups = match self.groups(&topics, time_ms).await? {
             Ok(groups) => groups,
             Err(earlier) => return Ok(Err(earlier)),
         };
+        let unsaved_groups =
+            groups.extract_if(.., |_, group| group.offsets.is_empty()).map(|(id, _)| id).collect();
         let mut point = Point {
             time_ms,
             backup,
@@ -166,6 +183,7 @@ impl Search<'_> {
             plans: BTreeMap::new(),
             ignored_topics: Vec::new(),
             purged_topics: Vec::new(),
+            unsaved_groups,
         };
         Ok(self.add_topics(&mut point, topics).await?.map(|()| point))
     }
@@ -185,7 +203,9 @@ impl Search<'_> {
         earlier_ms: i64,
         time_ms: i64,
     ) -> Result<i64, RemoteError> {
-        let Obstacle::Log(name, partition) = obstacle else { return Ok(earlier_ms) };
+        let (Obstacle::Log(name, partition) | Obstacle::Missing(name, partition, _)) = obstacle else {
+            return Ok(earlier_ms);
+        };
         let counts = |topic: &SavedTopic| {
             topic.name == *name && topic.partitions > *partition && is_in_bucket(&topic.configs)
         };
@@ -220,7 +240,8 @@ impl Search<'_> {
         let id = self.keys.lineage().to_owned();
         let topic = &SavedTopic { name, id, ..SavedTopic::default() };
         let shards = self.progress.iter().map(|one| one.offset_shards).max().unwrap_or(0);
-        let request = self.request(time_ms);
+        let may_be_incomplete = self.query.ignored_topics.contains(&topic.name);
+        let request = Request { may_be_incomplete, ..self.request(time_ms) };
         let visits =
             (0..shards).map(|partition| Visit { topic, partition, request, is_later: false }).collect();
         let shards = match self.cut_all(visits).await? {
@@ -313,9 +334,19 @@ impl Search<'_> {
             self.logs.insert(key(visit), log);
             match cut {
                 Ok(stored) => all.push(stored),
-                Err(None) if visit.is_later || visit.request.may_be_incomplete => all.push(Stored::default()),
-                Err(ms) => limits
-                    .push((ms.unwrap_or(i64::MIN), Obstacle::Log(visit.topic.name.clone(), visit.partition))),
+                Err(Limit { time_ms: None, missing })
+                    if visit.is_later && missing.is_none() || visit.request.may_be_incomplete =>
+                {
+                    all.push(Stored::default())
+                }
+                Err(Limit { time_ms, missing }) => {
+                    let (name, partition) = (visit.topic.name.clone(), visit.partition);
+                    let obstacle = match missing {
+                        Some(offsets) => Obstacle::Missing(name, partition, offsets),
+                        None => Obstacle::Log(name, partition),
+                    };
+                    limits.push((time_ms.unwrap_or(i64::MIN), obstacle));
+                }
             }
         }
         Ok(limits.into_iter().min().map_or(Ok(all), Err))
@@ -325,7 +356,7 @@ impl Search<'_> {
         &self,
         visit: &Visit<'_>,
         log: Option<LogCopies>,
-    ) -> Result<(LogCopies, Result<Stored, Option<i64>>), RemoteError> {
+    ) -> Result<(LogCopies, Result<Stored, Limit>), RemoteError> {
         let mut log = match log {
             Some(log) => log,
             None => self.load(visit.topic, visit.partition).await?,

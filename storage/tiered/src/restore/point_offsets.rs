@@ -27,19 +27,13 @@ struct Replay<'a> {
     groups: BTreeMap<String, SavedGroup>,
 }
 
-/// The offsets in one shard, whose log is cut at `time_ms`.
+/// The offsets in one shard, whose log is cut at `time_ms`. Share groups are among them, without offsets.
 pub(super) async fn replay(
     bucket: &Bucket,
     shard: &Stored,
     topics: &[SavedTopic],
     time_ms: i64,
 ) -> Result<BTreeMap<String, SavedGroup>, RemoteError> {
-    if let Some((from, to)) = shard.gaps().first() {
-        return Err(RemoteError::damaged(
-            &shard.dir,
-            format!("the objects of offsets {from} to {to} are missing"),
-        ));
-    }
     let tail = shard.tail.clone().unwrap_or_default();
     let open = tail.endings.iter().filter(|ending| !ending.is_commit);
     let open = open.map(|ending| (ending.producer_id, ending.first_offset, i64::MAX));
@@ -62,7 +56,7 @@ pub(super) async fn replay(
     tail.batches.iter().for_each(|batch| replay.batch(batch, &[]));
     replay.groups.retain(|_, group| {
         group.offsets.retain(|_, partitions| !partitions.is_empty());
-        !group.offsets.is_empty()
+        group.is_share || !group.offsets.is_empty()
     });
     Ok(replay.groups)
 }
@@ -90,10 +84,13 @@ impl Replay<'_> {
         }
     }
 
-    /// Ignores all records except offsets of the restored topics.
+    /// Ignores all records except share groups, and offsets of the restored topics.
     fn record(&mut self, record: Record) -> Option<()> {
         let key: GroupKey = decode_key(record.key?).ok()?;
         let kind = key.record_type();
+        if let GroupKey::ShareGroupMetadata(key) = &key {
+            self.groups.entry(key.group_id.to_string()).or_default().is_share = record.value.is_some();
+        }
         let GroupKey::OffsetCommit(key) = key else { return None };
         let topic_id = *self.topics.get(key.topic.as_str())?;
         let group = self.groups.entry(key.group.to_string()).or_default();

@@ -1,20 +1,28 @@
 //! Finds what a bucket can restore: deleted topics, and the backups of clusters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bucket::{Bucket, Condition, StoreError};
 use futures_util::future::join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::Uuid;
 
-use super::TopicDir;
-use crate::backup::{Backup, BackupKeys, ClusterState, GroupOffsets, PURGING, SavedGroup};
+use super::point::read_progress;
+use super::{TopicDir, restored_source};
+use crate::backup::{
+    Backup, BackupKeys, ClusterState, GroupOffsets, PURGING, SavedGroup, SavedTopic, has_backup, is_in_bucket,
+};
 use crate::document::Document;
-use crate::error::RemoteError;
+use crate::error::{RemoteError, repeated};
 use crate::layout::Layout;
+use crate::manifest::Manifest;
 use crate::topic_entry::TopicEntry;
 
 /// How often an entry is read again if a broker changes it at the same time.
 const ATTEMPTS_MAX: usize = 5;
+/// The summary of a cluster reads this many partitions of each topic, and this many topics at the same time.
+const SUMMARY_PARTITIONS_MAX: i32 = 8;
+const SUMMARY_TOPICS_AT_ONCE: usize = 16;
 
 /// The topic entries that were read, and the errors of the others.
 #[derive(Debug, Default)]
@@ -78,6 +86,105 @@ pub struct ClusterSource {
     pub lineage: String,
     /// An unreadable backup must not prevent the restore of another cluster.
     pub backup: Result<Backup<ClusterState>, RemoteError>,
+    /// What stands in for the object `cluster`, if that is missing or damaged.
+    pub substitute: Option<&'static str>,
+}
+
+/// What distinguishes a backup from the others in its bucket.
+#[derive(Debug, Default)]
+pub struct Summary {
+    /// The ids of the topics from which its topics were restored.
+    pub restored_from: BTreeSet<String>,
+    /// When the newest record in the first partitions of its topics was appended.
+    pub records_until_ms: Option<i64>,
+    /// When a broker last confirmed that the backup is current.
+    pub running_until_ms: Option<i64>,
+}
+
+impl ClusterSource {
+    pub async fn summary(&self, bucket: &Bucket) -> Result<Summary, RemoteError> {
+        let (progress, _) = read_progress(bucket, &BackupKeys::new(&self.layout, &self.lineage)).await?;
+        let running_until_ms = progress.iter().map(|one| one.history_complete_ms).max().filter(|ms| *ms > 0);
+        let topics = self.backup.iter().flat_map(|backup| &backup.state.topics);
+        let reads: Vec<_> =
+            topics.filter(|one| is_in_bucket(&one.configs)).map(|one| self.topic(bucket, one)).collect();
+        let topics: Vec<_> = stream::iter(reads).buffered(SUMMARY_TOPICS_AT_ONCE).try_collect().await?;
+        Ok(Summary {
+            records_until_ms: topics.iter().filter_map(|(_, until_ms)| *until_ms).max(),
+            restored_from: topics.into_iter().filter_map(|(from, _)| from).collect(),
+            running_until_ms,
+        })
+    }
+
+    /// The id of the topic from which a topic was restored, and the time of its newest record.
+    async fn topic(
+        &self,
+        bucket: &Bucket,
+        topic: &SavedTopic,
+    ) -> Result<(Option<String>, Option<i64>), RemoteError> {
+        let Ok(id) = topic.id.parse() else { return Ok((None, None)) };
+        let (dir, mut until_ms) = (TopicDir { layout: self.layout.clone(), id }, None);
+        let end_of = |manifest: &Manifest| manifest.segments.last().map(|last| last.appended_ms.1);
+        for partition in 0..topic.partitions.min(SUMMARY_PARTITIONS_MAX) {
+            until_ms = until_ms.max(match has_backup(&topic.configs) {
+                true => dir
+                    .generations(partition)
+                    .list(bucket)
+                    .await?
+                    .iter()
+                    .filter_map(|one| end_of(one.intact()?))
+                    .max(),
+                false => end_of(&super::listing::read(bucket, &dir.partition(partition), 0).await?.manifest),
+            });
+        }
+        let source = restored_source(bucket, &dir).await?;
+        let from = source.as_deref().and_then(|text| text.split(' ').next()?.rsplit_once('/'));
+        Ok((from.map(|(_, id)| id.to_owned()), until_ms))
+    }
+}
+
+/// The offset up to which the brokers had copied each log, by topic id and partition.
+pub async fn copied_ends(
+    bucket: &Bucket,
+    keys: &BackupKeys,
+) -> Result<BTreeMap<(String, i32), i64>, RemoteError> {
+    let mut ends = BTreeMap::new();
+    for (topic_id, coverages) in
+        read_progress(bucket, keys).await?.0.into_iter().flat_map(|one| one.coverages)
+    {
+        for (partition, coverage) in coverages {
+            let end = ends.entry((topic_id.clone(), partition)).or_insert(0);
+            *end = coverage.end_offset.max(*end);
+        }
+    }
+    Ok(ends)
+}
+
+/// The state of a cluster without its object `cluster`, and where that state is from.
+async fn substitute(
+    bucket: &Bucket,
+    layout: &Layout,
+    keys: &BackupKeys,
+) -> Result<Option<(Backup<ClusterState>, &'static str)>, RemoteError> {
+    let history = keys.cluster_history();
+    for written_ms in history.times(bucket).await?.into_iter().rev() {
+        match repeated(|| history.read(bucket, written_ms)).await {
+            Err(RemoteError::Damaged { .. }) => {}
+            read => return Ok(Some((read?, "the newest intact version of its history"))),
+        }
+    }
+    let mut found = entries(bucket, layout, |_| true).await?.found;
+    found.retain(|(_, entry)| entry.lineage.as_deref() == Some(keys.lineage()) && entry.deleted_ms.is_none());
+    found.sort_by_key(|(_, entry)| (entry.name.clone(), std::cmp::Reverse(entry.metadata_offset)));
+    found.dedup_by_key(|(_, entry)| entry.name.clone());
+    let topic =
+        |(id, TopicEntry { name, partitions, replication_factor, configs, .. }): (Uuid, TopicEntry)| {
+            SavedTopic { name, id: id.to_string(), partitions, replication_factor, configs }
+        };
+    let topics: Vec<SavedTopic> = found.into_iter().map(topic).collect();
+    let state = ClusterState { cluster_id: layout.root().to_owned(), topics, ..ClusterState::default() };
+    let what = "the descriptions of its topics, so only the topics in the bucket and the offsets of groups come back";
+    Ok((!state.topics.is_empty()).then(|| (Backup { state, ..Backup::default() }, what)))
 }
 
 /// The backups of all clusters in the bucket.
@@ -86,10 +193,21 @@ pub async fn cluster_sources(bucket: &Bucket) -> Result<Vec<ClusterSource>, Remo
     for root in bucket.list_dirs("").await? {
         let layout = Layout::of_dir(&root);
         for lineage in bucket.list_dirs(&layout.backups_dir()).await? {
-            let read = Backup::read(bucket, &BackupKeys::new(&layout, &lineage).cluster()).await;
-            if let Some(read) = read.transpose() {
-                let backup = read.map(|(backup, _)| backup);
-                sources.push(ClusterSource { layout: layout.clone(), lineage, backup });
+            let keys = BackupKeys::new(&layout, &lineage);
+            let key = keys.cluster();
+            let read =
+                repeated(|| Backup::read(bucket, &key)).await.map(|found| found.map(|(backup, _)| backup));
+            let other = match read {
+                Ok(None) | Err(RemoteError::Damaged { .. }) => substitute(bucket, &layout, &keys).await,
+                _ => Ok(None),
+            };
+            let (read, substitute) = match other {
+                Ok(Some((backup, what))) => (Ok(Some(backup)), Some(what)),
+                Ok(None) => (read, None),
+                Err(error) => (Err(error), None),
+            };
+            if let Some(backup) = read.transpose() {
+                sources.push(ClusterSource { layout: layout.clone(), lineage, backup, substitute });
             }
         }
     }

@@ -2,20 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
-use bucket::Bucket;
+use bucket::{Bucket, StoreError};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::batch::{Batch, batches};
 
 use super::cut::Tail;
-use crate::document::Document;
-use crate::error::RemoteError;
+use super::listing::{self, Listing};
+use crate::error::{RemoteError, repeated};
 use crate::layout::{PartitionKeys, base_offset_of};
 use crate::manifest::{Manifest, RemoteSegment};
+use crate::reindex::{Neighbours, Reindexed, reindex};
 use crate::segment_index::{Block, SegmentIndex};
 
 /// The objects of one partition that are read at the same time.
-const READS_MAX: usize = 8;
+pub(super) const READS_MAX: usize = 8;
 /// A running source may delete a segment during the check. The check then starts again with the newer manifest.
 const ATTEMPTS_MAX: usize = 10;
 
@@ -35,8 +37,12 @@ pub enum Selection {
 pub(super) struct Stored {
     pub(super) dir: String,
     pub(super) manifest: Manifest,
-    /// The segments whose records or index are absent or unreadable.
+    /// The stored manifest is missing or damaged.
+    pub(super) is_rebuilt: bool,
+    /// The segments whose records are absent, or unreadable together with their index.
     pub(super) missing: BTreeSet<String>,
+    /// What stands in for the indexes that are absent or unreadable, by the name of the segment.
+    pub(super) reindexed: BTreeMap<String, Arc<Reindexed>>,
     /// What follows the segments. None if they end where the source's copies end.
     pub(super) tail: Option<Tail>,
     /// The partition also has records that were set aside and are not selected.
@@ -51,8 +57,7 @@ impl Stored {
         keys: &PartitionKeys,
         selection: Selection,
     ) -> Result<Stored, RemoteError> {
-        let manifest =
-            Manifest::read(bucket, &keys.manifest()).await?.map(|(found, _)| found).unwrap_or_default();
+        let Listing { manifest, is_rebuilt } = listing::read(bucket, keys, i64::MAX).await?;
         let has_set_aside = !manifest.abandoned.is_empty() && !matches!(selection, Selection::SetAside(_));
         let manifest = match selection {
             Selection::Live => manifest.live(),
@@ -62,7 +67,7 @@ impl Stored {
                 run.map(|run| run.manifest).unwrap_or_default()
             }
         };
-        Ok(Stored { dir: keys.dir.clone(), manifest, has_set_aside, ..Stored::default() })
+        Ok(Stored { dir: keys.dir.clone(), manifest, is_rebuilt, has_set_aside, ..Stored::default() })
     }
 
     pub(super) async fn checked(
@@ -73,7 +78,7 @@ impl Stored {
         let mut stored = Stored::unchecked(bucket, keys, selection).await?;
         for _ in 0..ATTEMPTS_MAX {
             stored.check(bucket).await?;
-            if stored.missing.is_empty() {
+            if stored.missing.is_empty() && stored.reindexed.is_empty() {
                 return Ok(stored);
             }
             match Stored::unchecked(bucket, keys, selection).await? {
@@ -100,8 +105,53 @@ impl Stored {
             self.manifest.segments.iter().map(|one| is_intact(bucket, &keys, one, &sizes)).collect();
         let intact: Vec<bool> = stream::iter(checks).buffered(READS_MAX).try_collect().await?;
         let all = self.manifest.segments.iter().zip(intact);
-        self.missing = all.filter(|(_, is_intact)| !is_intact).map(|(one, _)| one.name.clone()).collect();
+        let flawed: Vec<RemoteSegment> =
+            all.filter(|(_, is_intact)| !is_intact).map(|(one, _)| one.clone()).collect();
+        self.missing = flawed.iter().map(|one| one.name.clone()).collect();
+        for segment in flawed {
+            let Some(size_bytes) = sizes.get(&keys.records(&segment.name)) else { continue };
+            if intact_index(bucket, &keys, &segment.name).await?.is_some() {
+                continue;
+            }
+            let neighbours = Neighbours {
+                before: self.index_at(bucket, segment.base_offset - 1).await?,
+                after: self.index_at(bucket, segment.end_offset).await?.map(|index| index.aborted),
+            };
+            let rebuilt = match reindex(bucket, (&keys, &segment), *size_bytes, &neighbours).await {
+                // A running source is deleting the segment.
+                Err(RemoteError::Store(StoreError::NotFound(_))) => None,
+                rebuilt => rebuilt?,
+            };
+            if let Some(rebuilt) = rebuilt {
+                self.missing.remove(&segment.name);
+                self.reindexed.insert(segment.name, Arc::new(rebuilt));
+            }
+        }
         Ok(())
+    }
+
+    /// The index of a segment that is not missing.
+    pub(super) async fn index(&self, bucket: &Bucket, name: &str) -> Result<SegmentIndex, RemoteError> {
+        match self.reindexed.get(name) {
+            Some(rebuilt) => Ok(rebuilt.index.clone()),
+            None => SegmentIndex::load(bucket, &self.keys(), name).await,
+        }
+    }
+
+    /// The index of the segment with an offset, if there is one.
+    async fn index_at(&self, bucket: &Bucket, offset: i64) -> Result<Option<SegmentIndex>, RemoteError> {
+        let Some(segment) = self.manifest.segment_of(offset) else { return Ok(None) };
+        match self.reindexed.get(&segment.name) {
+            Some(rebuilt) => Ok(Some(rebuilt.index.clone())),
+            None => intact_index(bucket, &self.keys(), &segment.name).await,
+        }
+    }
+
+    /// The keys of the missing or damaged objects whose content was rebuilt.
+    pub(super) fn rebuilt_keys(&self) -> Vec<String> {
+        let keys = self.keys();
+        let indexes = self.reindexed.keys().map(|name| keys.index(name));
+        self.is_rebuilt.then(|| keys.manifest()).into_iter().chain(indexes).collect()
     }
 
     pub(super) fn has(&self, segment: &RemoteSegment) -> bool {
@@ -134,7 +184,7 @@ impl Stored {
             if own.is_empty() {
                 break;
             }
-            let index = SegmentIndex::load(bucket, &keys, &segment.name).await?;
+            let index = self.index(bucket, &segment.name).await?;
             let blocks =
                 index.blocks.iter().take(index.block_of(own.end - 1) + 1).skip(index.block_of(own.start));
             for block in blocks {
@@ -154,7 +204,7 @@ impl Stored {
         for segment in self.manifest.segments.iter().filter(|one| self.has(one)) {
             let key = keys.records(&segment.name);
             let mut from = segment.base_offset;
-            for block in SegmentIndex::load(bucket, &keys, &segment.name).await?.blocks {
+            for block in self.index(bucket, &segment.name).await?.blocks {
                 if from >= segment.end_offset {
                     break;
                 }
@@ -194,18 +244,24 @@ async fn is_intact(
     segment: &RemoteSegment,
     sizes: &BTreeMap<String, u64>,
 ) -> Result<bool, RemoteError> {
-    let key = keys.index(&segment.name);
-    if sizes.get(&keys.records(&segment.name)) != Some(&segment.size_bytes) {
-        return Ok(false);
-    }
-    let Some(object) = bucket.get(&key).await? else { return Ok(false) };
-    match SegmentIndex::decode(&key, &object.bytes) {
-        Ok(index) => Ok(index.name == segment.name),
-        // Otherwise the response was incomplete.
-        Err(RemoteError::Damaged { .. }) if sizes.get(&key) == Some(&(object.bytes.len() as u64)) => {
-            Ok(false)
-        }
-        Err(error) => Err(error),
+    let Some(size_bytes) = sizes.get(&keys.records(&segment.name)) else { return Ok(false) };
+    // An entry is smaller than its object if a leader has copied its end again.
+    let has_blocks = |index: SegmentIndex| {
+        index.blocks.last().map_or(0, |last| last.position.saturating_add(last.size_bytes)) == *size_bytes
+    };
+    Ok(*size_bytes >= segment.size_bytes
+        && intact_index(bucket, keys, &segment.name).await?.is_some_and(has_blocks))
+}
+
+/// None if the index is missing or damaged.
+pub(super) async fn intact_index(
+    bucket: &Bucket,
+    keys: &PartitionKeys,
+    name: &str,
+) -> Result<Option<SegmentIndex>, RemoteError> {
+    match repeated(|| SegmentIndex::load(bucket, keys, name)).await {
+        Err(RemoteError::Damaged { .. }) => Ok(None),
+        result => result.map(Some),
     }
 }
 

@@ -50,6 +50,8 @@ fn missing_and_damaged_objects_are_reported_and_the_other_records_are_restored()
     let segments = read::<Manifest>(&dir.join("0/manifest")).unwrap().segments;
     let path = |at: usize, kind: &str| dir.join(format!("0/{}.{kind}", segments[at].name));
     std::fs::remove_file(path(1, "index")).unwrap();
+    // Intact records would get a new index.
+    plant(&path(1, "log"), &vec![0; segments[1].size_bytes as usize]);
     std::fs::remove_file(path(4, "log")).unwrap();
     let intact = std::fs::read(path(2, "log")).unwrap();
     plant(&path(2, "log"), &vec![0; intact.len()]);

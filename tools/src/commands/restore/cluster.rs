@@ -11,14 +11,14 @@ use metadata::documents::RUN_TIME_SETTINGS;
 use protocol::calendar::in_utc;
 use tiered::Layout;
 use tiered::backup::{
-    Backup, BackupKeys, ClusterState, PURGING, SavedTopic, Settings, has_backup, is_in_bucket,
+    Access, Backup, BackupKeys, ClusterState, PURGING, SavedTopic, Settings, has_backup, is_in_bucket,
 };
 use tiered::restore::{self, ClusterSource, Plan, SavedGroups, Selection, Source, TopicDir};
 
 use super::topics::{self, Restored, Wanted};
 use super::{
-    Destination, URL, access, deliveries, described, documents, groups, is_restored, point, report,
-    to_message, users,
+    Destination, URL, access, admission, deliveries, described, documents, groups, is_restored, point,
+    report, source, to_message, users,
 };
 use crate::cli::ClusterRestoreArgs;
 use crate::output::Output;
@@ -33,6 +33,10 @@ struct Content {
     backup: Backup<ClusterState>,
     groups: SavedGroups,
     selection: Selection,
+    /// It is the backup of the running cluster, which is only checked.
+    is_own: bool,
+    /// How far the brokers had copied each log, by topic id and partition.
+    copied_ends: BTreeMap<(String, i32), i64>,
     /// With `--time`: the point, and the plans of the partitions by topic id.
     point: Option<(i64, BTreeMap<String, Vec<Plan>>)>,
 }
@@ -60,11 +64,12 @@ pub(crate) async fn run(
     let (results, group_count, delivery_count);
     let mut user_count = users::count(&saved_users);
     if args.dry_run {
-        results = topics::preview(&destination, &wanted, !args.skip_checksums).await;
+        results = topics::preview(&destination, &wanted, (!content.is_own, !args.skip_checksums)).await;
         (group_count, delivery_count) = (saved.groups.len(), definitions.len());
-        access::check(client, &access, &mut remarks).await;
+        content.check_access(client, &access, &mut remarks).await;
         remarks.note("this is a dry run; nothing was changed");
     } else {
+        let is_closed = admission::close(&destination, &mut remarks).await;
         // The defaults come first: retention must not delete restored records under other ones.
         restore_settings(client, &backup.state, &mut remarks).await;
         // So do deliveries, which hold back retention. A reset, however, needs the topics.
@@ -74,7 +79,8 @@ pub(crate) async fn run(
         documents::restore(client, (&backup.state, &keys), (&wanted, &results), &mut remarks).await;
         let mut offsets = saved.groups.clone();
         deliveries::renew_offsets(client, &mut offsets, &definitions, &wanted, &results);
-        group_count = groups::restore(client, &offsets, &wanted, &results, &mut remarks).await;
+        let restored = (&wanted[..], &results[..]);
+        group_count = groups::restore(&destination, &offsets, restored, is_closed, &mut remarks).await;
         delivery_count = created + deliveries::create(client, &later, &mut remarks).await;
         if let Err(why) = users::restore(client, &saved_users, &mut remarks).await {
             remarks.failure(format!("users were not restored: {why}"));
@@ -83,13 +89,9 @@ pub(crate) async fn run(
         // ACLs and quotas come last, because they may also apply to this command.
         access::restore(client, &access, &mut remarks).await;
     }
-    if time_ms.is_none() {
-        content.note_inconsistencies(&wanted, &results, &mut remarks);
-    }
-    groups::note_removed_records(&saved.groups, &wanted, &results, &mut remarks);
-    content.note_other_topics(&destination, &mut remarks).await;
+    content.note_losses(&destination, (&wanted, &results), args.dry_run, &mut remarks).await;
     let until = report::until(results.iter().flatten().flat_map(|topic| &topic.receipts));
-    let facts = vec![
+    let mut facts = vec![
         ("source", backup.state.cluster_id.as_str().into()),
         ("lineage", lineage.as_str().into()),
         ("settings_saved", in_utc(backup.written_ms).into()),
@@ -100,6 +102,9 @@ pub(crate) async fn run(
         ("users", user_count.into()),
         ("deliveries", delivery_count.into()),
     ];
+    if content.is_own && time_ms.is_none() {
+        facts.push(("latest_point", point::check_latest(&destination, lineage, &args, &mut remarks).await?));
+    }
     let mut output = Output::about("topics", facts, report::COLUMNS).only_in_json(2);
     output.remarks = remarks;
     report::add(&mut output, &destination, &wanted, &results);
@@ -108,6 +113,13 @@ pub(crate) async fn run(
 }
 
 impl Content {
+    /// The running cluster has its ACLs already.
+    async fn check_access(&self, client: &Client, access: &Access, remarks: &mut Remarks) {
+        if !self.is_own {
+            access::check(client, access, remarks).await;
+        }
+    }
+
     fn what_is_missing(&self) -> &'static str {
         match self.backup.state.access {
             Some(_) => "a backup has no delegation tokens, mirrors, secrets or settings of single brokers",
@@ -133,18 +145,31 @@ impl Content {
                  of --from and restart the nodes"
             ));
         }
-        let mut sources = restore::cluster_sources(&destination.bucket).await.map_err(to_message)?;
-        sources.retain(|source| Some(&source.lineage) != destination.lineage().as_ref());
-        let ClusterSource { layout, lineage, backup } = select(sources, args.source.as_deref(), own_url)?;
+        let (ClusterSource { layout, lineage, backup, substitute }, is_own) =
+            source::select(destination, args, own_url).await?;
+        if is_own {
+            remarks.note("this is the backup of the running cluster");
+        }
+        if let Some(what) = substitute {
+            let key = BackupKeys::new(&layout, &lineage).cluster();
+            report::flaw(
+                remarks,
+                args.dry_run,
+                format!("the object {key} is missing or damaged; a restore uses {what}"),
+            );
+        }
         // A running source continues to commit. Its offsets are read first, so that they are not ahead of the records.
         let keys = BackupKeys::new(&layout, &lineage);
         let groups = restore::group_offsets(&destination.bucket, &keys).await.map_err(to_message)?;
+        let copied_ends = restore::copied_ends(&destination.bucket, &keys).await.map_err(to_message)?;
         let selection = if args.expired { Selection::Expired } else { Selection::Live };
         let Some(mut query) = query else {
             return Ok(Content {
                 backup: backup.map_err(to_message)?,
                 groups,
                 selection,
+                is_own,
+                copied_ends,
                 layout,
                 lineage,
                 point: None,
@@ -154,13 +179,16 @@ impl Content {
         if query.time_ms == i64::MAX {
             query.time_ms = point::begun(destination, &layout, newest).await?.unwrap_or(i64::MAX);
         }
-        let found = point::find(&destination.bucket, (&layout, &lineage), &query, remarks).await?;
+        let found =
+            point::find(&destination.bucket, (&layout, &lineage), &query, args.dry_run, remarks).await?;
         point::note_omissions(&found, &query, (newest, &groups), remarks);
         let groups = SavedGroups { groups: found.groups, ..SavedGroups::default() };
         Ok(Content {
             backup: found.backup,
             groups,
             selection,
+            is_own,
+            copied_ends,
             layout,
             lineage,
             point: Some((found.time_ms, found.plans)),
@@ -185,6 +213,48 @@ impl Content {
             configs,
             waits_for_objects: false,
         })
+    }
+
+    /// Names what does not come back.
+    async fn note_losses(
+        &self,
+        destination: &Destination,
+        (wanted, results): (&[Wanted], &[Result<Restored, String>]),
+        is_dry_run: bool,
+        remarks: &mut Remarks,
+    ) {
+        if self.point.is_none() {
+            self.note_lost_partitions(wanted, results, is_dry_run, remarks);
+        }
+        if self.point.is_none() && !self.is_own {
+            self.note_inconsistencies(wanted, results, remarks);
+        }
+        groups::note_removed_records(&self.groups.groups, wanted, results, remarks);
+        self.note_other_topics(destination, remarks).await;
+    }
+
+    /// A partition without any object looks like one that never had records, except in the progress of the brokers.
+    fn note_lost_partitions(
+        &self,
+        wanted: &[Wanted],
+        results: &[Result<Restored, String>],
+        is_dry_run: bool,
+        remarks: &mut Remarks,
+    ) {
+        for (topic, restored) in wanted.iter().zip(results).filter(|(topic, _)| topic.is_in_bucket()) {
+            let receipts = restored.iter().flat_map(|restored| &restored.receipts).zip(0..);
+            for (_, partition) in
+                receipts.filter(|(receipt, _)| receipt.end_offset == 0 && receipt.gaps.is_empty())
+            {
+                if let Some(end @ 1..) = self.copied_ends.get(&(topic.source.dir.id.to_string(), partition)) {
+                    let name = &topic.name;
+                    let text = format!(
+                        "all objects of partition {partition} of {name} are missing; it was copied up to offset {end}"
+                    );
+                    report::flaw(remarks, is_dry_run, text);
+                }
+            }
+        }
     }
 
     /// Partitions end at different times. Names the groups whose offsets are later than the earliest end.
@@ -250,41 +320,6 @@ impl Content {
                 report::some_of(&names)
             ));
         }
-    }
-}
-
-/// The value of `--source` that selects exactly this backup.
-fn full_name(source: &ClusterSource) -> String {
-    format!("{}/{}", source.layout.root(), source.lineage)
-}
-
-fn select(sources: Vec<ClusterSource>, requested: Option<&str>, url: &str) -> Result<ClusterSource, String> {
-    let describe = |source: &ClusterSource| match &source.backup {
-        Ok(backup) => {
-            let (topics, saved) = (backup.state.topics.len(), in_utc(backup.written_ms));
-            format!("\n  --source {}  (topics: {topics}, saved {saved})", full_name(source))
-        }
-        Err(error) => format!("\n  --source {}  ({error})", full_name(source)),
-    };
-    if sources.is_empty() {
-        return Err(format!("{url} has no backup of another cluster; check {URL}"));
-    }
-    let is_requested = |source: &ClusterSource| {
-        requested
-            .is_none_or(|requested| Layout::new(requested) == source.layout || requested == full_name(source))
-    };
-    let (mut selected, others): (Vec<_>, Vec<_>) = sources.into_iter().partition(is_requested);
-    match selected.len() {
-        1 => Ok(selected.remove(0)),
-        0 => Err(format!(
-            "{url} has no backup of cluster {}; select one of these:{}",
-            requested.unwrap_or_default(),
-            others.iter().map(describe).collect::<String>()
-        )),
-        _ => Err(format!(
-            "{url} has the backups of several clusters; select one:{}",
-            selected.iter().map(describe).collect::<String>()
-        )),
     }
 }
 

@@ -56,7 +56,7 @@ pub(crate) async fn run(
     }
     let (dir, now_ms) = (&wanted[0].source.dir, client.host.clock().wall_ms());
     let mut results = if args.dry_run {
-        topics::preview(&destination, &wanted, true).await
+        topics::preview(&destination, &wanted, (true, true)).await
     } else if !is_own {
         // The objects of another cluster are only read.
         topics::run(&destination, &wanted).await

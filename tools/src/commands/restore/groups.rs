@@ -1,33 +1,45 @@
 //! Commits the saved offsets of groups, limited to the records that were restored.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use admin::Remarks;
 use admin::client::Client;
 use admin::groups::{offsets, share_offsets};
+use admin::wait_limit::Deadline;
+use admin::{AdminError, Remarks};
 use futures_util::{StreamExt, stream};
-use protocol::{Str, Uuid};
+use protocol::{ErrorCode, Str, Uuid};
 use tiered::backup::SavedGroup;
 use tiered::restore::Receipt;
 use wire::client::{CommittedOffset, NamedPartition};
 
-use super::report;
 use super::topics::{Restored, Wanted};
+use super::{Destination, admission, report};
 
 const GROUPS_AT_ONCE: usize = 16;
+const RETRY_PACE: Duration = Duration::from_millis(125);
+/// The errors of a commit for a group that has members.
+const HAS_MEMBERS: [ErrorCode; 4] = [
+    ErrorCode::UnknownMemberId,
+    ErrorCode::IllegalGeneration,
+    ErrorCode::RebalanceInProgress,
+    ErrorCode::NonEmptyGroup,
+];
 
 /// The name and the receipts of each restored topic, by its former id.
 type Topics<'a> = BTreeMap<String, (Str, &'a [Receipt])>;
 type Offsets = BTreeMap<NamedPartition, CommittedOffset>;
 
-/// Returns the number of groups that have their offsets.
+/// Returns the number of groups that have their offsets. A cluster that `is_closed` then lets its consumers in.
 pub(super) async fn restore(
-    client: &Client,
+    destination: &Destination,
     groups: &BTreeMap<String, SavedGroup>,
-    wanted: &[Wanted],
-    results: &[Result<Restored, String>],
+    (wanted, results): (&[Wanted], &[Result<Restored, String>]),
+    is_closed: bool,
     remarks: &mut Remarks,
 ) -> usize {
+    let client = &destination.client;
+    let deadline = is_closed.then(|| destination.wait_limit.deadline(client.host.clock().now()));
     let (mut topics, mut names) = (Topics::new(), BTreeMap::new());
     for (topic, result) in wanted.iter().zip(results) {
         if let Ok(Restored { id: Some(id), receipts, .. }) = result {
@@ -40,12 +52,21 @@ pub(super) async fn restore(
     for (id, group) in groups {
         let offsets = limited(group, &topics);
         if !offsets.is_empty() {
-            commits.push(commit(client, id, group.is_share, offsets, &names));
+            commits.push(commit_when_empty(client, (id, group.is_share), offsets, &names, deadline));
         }
     }
-    let results: Vec<_> = stream::iter(commits).buffered(GROUPS_AT_ONCE).collect().await;
-    let count = results.iter().flatten().count();
-    results.into_iter().filter_map(Result::err).for_each(|why| remarks.failure(why));
+    let committed: Vec<_> = stream::iter(commits).buffered(GROUPS_AT_ONCE).collect().await;
+    let is_complete = committed.iter().all(Result::is_ok) && results.iter().all(Result::is_ok);
+    let count = committed.iter().flatten().count();
+    for result in committed {
+        match result {
+            Ok(kept) => kept.into_iter().for_each(|text| remarks.note(text)),
+            Err(why) => remarks.failure(why),
+        }
+    }
+    if is_closed {
+        admission::open(destination, is_complete, remarks).await;
+    }
     count
 }
 
@@ -95,25 +116,53 @@ fn limited(group: &SavedGroup, topics: &Topics<'_>) -> Offsets {
     offsets
 }
 
-/// Commits the offsets that the group does not have yet.
+/// Waits until the deadline for the sessions of members that joined before the cluster was closed.
+async fn commit_when_empty(
+    client: &Client,
+    group: (&str, bool),
+    wanted: Offsets,
+    names: &BTreeMap<Uuid, Str>,
+    deadline: Option<Deadline>,
+) -> Result<Option<String>, String> {
+    loop {
+        let result = commit(client, group, wanted.clone(), names).await;
+        let has_members =
+            matches!(&result, Err(error) if error.code().is_some_and(|code| HAS_MEMBERS.contains(&code)));
+        match deadline {
+            Some(deadline) if has_members && deadline.pause(client.host.clock(), RETRY_PACE).await => {}
+            _ => return Ok(result?),
+        }
+    }
+}
+
+/// Commits the offsets that the group does not have yet. Returns a note if it has others than the saved ones.
 async fn commit(
     client: &Client,
-    id: &str,
-    is_share: bool,
+    (id, is_share): (&str, bool),
     mut wanted: Offsets,
     names: &BTreeMap<Uuid, Str>,
-) -> Result<(), String> {
+) -> Result<Option<String>, AdminError> {
     let present = match is_share {
         true => share_offsets::read(client, id).await?,
         false => offsets::committed(client, id).await?,
     };
+    let differs = |(place, saved): (&NamedPartition, &CommittedOffset)| {
+        let own = present.get(place).filter(|own| **own != saved.offset)?;
+        Some(format!("{}:{} at {own} instead of {}", place.0, place.1, saved.offset))
+    };
+    let kept: Vec<String> = wanted.iter().filter_map(differs).collect();
     wanted.retain(|partition, _| !present.contains_key(partition));
-    if wanted.is_empty() {
-        Ok(())
-    } else if is_share {
+    if !wanted.is_empty() && is_share {
         let starts = wanted.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect();
-        Ok(share_offsets::alter(client, id, &starts).await?)
-    } else {
-        Ok(offsets::commit(client, id, &wanted, names).await?)
+        share_offsets::alter(client, id, &starts).await?;
+    } else if !wanted.is_empty() {
+        offsets::commit(client, id, &wanted, names).await?;
     }
+    Ok((!kept.is_empty()).then(|| {
+        format!(
+            "group {id} keeps the offsets that it has committed in this cluster: {}. If its consumers started before its \
+             offsets were restored, they have skipped or repeated records; see `weir group reset-offsets`",
+            report::some_of(&kept.iter().map(String::as_str).collect::<Vec<_>>())
+        )
+    }))
 }

@@ -6,6 +6,7 @@ use admin::configs::{self, EntityKind};
 use admin::{Remarks, moment, pasted};
 use bucket::Bucket;
 use protocol::calendar::in_utc;
+use serde_json::Value;
 use tiered::Layout;
 use tiered::backup::{ClusterState, is_in_bucket};
 use tiered::restore::{self, Found, Obstacle, Point, PointQuery, SavedGroups, TopicDir};
@@ -56,14 +57,25 @@ pub(super) async fn find(
     bucket: &Bucket,
     (layout, lineage): (&Layout, &str),
     query: &PointQuery,
+    is_dry_run: bool,
     remarks: &mut Remarks,
 ) -> Result<Point, String> {
-    let Found { point, obstacle } =
+    let Found { point, obstacle, errors } =
         restore::find_point(bucket, layout, lineage, query).await.map_err(|error| error.to_string())?;
-    let why = obstacle.as_ref().map(describe).unwrap_or_default();
+    let mut why = obstacle.as_ref().map(describe).unwrap_or_default();
+    for error in errors {
+        why.push_str(&format!(", and {error}"));
+        report::flaw(remarks, is_dry_run, error.to_string());
+    }
     let is_latest = query.time_ms == i64::MAX;
     let requested = if is_latest { "any point in time".to_owned() } else { in_utc(query.time_ms) };
     match point {
+        // Only the operator can decide to give up everything that came later.
+        Some(point) if is_latest && matches!(obstacle, Some(Obstacle::Missing(..))) => Err(format!(
+            "cannot restore the latest point, because {why}. Without --time, all other copied records come back. The \
+             latest point before the loss is --time {}",
+            in_utc(point.time_ms)
+        )),
         Some(point) if is_latest || point.time_ms == query.time_ms => {
             let limit =
                 if is_latest { format!("; no later one is possible, because {why}") } else { String::new() };
@@ -80,6 +92,38 @@ pub(super) async fn find(
     }
 }
 
+/// The latest point of the running cluster's backup. The check fails if objects are lost, or the point is too old.
+pub(super) async fn check_latest(
+    destination: &Destination,
+    lineage: &str,
+    args: &ClusterRestoreArgs,
+    remarks: &mut Remarks,
+) -> Result<Value, String> {
+    let age_ms_max = args.max_age.as_deref().map(moment::duration_ms).transpose();
+    let age_ms_max = age_ms_max.map_err(|why| format!("--max-age: {}", why.full_message()))?;
+    let query = PointQuery { time_ms: i64::MAX, ..PointQuery::default() };
+    let found = restore::find_point(&destination.bucket, &destination.layout, lineage, &query).await;
+    let Found { point, obstacle, errors } = found.map_err(|error| error.to_string())?;
+    errors.into_iter().for_each(|error| remarks.failure(error.to_string()));
+    let (time_ms, why) =
+        (point.map(|point| point.time_ms), obstacle.as_ref().map(describe).unwrap_or_default());
+    let age_ms = time_ms.map(|time_ms| (destination.client.host.clock().wall_ms() - time_ms).max(0));
+    let text = match time_ms.zip(age_ms) {
+        Some((time_ms, age_ms)) => format!(
+            "the latest point in time is {}, {} s ago; no later one is possible, because {why}",
+            in_utc(time_ms),
+            age_ms / 1000
+        ),
+        None => format!("no point in time can be restored, because {why}"),
+    };
+    if age_ms_max.is_some_and(|max| age_ms.is_none_or(|age_ms| age_ms > max)) {
+        remarks.failure(format!("the backup is older than --max-age: {text}"));
+    } else {
+        report::flaw(remarks, matches!(obstacle, Some(Obstacle::Missing(..))), text);
+    }
+    Ok(time_ms.map(in_utc).into())
+}
+
 fn describe(obstacle: &Obstacle) -> String {
     match obstacle {
         Obstacle::NoHistory => {
@@ -92,6 +136,11 @@ fn describe(obstacle: &Obstacle) -> String {
             )
         }
         Obstacle::HistoryEnds(ms) => format!("the last backup is from {}", in_utc(*ms)),
+        Obstacle::Missing(topic, partition, offsets) => format!(
+            "the objects of offsets {} of partition {partition} of {topic} are missing or unreadable (--ignore-topic \
+             {topic} leaves them out)",
+            report::ranges(&[*offsets])
+        ),
         Obstacle::Log(topic, partition) if protocol::InternalTopic::of(topic).is_some() => {
             format!("the offsets of groups were not saved later (partition {partition} of {topic})")
         }
@@ -113,19 +162,29 @@ pub(super) fn note_omissions(
     let later =
         newest.iter().flat_map(|state| &state.topics).filter(|topic| !ids.contains(topic.id.as_str()));
     let later_groups = groups.groups.keys().filter(|id| !point.groups.contains_key(*id));
-    let unknown = query.ignored_topics.iter().filter(|name| !topics.iter().any(|topic| topic.name == **name));
-    let notes: [(&str, Vec<&String>); 5] = [
+    let later_groups: BTreeSet<&String> = later_groups.chain(&point.unsaved_groups).collect();
+    let (internal, unknown): (Vec<&String>, Vec<&String>) = (query.ignored_topics.iter())
+        .filter(|name| !topics.iter().any(|topic| topic.name == **name))
+        .partition(|name| *name == protocol::InternalTopic::ConsumerOffsets.name());
+    let notes: [(&str, Vec<&String>); 6] = [
+        (
+            "groups may have earlier offsets than at the point, or none, because this topic was ignored",
+            internal,
+        ),
         (
             "these topics were created after the point and do not come back",
             later.map(|topic| &topic.name).collect(),
         ),
-        ("these groups had no offsets at the point; reset them before they start", later_groups.collect()),
+        (
+            "these groups had no offsets at the point; reset them before they start",
+            later_groups.into_iter().collect(),
+        ),
         (
             "these topics may end before the point, and their transactions may be incomplete",
             point.ignored_topics.iter().collect(),
         ),
         ("these topics were deleted, and their grace period has ended", point.purged_topics.iter().collect()),
-        ("--ignore-topic names topics that did not exist at the point", unknown.collect()),
+        ("--ignore-topic names topics that did not exist at the point", unknown),
     ];
     for (text, names) in notes.into_iter().filter(|(_, names)| !names.is_empty()) {
         let names: Vec<&str> = names.into_iter().map(String::as_str).collect();

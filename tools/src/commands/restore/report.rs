@@ -1,5 +1,6 @@
 //! The output of a restore: one row for each topic, and notes on what did not come back.
 
+use admin::Remarks;
 use protocol::calendar::in_utc;
 use serde_json::Value;
 use tiered::restore::{Receipt, Selection};
@@ -21,6 +22,11 @@ pub(super) const COLUMNS: &[&str] = &[
 ];
 /// A note names at most this number of topics.
 const NAMES_MAX: usize = 10;
+
+/// Reports a missing or damaged object. It makes a dry run fail.
+pub(super) fn flaw(remarks: &mut Remarks, is_dry_run: bool, text: String) {
+    if is_dry_run { remarks.failure(text) } else { remarks.note(text) }
+}
 
 /// The time up to which every partition with records is complete.
 pub(super) fn until<'a>(receipts: impl IntoIterator<Item = &'a Receipt>) -> Value {
@@ -125,6 +131,22 @@ fn note_objects(output: &mut Output, topic: &Wanted, restored: &Restored) {
             "partition {partition} of {name} has a gap: offsets {} were deleted before they were copied to the bucket",
             ranges(&receipt.uncopied)
         ));
+    }
+    for (partition, receipt) in
+        restored.receipts.iter().enumerate().filter(|(_, one)| !one.rebuilt.is_empty())
+    {
+        let keys: Vec<&str> = receipt.rebuilt.iter().map(String::as_str).collect();
+        let mut text = format!(
+            "partition {partition} of {name} has missing or damaged objects that a restore rebuilds from the others: {}",
+            some_of(&keys)
+        );
+        if keys[0].ends_with("/manifest") {
+            text.push_str("; records that were deleted within the grace period come back too");
+        }
+        if receipt.has_doubtful_transactions {
+            text.push_str("; transactions whose outcome was only in a lost index are aborted");
+        }
+        flaw(&mut output.remarks, restored.id.is_none(), text);
     }
     for (partition, damaged) in restored.damage.iter().enumerate().filter(|(_, one)| !one.is_empty()) {
         output.failure(format!(

@@ -129,23 +129,24 @@ pub(super) async fn has_records(destination: &Destination, topic: &Wanted) -> Re
     Ok(plans(destination, topic).await?.iter().any(|plan| plan.size_bytes() > 0 || !plan.gaps().is_empty()))
 }
 
-/// What a restore would bring back. It changes nothing.
+/// What a restore would bring back. It changes nothing. `checks` says whether it checks that the topics can be
+/// created, and whether it reads their records.
 pub(super) async fn preview(
     destination: &Destination,
     wanted: &[Wanted],
-    reads_records: bool,
+    checks: (bool, bool),
 ) -> Vec<Result<Restored, String>> {
-    let previews: Vec<_> =
-        wanted.iter().map(|topic| preview_topic(destination, topic, reads_records)).collect();
+    let previews: Vec<_> = wanted.iter().map(|topic| preview_topic(destination, topic, checks)).collect();
     stream::iter(previews).buffered(TOPICS_AT_ONCE).collect().await
 }
 
 async fn preview_topic(
     destination: &Destination,
     topic: &Wanted,
-    reads_records: bool,
+    (checks_creation, reads_records): (bool, bool),
 ) -> Result<Restored, String> {
     match destination.topics.get(&topic.name) {
+        _ if !checks_creation => {}
         Some(_) if is_unfinished(destination, topic).await? => {}
         Some(&(id, partitions)) => drop(finished_earlier(destination, topic, id, partitions).await?),
         None => drop(topic.create(destination, true).await?),
@@ -171,7 +172,7 @@ pub(super) async fn run(destination: &Destination, wanted: &[Wanted]) -> Vec<Res
     let meter = &Meter(Mutex::new((progress, 0)), sizes.sum());
     let mut copies = Vec::new();
     for (topic, plans) in wanted.iter().zip(planned) {
-        // A topic whose manifests are unreadable is not created.
+        // A topic whose objects cannot be checked is not created.
         copies.push(async move { copy(destination, topic, plans?, meter).await });
     }
     let mut results: Vec<_> = stream::iter(copies).buffered(TOPICS_AT_ONCE).collect().await;

@@ -1,0 +1,132 @@
+//! Tests restores without manifests, indexes or the object `cluster`, a cluster that waits for its restore, and the check
+//! of a running cluster's backup.
+
+use protocol::ErrorCode;
+use protocol::messages::MetadataRequest;
+use protocol::messages::metadata_request::MetadataRequestTopic;
+
+use super::points::{moment, wait_for_point};
+use super::*;
+
+const QUICK: &str = "weir.remote.copy.max.delay.ms=500";
+
+fn objects(dir: &Path, suffix: &str) -> Vec<PathBuf> {
+    files(dir).into_keys().filter(|path| path.to_str().unwrap().ends_with(suffix)).collect()
+}
+
+#[test]
+fn a_restore_rebuilds_manifests_and_indexes_and_names_the_objects_that_move_its_point() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    let dir = lost.create("t", &format!("-p 4 {TIERED}"));
+    let state = lost.create("state", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
+    lost.fill("t", 3, 1);
+    wait_for_copy(&dir, 3, 1);
+    let earlier = std::fs::read(dir.join("3/manifest")).unwrap();
+    (0..4).for_each(|partition| lost.fill("t", partition, 3));
+    lost.fill("state", 0, 2);
+    lost.weir("group reset-offsets billing -t t:0 --to-offset 1 --execute");
+    let time = moment();
+    lost.weir("group reset-offsets billing -t t:0 --to-offset 2 --execute");
+    wait_for_point(&site, &time);
+    wait_for_point(&site, &moment());
+    let all = |site: &Site| {
+        [("t", 0), ("t", 1), ("t", 3), ("state", 0)].map(|(it, p)| site.records(it, &format!("-p {p}")))
+    };
+    let (records, backups) = (all(&lost), lost.dir.join("backups"));
+    drop(lost);
+
+    std::fs::remove_file(dir.join("0/manifest")).unwrap();
+    plant(&objects(&dir.join("0"), ".index")[2], b"damaged");
+    plant(&dir.join("1/manifest"), b"damaged");
+    plant(&dir.join("3/manifest"), &earlier);
+    std::fs::remove_file(&objects(&state, "/manifest")[0]).unwrap();
+    std::fs::remove_file(&objects(&backups, "/cluster")[0]).unwrap();
+    std::fs::remove_dir_all(dir.join("2")).unwrap();
+    let preview = site.cli.run("cluster restore --dry-run");
+    assert_eq!(preview.code, 1);
+    for text in
+        ["0/manifest", ".index", "1/manifest", "0 of state", "/cluster is", "partition 2 of t are missing"]
+    {
+        assert!(preview.err.contains(text), "{text}: {preview:?}");
+    }
+    site.cli.assert_fails("cluster restore --time latest", "0 to 2 of partition 2 of t are missing");
+
+    std::fs::remove_file(&objects(&backups, ".log")[0]).unwrap();
+    let restore = "cluster restore --time latest --ignore-topic t";
+    site.cli.assert_fails(restore, "of __consumer_offsets are missing");
+    site.weir(&format!("{restore} --ignore-topic __consumer_offsets"));
+    assert_eq!(all(&site), records);
+    assert_eq!(site.cli.rows("group describe billing", &["current_offset"]), json!([[2]]));
+}
+
+/// Requests the metadata of a topic as a producer does.
+fn request_topic(site: &Site, name: &str) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let topics = Some(vec![MetadataRequestTopic { name: Some(name.into()), ..Default::default() }]);
+    let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() };
+    let response = runtime.block_on(async {
+        let cluster = Cluster::new(&host::real::host(), [site.cli.0.clone()], ClusterOptions::default());
+        let brokers = cluster.refresh(Some(&[])).await.unwrap().brokers;
+        cluster.broker(brokers[0].node_id).unwrap().call(&request).await.unwrap()
+    });
+    assert_eq!(response.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
+}
+
+#[test]
+fn a_cluster_that_waits_for_its_restore_keeps_consumers_out_until_their_offsets_are_back() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID]);
+    lost.create_filled("t");
+    lost.create("taken", "-p 1");
+    lost.weir("group reset-offsets billing -t t:0 --to-offset 1 --execute");
+    lost.wait_for_backup(2, 1);
+    drop(lost);
+
+    let settings =
+        [OTHER_CLUSTER_ID, "weir.remote.restore.pending=true", "group.initial.rebalance.delay.ms=0"];
+    let site = Site::start(1, bucket.path(), &settings);
+    request_topic(&site, "t");
+    site.create("taken", "-p 2");
+    assert_eq!(site.cli.rows("topic list", &["topic"]), json!([["taken"]]));
+    site.cli.assert_fails("cluster restore", "the cluster keeps consumers out");
+    assert_ne!(site.cli.run("consume t -g early --from earliest -n 1 --timeout 2").code, 0);
+    site.weir("topic delete taken");
+    site.weir("cluster restore");
+    let record: Value = serde_json::from_str(&site.weir("consume t -g billing -n 1 -o json")).unwrap();
+    assert_eq!(record["offset"], 1);
+    let again = site.cli.run("cluster restore");
+    assert!(again.code == 0 && again.err.contains("group billing keeps the offsets"), "{again:?}");
+}
+
+#[test]
+fn a_running_cluster_checks_its_own_backup_and_the_list_of_sources_names_the_original() {
+    let bucket = tempfile::tempdir().unwrap();
+    let source = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
+    let dir = source.create("t", &format!("-p 1 {TIERED}"));
+    source.fill("t", 0, 2);
+    wait_for_copy(&dir, 0, 2);
+    let check = "cluster restore --dry-run --own --max-age";
+    LONG_WAIT.until("the backup has a point", || source.cli.run(&format!("{check} 1h")).code == 0);
+    let report: Value = serde_json::from_str(&source.weir("cluster restore --dry-run -o json")).unwrap();
+    assert!(
+        report["latest_point"].is_string() && report["topics"][0]["end_offsets"] == json!([2]),
+        "{report}"
+    );
+    source.cli.assert_fails(&format!("{check} 0s"), "the backup is older than --max-age");
+
+    let rehearsal = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    rehearsal.weir("cluster restore");
+    rehearsal.wait_for_backup(1, 0);
+    let list =
+        Site::start(1, bucket.path(), &["cluster.id=dGhpcmQtY2x1c3Rlci1pZA"]).cli.run("cluster restore").err;
+    let original = format!("{}/{}", source.dir.file_name().unwrap().display(), source.lineage());
+    assert!(list.contains(&format!("{original}  (original; topics: 1, records until 20")), "{list}");
+    assert!(list.contains(&format!("(restored from {original}; ")), "{list}");
+
+    plant(&objects(&dir, ".log")[0], b"damaged");
+    source
+        .cli
+        .assert_fails(&format!("{check} 1h"), "the objects of offsets 0 to 0 are missing or unreadable");
+}
