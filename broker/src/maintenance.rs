@@ -1,6 +1,7 @@
 //! Background tasks that maintain logs and disks: retention, compaction, checkpoints, moves, repairs, volume growth.
 
 pub(crate) mod checkpoints;
+pub(crate) mod comparison;
 pub(crate) mod expected_time;
 pub mod log_cleaner;
 pub mod log_dir_moves;

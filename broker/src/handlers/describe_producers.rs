@@ -1,5 +1,6 @@
 //! DescribeProducers (key 61, KIP-664): the producers and open transactions of a partition.
 
+mod comparison;
 mod stored_batches;
 
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Checks stored batches in the background: all of them once in `weir.log.scrub.interval.ms`, and those that a reader
-//! fetches repeatedly.
+//! fetches repeatedly. After the check of a replica, it compares it with the other replicas and the bucket.
 //!
 //! Each replica has a fixed moment in the interval, by the wall clock. A restart therefore does not begin the work again,
 //! and nothing needs to be stored.
@@ -14,9 +14,13 @@ use metadata::Image;
 use protocol::config::Value;
 use protocol::ids::PartitionId;
 use storage::{CheckPoint, Depth};
+use wire::client::ClientSecurity;
 
-use crate::partition::{CHECK_STEP_BYTES, Partition, Suspect};
+use super::comparison::{Purpose, compare};
+use crate::partition::comparison::Counterpart;
+use crate::partition::{CHECK_STEP_BYTES, Partition, Role, Suspect};
 use crate::replication::local_logs::LocalLogs;
+use crate::replication::peers::Peers;
 
 const RATE: &str = "weir.log.scrub.bytes.per.second";
 const INTERVAL: &str = "weir.log.scrub.interval.ms";
@@ -27,9 +31,9 @@ const STEP_BYTES_MIN: u64 = 64 << 10;
 const SUSPECT_BYTES_PER_SECOND: u64 = 16 << 20;
 
 /// Runs until the broker stops. Log dirs do not wait for each other.
-pub(crate) async fn run(logs: &LocalLogs, _security: Option<wire::client::ClientSecurity>) {
-    let dirs = logs.log_dirs.all().map(|dir| dir.files.path());
-    join_all(dirs.map(|dir| join(scrub(logs, dir), check_suspects(logs, dir)))).await;
+pub(crate) async fn run(logs: &LocalLogs, security: Option<ClientSecurity>) {
+    let (dirs, peers) = (logs.log_dirs.all().map(|dir| dir.files.path()), Peers::new(logs, security));
+    join_all(dirs.map(|dir| join(scrub(logs, &peers, dir), check_suspects(logs, dir)))).await;
 }
 
 fn setting(logs: &LocalLogs, image: &Image, name: &str) -> u64 {
@@ -49,6 +53,35 @@ fn time_for(bytes: u64, bytes_per_second: u64) -> Duration {
     Duration::from_secs_f64(bytes.max(STEP_BYTES_MIN) as f64 / bytes_per_second as f64)
 }
 
+/// How much of a log one step of the scrub reads.
+pub(super) fn step_bytes(logs: &LocalLogs) -> u64 {
+    (setting(logs, &logs.metadata.applied(), RATE) / 4).clamp(STEP_BYTES_MIN, CHECK_STEP_BYTES)
+}
+
+/// Waits as long as reading these bytes takes at the rate of the scrub. Returns false if the scrub is turned off.
+pub(super) async fn pause(logs: &LocalLogs, bytes: u64) -> bool {
+    let rate = setting(logs, &logs.metadata.applied(), RATE);
+    if rate > 0 {
+        sleep_while(logs, time_for(bytes, rate), RATE, rate).await;
+    }
+    is_on(logs)
+}
+
+/// The bytes of a partition that the scrub may download in one interval, if its disk no longer has them. All such
+/// partitions of a log dir share half of the interval.
+pub(super) fn bucket_share(logs: &LocalLogs, partition: &Partition) -> u64 {
+    let (image, place) = (logs.metadata.applied(), partition.place());
+    let bytes = setting(logs, &image, RATE).saturating_mul(setting(logs, &image, INTERVAL)) / 1000 / 2;
+    let mut sharing = logs.replicas.all();
+    sharing
+        .retain(|p| p.has_remote_records() && p.role() == Role::Leader && p.place().log_dir == place.log_dir);
+    bytes / sharing.len().max(1) as u64
+}
+
+fn is_on(logs: &LocalLogs) -> bool {
+    setting(logs, &logs.metadata.applied(), RATE) > 0
+}
+
 /// Whether the moment of a replica lies between two times. The replicas of a partition have different moments.
 fn is_due(id: PartitionId, node_id: i32, (from_ms, to_ms): (i64, i64), interval_ms: u64) -> bool {
     let key = id.topic_id.0 as u64
@@ -59,7 +92,7 @@ fn is_due(id: PartitionId, node_id: i32, (from_ms, to_ms): (i64, i64), interval_
     period(from_ms) < period(to_ms)
 }
 
-async fn scrub(logs: &LocalLogs, log_dir: &Path) {
+async fn scrub(logs: &LocalLogs, peers: &Peers, log_dir: &Path) {
     let clock = logs.host.clock();
     let mut now_ms = clock.wall_ms();
     loop {
@@ -73,8 +106,12 @@ async fn scrub(logs: &LocalLogs, log_dir: &Path) {
         let due: Vec<PartitionId> =
             due.into_iter().filter(|p| p.place().log_dir == log_dir).map(|p| p.id).collect();
         for id in due {
-            if let Some(partition) = logs.replicas.find(id) {
-                scrub_log(logs, &partition).await;
+            let Some(partition) = logs.replicas.find(id) else { continue };
+            scrub_log(logs, &partition).await;
+            for with in [Counterpart::Replicas, Counterpart::Bucket] {
+                if is_on(logs) && !logs.log_dirs.is_offline(log_dir) {
+                    compare((logs, peers), &partition, with, Purpose::Scrub).await;
+                }
             }
         }
     }
@@ -83,16 +120,12 @@ async fn scrub(logs: &LocalLogs, log_dir: &Path) {
 async fn scrub_log(logs: &LocalLogs, partition: &Arc<Partition>) {
     let offsets = partition.offsets();
     let mut point = CheckPoint::at(offsets.log_start.0);
-    while point.offset < offsets.log_end.0 {
-        let rate = setting(logs, &logs.metadata.applied(), RATE);
-        if rate == 0 {
-            return;
-        }
-        let bytes = (rate / 4).clamp(STEP_BYTES_MIN, CHECK_STEP_BYTES);
-        let Some((next, bytes)) = check(logs, partition, point, bytes, Depth::Disk).await else { return };
+    while point.offset < offsets.log_end.0 && is_on(logs) {
+        let checked = check(logs, partition, point, step_bytes(logs), Depth::Disk).await;
+        let Some((next, bytes)) = checked else { return };
         partition.dir_damage().scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
         point = next;
-        sleep_while(logs, time_for(bytes, rate), RATE, rate).await;
+        pause(logs, bytes).await;
     }
 }
 

@@ -1,5 +1,6 @@
 //! Simulates disks that flip bits and zero blocks. No acknowledged record is lost or changed while one intact copy exists.
 
+mod comparisons;
 mod readers;
 mod sources;
 

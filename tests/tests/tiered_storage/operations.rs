@@ -1,10 +1,13 @@
 //! Tests what operators see of tiered storage, with real nodes and a directory as the store: commands, metrics, the
 //! console, alerts, and Kafka's tools.
 
+use std::fs::File;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use protocol::batch::Batch;
 use serde_json::{Value, json};
 use tests::command::{weir, weir_json, weir_with_input};
 use tests::kafka::Tools;
@@ -359,16 +362,61 @@ fn records_that_an_old_disk_lacks_are_listed_restored_and_discarded() {
     assert_eq!(weir_json(&node.bootstrap(), "topic set-aside"), json!([]));
 }
 
+/// The first segment of the only topic in a log directory or store.
+fn first_segment(dir: &Path) -> Option<PathBuf> {
+    let mut paths: Vec<PathBuf> = std::fs::read_dir(dir).ok()?.map(|entry| entry.unwrap().path()).collect();
+    paths.sort();
+    paths.into_iter().find_map(|path| match path.extension() {
+        Some(extension) if extension == "log" => Some(path),
+        _ => first_segment(&path),
+    })
+}
+
 #[test]
-fn verify_names_the_topics_whose_bucket_it_has_not_checked() {
+fn verify_reports_a_lost_object_in_the_bucket() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
     create_tiered(node, SEGMENT_BYTES);
     fill(node, SEGMENT_BYTES);
     weir(&node.bootstrap(), "topic create local -p 1").out();
-    let tiered = weir(&node.bootstrap(), "partition verify").err;
-    assert!(tiered.contains("`weir topic restore t --expired --as OTHER --dry-run`"), "{tiered}");
+    assert_eq!(weir_json(&node.bootstrap(), "partition verify t")[0]["state"], "intact");
     assert_eq!(weir(&node.bootstrap(), "partition verify local").err.trim(), "checked 0 bytes");
+    let object = first_segment(&cluster.store()).unwrap();
+    std::fs::remove_file(&object).unwrap();
+    assert_eq!(weir(&node.bootstrap(), "partition verify t --skip-bucket").code, 0);
+    let verified = weir(&node.bootstrap(), "partition verify t -o json");
+    let row = &serde_json::from_str::<Value>(&verified.out).unwrap()[0];
+    assert_eq!((verified.code, &row["state"], number(row, "first_offset")), (1, &json!("damaged"), 0));
+    assert!(object.ends_with(row["file"].as_str().unwrap()), "{row}");
+}
+
+#[test]
+fn replicas_that_disagree_are_reported_by_verify_the_log_and_a_metric() {
+    let nodes = Node::cluster(2, &[CLUSTER_ID]);
+    let (node, bootstrap) = (&nodes[0], nodes[0].bootstrap());
+    WAIT.until("both brokers are registered", || weir(&bootstrap, "topic create t -p 1 -r 2").code == 0);
+    // The later records let the follower learn that the first is committed.
+    for line in ["a\n", "b\n", "c\n"] {
+        weir_with_input(&bootstrap, "produce t -z none", line).out();
+    }
+    let file = first_segment(&nodes[1].data().join("t-0")).unwrap();
+    let original = std::fs::read(&file).unwrap();
+    let Batch { mut header, payload } = Batch::read(&original.clone().into()).unwrap();
+    let mut payload = payload.to_vec();
+    *payload.iter_mut().nth_back(1).unwrap() = b'x';
+    header.set_payload(&payload);
+    let write = |bytes: &[u8]| File::options().write(true).open(&file).unwrap().write_all(bytes).unwrap();
+    write(&Batch { header, payload: payload.into() }.to_bytes());
+    let verified = weir(&bootstrap, "partition verify t -o json");
+    let rows: Value = serde_json::from_str(&verified.out).unwrap();
+    let row = rows.as_array().unwrap().iter().find(|row| row["broker"] == node.id()).unwrap();
+    assert_eq!((verified.code, &row["state"], number(row, "last_offset")), (1, &json!("different"), 0));
+    assert_eq!(row["detail"], format!("broker {} has other records", nodes[1].id()));
+    assert!(node.log().contains("copies of a partition differ"));
+    let series = format!("weir_log_dir_differing_ranges{{logDirectory=\"{}\"}}", node.data().display());
+    assert_eq!(node.sample(&series), Some(1.0));
+    write(&original);
+    assert_eq!((weir(&bootstrap, "partition verify t").code, node.sample(&series)), (0, Some(0.0)));
 }
 
 #[test]

@@ -23,7 +23,7 @@ pub enum PartitionCommand {
     Elect(ElectArgs),
     /// Move replicas to other brokers (a dry run without --execute)
     Reassign(ReassignArgs),
-    /// Check the stored records of every replica, and repair damaged ones
+    /// Check and compare the stored records of every replica and the bucket, and repair damaged ones
     Verify(PartitionVerifyArgs),
     /// Give up damaged records that have no intact copy (a dry run without --execute)
     DiscardDamaged(DiscardDamagedArgs),
@@ -37,6 +37,9 @@ pub struct PartitionVerifyArgs {
     /// Only the replicas on these brokers. Default: all
     #[arg(short = 'B', long, value_name = "ID,ID", value_delimiter = ',')]
     pub brokers: Vec<i32>,
+    /// Do not download and check the records in the bucket
+    #[arg(long)]
+    pub skip_bucket: bool,
 }
 
 #[derive(Debug, Args)]

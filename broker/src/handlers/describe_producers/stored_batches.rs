@@ -8,13 +8,18 @@ use std::time::Duration;
 use protocol::ids::PartitionId;
 use protocol::messages::describe_producers_response::{DamagedRange, PartitionResponse, TopicResponse};
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
-use protocol::stored_batches::{COPY, DAMAGED, DISCARD, DISCARD_FORCED, DISCARDED, REPAIRED, VERIFY};
+use protocol::stored_batches::{
+    COMPARE, COMPARE_BUCKET, COPY, DAMAGED, DIGEST, DISCARD, DISCARD_FORCED, DISCARDED, LIST_BATCHES,
+    LIST_RECORDS, REPAIRED, VERIFY,
+};
 use protocol::{ErrorCode, Str, Uuid};
 use storage::{CheckPoint, Damage, Depth};
 use wire::{Context, Operation, Resource};
 
+use super::comparison::{compare, summarize};
 use crate::broker::Broker;
 use crate::maintenance::repair::{Discard, RepairError, Repairer};
+use crate::partition::comparison::Counterpart;
 use crate::partition::{CHECK_STEP_BYTES, Partition};
 
 /// One request checks for about this long. The client continues with another.
@@ -52,7 +57,7 @@ pub(super) async fn handle(
 
 fn authorize(cx: &Context, action: i8, topic: &str) -> Result<(), Refusal> {
     let (operation, resource, error, needed) = match action {
-        VERIFY => (
+        VERIFY | COMPARE | COMPARE_BUCKET => (
             Operation::Alter,
             Resource::topic(topic),
             ErrorCode::TopicAuthorizationFailed,
@@ -64,7 +69,7 @@ fn authorize(cx: &Context, action: i8, topic: &str) -> Result<(), Refusal> {
             ErrorCode::TopicAuthorizationFailed,
             "DELETE on the topic",
         ),
-        COPY => (
+        COPY | DIGEST | LIST_BATCHES | LIST_RECORDS => (
             Operation::ClusterAction,
             Resource::CLUSTER,
             ErrorCode::ClusterAuthorizationFailed,
@@ -101,6 +106,13 @@ async fn serve(
     match request.batch_action {
         VERIFY => verify(broker, &partition, offsets).await.map_err(failed),
         COPY => copy(&partition, offsets).await.map_err(failed),
+        action @ (COMPARE | COMPARE_BUCKET) => {
+            let with = if action == COMPARE { Counterpart::Replicas } else { Counterpart::Bucket };
+            compare(broker, &partition, with, request.continues).await.map_err(failed)
+        }
+        action @ (DIGEST | LIST_BATCHES | LIST_RECORDS) => {
+            summarize(&partition, action, offsets).await.map_err(failed)
+        }
         action => discard(broker, partition, Discard { offsets, is_forced: action == DISCARD_FORCED }).await,
     }
 }

@@ -16,3 +16,7 @@ pub(crate) const STRAY_LOGS: Name =
     gauge("weir_log_dir_stray_logs", "Logs that were set aside, and wait for an operator.");
 pub(crate) const STRAY_BYTES: Name =
     gauge("weir_log_dir_stray_bytes", "The size of the segments of stray logs.");
+pub(crate) const DIFFERING_RANGES: Name = gauge(
+    "weir_log_dir_differing_ranges",
+    "Ranges of offsets in which the last comparison found another replica or the bucket different, and could not repair it.",
+);

@@ -8,17 +8,29 @@ use crate::metrics::{MetricsText, names};
 pub(super) fn write(sources: &BrokerSources, text: &mut MetricsText) {
     let replicas = &sources.logs.replicas;
     let mut damaged = replicas.all();
-    damaged.retain(|partition| !partition.damage().is_empty());
+    damaged.retain(|partition| !partition.damage().is_empty() || partition.open_findings() > 0);
     let values = |path: &std::path::Path| {
         let here = damaged.iter().filter(|partition| partition.place().log_dir == path);
+        let differing = here.clone().map(|partition| partition.open_findings() as u64).sum();
         let (ranges, dir) =
             (here.map(|partition| partition.damage().len() as u64).sum(), replicas.damage.of(path));
-        [ranges, dir.found.load(Relaxed), dir.repaired.load(Relaxed), dir.scrubbed_bytes.load(Relaxed)]
+        [
+            ranges,
+            dir.found.load(Relaxed),
+            dir.repaired.load(Relaxed),
+            dir.scrubbed_bytes.load(Relaxed),
+            differing,
+        ]
     };
     let dirs: Vec<_> =
         sources.logs.log_dirs.all().map(|dir| (dir.files.path(), values(dir.files.path()))).collect();
-    let families =
-        [&names::DAMAGED_RANGES, &names::DAMAGE_FOUND, &names::DAMAGE_REPAIRED, &names::SCRUBBED_BYTES];
+    let families = [
+        &names::DAMAGED_RANGES,
+        &names::DAMAGE_FOUND,
+        &names::DAMAGE_REPAIRED,
+        &names::SCRUBBED_BYTES,
+        &names::DIFFERING_RANGES,
+    ];
     for (at, name) in families.into_iter().enumerate() {
         text.family(name);
         for (path, values) in &dirs {

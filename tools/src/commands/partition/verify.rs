@@ -1,16 +1,19 @@
-//! `weir partition verify` and `weir partition discard-damaged`: checks the stored batches of every replica.
+//! `weir partition verify` and `weir partition discard-damaged`: checks the stored batches of every replica, and has
+//! them compared with each other and with the bucket.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use admin::client::{Client, check_code};
 use admin::cluster_state::PartitionState;
-use admin::offsets::{self, LATEST_TIERED};
 use futures_util::future::join_all;
+use protocol::ErrorCode;
 use protocol::messages::DescribeProducersRequest;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::{DamagedRange, PartitionResponse};
-use protocol::stored_batches::{DAMAGED, DISCARD, DISCARD_FORCED, DISCARDED, VERIFY};
+use protocol::stored_batches::{
+    COMPARE, COMPARE_BUCKET, DAMAGED, DIFFERENT, DISCARD, DISCARD_FORCED, DISCARDED, MISSING, VERIFY,
+};
 
 use super::Detail;
 use crate::cli::{DiscardDamagedArgs, PartitionVerifyArgs};
@@ -25,6 +28,8 @@ struct Verified {
     damage: Vec<DamagedRange>,
     /// Why the check is incomplete.
     failure: Option<String>,
+    /// The comparisons that were left out.
+    omissions: Vec<String>,
 }
 
 #[derive(Clone, Copy)]
@@ -36,6 +41,19 @@ struct Replica<'a> {
 
 impl Replica<'_> {
     async fn send(self, batch_action: i8, offsets: Range<i64>) -> Result<PartitionResponse, String> {
+        self.accept(self.call(batch_action, offsets, false).await?)
+    }
+
+    fn name(self) -> String {
+        format!("partition {} on broker {}", self.partition, self.broker)
+    }
+
+    async fn call(
+        self,
+        batch_action: i8,
+        offsets: Range<i64>,
+        continues: bool,
+    ) -> Result<PartitionResponse, String> {
         let Replica { client, partition, broker } = self;
         let topic = TopicRequest {
             name: partition.topic.clone(),
@@ -47,13 +65,18 @@ impl Replica<'_> {
             batch_action,
             from_offset: offsets.start,
             to_offset: offsets.end,
+            continues,
             ..Default::default()
         };
-        let what = format!("partition {partition} on broker {broker}");
+        let what = self.name();
         let response = client.call_broker(broker, &request).await;
         let response = response.map_err(|error| error.context(|why| format!("{what}: {why}")))?;
         let result = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-        let result = result.ok_or_else(|| format!("{what}: the response is empty"))?;
+        result.ok_or_else(|| format!("{what}: the response is empty"))
+    }
+
+    fn accept(self, result: PartitionResponse) -> Result<PartitionResponse, String> {
+        let what = self.name();
         check_code(&what, result.error_code, result.error_message.as_ref())?;
         if result.to_offset < 0 {
             return Err(format!(
@@ -79,16 +102,40 @@ impl Replica<'_> {
         verified
     }
 
+    /// Has the broker compare its replica with the other replicas or the bucket, and waits for the result.
+    async fn compare(self, batch_action: i8, verified: &mut Verified) -> Result<(), String> {
+        let mut result = self.call(batch_action, 0..i64::MAX, false).await?;
+        if result.error_code == ErrorCode::InvalidRequest.code() {
+            let other = if batch_action == COMPARE { "the other replicas" } else { "the bucket" };
+            verified.omissions.push(format!("not compared with {other}: this needs a newer release of Weir"));
+            return Ok(());
+        }
+        while result.is_running {
+            result = self.call(batch_action, 0..i64::MAX, true).await?;
+        }
+        let result = self.accept(result)?;
+        if batch_action == COMPARE_BUCKET {
+            verified.bytes = verified.bytes.saturating_add(result.checked_bytes.unsigned_abs());
+        }
+        verified.damage.extend(result.damage);
+        verified.omissions.extend(result.omissions.iter().map(ToString::to_string));
+        Ok(())
+    }
+
     fn row(self, output: &mut Output, state: &str, range: Option<&DamagedRange>) {
-        output.row(vec![
+        let mut row = vec![
             self.partition.topic.as_str().into(),
             self.partition.index.into(),
             self.broker.into(),
             state.into(),
             range.map(|range| range.first_offset).into(),
             range.map(|range| range.last_offset).into(),
-            range.map(|range| range.file.as_str()).into(),
-        ]);
+            range.map(|range| range.file.as_str()).filter(|file| !file.is_empty()).into(),
+        ];
+        row.extend(
+            range.map(|range| range.detail.as_str()).filter(|detail| !detail.is_empty()).map(Into::into),
+        );
+        output.row(row);
     }
 
     fn report(self, output: &mut Output, verified: &Verified) {
@@ -119,22 +166,62 @@ fn is_damaged(range: &DamagedRange) -> bool {
     range.state.as_str() == DAMAGED
 }
 
+/// Runs one kind of comparison on those replicas that could be checked and are `wanted`.
+async fn compare_all(replicas: &mut [(Replica<'_>, Verified)], action: i8, wanted: impl Fn(i32) -> bool) {
+    let ready = replicas
+        .iter_mut()
+        .filter(|(replica, verified)| verified.failure.is_none() && wanted(replica.broker));
+    join_all(ready.map(|(replica, verified)| async move {
+        verified.failure = replica.compare(action, verified).await.err();
+    }))
+    .await;
+}
+
+fn report_failures(partition: &PartitionState, replicas: &[(Replica<'_>, Verified)], output: &mut Output) {
+    let has = |state: &str| {
+        replicas.iter().flat_map(|(_, verified)| &verified.damage).any(|range| range.state.as_str() == state)
+    };
+    if has(DAMAGED) {
+        output.failure(format!(
+            "partition {partition} has damaged records that are not repaired yet; if no intact copy exists, give them \
+             up with `weir partition discard-damaged {}:{}`",
+            partition.topic, partition.index
+        ));
+    }
+    if has(DIFFERENT) || has(MISSING) {
+        output.failure(format!(
+            "the copies of partition {partition} differ, and Weir has replaced none of these records. To \
+             rebuild a wrong replica, move it away and back with `weir partition reassign`"
+        ));
+    }
+}
+
 pub(super) async fn verify(client: &Client, args: &PartitionVerifyArgs) -> Result<Output, String> {
-    let (mut output, mut bytes) = (Output::new(&COLUMNS), 0_u64);
+    let (mut output, mut bytes) = (Output::new(&COLUMNS).with_optional(&["detail"]), 0_u64);
+    // By broker and reason: the first partition, and the number of all.
+    let mut omissions = BTreeMap::<(i32, String), (&PartitionState, usize)>::new();
     let partitions = super::read(client, &args.topics, Detail::Metadata).await?.partitions;
     for partition in &partitions {
-        let replicas = verify_replicas(client, partition, &args.brokers).await;
+        // The checks correct the indexes of aborted transactions, so all of them end before the first comparison.
+        let mut replicas = verify_replicas(client, partition, &args.brokers).await;
+        compare_all(&mut replicas, COMPARE, |_| partition.replicas.len() > 1).await;
+        compare_all(&mut replicas, COMPARE_BUCKET, |broker| {
+            !args.skip_bucket && Some(broker) == partition.leader
+        })
+        .await;
         for (replica, verified) in &replicas {
             replica.report(&mut output, verified);
             bytes = bytes.saturating_add(verified.bytes);
+            for omission in &verified.omissions {
+                omissions.entry((replica.broker, omission.clone())).or_insert((partition, 0)).1 += 1;
+            }
         }
-        if replicas.iter().flat_map(|(_, verified)| &verified.damage).any(is_damaged) {
-            output.failure(format!(
-                "partition {partition} has damaged records that are not repaired yet; if no intact copy exists, give them \
-                 up with `weir partition discard-damaged {}:{}`",
-                partition.topic, partition.index
+        if !args.skip_bucket && !partition.is_available() {
+            output.note(format!(
+                "partition {partition} has no leader; if it has records in the bucket, they were not checked"
             ));
         }
+        report_failures(partition, &replicas, &mut output);
     }
     if output.is_empty() && !args.brokers.is_empty() {
         return Err(
@@ -142,25 +229,11 @@ pub(super) async fn verify(client: &Client, args: &PartitionVerifyArgs) -> Resul
         );
     }
     output.note(format!("checked {bytes} bytes"));
-    note_bucket(client, &partitions, &mut output).await;
+    for ((broker, omission), (first, count)) in omissions {
+        let others = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
+        output.note(format!("partition {first}{others} on broker {broker}: {omission}"));
+    }
     Ok(output)
-}
-
-/// Names the topics that have records in the bucket, which brokers do not check.
-async fn note_bucket(client: &Client, partitions: &[PartitionState], output: &mut Output) {
-    let advice =
-        |topic: &str| format!("`weir topic restore {topic} --expired --as OTHER --dry-run` checks them");
-    let online: Vec<_> = partitions.iter().filter(|p| p.is_available()).map(PartitionState::key).collect();
-    let ends = client.aside(offsets::at(client, &online, LATEST_TIERED)).await;
-    let tiered: BTreeSet<_> =
-        ends.iter().flatten().filter(|(_, end)| **end >= 0).map(|(key, _)| &key.0).collect();
-    for topic in tiered {
-        output.note(format!("the records of {topic} in the bucket were not checked; {}", advice(topic)));
-    }
-    if ends.is_err() || online.len() < partitions.len() {
-        output
-            .note(format!("if a topic has records in the bucket, they were not checked; {}", advice("NAME")));
-    }
 }
 
 pub(super) async fn discard(client: &Client, args: &DiscardDamagedArgs) -> Result<Output, String> {
