@@ -1,6 +1,7 @@
 //! DescribeProducers (key 61, KIP-664): the producers and open transactions of a partition.
 
 mod comparison;
+mod lost_objects;
 mod stored_batches;
 
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 mod backups;
 mod compacted;
 mod deliveries;
+mod lost_objects;
 mod points;
 mod recovery;
 #[allow(dead_code)] // Other tests use the rest.

@@ -50,6 +50,9 @@ pub struct DiscardDamagedArgs {
     /// Replace the damaged records with empty batches. This cannot be undone
     #[arg(long)]
     pub execute: bool,
+    /// Give up only this object in the bucket, as the column FILE of the dry run names it
+    #[arg(long, value_name = "KEY", requires = "execute")]
+    pub object: Option<String>,
     /// Discard even if a replica or the bucket is unavailable and may have an intact copy
     #[arg(long, requires = "execute")]
     pub force: bool,

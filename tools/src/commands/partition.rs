@@ -12,6 +12,7 @@ use wire::client::NamedPartition;
 use crate::cli::{ElectArgs, ElectionType, PartitionCommand, PartitionListArgs};
 use crate::output::Output;
 
+mod lost_objects;
 pub(crate) mod reassign;
 mod verify;
 

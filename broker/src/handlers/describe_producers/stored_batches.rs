@@ -14,6 +14,7 @@ use protocol::stored_batches::{
 };
 use protocol::{ErrorCode, Str, Uuid};
 use storage::{CheckPoint, Damage, Depth};
+use tiered::batch_actions::{DISCARD_LOST, DISCARD_LOST_FORCED, FIND_LOST};
 use wire::{Context, Operation, Resource};
 
 use super::comparison::{compare, summarize};
@@ -57,13 +58,13 @@ pub(super) async fn handle(
 
 fn authorize(cx: &Context, action: i8, topic: &str) -> Result<(), Refusal> {
     let (operation, resource, error, needed) = match action {
-        VERIFY | COMPARE | COMPARE_BUCKET => (
+        FIND_LOST | VERIFY | COMPARE | COMPARE_BUCKET => (
             Operation::Alter,
             Resource::topic(topic),
             ErrorCode::TopicAuthorizationFailed,
             "ALTER on the topic",
         ),
-        DISCARD | DISCARD_FORCED => (
+        DISCARD | DISCARD_FORCED | DISCARD_LOST | DISCARD_LOST_FORCED => (
             Operation::Delete,
             Resource::topic(topic),
             ErrorCode::TopicAuthorizationFailed,
@@ -112,6 +113,9 @@ async fn serve(
         }
         action @ (DIGEST | LIST_BATCHES | LIST_RECORDS) => {
             summarize(&partition, action, offsets).await.map_err(failed)
+        }
+        action @ (FIND_LOST | DISCARD_LOST | DISCARD_LOST_FORCED) => {
+            super::lost_objects::serve(broker, &partition, action, offsets).await
         }
         action => discard(broker, partition, Discard { offsets, is_forced: action == DISCARD_FORCED }).await,
     }

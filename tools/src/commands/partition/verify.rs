@@ -245,7 +245,7 @@ pub(super) async fn discard(client: &Client, args: &DiscardDamagedArgs) -> Resul
         for (replica, mut verified) in verify_replicas(client, partition, &[]).await {
             damaged_before += count(&verified);
             is_complete &= verified.failure.is_none();
-            if args.execute {
+            if args.execute && args.object.is_none() {
                 for range in std::mem::take(&mut verified.damage) {
                     let ranges = discard_range(replica, action, range, &mut output).await;
                     verified.damage.extend(ranges);
@@ -254,6 +254,9 @@ pub(super) async fn discard(client: &Client, args: &DiscardDamagedArgs) -> Resul
             damaged_after += count(&verified);
             replica.report(&mut output, &verified);
         }
+        let lost = super::lost_objects::discard(client, partition, args, &mut output).await;
+        (damaged_before, damaged_after) = (damaged_before + lost.before, damaged_after + lost.after);
+        is_complete &= lost.is_complete;
     }
     output.note(match (damaged_before, damaged_after) {
         (0, _) if is_complete => "found no damaged records to discard",
