@@ -30,6 +30,8 @@ const SCHEMES: [(&[&str], Option<u16>); 8] = [
 pub struct AllowedDestinations {
     prefixes: Vec<Url>,
     allows_loopback: bool,
+    /// For granted credentials: the endpoints that the operator has set in their file.
+    granted_endpoints: Option<Vec<Url>>,
 }
 
 impl AllowedDestinations {
@@ -59,6 +61,43 @@ impl AllowedDestinations {
             Err(format!("the destination {url} is not allowed: an operator must add it to {SETTING}"))
         }
     }
+
+    /// Makes this the list of granted credentials, whose file sets these endpoints.
+    pub(crate) fn of_grant<'a>(self, endpoints: impl Iterator<Item = &'a str>) -> AllowedDestinations {
+        let endpoints = endpoints.filter_map(|text| Url::parse(text.trim()).ok());
+        AllowedDestinations { granted_endpoints: Some(endpoints.collect()), ..self }
+    }
+
+    /// Like `check`, for the endpoint of an object store. The client appends the bucket and the key to it. If the
+    /// endpoint names a bucket itself, they become a key in that bucket.
+    pub fn check_endpoint(&self, url: &str) -> Result<(), String> {
+        self.check(url)?;
+        let url = Url::parse(url).map_err(|why| format!("the URL {why}"))?;
+        if self.granted_endpoints.as_ref().is_some_and(|endpoints| endpoints.contains(&url)) {
+            return Ok(());
+        }
+        if !url.segments.is_empty() && !self.prefixes.contains(&url) {
+            return Err(format!(
+                "the endpoint {url} is not allowed, because it has a path, which can select another bucket: remove \
+                 the path, or an operator must add exactly this URL to {SETTING} and to the granted destinations"
+            ));
+        }
+        match self.partly_allowed_bucket(&url.host).filter(|_| self.granted_endpoints.is_some()) {
+            None => Ok(()),
+            Some(bucket) => Err(format!(
+                "the endpoint {url} is not allowed, because its host can select the bucket {bucket}: remove the \
+                 bucket from the host, or an operator must set the endpoint in the file of the credentials"
+            )),
+        }
+    }
+
+    /// The bucket with whose name a host starts, if the list allows only some of its keys.
+    fn partly_allowed_bucket(&self, host: &str) -> Option<&str> {
+        let buckets = || self.prefixes.iter().filter(|it| ["s3", "gs"].contains(&it.scheme));
+        let is_whole = |bucket: &Url| buckets().any(|it| it.segments.is_empty() && it.contains(bucket));
+        let is_named = |bucket: &Url| host.starts_with(&format!("{}.", bucket.host.to_ascii_lowercase()));
+        buckets().find(|it| is_named(it) && !is_whole(it)).map(|it| it.host.as_str())
+    }
 }
 
 /// Turns `opensearch+https://host` into `https://host`.
@@ -67,7 +106,7 @@ pub fn without_kind(url: &str) -> &str {
     url.split_once('+').filter(|(kind, _)| is_kind(kind)).map_or(url, |(_, rest)| rest)
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Url {
     scheme: &'static str,
     /// A server in lower case, or a bucket. Empty for a directory.
@@ -278,6 +317,17 @@ mod tests {
         {
             let why = AllowedDestinations::parse(&["s3://a", entry]).unwrap_err();
             assert!(why.starts_with("entry 2 of weir.delivery.allowed.destinations "), "{why}");
+        }
+    }
+
+    #[test]
+    fn an_endpoint_with_a_path_must_equal_an_entry() {
+        let list = AllowedDestinations::parse(&["http://store/", "https://proxy/s3/", LOOPBACK]).unwrap();
+        for url in ["http://store", "http://STORE:80/", "https://proxy/s3", "http://127.0.0.1:9"] {
+            assert_eq!(list.check_endpoint(url), Ok(()), "{url}");
+        }
+        for url in ["http://store/a", "https://proxy/s3/a", "https://proxy", "http://127.0.0.1:9/a"] {
+            assert!(list.check_endpoint(url).is_err(), "{url}");
         }
     }
 }

@@ -4,6 +4,7 @@
 //! names, and no metadata service. Apart from the public endpoints of the clouds, it reaches only allowed URLs.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -51,15 +52,24 @@ const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Fails for a URL that the operator does not allow.
 type Check<'a> = &'a dyn Fn(&str) -> Result<(), String>;
 
-/// Opens a store with only `credentials`, whose names are those of the clouds' variables. `check` must fail for a URL
-/// that the operator does not allow. It sends no request and does not access a `file://` directory.
+/// The operator's rules for where a delivery may send requests.
+#[derive(Clone, Copy)]
+pub struct DeliveryChecks<'a> {
+    pub url: Check<'a>,
+    /// For a URL to which the client appends the bucket. It must also fail if that URL can select another bucket.
+    pub endpoint: Check<'a>,
+}
+
+/// Opens a store with only `credentials`, whose names are those of the clouds' variables. It sends no request and does
+/// not access a `file://` directory.
 pub fn open_for_delivery(
     url: &str,
     credentials: &BTreeMap<String, String>,
-    check: Check<'_>,
+    checks: DeliveryChecks<'_>,
     takes_weak: bool,
     host: &Host,
 ) -> Result<Bucket, String> {
+    let check = checks.url;
     check(url)?;
     if let Some(name) = credentials.keys().find(|name| VARIABLES.iter().all(|(known, _)| known != name)) {
         return Err(format!("a delivery cannot use {name:?} for an object store"));
@@ -82,7 +92,7 @@ pub fn open_for_delivery(
         };
         let variables: Variables = credentials.clone().into_iter().collect();
         let endpoint = variables.get(endpoint_variable).unwrap_or_default().to_owned();
-        check_servers(&location, &endpoint, &variables, check)?;
+        check_servers(&location, &endpoint, &variables, checks)?;
         let settings = StoreSettings { url: url.clone(), endpoint, ..Default::default() };
         crate::store(&settings, takes_weak, variables, Caller::Delivery, Budget::default(), host)
     };
@@ -104,7 +114,7 @@ fn check_servers(
     location: &BucketLocation,
     endpoint: &str,
     variables: &Variables,
-    check: Check<'_>,
+    checks: DeliveryChecks<'_>,
 ) -> Result<(), String> {
     let is_label = |text: &str| is_name(text) && !text.contains('.');
     for name in ["AWS_REGION", AZURE_ACCOUNT] {
@@ -118,27 +128,39 @@ fn check_servers(
     let mut servers = Vec::new();
     if !endpoint.is_empty() {
         let source = "weir.remote.storage.endpoint";
-        let mut server = Endpoint::parse(endpoint, source)?.to_string();
-        if location.service == Service::S3
-            && variables.get("AWS_VIRTUAL_HOSTED_STYLE_REQUEST") == Some("true")
-        {
+        let parsed = Endpoint::parse(endpoint, source)?;
+        let mut server = parsed.to_string();
+        let has_bucket_in_host = location.service == Service::S3
+            && variables.get("AWS_VIRTUAL_HOSTED_STYLE_REQUEST") == Some("true");
+        if has_bucket_in_host {
             server = server.replacen("://", &format!("://{}.", location.bucket), 1);
         }
-        servers.push((source, server));
+        let names_no_other_bucket = has_bucket_in_host && parsed.path().is_empty()
+            || location.service == Service::Azure && is_account_of_emulator(&parsed);
+        servers.push((source, server, if names_no_other_bucket { checks.url } else { checks.endpoint }));
     } else if let (Service::Azure, Some(account)) = (location.service, variables.get(AZURE_ACCOUNT)) {
         // Unlike a bucket, a container has a name that is unique only within its account.
-        servers.push((AZURE_ACCOUNT, format!("https://{account}.blob.core.windows.net")));
+        servers.push((AZURE_ACCOUNT, format!("https://{account}.blob.core.windows.net"), checks.url));
     }
     if let Some(authority) = variables.get(AZURE_AUTHORITY) {
-        servers.push((AZURE_AUTHORITY, Endpoint::parse(authority, AZURE_AUTHORITY)?.to_string()));
+        let authority = Endpoint::parse(authority, AZURE_AUTHORITY)?.to_string();
+        servers.push((AZURE_AUTHORITY, authority, checks.endpoint));
     }
     if let Some(key) = variables.get(GOOGLE_KEY) {
         let key: serde_json::Value = serde_json::from_str(key).unwrap_or_default();
-        let urls = ["token_uri", "gcs_base_url"].into_iter().filter_map(|field| key[field].as_str());
-        servers
-            .extend(urls.filter(|url| !GOOGLE_TOKEN_URLS.contains(url)).map(|url| (GOOGLE_KEY, url.into())));
+        for (field, check) in [("token_uri", checks.url), ("gcs_base_url", checks.endpoint)] {
+            let url = key[field].as_str().filter(|url| !GOOGLE_TOKEN_URLS.contains(url));
+            servers.extend(url.map(|url| (GOOGLE_KEY, url.to_owned(), check)));
+        }
     }
-    servers.iter().try_for_each(|(source, url)| check(url).map_err(|why| format!("{source}: {why}")))
+    servers.iter().try_for_each(|(source, url, check)| check(url).map_err(|why| format!("{source}: {why}")))
+}
+
+/// On a loopback address, Azure's emulator takes the first part of the path as the account, and not as a container.
+fn is_account_of_emulator(endpoint: &Endpoint) -> bool {
+    let address = endpoint.host().trim_matches(['[', ']']).parse::<IpAddr>();
+    let is_local = endpoint.host() == "localhost" || address.is_ok_and(|address| address.is_loopback());
+    is_local && !endpoint.path().contains(['/', '%'])
 }
 
 /// Puts the settings of a delivery into the errors of a store, which name those of a broker.

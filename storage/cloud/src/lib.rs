@@ -31,7 +31,7 @@ use host::Host;
 pub use crate::aws_identity::AwsIdentity;
 use crate::budget::Budget;
 use crate::client::Inputs;
-pub use crate::delivery::open_for_delivery;
+pub use crate::delivery::{DeliveryChecks, open_for_delivery};
 use crate::directory::Directory;
 use crate::location::Location;
 use crate::remote::Remote;

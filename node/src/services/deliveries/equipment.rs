@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bucket::Bucket;
-use cloud::StoreSettings;
+use cloud::{DeliveryChecks, StoreSettings};
 use delivery::service::{Equipment, StoreRequest};
 use gateway::{Bootstrap, Links};
 use host::Host;
@@ -67,7 +67,8 @@ fn open_store(request: &StoreRequest<'_>, takes_weak: bool, host: &Host) -> Resu
     let has_others = credentials.keys().any(|name| name != "AWS_REGION" && !is_encryption(name));
     if !has_node_credentials || has_others || url.get(..5).is_some_and(|it| it.eq_ignore_ascii_case("file:"))
     {
-        return cloud::open_for_delivery(url, credentials, &check, takes_weak, host);
+        let checks = DeliveryChecks { url: &check, endpoint: &|url| allowed.check_endpoint(url) };
+        return cloud::open_for_delivery(url, credentials, checks, takes_weak, host);
     }
     check(url)?;
     if credentials.keys().any(is_encryption) {

@@ -10,6 +10,8 @@ use wire::Principal;
 use crate::allowed::{AllowedDestinations, LOOPBACK};
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
+const ENDPOINTS: [&str; 4] =
+    ["aws.endpoint.url", "google.base.url", "azure.storage.endpoint", "azure.authority.host"];
 
 /// Not `Debug`, because it contains secrets.
 #[derive(Clone, PartialEq, Eq)]
@@ -88,7 +90,9 @@ impl Grant {
         {
             outer.check(prefix).map_err(|why| format!("the granted credentials are unusable: {why}"))?;
         }
-        AllowedDestinations::parse(&self.destinations.iter().map(String::as_str).collect::<Vec<_>>())
+        let own =
+            AllowedDestinations::parse(&self.destinations.iter().map(String::as_str).collect::<Vec<_>>())?;
+        Ok(own.of_grant(ENDPOINTS.iter().filter_map(|name| self.settings.get(*name)).map(String::as_str)))
     }
 }
 
@@ -118,5 +122,20 @@ mod tests {
     fn a_file_without_users_or_destinations_grants_nothing() {
         assert_eq!(parse("users=*", "User:a").err().unwrap(), "it lacks the setting destinations");
         assert_eq!(parse("destinations=s3://a", "User:a").err().unwrap(), "it lacks the setting users");
+    }
+
+    #[test]
+    fn only_the_file_can_set_an_endpoint_that_may_select_a_bucket() {
+        let list =
+            ["s3://lake/events/", "s3://whole", "http://lake.store", "http://whole.store", "http://store"];
+        let accepts = |endpoint: &str, more: &str| {
+            let grant = parse(&format!("users=*\ndestinations={}\n{more}", list.join(",")), "User:a");
+            grant.unwrap().unwrap().allowed(&list).unwrap().check_endpoint(endpoint).is_ok()
+        };
+        for endpoint in ["http://lake.store", "http://store/path"] {
+            assert!(!accepts(endpoint, ""), "{endpoint}");
+            assert!(accepts(endpoint, &format!("aws.endpoint.url={endpoint}/")), "{endpoint}");
+        }
+        assert!(accepts("http://store", "") && accepts("http://whole.store", ""));
     }
 }

@@ -96,7 +96,11 @@ impl Lake {
         let (host, allowed) = (context.host.clone(), Arc::clone(&context.allowed));
         context.open_bucket = Arc::new(move |url, credentials| {
             assert!(credentials["AWS_ENDPOINT_URL"].starts_with("http://127.0.0.1:"));
-            cloud::open_for_delivery(url, credentials, &|url| allowed.check(url), false, &host)
+            let checks = cloud::DeliveryChecks {
+                url: &|url| allowed.check(url),
+                endpoint: &|url| allowed.check_endpoint(url),
+            };
+            cloud::open_for_delivery(url, credentials, checks, false, &host)
         });
         Lake { catalog, endpoint, context, spark, results, _servers: [server, store], _directory: directory }
     }

@@ -31,7 +31,11 @@ fn real(allowed: &[&str]) -> Context {
     let context = context(allowed);
     let (allowed, host) = (Arc::clone(&context.allowed), context.host.clone());
     let open = move |url: &str, credentials: &BTreeMap<String, String>| {
-        cloud::open_for_delivery(url, credentials, &|url| allowed.check(url), false, &host)
+        let checks = cloud::DeliveryChecks {
+            url: &|url| allowed.check(url),
+            endpoint: &|url| allowed.check_endpoint(url),
+        };
+        cloud::open_for_delivery(url, credentials, checks, false, &host)
     };
     Context { open_bucket: Arc::new(open), ..context }
 }
@@ -194,6 +198,35 @@ async fn a_store_needs_its_own_credentials_and_allowed_servers() {
         let why = (context.open_bucket)(url, &[(name.to_owned(), value.to_owned())].into()).unwrap_err();
         assert!(why.contains(expected), "{name}: {why}");
     }
+}
+
+#[tokio::test]
+async fn the_path_of_an_endpoint_cannot_select_another_bucket() {
+    let stores = ["s3://lake/events/", "gs://lake/events/", "az://lake/events/"];
+    let context =
+        real(&[&stores[..], &["http://store.test/", "http://lake.store.test/", "loopback"]].concat());
+    let refusal = |url: &str, settings: &[(&str, &str)]| {
+        let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        (context.open_bucket)(url, &settings.collect()).err().unwrap_or_default()
+    };
+    let other = "http://store.test/payroll";
+    let key = format!(r#"{{"gcs_base_url":"{other}"}}"#);
+    for (url, settings) in [
+        (stores[0], &[("AWS_ENDPOINT_URL", other)][..]),
+        (stores[0], &[("AWS_ENDPOINT_URL", "http://127.0.0.1:1/payroll")]),
+        (stores[0], &[("AWS_ENDPOINT_URL", other), ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true")]),
+        (stores[1], &[("GOOGLE_BASE_URL", other)]),
+        (stores[1], &[("GOOGLE_SERVICE_ACCOUNT_KEY", &key)]),
+        (stores[2], &[("AZURE_STORAGE_ENDPOINT", other)]),
+        (stores[2], &[("AZURE_STORAGE_ENDPOINT", "http://127.0.0.1:1/account/payroll")]),
+        (stores[2], &[("AZURE_AUTHORITY_HOST", other)]),
+    ] {
+        let why = refusal(url, settings);
+        assert!(why.contains("has a path"), "{settings:?}: {why}");
+    }
+    let emulator =
+        [("AZURE_STORAGE_ENDPOINT", "http://127.0.0.1:1/account"), ("AZURE_STORAGE_ACCOUNT_KEY", "eHh4")];
+    assert_eq!(refusal(stores[2], &emulator), "");
 }
 
 #[tokio::test]
