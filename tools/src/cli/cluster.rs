@@ -46,6 +46,8 @@ pub enum ClusterCommand {
     /// Estimate the brokers, CPU, memory, storage and cost that a load needs
     Size(Box<ClusterSizeArgs>),
     /// Export the metadata log in Kafka's file format, for `kafka-dump-log --cluster-metadata-decoder`
+    ///
+    /// Secrets are hidden in the export, and only the owner of the files can read them.
     DumpMetadata {
         /// Output directory; created if it does not exist
         directory: PathBuf,

@@ -7,14 +7,19 @@
 //!
 //! `kafka-dump-log --cluster-metadata-decoder` reads both files. It cannot read Weir's own metadata log, which is
 //! stored in RocksDB.
+//!
+//! **Invariant:** the files contain no secret (`dump_metadata/secrets.rs`), and only their owner can read them.
 
+mod secrets;
+
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use admin::client::{Client, to_message};
 use admin::quorum::describe_quorum;
 use bytes::Bytes;
-use host::{Fs, OpenMode};
 use protocol::batch::batches;
 use wire::client::{MetadataFetched, MetadataLog, MetadataLogError};
 
@@ -39,11 +44,23 @@ pub(super) async fn run(
         files.push((format!("{end_offset:020}-{epoch:010}.checkpoint"), bytes, 0, end_offset));
     }
     files.push((format!("{:020}.log", read.first), read.records.into(), read.first, read.next));
+    let mut hidden = secrets::Hidden::default();
     for (name, bytes, first, next) in files {
         let path = directory.join(&name);
-        let size = bytes.len();
-        write(client, &directory, &path, bytes).await?;
-        output.row(vec![path.display().to_string().into(), size.into(), first.into(), next.into()]);
+        let bytes =
+            secrets::hide(bytes, &mut hidden).map_err(|e| format!("the metadata log cannot be read: {e}"))?;
+        write(&directory, &path, &bytes).map_err(|e| format!("{} cannot be written: {e}", path.display()))?;
+        output.row(vec![path.display().to_string().into(), bytes.len().into(), first.into(), next.into()]);
+    }
+    if hidden.secrets > 0 {
+        output.note(format!("Records whose secrets are hidden in the export: {}.", hidden.secrets));
+    }
+    if hidden.unknown > 0 {
+        output.note(format!(
+            "Records that this release cannot read, and has replaced because they may contain secrets: {}. Use the \
+             release of the controllers to export them.",
+            hidden.unknown
+        ));
     }
     Ok(output)
 }
@@ -113,15 +130,11 @@ fn explain(address: &str, error: MetadataLogError) -> String {
     }
 }
 
-async fn write(client: &Client, directory: &Path, path: &Path, bytes: Bytes) -> Result<(), String> {
-    let (dir, file) = (directory.to_owned(), path.to_owned());
-    let job = move |fs: &Fs| {
-        fs.create_dir_all(&dir)?;
-        let file = fs.open(&file, OpenMode::Create)?;
-        file.set_len(0)?;
-        file.write_all_at(&bytes, 0)
-    };
-    let done = client.host.disk(directory).run(job).await;
-    let done = done.map_err(|_| format!("{}: the disk is unavailable", directory.display()))?;
-    done.map_err(|e| format!("{} cannot be written: {e}", path.display()))
+/// Replaces an existing file, which would keep its permissions.
+#[allow(clippy::disallowed_methods, clippy::disallowed_types)] // `host` cannot set permissions, and this is not simulated.
+fn write(directory: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+    std::fs::create_dir_all(directory)?;
+    // If the file stays, the next call fails.
+    let _ = std::fs::remove_file(path);
+    std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?.write_all(bytes)
 }
