@@ -246,10 +246,11 @@ pub(super) fn length_and_magic(bytes: &[u8]) -> Result<(i32, i8), BatchError> {
     Ok((i32::from_be_bytes([a, b, c, d]), magic as i8))
 }
 
-/// Kafka's sequence arithmetic: numbers run from 0 to 2^31-1 and then from 0 again.
+/// Kafka's sequence arithmetic: numbers run from 0 to 2^31-1 and then from 0 again. The increment may be negative.
 pub fn add_sequence(sequence: i32, increment: i32) -> i32 {
-    let sum = i64::from(sequence) + i64::from(increment);
-    if sum > i64::from(i32::MAX) { (sum - i64::from(i32::MAX) - 1) as i32 } else { sum as i32 }
+    let sum = sequence.wrapping_add(increment);
+    // `NO_SEQUENCE` is outside of that cycle.
+    if sequence < 0 { sum } else { sum & i32::MAX }
 }
 
 fn array_at<const N: usize>(bytes: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {

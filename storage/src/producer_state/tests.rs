@@ -62,6 +62,15 @@ fn sequences_wrap_after_the_largest_int() {
 }
 
 #[test]
+fn a_retry_of_a_batch_in_which_the_sequence_wraps_is_a_duplicate() {
+    for first in [i32::MAX - 98, i32::MAX - 49, i32::MAX] {
+        let (mut state, across) = (ProducerState::default(), batch(0, first, 100, 7));
+        state.apply(&across);
+        assert!(matches!(state.decide(&across), Ok(Verdict::Duplicate { first_offset: 7, .. })), "{first}");
+    }
+}
+
+#[test]
 fn an_older_epoch_is_fenced_and_a_newer_one_begins_at_zero() {
     let mut state = ProducerState::default();
     state.apply(&batch(3, 0, 1, 0));
