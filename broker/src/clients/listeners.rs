@@ -9,12 +9,12 @@ use host::{Host, SocketOptions};
 use metadata::Image;
 use metadata::config_layers::ConfigLayers;
 use metadata::quotas::IP;
-use protocol::bounds;
 use protocol::config::{Configs, SecurityProtocol, Value};
+use protocol::{Str, bounds};
 use security::NodeSecurity;
 use wire::{
-    AddressRates, Bound, ConnectionLimits, ConnectionQuotas, FrameBudget, RequestTimeQuotas, Server,
-    ServerConfig,
+    AddressRates, Bound, ConnectionLimits, ConnectionQuotas, FrameBudget, ListenerLimits, RequestTimeQuotas,
+    Server, ServerConfig,
 };
 
 use crate::metrics::Watcher;
@@ -101,7 +101,34 @@ pub(crate) fn limits(image: &Image, server: &Configs, node_id: i32) -> Connectio
         overrides: overrides(&configs.value("max.connections.per.ip.overrides").to_string()),
         created_per_second_max: u32::try_from(created).ok().filter(|rate| *rate < i32::MAX as u32),
         created_by_address: address_rates(image),
+        by_listener: listener_limits(&configs, server),
     }
+}
+
+/// The limits of the listeners that have their own, by their name in upper case.
+fn listener_limits(configs: &ConfigLayers<'_>, server: &Configs) -> BTreeMap<Str, ListenerLimits> {
+    let dynamic = [configs.cluster_default(), configs.own()].into_iter().flatten().flatten();
+    let dynamic = dynamic.map(|(name, value)| (name.to_string(), value.to_string()));
+    let of_file = server.of_listeners().map(|(name, value)| (name.to_string(), value.to_string()));
+    let mut limits: BTreeMap<Str, ListenerLimits> = BTreeMap::new();
+    // A later layer overrides an earlier one.
+    for (name, value) in of_file.chain(dynamic) {
+        let prefixed = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+        let (Some((listener, setting)), Ok(number)) = (prefixed, value.trim().parse::<u32>()) else {
+            continue;
+        };
+        if listener != listener.to_ascii_lowercase() {
+            continue;
+        }
+        let number = Some(number).filter(|number| *number < i32::MAX as u32);
+        let own = limits.entry(Str::from(listener.to_ascii_uppercase())).or_default();
+        match setting {
+            "max.connections" => own.connections_max = number,
+            "max.connection.creation.rate" => own.created_per_second_max = number,
+            _ => {}
+        }
+    }
+    limits
 }
 
 /// The quotas `connection_creation_rate`, by address.

@@ -407,6 +407,28 @@ fn limits_on_connections_change_while_it_runs() {
 }
 
 #[test]
+fn a_listener_has_its_own_limit_of_connections() {
+    const LIMIT: &str = "listener.name.public.max.connections";
+    let listeners = ("listeners", "PUBLIC://broker:0,PLAINTEXT://broker:1234");
+    let protocols =
+        ("listener.security.protocol.map", "PUBLIC:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT");
+    with_broker(&[listeners, protocols, (LIMIT, "1")], async |rig: Rig| {
+        rig.topic("t", &[1], &[]).await;
+        let request = produce_request("t", 1, batch(&["a"]).to_bytes());
+        let is_served = async |connection: &Connection| {
+            rig.host.clock().timeout(Duration::from_secs(5), connection.call(9, &request)).await.is_ok()
+        };
+        let (first, second) = (rig.connect().await, rig.connect().await);
+        assert!(is_served(&first).await && !is_served(&second).await);
+        let stream = rig.host.net().connect("broker:1234").await.unwrap();
+        let other = Connection::start(&rig.host, stream, "broker", ConnectionOptions::default());
+        assert!(is_served(&other).await, "another listener");
+        rig.set_of_all_brokers(LIMIT, "2");
+        assert!(is_served(&second).await);
+    });
+}
+
+#[test]
 fn a_log_dir_is_remembered_for_a_partition_that_is_on_other_brokers() {
     with_broker(&[("log.dirs", "/data,/other")], async |rig: Rig| {
         rig.controller.create_topic("t", 1, &[2], &[]);

@@ -17,6 +17,8 @@ const OF_SASL: [&str; 3] =
 /// The settings that each mechanism may override. OAUTHBEARER also has `sasl.oauthbearer.*`.
 const OF_MECHANISMS: [&str; 3] =
     ["connections.max.reauth.ms", "sasl.jaas.config", "sasl.server.callback.handler.class"];
+/// The limits that a listener of a broker may have in addition to those of all listeners.
+const OF_CONNECTIONS: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 /// These can only name the built-in behaviour, so their place does not matter.
 const BUILT_IN: [&str; 2] = ["principal.builder.class", "security.providers"];
 /// Kafka can change these while it runs.
@@ -127,6 +129,8 @@ impl Listener {
 
 struct Node {
     listeners: Vec<Listener>,
+    /// The names of those that serve the Kafka protocol for the broker, in lower case.
+    of_broker: Vec<String>,
     is_broker: bool,
 }
 
@@ -155,6 +159,11 @@ impl Node {
         let protocol = |name: &str| map.as_ref()?.of(&name.to_ascii_uppercase()).ok();
         let mut listeners: Vec<Listener> =
             names.map(|name| listener(name, protocol(name).unwrap_or(SecurityProtocol::Plaintext))).collect();
+        let is_of_controller = |name: &String| {
+            text("controller.listener.names").split(',').any(|it| it.trim().eq_ignore_ascii_case(name))
+        };
+        let of_broker =
+            listeners.iter().map(|it| it.name.clone()).filter(|name| !is_of_controller(name)).collect();
         let has_https = text("weir.http.security.protocol").eq_ignore_ascii_case("SSL")
             || text("weir.console.tls.enable").eq_ignore_ascii_case("true");
         let of_http = |has_tls| if has_tls { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext };
@@ -164,7 +173,7 @@ impl Node {
         {
             listeners.push(listener(name, of_http(text(setting).eq_ignore_ascii_case("SSL"))));
         }
-        Node { listeners, is_broker: text("process.roles").contains("broker") }
+        Node { listeners, of_broker, is_broker: text("process.roles").contains("broker") }
     }
 
     fn why_unread(&self, full_name: &str) -> Option<String> {
@@ -197,6 +206,8 @@ impl Node {
         match is_of_security {
             true => listener.why_unread(&name),
             false if BUILT_IN.contains(&setting) => None,
+            false if OF_CONNECTIONS.contains(&setting) => (!self.of_broker.contains(&listener.name))
+                .then(|| "only the listeners of a broker for the Kafka protocol have this limit".to_owned()),
             false => Some(format!("it cannot be set for one listener; set {setting} for all")),
         }
     }
@@ -253,6 +264,8 @@ mod tests {
             "listener.name.controller.scram-sha-512.sasl.jaas.config",
             "ssl.keystore.location",
             "max.connections",
+            "listener.name.ext.max.connections",
+            "listener.name.open.max.connection.creation.rate",
         ];
         assert_eq!(unread_settings(&properties(&read.map(|name| (name, "1")))), [""; 0]);
     }
@@ -269,7 +282,9 @@ mod tests {
             ("listener.name.ext.plain.sasl.oauthbearer.expected.issuer", "prefix \"plain.\""),
             ("listener.name.ext.oauthbearer.ssl.client.auth", "prefix \"oauthbearer.\""),
             ("listener.name.ext.oauthbearer.sasl.login.callback.handler.class", "no effect"),
-            ("listener.name.ext.max.connections", "set max.connections for all"),
+            ("listener.name.ext.max.connections.per.ip", "set max.connections.per.ip for all"),
+            ("listener.name.controller.max.connections", "only the listeners of a broker"),
+            ("listener.name.http.max.connections", "only the listeners of a broker"),
             ("ssl.client.auth", "listener.name.<listener>.ssl.client.auth"),
             ("plain.sasl.jaas.config", "listener.name.<listener>.plain.sasl.jaas.config"),
             ("gssapi.sasl.jaas.config", "uses GSSAPI"),

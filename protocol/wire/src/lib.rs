@@ -30,7 +30,7 @@ pub use budget::FrameBudget;
 pub use context::{AllowAll, Authorizer, Context, ListenerInfo, Peer};
 pub use envelope::EnvelopeSender;
 pub use frame::FrameError;
-pub use quotas::{AddressRates, ConnectionLimits, ConnectionQuotas};
+pub use quotas::{AddressRates, ConnectionLimits, ConnectionQuotas, ListenerLimits};
 pub use reply::{Body, Encoded, EncodedReply, Reply};
 // The types that handlers use with `Context`.
 pub use protocol::access::{Operation, Principal, Resource, ResourceType};

@@ -6,6 +6,8 @@
 //!     above the creation rate       the next one is accepted later
 //!     above the address's rate      accepted, and served after a delay
 //!
+//! A listener can have its own number and rate, which apply in addition (KIP-402, KIP-612).
+//!
 //! Limits may change at any time. Lowering a limit does not close existing connections.
 
 use std::collections::BTreeMap;
@@ -14,6 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use host::Instant;
+use protocol::Str;
 use tokio::sync::Notify;
 
 /// The maximum interval between two connections of an address, however low its rate is.
@@ -35,6 +38,17 @@ pub struct ConnectionLimits {
     /// `max.connection.creation.rate`: new connections per second on all listeners. None is unlimited.
     pub created_per_second_max: Option<u32>,
     pub created_by_address: AddressRates,
+    /// By the name of the listener.
+    pub by_listener: BTreeMap<Str, ListenerLimits>,
+}
+
+/// The settings with the prefix `listener.name.NAME.`. None is unlimited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ListenerLimits {
+    /// `max.connections`
+    pub connections_max: Option<u32>,
+    /// `max.connection.creation.rate`
+    pub created_per_second_max: Option<u32>,
 }
 
 /// The `connection_creation_rate` quotas: new connections per second from one address.
@@ -54,6 +68,7 @@ impl Default for ConnectionLimits {
             overrides: BTreeMap::new(),
             created_per_second_max: None,
             created_by_address: AddressRates::default(),
+            by_listener: BTreeMap::new(),
         }
     }
 }
@@ -75,6 +90,32 @@ struct State {
     paced: Instant,
     /// Like `paced`, for each address with a quota.
     paced_by_ip: BTreeMap<IpAddr, Instant>,
+    by_listener: BTreeMap<Str, ListenerState>,
+}
+
+/// Like the fields of `State`, for one listener.
+#[derive(Debug, Default)]
+struct ListenerState {
+    count: usize,
+    paced: Instant,
+}
+
+impl State {
+    fn of_listener(&mut self, name: &Str) -> (ListenerLimits, &mut ListenerState) {
+        let limits = self.limits.by_listener.get(name).copied().unwrap_or_default();
+        (limits, self.by_listener.entry(name.clone()).or_default())
+    }
+}
+
+/// Records a new connection in `paced`, and returns the delay before the next one.
+fn delay(paced: &mut Instant, per_second_max: Option<u32>, now: Instant) -> Duration {
+    let Some(per_second) = per_second_max else { return Duration::ZERO };
+    let Some(apart) = Duration::from_secs(1).checked_div(per_second) else {
+        // The rate is 0. Kafka then accepts no connections until the limit changes.
+        return Duration::from_secs(1);
+    };
+    *paced = (*paced).max(now) + apart;
+    (*paced - now).saturating_sub(Duration::from_secs(1))
 }
 
 impl ConnectionQuotas {
@@ -98,26 +139,26 @@ impl ConnectionQuotas {
         self.lock().count
     }
 
-    /// Waits until another connection may be accepted. Cancellation is safe: nothing is counted before it returns.
-    pub(crate) async fn slot(self: &Arc<Self>) -> Slot {
+    /// Waits until a listener may accept another connection. Only its own limit applies to a protected listener, because
+    /// clients must not keep brokers from reaching each other.
+    ///
+    /// Cancellation is safe: nothing is counted before it returns.
+    pub(crate) async fn slot(self: &Arc<Self>, listener: &Str, is_protected: bool) -> Slot {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
             changed.as_mut().enable();
             {
                 let mut state = self.lock();
-                if state.count < state.limits.connections_max {
+                let has_room = is_protected || state.count < state.limits.connections_max;
+                let (limits, own) = state.of_listener(listener);
+                if has_room && limits.connections_max.is_none_or(|max| own.count < max as usize) {
+                    own.count += 1;
                     state.count += 1;
-                    return Slot { quotas: Arc::clone(self) };
+                    return Slot { quotas: Arc::clone(self), listener: listener.clone() };
                 }
             }
             changed.await;
         }
-    }
-
-    /// Takes a slot regardless of the limit, because brokers must always be able to reach each other.
-    pub(crate) fn slot_at_once(self: &Arc<Self>) -> Slot {
-        self.lock().count += 1;
-        Slot { quotas: Arc::clone(self) }
     }
 
     /// Counts an accepted connection; None if its address has too many.
@@ -137,15 +178,11 @@ impl ConnectionQuotas {
     }
 
     /// Records a new connection and returns the delay before the next accept. Allows a burst of one second's quota.
-    pub(crate) fn pace(&self, now: Instant) -> Duration {
-        let mut state = self.lock();
-        let Some(per_second) = state.limits.created_per_second_max else { return Duration::ZERO };
-        let Some(apart) = Duration::from_secs(1).checked_div(per_second) else {
-            // The rate is 0. Kafka then accepts no connections until the limit changes.
-            return Duration::from_secs(1);
-        };
-        state.paced = state.paced.max(now) + apart;
-        (state.paced - now).saturating_sub(Duration::from_secs(1))
+    pub(crate) fn pace(&self, listener: &Str, now: Instant) -> Duration {
+        let state = &mut *self.lock();
+        let of_all = delay(&mut state.paced, state.limits.created_per_second_max, now);
+        let (limits, own) = state.of_listener(listener);
+        of_all.max(delay(&mut own.paced, limits.created_per_second_max, now))
     }
 
     /// Records a new connection from an address and returns its delay, or None if the delay would be too long.
@@ -176,11 +213,15 @@ impl ConnectionQuotas {
 #[derive(Debug)]
 pub(crate) struct Slot {
     quotas: Arc<ConnectionQuotas>,
+    listener: Str,
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.quotas.lock().count -= 1;
+        let mut state = self.quotas.lock();
+        state.count -= 1;
+        state.of_listener(&self.listener).1.count -= 1;
+        drop(state);
         self.quotas.changed.notify_waiters();
     }
 }
@@ -212,11 +253,11 @@ mod tests {
         let limits = ConnectionLimits { created_per_second_max: Some(10), ..ConnectionLimits::default() };
         let quotas = ConnectionQuotas::new(limits);
         let now = Instant::from_start(Duration::from_secs(100));
-        let waits: Vec<u128> = (0..12).map(|_| quotas.pace(now).as_millis()).collect();
+        let waits: Vec<u128> = (0..12).map(|_| quotas.pace(&Str::default(), now).as_millis()).collect();
         assert_eq!(waits, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 100, 200]);
-        assert_eq!(quotas.pace(now + Duration::from_secs(60)), Duration::ZERO);
+        assert_eq!(quotas.pace(&Str::default(), now + Duration::from_secs(60)), Duration::ZERO);
         quotas.set_limits(ConnectionLimits::default());
-        assert_eq!(quotas.pace(now), Duration::ZERO);
+        assert_eq!(quotas.pace(&Str::default(), now), Duration::ZERO);
     }
 
     #[test]
@@ -239,5 +280,15 @@ mod tests {
         let (ip, now) = (IpAddr::from([10, 0, 0, 1]), Instant::from_start(Duration::from_secs(100)));
         let is_in = |later| quotas.pace_address(ip, now + Duration::from_secs(later)).is_some();
         assert_eq!([0, 0, 30, 60].map(is_in), [true, false, false, true]);
+    }
+
+    #[test]
+    fn the_rate_of_a_listener_does_not_delay_other_listeners() {
+        let (public, inner, now) = (Str::from("PUBLIC"), Str::from("INNER"), Instant::default());
+        let own = ListenerLimits { created_per_second_max: Some(2), ..Default::default() };
+        let by_listener = [(public.clone(), own)].into();
+        let quotas = ConnectionQuotas::new(ConnectionLimits { by_listener, ..Default::default() });
+        assert_eq!([(); 4].map(|()| quotas.pace(&public, now).as_millis()), [0, 0, 500, 1000]);
+        assert_eq!([(); 4].map(|()| quotas.pace(&inner, now).as_millis()), [0; 4]);
     }
 }

@@ -282,7 +282,7 @@ async fn accept(inner: Arc<Inner>, mut listener: Listener) {
     loop {
         let quotas = &inner.config.quotas;
         // At the limit, new connections wait in the kernel's backlog.
-        let slot = if inner.config.is_protected { quotas.slot_at_once() } else { quotas.slot().await };
+        let slot = quotas.slot(&inner.info.name, inner.config.is_protected).await;
         match listener.accept().await {
             Ok((stream, address)) => {
                 match quotas.admit(address.ip(), slot) {
@@ -298,7 +298,7 @@ async fn accept(inner: Arc<Inner>, mut listener: Listener) {
                     }
                 }
                 let clock = inner.host.clock();
-                let wait = quotas.pace(clock.now());
+                let wait = quotas.pace(&inner.info.name, clock.now());
                 if !wait.is_zero() {
                     clock.sleep(wait).await;
                 }
