@@ -19,7 +19,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Disk, Host, Instant, WarningLimiter};
-use protocol::batch::{AppendError, AppendRules, Batch, BatchError, BatchHeader, Compression};
+use protocol::batch::{
+    AppendError, AppendRules, Batch, BatchError, BatchHeader, Compression, validate_for_append,
+};
 use tokio::sync::Mutex;
 
 use self::findings::{Doubt, Findings};
@@ -78,6 +80,16 @@ pub(crate) struct Validator {
     catch_ups: Mutex<CatchUps>,
     workers: Workers,
     warnings: WarningLimiter,
+}
+
+/// Whether a batch gets another compression, and may be too large to do that on a thread that serves clients. The size
+/// of a compressed batch does not show how much work it is.
+pub(crate) fn is_recompressed(records: &Bytes, rules: &AppendRules) -> bool {
+    let Some(target) = rules.compression else { return false };
+    let source = BatchHeader::read(records).and_then(|header| header.compression());
+    source.is_ok_and(|source| {
+        source != target && (source != Compression::None || records.len() > INLINE_BYTES_MAX)
+    })
 }
 
 impl Validator {
@@ -155,6 +167,17 @@ impl Validator {
         Err(ValidationError::TimedOut)
     }
 
+    /// `batch::validate_for_append` on another thread, for a batch that `is_recompressed`. None if no thread is free.
+    pub(crate) async fn recompress(
+        &self,
+        topic: &str,
+        (records, rules): (Bytes, AppendRules),
+        disk: Disk,
+    ) -> Option<Result<Batch, AppendError>> {
+        let deadline = self.host.clock().now() + REQUEST_TIME_MAX;
+        self.workers.run(topic, &disk, deadline, move || validate_for_append(&records, &rules)).await
+    }
+
     /// The work of a payload check depends on the schema, so it runs on another thread.
     async fn pass(
         &self,
@@ -164,7 +187,7 @@ impl Validator {
         disk: &Disk,
     ) -> Result<Result<(Batch, Findings), AppendError>, ValidationError> {
         let (clock, deadline) = (self.host.clock(), produced.received + REQUEST_TIME_MAX);
-        if !produced.validation.checks_payload() {
+        if !produced.validation.checks_payload() && !is_recompressed(&produced.records, &produced.rules) {
             let pass = Pass { source: &**source, loaded, deadline: None };
             return Ok(pass.run(&produced.validation, &produced.records, &produced.rules));
         }

@@ -324,11 +324,9 @@ impl Produce<'_> {
         });
         // The source validates a forwarded batch. The box keeps the future of other requests small.
         let validation = settings.validation.as_ref().filter(|_| forwarder.is_none());
-        let checked = match validation.map(|it| (it, self.broker.validator.accept_now(it, &records, &rules)))
-        {
-            None => batch::validate_for_append(&records, &rules),
-            Some((_, Some(batch))) => Ok(batch),
-            Some((it, None)) => match Box::pin(self.validate(partition, it, &records, &rules)).await {
+        let checked = match self.validate_now(validation, &records, &rules) {
+            Some(checked) => checked,
+            None => match Box::pin(self.validate(partition, validation, &records, &rules)).await {
                 Ok(checked) => checked,
                 Err(refusal) => return explained(index, refusal),
             },

@@ -282,3 +282,33 @@ fn a_batch_with_an_expected_offset_is_written_only_there() {
         }
     });
 }
+
+/// Only a job for another thread waits for the simulated disk, so its delay shows where a rejected batch was decoded.
+#[test]
+fn recompression_runs_outside_of_the_threads_that_serve_clients() {
+    use protocol::batch::Compression::{Gzip, Zstd};
+    with_broker(&[], async |rig: Rig| {
+        rig.topic("t", &[1], &[("compression.type", "zstd"), ("max.decompressed.message.bytes", "10000")])
+            .await;
+        let of = |compression, bytes| {
+            batch_of(&[&"x".repeat(bytes)], BatchOptions { compression, ..Default::default() }).to_bytes()
+        };
+        assert_eq!(rig.produce("t", 1, of(Gzip, 5000)).await.error_code, 0);
+        let stored = rig.fetch(&fetch_request("t", 0)).await.records.unwrap().to_bytes().unwrap();
+        assert_eq!(Batch::read(&stored).unwrap().header.compression(), Ok(Zstd));
+        let stall = Duration::from_millis(500);
+        rig.node.set_disk_faults(host::sim::DiskFaults {
+            stalls_per_million: 1_000_000,
+            stall,
+            ..Default::default()
+        });
+        for (compression, is_handed_over) in [(Gzip, true), (Zstd, false)] {
+            let began = rig.host.clock().now();
+            assert_eq!(
+                code(rig.produce("t", 1, of(compression, 20_000)).await.error_code),
+                ErrorCode::InvalidRecord
+            );
+            assert_eq!(rig.host.clock().now() - began >= stall, is_handed_over, "{compression:?}");
+        }
+    });
+}

@@ -1,4 +1,4 @@
-//! Runs payload checks outside of the threads that serve clients.
+//! Runs payload checks and recompression outside of the threads that serve clients.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
