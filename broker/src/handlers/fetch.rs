@@ -7,7 +7,7 @@
 //!   response   charges the quotas; the session omits partitions that have not changed
 //! ```
 //! A consumer may read from any replica. If it sends its rack, the leader may redirect it to a replica in that rack
-//! (KIP-392, `replica.selector.class`). The handler does not read the records: a response holds regions of segment
+//! (KIP-392, `replica.selector.class`). Unless `weir.fetch.check.crcs` is set, it does not read the records: a response holds regions of segment
 //! files, which the connection sends from the page cache. As in Kafka, an unknown or unauthorized partition does not
 //! end the wait.
 
@@ -96,6 +96,21 @@ struct Fetch {
 /// The response for a partition, and the records that it would put in flight.
 type PartitionResult = (PartitionData, Option<SentRecords>);
 
+/// The fields of [`Fetched`] that decide whether the request waits.
+struct Availability {
+    offsets: Offsets,
+    tier: Tier,
+    left_out_bytes: u64,
+    is_final: bool,
+}
+
+impl Availability {
+    fn of(fetched: &Fetched) -> Availability {
+        let Fetched { offsets, left_out_bytes, is_final, .. } = *fetched;
+        Availability { offsets, tier: fetched.tier.clone(), left_out_bytes, is_final }
+    }
+}
+
 impl Reader for Fetch {
     type Request = PartitionRequest;
     type Response = PartitionResult;
@@ -107,12 +122,12 @@ impl Reader for Fetch {
             Err(error) => Err(*error),
         };
         match read {
-            Ok(((response, sent), offsets, tier)) => {
+            Ok(((response, sent), Availability { offsets, tier, left_out_bytes, is_final })) => {
                 // A client that must truncate its log or switch to another replica needs the response immediately.
                 let may_wait = response.diverging_epoch.end_offset < 0 && response.preferred_read_replica < 0;
                 let bytes = response.records.as_ref().map_or(0, Records::len);
                 let (may_wait, download) = match tier {
-                    Tier::Local => (may_wait, None),
+                    Tier::Local => (may_wait && !is_final, None),
                     // As in Kafka, `min_bytes` does not apply to remote records.
                     Tier::Remote => (bytes == 0, None),
                     Tier::Downloading(download) => (true, Some(download)),
@@ -120,6 +135,7 @@ impl Reader for Fetch {
                 Outcome {
                     response: (response, sent.filter(|_| bytes > 0)),
                     bytes,
+                    left_out_bytes,
                     wait_from: may_wait.then_some(offsets),
                     download,
                 }
@@ -127,6 +143,7 @@ impl Reader for Fetch {
             Err(error) => Outcome {
                 response: (self.failed(request, partition, error), None),
                 bytes: 0,
+                left_out_bytes: 0,
                 wait_from: None,
                 download: None,
             },
@@ -270,7 +287,7 @@ impl Fetch {
         partition: &Arc<Partition>,
         requested: &PartitionRequest,
         limits: Limits,
-    ) -> Result<(PartitionResult, Offsets, Tier), ErrorCode> {
+    ) -> Result<(PartitionResult, Availability), ErrorCode> {
         let isolation = limits.isolation;
         let of_partition =
             u64::try_from(requested.partition_bytes_max).map_err(|_| ErrorCode::UnknownServerError)?;
@@ -290,10 +307,11 @@ impl Fetch {
             bytes_max: if is_held_back { 0 } else { of_partition.min(limits.bytes_max) },
             at_least_one: limits.at_least_one && !is_held_back,
             whole_batches: self.has_quota,
+            checks_crcs: self.follower.is_none() && self.checks_crcs(partition),
         };
         partition.metrics.fetch_requests.inc();
         if let Some((redirect, offsets)) = self.redirect(partition, requested) {
-            return Ok(((redirect, None), offsets, Tier::Local));
+            return Ok(((redirect, None), Availability::of(&Fetched::nothing(offsets))));
         }
         match partition.read(request).await {
             Ok(fetched) => {
@@ -305,8 +323,8 @@ impl Fetch {
                     }
                     self.update_follower(partition, requested, follower).await;
                 }
-                let (seen, tier) = (fetched.offsets, fetched.tier.clone());
-                Ok((self.result_of(requested.partition, &request, fetched), seen, tier))
+                let availability = Availability::of(&fetched);
+                Ok((self.result_of(requested.partition, &request, fetched), availability))
             }
             Err(error) => {
                 partition.metrics.failed_fetch_requests.inc();
@@ -322,6 +340,11 @@ impl Fetch {
                 Err(error.code())
             }
         }
+    }
+
+    fn checks_crcs(&self, partition: &Partition) -> bool {
+        let config = &self.broker.config;
+        partition.settings(&self.image, &config.server, config.node_id).checks_fetched_crcs
     }
 
     /// The response that sends a consumer to its preferred read replica, if it has one.

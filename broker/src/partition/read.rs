@@ -5,7 +5,7 @@ use std::sync::Arc;
 use host::{DiskGone, FileRegion, Fs};
 use protocol::ids::Offset;
 use protocol::{Chunk, Records, Region, bounds};
-use storage::{AbortedTransaction, AppendMark, Check, Depth, Log, Read, ReadLimits};
+use storage::{AbortedTransaction, AppendMark, Check, Depth, Log, Read, ReadLimits, Slice};
 use tiered::{Download, Lookup, RemoteError};
 
 use super::followers::Follower;
@@ -71,6 +71,8 @@ pub struct ReadRequest {
     pub at_least_one: bool,
     /// Omit an incomplete last batch. The reader would discard it, but it would count against the reader's quota.
     pub whole_batches: bool,
+    /// Verify the checksums first, for a reader that may not do that. Damage is then repaired or reported.
+    pub checks_crcs: bool,
 }
 
 /// The result of a read from one partition.
@@ -87,6 +89,10 @@ pub struct Fetched {
     pub append_marks: Vec<AppendMark>,
     /// For followers: the records reach the log end, and all have the epoch of the follower's last record.
     pub completes_epoch: bool,
+    /// Readable bytes within `bytes_max` that are left out, because their batch does not fit.
+    pub left_out_bytes: u64,
+    /// A later segment has readable records, so the same read cannot return more after a wait.
+    pub is_final: bool,
     pub tier: Tier,
 }
 
@@ -118,6 +124,8 @@ impl Fetched {
             diverging: None,
             append_marks: Vec::new(),
             completes_epoch: false,
+            left_out_bytes: 0,
+            is_final: false,
             tier: Tier::Local,
         }
     }
@@ -151,6 +159,17 @@ impl Partition {
         furthest.map(|(id, _)| id)
     }
 
+    /// The other replicas that a clean election could make the leader. None if this replica does not lead in that epoch,
+    /// or if the ISR is so small that the controller may elect a replica outside of it.
+    pub(crate) fn possible_successors(&self, leader_epoch: i32) -> Option<Vec<i32>> {
+        let state = self.state();
+        let membership = &state.membership;
+        let is_known = membership.leads_in(leader_epoch)
+            && !membership.is_under_min_isr(state.replication.min_insync_replicas);
+        let others = membership.replicas.iter().copied().filter(|id| *id != membership.node_id);
+        is_known.then(|| others.filter(|id| state.is_in_maximal_isr(*id)).collect())
+    }
+
     /// Locates the records at an offset. Returns their file region without reading them.
     pub async fn read(self: &Arc<Self>, request: ReadRequest) -> Result<Fetched, ReadError> {
         if let Some(nothing) = self.nothing_new(&request)? {
@@ -179,6 +198,9 @@ impl Partition {
                     continue;
                 }
             };
+            if request.checks_crcs && !Box::pin(self.is_cached_intact(&slice, (from, local_start))).await? {
+                continue;
+            }
             let aborted = (request.isolation == Isolation::ReadCommitted).then_some(slice.aborted);
             return Ok(Fetched {
                 records: records_of(slice.region),
@@ -263,11 +285,16 @@ impl Partition {
             at_least_one: request.at_least_one,
         };
         let slice = match self.read_slice(fs, &mut log, from, limits)? {
-            Read::Local(slice) if request.whole_batches => log.without_partial_batch(fs, slice)?,
             Read::Local(slice) => slice,
             Read::Remote if request.follower.is_some() => return Err(ReadError::MovedToBucket),
             Read::Remote => return Ok(LocalRead::Below(log.local_log_start_offset(), offsets, limits)),
         };
+        let size = |slice: &Slice| slice.region.as_ref().map(|region| region.length);
+        let lacks_room = from < readable_end && !request.at_least_one;
+        let available_bytes = size(&slice).unwrap_or(if lacks_room { request.bytes_max } else { 0 });
+        let slice = if request.whole_batches { log.without_partial_batch(fs, slice)? } else { slice };
+        fetched.left_out_bytes = available_bytes - size(&slice).unwrap_or(0);
+        fetched.is_final = slice.region.is_some() && slice.base_offset < log.segment_start(readable_end);
         if request.isolation == Isolation::ReadCommitted {
             fetched.aborted = Some(log.aborted_in_slice(fs, from, &slice)?);
         }
@@ -278,7 +305,9 @@ impl Partition {
         }
         // A follower cannot check offsets and epochs, and would store wrong ones. Uncommitted records are still cached.
         let catches_up = request.follower.is_some() && from < offsets.high_watermark;
-        let check = log.begin_slice_check(fs, &slice, catches_up.then_some(Depth::Headers))?;
+        let depth =
+            if request.checks_crcs { Some(Depth::Records) } else { catches_up.then_some(Depth::Headers) };
+        let check = log.begin_slice_check(fs, &slice, depth)?;
         drop(log);
         fetched.records = records_of(slice.region);
         Ok(match check {

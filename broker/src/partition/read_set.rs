@@ -21,23 +21,6 @@ use tiered::Download;
 use super::waiters::{Isolation, Parked};
 use super::{Offsets, ParkGuard, Partition};
 
-/// Reads one partition of a [`ReadSet`] on behalf of a request.
-pub trait Reader {
-    /// The part of the request that concerns one partition.
-    type Request;
-    /// The part of the response that concerns one partition.
-    type Response;
-
-    fn read(
-        &self,
-        entry: &Entry<Self::Request>,
-        limits: Limits,
-    ) -> impl Future<Output = Outcome<Self::Response>> + Send;
-
-    /// The idle partitions that have changed. They are no longer idle.
-    fn take_changed(&self) -> Vec<Entry<Self::Request>>;
-}
-
 /// One partition of a set.
 #[derive(Debug)]
 pub struct Entry<T> {
@@ -70,10 +53,29 @@ pub struct Outcome<T> {
     pub response: T,
     /// The size of the records in the response.
     pub bytes: u64,
+    /// Available bytes that are not in the response. They count for `bytes_min`, because no wait would add them.
+    pub left_out_bytes: u64,
     /// The offsets of the partition at the time of the read. None ends the wait, for example after an error.
     pub wait_from: Option<Offsets>,
     /// The records are on their way from tiered storage.
     pub download: Option<Download>,
+}
+
+/// Reads one partition of a [`ReadSet`] on behalf of a request.
+pub trait Reader {
+    /// The part of the request that concerns one partition.
+    type Request;
+    /// The part of the response that concerns one partition.
+    type Response;
+
+    fn read(
+        &self,
+        entry: &Entry<Self::Request>,
+        limits: Limits,
+    ) -> impl Future<Output = Outcome<Self::Response>> + Send;
+
+    /// The idle partitions that have changed. They are no longer idle.
+    fn take_changed(&self) -> Vec<Entry<Self::Request>>;
 }
 
 /// The partitions of one request, and the latest result for each.
@@ -84,6 +86,7 @@ pub struct ReadSet<R: Reader> {
     /// In the order of `entries`.
     outcomes: Vec<Outcome<R::Response>>,
     bytes: u64,
+    left_out_bytes: u64,
     /// The waiter of the idle partitions, if there are any.
     idle: Option<Arc<Parked>>,
 }
@@ -95,7 +98,8 @@ impl<R: Reader> ReadSet<R> {
         isolation: Isolation,
         budget: Budget,
     ) -> ReadSet<R> {
-        ReadSet { isolation, budget, outcomes: Vec::with_capacity(entries.len()), entries, bytes: 0, idle }
+        let outcomes = Vec::with_capacity(entries.len());
+        ReadSet { isolation, budget, outcomes, entries, bytes: 0, left_out_bytes: 0, idle }
     }
 
     /// Reads every partition that has no result yet.
@@ -103,15 +107,20 @@ impl<R: Reader> ReadSet<R> {
         for entry in &self.entries[self.outcomes.len()..] {
             let outcome = reader.read(entry, self.limits()).await;
             self.bytes += outcome.bytes;
+            self.left_out_bytes += outcome.left_out_bytes;
             self.outcomes.push(outcome);
         }
     }
 
     /// Whether the response can be sent without waiting for more data.
     pub fn is_enough(&self) -> bool {
-        self.bytes >= self.budget.bytes_min
+        self.missing_bytes() == 0
             || (self.outcomes.is_empty() && self.idle.is_none())
             || self.outcomes.iter().any(|outcome| outcome.wait_from.is_none())
+    }
+
+    fn missing_bytes(&self) -> u64 {
+        self.budget.bytes_min.saturating_sub(self.bytes + self.left_out_bytes)
     }
 
     /// Whether a partition waits for tiered storage.
@@ -124,14 +133,16 @@ impl<R: Reader> ReadSet<R> {
     /// Dropping the future removes the set from the waiters of all partitions.
     pub async fn wait(&mut self, reader: &R, clock: &Clock, deadline: Instant) {
         while !self.is_enough() {
-            let parked = Parked::new((self.budget.bytes_min - self.bytes) as i64);
+            let parked = Parked::new(self.missing_bytes() as i64);
             let places = self.park(&parked);
             let woken = clock.timeout_at(deadline, self.woken(&parked)).await;
             drop(places);
             for index in parked.take_moved() {
                 self.bytes -= self.outcomes[index].bytes;
+                self.left_out_bytes -= self.outcomes[index].left_out_bytes;
                 self.outcomes[index] = reader.read(&self.entries[index], self.limits()).await;
                 self.bytes += self.outcomes[index].bytes;
+                self.left_out_bytes += self.outcomes[index].left_out_bytes;
             }
             if self.idle.is_some() {
                 self.entries.extend(reader.take_changed());

@@ -3,7 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use host::FileRegion;
+use host::{FileRegion, Fs};
+use protocol::batch::batches;
 use protocol::ids::Offset;
 use storage::{AbortedTransaction, BatchList, FoundTimestamp, ReadLimits};
 use tiered::{CacheDir, CachedBlock, Lookup, RemoteError, RemoteLog, TimeQuery};
@@ -61,6 +62,31 @@ impl Partition {
             }))
         };
         self.with_block((from, local_start), read).await
+    }
+
+    /// Verifies a result of `read_remote`. A download is verified, but its file in the cache may be damaged later. Then
+    /// the next read downloads the block again.
+    pub(super) async fn is_cached_intact(
+        &self,
+        slice: &RemoteSlice,
+        (from, local_start): (Offset, Offset),
+    ) -> Result<bool, RemoteError> {
+        let Some(FileRegion { file, position, length }) = slice.region.clone() else { return Ok(true) };
+        let (remote, dir) = (self.remote_log()?, self.cache_dir());
+        let verify = move |_: &Fs| {
+            let mut bytes = vec![0; length as usize];
+            file.read_exact_at(&mut bytes, position)?;
+            let mut all = batches(bytes.into());
+            let are_valid = all.by_ref().all(|batch| batch.is_ok_and(|batch| batch.check_crc().is_ok()));
+            Ok::<_, std::io::Error>(are_valid && all.rest().is_empty())
+        };
+        let is_intact = dir.disk.read_slow(verify).await??;
+        if !is_intact && let Lookup::Ready(Some(block)) = remote.block(from, local_start, &dir)? {
+            let (topic, partition, log_dir) = (&self.topic, self.id.partition, dir.path.display());
+            tracing::warn!(%topic, partition, offset = from.0, %log_dir, "cached records of tiered storage are damaged; downloading them again");
+            remote.forget_block(&block);
+        }
+        Ok(is_intact)
     }
 
     /// Lists batches and the aborted transactions among them. The list ends at its start while a download is running.

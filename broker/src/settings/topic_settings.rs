@@ -92,6 +92,8 @@ pub struct TopicSettings {
     pub allows_unclean_election: bool,
     /// `weir.flush.on.acknowledge`: records are flushed before they are acknowledged.
     pub flush_on_acknowledge: bool,
+    /// `weir.fetch.check.crcs`: batches are verified before they are sent to consumers.
+    pub checks_fetched_crcs: bool,
     /// This broker's entries in `leader.replication.throttled.replicas`.
     pub leader_throttled: ThrottledPartitions,
     /// `follower.replication.throttled.replicas`
@@ -226,6 +228,7 @@ impl<'a> Lookup<'a> {
             min_insync_replicas: self.size("min.insync.replicas").max(1) as usize,
             allows_unclean_election: self.is_on("unclean.leader.election.enable"),
             flush_on_acknowledge: self.is_on("weir.flush.on.acknowledge"),
+            checks_fetched_crcs: self.is_on("weir.fetch.check.crcs"),
             leader_throttled: self.throttled("leader.replication.throttled.replicas"),
             follower_throttled: self.throttled("follower.replication.throttled.replicas"),
             mirror: self.mirror(),

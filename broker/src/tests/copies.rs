@@ -65,6 +65,7 @@ fn readers_wait_for_records_that_are_copied_again() {
                 bytes_max: 1000,
                 at_least_one: true,
                 whole_batches: false,
+                checks_crcs: false,
             };
             partition.read(request).await.expect_err("it is beyond the end")
         };

@@ -122,3 +122,33 @@ fn a_fetch_that_times_out_returns_the_changed_offsets() {
         assert_eq!(reads(&rig, id), 2, "read again, once, at the end");
     });
 }
+
+#[test]
+fn min_bytes_does_not_delay_a_fetch_in_a_closed_segment() {
+    with_broker(&[], async |rig: Rig| {
+        rig.topic("w", &[1], disk::SMALL_SEGMENTS).await;
+        disk::fill(&rig, "w", 12).await;
+        let at =
+            |offset| FetchRequest { min_bytes: 500_000, max_wait_ms: 1000, ..fetch_request("w", offset) };
+        assert!(time_of(&rig, &at(9)).await < SHORT);
+        assert!(time_of(&rig, &at(10)).await >= Duration::from_millis(1000), "the active segment can grow");
+    });
+}
+
+#[test]
+fn min_bytes_counts_the_batches_that_do_not_fit_into_the_response() {
+    with_broker(&[], async |rig: Rig| {
+        for topic in ["a", "b"] {
+            rig.topic(topic, &[1], &[]).await;
+        }
+        disk::fill(&rig, "a", 1).await;
+        disk::fill(&rig, "b", 1).await;
+        let both = waiting(1000, vec![partitions("a", 0..1), partitions("b", 0..1)]);
+        let limited = |bytes| FetchRequest { min_bytes: bytes, max_bytes: bytes, ..both.clone() };
+        assert!(time_of(&rig, &limited(150_000)).await < SHORT, "the second batch exceeds max_bytes");
+        assert!(
+            time_of(&rig, &limited(250_000)).await >= Duration::from_millis(1000),
+            "too few are available"
+        );
+    });
+}

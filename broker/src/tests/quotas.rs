@@ -24,7 +24,12 @@ fn a_consumer_with_a_quota_receives_only_whole_batches() {
         for _ in 0..3 {
             assert_eq!(rig.produce("t", 1, bytes.clone()).await.error_code, 0);
         }
-        let data = rig.fetch(&fetch_request("t", 0)).await;
+        let (request, began) = (fetch_request("t", 0), rig.host.clock().now());
+        let data = rig.fetch(&FetchRequest { min_bytes: 2500, max_wait_ms: 5000, ..request }).await;
+        assert!(
+            rig.host.clock().now() - began < Duration::from_secs(5),
+            "the omitted batch counts for min_bytes"
+        );
         assert_eq!(data.records.unwrap().to_bytes().unwrap().len(), 2 * bytes.len());
     });
 }

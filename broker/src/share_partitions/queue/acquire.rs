@@ -14,7 +14,7 @@ use super::{ONE_RECORD, Queue, State};
 use crate::errors::Coded;
 use crate::partition::read_set::Limits;
 use crate::partition::waiters::{Isolation, Parked};
-use crate::partition::{Offsets, ParkGuard, ReadError, ReadRequest};
+use crate::partition::{Offsets, ParkGuard, ReadError, ReadRequest, Tier};
 use crate::share_partitions::lock;
 
 /// Limits the reads of one attempt that find only markers, aborted records, or records that other members take first.
@@ -194,10 +194,16 @@ impl Queue {
             bytes_max: request.bytes_max,
             at_least_one: true,
             whole_batches: false,
+            checks_crcs: false,
         };
         let partition = Arc::clone(&self.partition);
         let read = self.read_in_time(async move { partition.read(read).await }).await;
-        read.map_or(Ok(0), |read| read.map(|fetched| fetched.records.len()).map_err(|error| error.code()))
+        let Some(read) = read else { return Ok(0) };
+        let fetched = read.map_err(|error| error.code())?;
+        // A read ends with its segment, so a wait would add nothing to one that is closed.
+        let is_final =
+            fetched.is_final || matches!(fetched.tier, Tier::Remote) && !fetched.records.is_empty();
+        Ok(if is_final { request.bytes_max.max(fetched.records.len()) } else { fetched.records.len() })
     }
 
     fn read_failed(&self, error: &ReadError) -> ErrorCode {

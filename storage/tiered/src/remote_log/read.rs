@@ -74,6 +74,11 @@ impl RemoteLog {
         Ok(Lookup::Ready(None))
     }
 
+    /// Removes a block from the cache, so that the next read downloads it again.
+    pub fn forget_block(&self, block: &CachedBlock) {
+        self.store.blocks.forget(&self.key(&block.index, block.number));
+    }
+
     /// A manifest that has all records from `offset` to `local_start`.
     pub(super) fn manifest_with(
         self: &Arc<Self>,

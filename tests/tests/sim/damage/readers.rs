@@ -86,6 +86,40 @@ fn a_coordinator_serves_no_earlier_offset_while_the_last_commit_is_damaged() {
 }
 
 #[test]
+fn a_consumer_gets_the_repaired_batch_if_the_broker_checks_crcs() {
+    for (checks, brokers) in [("true", 3), ("true", 1), ("false", 3)] {
+        let mut case =
+            Case::with_topic(Layout { brokers, ..Layout::default() }, &[("weir.fetch.check.crcs", checks)]);
+        case.write(6);
+        case.flip(11, &case.places(11)[&3], RECORD_BYTE + 2);
+        let client = case.client.clone();
+        let received = case.run(async move {
+            let (leader, topic_id) = client.leader(TOPIC, 0).await.unwrap();
+            let partitions = vec![protocol::messages::fetch_request::FetchPartition {
+                fetch_offset: 3,
+                partition_max_bytes: 1 << 20,
+                ..Default::default()
+            }];
+            let topics = vec![protocol::messages::fetch_request::FetchTopic {
+                topic_id,
+                partitions,
+                ..Default::default()
+            }];
+            let request = protocol::messages::FetchRequest { topics, ..Default::default() };
+            leader.call(&request).await.unwrap().responses.remove(0).partitions.remove(0)
+        });
+        let bytes = received.records.and_then(|records| records.to_bytes()).unwrap_or_default();
+        let intact: Vec<bool> = batches(bytes).map(|batch| batch.unwrap().check_crc().is_ok()).collect();
+        let expected = match (checks, brokers) {
+            ("false", _) => (ErrorCode::None, vec![false, true, true]),
+            (_, 1) => (ErrorCode::CorruptMessage, Vec::new()),
+            _ => (ErrorCode::None, vec![true; 3]),
+        };
+        assert_eq!((ErrorCode::from_code(received.error_code), intact), expected);
+    }
+}
+
+#[test]
 fn a_share_consumer_gets_the_repaired_batch() {
     let settings =
         &[("offsets.topic.num.partitions", "1"), ("share.coordinator.state.topic.num.partitions", "1")];
