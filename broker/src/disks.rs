@@ -2,4 +2,5 @@
 
 pub mod free_space;
 pub(crate) mod log_dirs;
+pub(crate) mod paused_followers;
 pub(crate) mod requested_dirs;

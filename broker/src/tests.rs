@@ -11,6 +11,7 @@ mod exposition_format;
 mod fetch_waiting;
 mod fetching;
 mod fetching_by_session;
+mod full_disks;
 mod growing_volumes;
 mod idle_partitions;
 mod internal_topics;

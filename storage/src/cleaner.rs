@@ -206,6 +206,24 @@ impl Cleaning {
         Ok(CleaningStep::Again)
     }
 
+    /// Ends the compaction, and frees the space of the segment that it was writing. The log is unchanged.
+    ///
+    /// # Errors
+    /// When the files cannot be removed.
+    pub fn abandon(self, fs: &Fs) -> io::Result<()> {
+        self.remove_output(fs)
+    }
+
+    /// The size of the segment that is being written.
+    pub fn output_bytes(&self) -> u64 {
+        self.output.as_ref().map_or(0, Output::size_bytes)
+    }
+
+    fn remove_output(&self, fs: &Fs) -> io::Result<()> {
+        let dir = cleaning_dir(&self.plan.dir);
+        if fs.is_dir(&dir) { fs.remove_dir_all(&dir) } else { Ok(()) }
+    }
+
     /// Adds the keys of one batch to the offset map.
     fn learn(&mut self, fs: &Fs) -> io::Result<()> {
         let is_full = match self.sources.next(fs, |_| false)? {
@@ -253,12 +271,7 @@ impl Cleaning {
         let next = self.plan.sources.get(at).filter(|source| source.base_offset < self.known_to);
         match next {
             Some(first) => self.output = Some(Output::create(fs, &self.plan.dir, at, first)?),
-            None => {
-                let dir = cleaning_dir(&self.plan.dir);
-                if fs.is_dir(&dir) {
-                    fs.remove_dir_all(&dir)?;
-                }
-            }
+            None => self.remove_output(fs)?,
         }
         Ok(self.output.is_some())
     }

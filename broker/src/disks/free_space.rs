@@ -1,30 +1,112 @@
-//! The free space of a log dir, and whether it is too low to accept records (`weir.log.dir.reserve.bytes`).
+//! The free bytes and inodes of a log dir, and who may still use them (`weir.log.dir.reserve.bytes`).
 //!
-//! Space is low from when it falls below the reserve until 1.25 times the reserve is free, for example after retention
-//! or an administrator deletes data. Meanwhile producers get a retriable error. Reads, deletions, offset commits and
-//! administration continue and may use the reserve. Checks become more frequent as space shrinks, so that producers
-//! cannot fill the reserve between two checks.
+//! ```text
+//!   below the reserve   space is low: producers, mirrors, moves and the followers of user topics stop
+//!   below 1/2 of it     no logs are created for user topics
+//!   below 1/4           compaction of user topics stops; it may use the reserve only if space was already low
+//!   below 1/8           internal topics stop, and their coordinators move to other brokers
+//!   below 1/16          their compaction stops; the rest is for deletions, checkpoints and the metadata log
+//! ```
+//! Space stays low until 1.25 times the reserve is free. Checks become more frequent as space shrinks, so that producers
+//! cannot fill the reserve between two checks. Followers and the cleaner also count their writes.
 //!
-//! **Invariant:** producers never write to a disk that is low on space. A disk that fills up anyway goes offline, like
-//! any failed disk.
+//! **Invariant:** no writer of records fills a disk. A disk that another program fills goes offline, like a failed one.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use host::Fs;
 use protocol::bounds;
 use tokio::sync::Notify;
+
+use crate::disks::paused_followers::PausedFollowers;
 
 /// A disk with less than this part free is nearly full. That is before space is low, so that records which are kept for
 /// deliveries do not stop producers.
 const NEARLY_FULL_SHARE: u64 = 10;
 const _: () = assert!(NEARLY_FULL_SHARE * 5 / 4 < bounds::LOG_DIR_RESERVE_SHARE);
+/// Enough for 2,500 logs to start a segment at the same time.
+const RESERVE_INODES_MAX: u64 = 10_000;
+/// The highest assumed rate of new files. It determines the time of the next check.
+const INODES_PER_MS_MAX: u64 = 100;
+
+/// What a new log needs: its directory and its small files.
+const NEW_LOG_INODES: u64 = 8;
+const NEW_LOG_BYTES: u64 = 16 << 10;
+
+/// One measurement of a file system.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Room {
+    pub(crate) size_bytes: u64,
+    pub(crate) free_bytes: u64,
+    /// 0 if the file system has no such limit.
+    pub(crate) inodes: u64,
+    pub(crate) free_inodes: u64,
+}
+
+impl Room {
+    pub(crate) fn measure(fs: &Fs, path: &Path) -> Option<Room> {
+        let (size_bytes, free_bytes) = fs.room_bytes(path).ok()?;
+        let (inodes, free_inodes) = fs.room_inodes(path).ok()?;
+        Some(Room { size_bytes, free_bytes, inodes, free_inodes })
+    }
+
+    fn reserve_inodes(&self) -> u64 {
+        RESERVE_INODES_MAX.min(self.inodes / bounds::LOG_DIR_RESERVE_SHARE)
+    }
+
+    /// The free bytes, or the part of the size that corresponds to the free inodes if that is less.
+    pub(crate) fn usable_bytes(&self) -> u64 {
+        let of_inodes =
+            (u128::from(self.size_bytes) * u128::from(self.free_inodes)).checked_div(self.inodes.into());
+        of_inodes
+            .and_then(|bytes| u64::try_from(bytes).ok())
+            .map_or(self.free_bytes, |it| it.min(self.free_bytes))
+    }
+}
+
+/// Who needs space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Writer {
+    /// A follower of a user topic.
+    Follower,
+    /// The copy of a move, and compaction while space is not low. They must not stop producers.
+    Optional,
+    Compaction,
+    InternalTopic,
+    InternalCompaction,
+}
+
+impl Writer {
+    /// The part of the reserve that this writer must leave.
+    fn leaves(self, reserve: u64) -> u64 {
+        match self {
+            Writer::Optional => reserve,
+            // Its last write may make space low. Otherwise it would pause without an alert, and without retention.
+            Writer::Follower => reserve / 2,
+            Writer::Compaction => reserve / 4,
+            Writer::InternalTopic => reserve / 8,
+            Writer::InternalCompaction => reserve / 16,
+        }
+    }
+}
 
 #[derive(Debug, Default)]
 pub struct FreeSpace {
+    is_measured: AtomicBool,
     is_short: AtomicBool,
+    lacks_inodes: AtomicBool,
     is_nearly_full: AtomicBool,
     free_bytes: AtomicU64,
+    /// What `spend` has counted since the last measurement.
+    spent_bytes: AtomicU64,
     reserve_bytes: AtomicU64,
+    free_inodes: AtomicU64,
+    reserve_inodes: AtomicU64,
     became_short: Notify,
+    pub(crate) paused: PausedFollowers,
+    /// The last attempt to create logs has postponed some.
+    pub(crate) lacks_room_for_logs: AtomicBool,
 }
 
 impl FreeSpace {
@@ -41,6 +123,45 @@ impl FreeSpace {
         self.free_bytes.load(Ordering::Relaxed)
     }
 
+    /// The free inodes, if there are too few.
+    pub fn too_few_inodes(&self) -> Option<u64> {
+        self.lacks_inodes.load(Ordering::Relaxed).then(|| self.free_inodes.load(Ordering::Relaxed))
+    }
+
+    /// How many bytes a writer may still write.
+    pub(crate) fn spare_bytes(&self, writer: Writer) -> u64 {
+        if !self.is_measured.load(Ordering::Acquire) {
+            return u64::MAX;
+        }
+        let load = |value: &AtomicU64| value.load(Ordering::Relaxed);
+        let is_stopped = matches!(writer, Writer::Follower | Writer::Optional) && self.is_short();
+        if is_stopped || load(&self.free_inodes) < writer.leaves(load(&self.reserve_inodes)) {
+            return 0;
+        }
+        load(&self.free_bytes)
+            .saturating_sub(load(&self.spent_bytes))
+            .saturating_sub(writer.leaves(load(&self.reserve_bytes)))
+    }
+
+    /// How many logs may be created. It takes a new measurement, because logs are opened before the first check.
+    pub(crate) fn spare_logs(&self, room: Room, writer: Writer) -> u64 {
+        let spare = |free: u64, reserve| free.saturating_sub(writer.leaves(reserve));
+        let of_bytes = spare(room.free_bytes, self.reserve_bytes.load(Ordering::Relaxed)) / NEW_LOG_BYTES;
+        let of_inodes = spare(room.free_inodes, room.reserve_inodes()) / NEW_LOG_INODES;
+        let limits = [(room.size_bytes, of_bytes), (room.inodes, of_inodes)];
+        limits.into_iter().filter(|(total, _)| *total > 0).map(|(_, logs)| logs).min().unwrap_or(u64::MAX)
+    }
+
+    /// Whether even internal topics must stop.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.is_short() && self.spare_bytes(Writer::InternalTopic) == 0
+    }
+
+    /// Counts a write until the next measurement.
+    pub(crate) fn spend(&self, bytes: u64) {
+        self.spent_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
     /// The size up to which a cache of `cached_bytes` may grow without making space low: half of what it could use,
     /// or a small part of the reserve. None before the first measurement.
     pub fn cache_bytes_max(&self, cached_bytes: u64) -> Option<u64> {
@@ -54,20 +175,34 @@ impl FreeSpace {
         self.became_short.notified().await;
     }
 
-    /// Records a measurement. Returns how many bytes can be written before space is low.
-    pub(crate) fn see(&self, (size_bytes, free_bytes): (u64, u64), reserve_bytes: u64) -> u64 {
+    /// Records a measurement. Returns for how many milliseconds space cannot become low.
+    pub(crate) fn see(&self, room: Room, reserve_bytes: u64) -> u64 {
+        let Room { size_bytes, free_bytes, inodes, .. } = room;
+        let free_inodes = if inodes == 0 { u64::MAX } else { room.free_inodes };
         // The reserve must not take up all of a small disk.
         let reserve = reserve_bytes.min(size_bytes / bounds::LOG_DIR_RESERVE_SHARE);
+        let reserve_inodes = if reserve_bytes == 0 { 0 } else { room.reserve_inodes() };
         let was_short = self.is_short();
-        let is_short = free_bytes < if was_short { reserve.saturating_add(reserve / 4) } else { reserve };
+        let needed = |reserve: u64| if was_short { reserve.saturating_add(reserve / 4) } else { reserve };
+        let lacks_inodes = free_inodes < needed(reserve_inodes);
+        let is_short = lacks_inodes || free_bytes < needed(reserve);
         self.free_bytes.store(free_bytes, Ordering::Relaxed);
+        self.spent_bytes.store(0, Ordering::Relaxed);
         self.reserve_bytes.store(reserve, Ordering::Relaxed);
-        self.is_nearly_full.store(free_bytes < size_bytes / NEARLY_FULL_SHARE, Ordering::Relaxed);
+        self.free_inodes.store(free_inodes, Ordering::Relaxed);
+        self.reserve_inodes.store(reserve_inodes, Ordering::Relaxed);
+        self.lacks_inodes.store(lacks_inodes, Ordering::Relaxed);
+        self.is_nearly_full.store(room.usable_bytes() < size_bytes / NEARLY_FULL_SHARE, Ordering::Relaxed);
         self.is_short.store(is_short, Ordering::Release);
-        if is_short && !was_short {
-            self.became_short.notify_waiters();
+        // A file system that reports no size is assumed to have space.
+        self.is_measured.store(size_bytes > 0, Ordering::Release);
+        match (was_short, is_short) {
+            (false, true) => self.became_short.notify_waiters(),
+            (true, false) => self.paused.resume_all(),
+            _ => {}
         }
-        free_bytes.saturating_sub(reserve)
+        let of_bytes = free_bytes.saturating_sub(reserve) / bounds::LOG_DIR_BYTES_PER_MS_MAX;
+        of_bytes.min(free_inodes.saturating_sub(reserve_inodes) / INODES_PER_MS_MAX)
     }
 }
 
@@ -75,17 +210,55 @@ impl FreeSpace {
 mod tests {
     use super::*;
 
+    /// Returns the bytes above the reserve, and whether space is low.
+    fn see_bytes(room: &FreeSpace, (size_bytes, free_bytes): (u64, u64), reserve_bytes: u64) -> (u64, bool) {
+        room.see(Room { size_bytes, free_bytes, ..Room::default() }, reserve_bytes);
+        (room.spare_bytes(Writer::Optional), room.is_short())
+    }
+
     #[test]
     fn room_is_short_below_the_reserve_and_until_there_is_a_quarter_more() {
         let room = FreeSpace::default();
-        let see = |free| (room.see((1 << 40, free), 1000), room.is_short());
+        let see = |free| see_bytes(&room, (1 << 40, free), 1000);
         assert_eq!(see(5000), (4000, false));
         assert_eq!(see(1000), (0, false));
         assert_eq!(see(999), (0, true));
-        assert_eq!(see(1249), (249, true), "it does not flap");
+        assert_eq!(see(1249), (0, true), "it does not flap");
         assert_eq!(see(1250), (250, false));
-        assert_eq!((room.see((100, 10), 1000), room.is_short()), (5, false), "a small disk");
-        assert_eq!((room.see((100, 4), 1000), room.is_short()), (0, true));
-        assert_eq!((room.see((100, 4), 0), room.is_short()), (4, false), "no reserve is wanted");
+        assert_eq!(see_bytes(&room, (100, 10), 1000), (5, false), "a small disk");
+        assert_eq!(see_bytes(&room, (100, 4), 1000), (0, true));
+        assert_eq!(see_bytes(&room, (100, 4), 0), (4, false), "no reserve is wanted");
+    }
+
+    #[test]
+    fn inodes_have_a_reserve_too() {
+        let room = FreeSpace::default();
+        let see = |inodes, free_inodes| {
+            let wait_ms =
+                room.see(Room { size_bytes: 1 << 40, free_bytes: 1 << 39, inodes, free_inodes }, 1000);
+            (wait_ms, room.too_few_inodes(), room.is_short(), room.is_exhausted())
+        };
+        assert_eq!(see(1 << 30, 20_000), (100, None, false, false));
+        assert_eq!(see(1 << 30, 9_999), (0, Some(9_999), true, false));
+        assert_eq!(see(3000, 186), (0, Some(186), true, false), "it does not flap");
+        assert_eq!(see(3000, 17), (0, Some(17), true, true));
+        assert_eq!(see(3000, 187), (0, None, false, false));
+        assert_eq!(see(0, 0), (274_877, None, false, false), "the file system has no limit");
+    }
+
+    #[test]
+    fn writers_stop_one_after_the_other_and_count_their_writes() {
+        use Writer::*;
+        let room = FreeSpace::default();
+        let spare = || {
+            [Optional, Follower, Compaction, InternalTopic, InternalCompaction].map(|it| room.spare_bytes(it))
+        };
+        assert_eq!(spare(), [u64::MAX; 5], "not measured yet");
+        see_bytes(&room, (1 << 40, 2000), 1600);
+        assert_eq!(spare(), [400, 1200, 1600, 1800, 1900]);
+        room.spend(1000);
+        assert_eq!(spare(), [0, 200, 600, 800, 900]);
+        see_bytes(&room, (1 << 40, 1000), 1600);
+        assert_eq!(spare(), [0, 0, 600, 800, 900]);
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Every `log.cleaner.backoff.ms`, the cleaner selects the logs that are due and compacts them, the dirtiest first and
 //! `log.cleaner.threads` at a time. If a log cannot be compacted, the cleaner logs the reason once and skips that log
-//! until a setting changes. Only a disk failure takes the log dir offline.
+//! until a setting changes. Only a disk failure takes the log dir offline. A compaction that runs out of space ends, and
+//! is tried again when there is more.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,22 +15,29 @@ use std::time::Duration;
 use futures_util::{StreamExt, future, stream};
 use host::Instant;
 use metadata::Image;
+use protocol::InternalTopic;
 use protocol::config::Value;
 use protocol::ids::PartitionId;
 use storage::{CheckpointKind, Cleanable, CleaningStats};
 use tracing::Instrument;
 
+use crate::disks::free_space::{FreeSpace, Writer};
 use crate::maintenance::log_dir_moves::LogDirMoves;
 use crate::partition::{Cleaned, CleaningPace, Partition};
 use crate::replication::deleted_files;
 use crate::replication::local_logs::LocalLogs;
 use crate::settings::topic_settings::TopicSettings;
 
+/// After this time, a log may have fewer live records, and fit into the same space.
+const NO_SPACE_RETRY_WAIT: Duration = Duration::from_secs(300);
+
 /// The cleaner's statistics and its uncleanable logs.
 #[derive(Debug, Default)]
 pub struct LogCleaner {
     running: Mutex<BTreeSet<PartitionId>>,
     uncleanable: Mutex<BTreeMap<PartitionId, Uncleanable>>,
+    /// The logs whose compaction did not fit: the space that it had, and the time.
+    too_large: Mutex<BTreeMap<PartitionId, (u64, Instant)>>,
     pub last: LastCleanings,
 }
 
@@ -168,7 +176,13 @@ async fn clean_log(
     pace: CleaningPace,
 ) -> bool {
     let (clock, began) = (logs.host.clock(), logs.host.clock().now());
-    let cleaned = partition.clean(found, settings, pace, clock.bounds()).await;
+    let Some(dir) = logs.log_dirs.dir(&partition.place().log_dir) else { return false };
+    let writer = writer_of(partition, &dir.room);
+    let spare_bytes = dir.room.spare_bytes(writer);
+    if cleaner.lacks_space(partition.id, spare_bytes, began) {
+        return false;
+    }
+    let cleaned = partition.clean(found, settings, pace, clock.bounds(), (&dir.room, writer)).await;
     deleted_files::remove_later(&logs.host, &logs.log_dirs, partition, settings.file_delete_delay);
     let (topic, index) = (&partition.topic, partition.id.partition);
     match cleaned {
@@ -190,6 +204,10 @@ async fn clean_log(
         Ok(Cleaned::Overtaken) => {
             tracing::debug!(%topic, partition = index, "the log changed while it was cleaned")
         }
+        Ok(Cleaned::NoSpace) => {
+            tracing::warn!(%topic, partition = index, spare_bytes, "cannot compact the log until more disk space is available");
+            cleaner.too_large().insert(partition.id, (spare_bytes, clock.now()));
+        }
         Err(error) if host::is_transient(&error) => {}
         Err(error) if partition.is_retired() => {
             tracing::debug!(%topic, partition = index, %error, "cleaning ended")
@@ -198,6 +216,15 @@ async fn clean_log(
         Err(error) => partition.operation_failed(&logs.log_dirs, &error),
     }
     false
+}
+
+/// Compaction must not make space low. Once it is low, compaction may be the only way to free some.
+fn writer_of(partition: &Partition, room: &FreeSpace) -> Writer {
+    match (room.is_short(), InternalTopic::of(&partition.topic)) {
+        (false, _) => Writer::Optional,
+        (true, None) => Writer::Compaction,
+        (true, Some(_)) => Writer::InternalCompaction,
+    }
 }
 
 /// Marks a log as uncleanable.
@@ -229,6 +256,17 @@ fn says_nothing_of_disk(error: &io::Error) -> bool {
 impl LogCleaner {
     fn running(&self) -> MutexGuard<'_, BTreeSet<PartitionId>> {
         self.running.lock().expect("no code that holds this lock panics")
+    }
+
+    fn too_large(&self) -> MutexGuard<'_, BTreeMap<PartitionId, (u64, Instant)>> {
+        self.too_large.lock().expect("no code that holds this lock panics")
+    }
+
+    /// Whether a compaction of the log has recently failed with almost as much space.
+    fn lacks_space(&self, id: PartitionId, spare_bytes: u64, now: Instant) -> bool {
+        let mut too_large = self.too_large();
+        too_large.retain(|_, (_, failed)| now - *failed < NO_SPACE_RETRY_WAIT);
+        too_large.get(&id).is_some_and(|(before, _)| spare_bytes <= before.saturating_add(before / 4))
     }
 
     pub fn is_cleaning(&self, id: PartitionId) -> bool {

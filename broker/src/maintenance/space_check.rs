@@ -6,6 +6,7 @@ use std::time::Duration;
 use metadata::deliveries::Delivery;
 use protocol::bounds;
 
+use crate::disks::free_space::Room;
 use crate::disks::log_dirs::Dir;
 use crate::replication::local_logs::LocalLogs;
 
@@ -15,11 +16,11 @@ pub(crate) async fn run(logs: &LocalLogs) {
         let mut wait = bounds::LOG_DIR_CHECK_INTERVAL_MAX;
         for dir in logs.log_dirs.all().filter(|dir| dir.is_usable()) {
             let (was_short, was_nearly_full) = (dir.room.is_short(), dir.room.is_nearly_full());
-            let Some(margin) = check_dir(logs, dir).await else { continue };
+            let Some(margin_ms) = check_dir(logs, dir).await else { continue };
             let path = dir.files.path().display();
             match (was_short, dir.room.is_short()) {
                 (false, true) => {
-                    tracing::error!(dir = %path, free_bytes = dir.room.free_bytes(), "disk space is low; rejecting produce requests (weir.log.dir.reserve.bytes)");
+                    tracing::error!(dir = %path, free_bytes = dir.room.free_bytes(), free_inodes = dir.room.too_few_inodes(), "disk space is low; rejecting produce requests (weir.log.dir.reserve.bytes)");
                     logs.log_dirs.became_short.notify_one();
                 }
                 (true, false) => tracing::info!(dir = %path, "disk space is available again"),
@@ -32,8 +33,7 @@ pub(crate) async fn run(logs: &LocalLogs) {
                 tracing::warn!(dir = %path, free_bytes = dir.room.free_bytes(), "disk is nearly full; retention no longer waits for deliveries (weir.delivery.retention.hold.ms)");
                 logs.log_dirs.became_short.notify_one();
             }
-            let millis = margin / bounds::LOG_DIR_BYTES_PER_MS_MAX;
-            wait = wait.min(Duration::from_millis(millis));
+            wait = wait.min(Duration::from_millis(margin_ms));
         }
         logs.host.clock().sleep(wait.max(bounds::LOG_DIR_CHECK_INTERVAL_MIN)).await;
     }
@@ -46,13 +46,18 @@ async fn check_dir(logs: &LocalLogs, dir: &Arc<Dir>) -> Option<u64> {
         protocol::config::Value::Long(bytes) => u64::try_from(bytes).unwrap_or(0),
         _ => 0,
     };
-    // A file system that reports no size is assumed to have space.
     Some(dir.room.see(measure(logs, dir).await?, reserve_bytes))
 }
 
 /// Uses a task of its own, which a disk that hangs can block without delaying the checks of other disks.
-async fn measure(logs: &LocalLogs, dir: &Arc<Dir>) -> Option<(u64, u64)> {
+async fn measure(logs: &LocalLogs, dir: &Arc<Dir>) -> Option<Room> {
     let of_task = Arc::clone(dir);
-    let measured = logs.host.spawn("free space", async move { of_task.room_bytes().await });
+    let measured = logs.host.spawn("free space", async move { room_of(&of_task).await });
     dir.disk.unless_stalled(measured).await?.ok()?
+}
+
+/// None if the disk fails or is stalled.
+pub(super) async fn room_of(dir: &Dir) -> Option<Room> {
+    let path = dir.files.path().to_owned();
+    dir.disk.read(move |fs| Room::measure(fs, &path)).await.ok()?
 }

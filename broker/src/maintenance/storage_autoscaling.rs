@@ -7,6 +7,8 @@
 //! `VolumeGrower` runs the operator's command, which may use LVM, a cloud API or a Kubernetes claim. Only the node's
 //! static configuration can set it, so a client cannot submit a shell command over the network.
 //!
+//! If a larger part of the inodes is used than of the bytes, that part counts as the usage.
+//!
 //! **Invariant:** a log dir has at most one resize in progress. Failures are retried, and shown in metrics and by `weir
 //! storage autoscaling`. If the disk fills up meanwhile, `disks/free_space.rs` protects it.
 
@@ -21,7 +23,9 @@ use futures_util::future::join_all;
 use host::Instant;
 use protocol::config::Value;
 
+use crate::disks::free_space::Room;
 use crate::disks::log_dirs::Dir;
+use crate::maintenance::space_check::room_of;
 use crate::replication::local_logs::LocalLogs;
 use crate::settings::volume_grower::{GrowthRequest, VolumeGrower};
 pub(crate) use policy::{FillRate, GrowthDecision, GrowthPolicy, GrowthReason, Volume, decide};
@@ -49,7 +53,9 @@ pub(crate) struct GrowthRecord {
 /// The autoscaling state of a log dir's volume.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VolumeState {
-    pub(crate) volume: Option<Volume>,
+    pub(crate) room: Option<Room>,
+    /// A resize has added no inodes, so further ones would not help against a lack of them.
+    has_fixed_inodes: bool,
     pub(crate) rate: FillRate,
     /// Ordered from oldest to newest.
     pub(crate) history: VecDeque<GrowthRecord>,
@@ -62,21 +68,32 @@ pub(crate) struct VolumeState {
 }
 
 impl VolumeState {
+    fn volume_of(&self, room: Room) -> Volume {
+        let free_bytes = if self.has_fixed_inodes { room.free_bytes } else { room.usable_bytes() };
+        Volume { total_bytes: room.size_bytes, free_bytes }
+    }
+
+    /// The last measurement, in which used inodes count as used space.
+    pub(crate) fn volume(&self) -> Option<Volume> {
+        self.room.map(|room| self.volume_of(room))
+    }
+
     pub(crate) fn full_in_ms(&self) -> Option<i64> {
-        self.rate.full_in_ms(self.volume?.free_bytes)
+        self.rate.full_in_ms(self.volume()?.free_bytes)
     }
 
     pub(crate) fn decide(&self, policy: &GrowthPolicy, now: Instant) -> GrowthDecision {
         let grown_ms = self.grown.map(|grown| (now - grown).as_millis() as i64);
-        self.volume.map_or(GrowthDecision::Stay, |volume| decide(policy, &volume, &self.rate, grown_ms))
+        self.room
+            .map_or(GrowthDecision::Stay, |room| decide(policy, &self.volume_of(room), &self.rate, grown_ms))
     }
 }
 
 impl VolumeState {
     /// Records a measurement and decides whether to resize. Resizing pauses for a while after a failure.
-    fn record_and_decide(&mut self, policy: &GrowthPolicy, now: Instant, volume: Volume) -> GrowthDecision {
-        self.rate.see(now.since_start().as_millis() as i64, volume.used_bytes());
-        self.volume = Some(volume);
+    fn record_and_decide(&mut self, policy: &GrowthPolicy, now: Instant, room: Room) -> GrowthDecision {
+        self.rate.see(now.since_start().as_millis() as i64, self.volume_of(room).used_bytes());
+        self.room = Some(room);
         if self.failed.is_some_and(|failed| now - failed < RETRY_AFTER) {
             return GrowthDecision::Stay;
         }
@@ -135,20 +152,16 @@ async fn watch(logs: &LocalLogs, volumes: &StorageAutoscaling, dir: &Arc<Dir>) {
     let path = dir.files.path();
     loop {
         if dir.is_usable()
-            && let Some(volume) = measure_volume(dir).await
+            && let Some(room) = room_of(dir).await
         {
             let (policy, now) = (GrowthPolicy::current(logs), logs.host.clock().now());
-            let decision = volumes.change(path, |state| state.record_and_decide(&policy, now, volume));
+            let decision = volumes.change(path, |state| state.record_and_decide(&policy, now, room));
             if let Some(grower) = &logs.config.volume_grower {
-                act(logs, volumes, dir, grower, (decision, volume)).await;
+                act(logs, volumes, dir, grower, (decision, room)).await;
             }
         }
         logs.host.clock().sleep(CHECK_INTERVAL).await;
     }
-}
-
-async fn measure_volume(dir: &Arc<Dir>) -> Option<Volume> {
-    dir.room_bytes().await.map(|(total_bytes, free_bytes)| Volume { total_bytes, free_bytes })
 }
 
 async fn act(
@@ -156,7 +169,7 @@ async fn act(
     state: &StorageAutoscaling,
     dir: &Arc<Dir>,
     grower: &VolumeGrower,
-    (decision, volume): (GrowthDecision, Volume),
+    (decision, room): (GrowthDecision, Room),
 ) {
     let path = dir.files.path();
     let (to_bytes, reason) = match decision {
@@ -165,14 +178,14 @@ async fn act(
             let why = format!(
                 "the volume has reached weir.storage.autoscaling.max.bytes ({} bytes): raise the \
                  limit or delete records",
-                volume.total_bytes
+                room.size_bytes
             );
             return state.change(path, |state| state.obstacle = Some(why));
         }
         GrowthDecision::Grow { to_bytes, reason } => (to_bytes, reason),
     };
     let at_ms = logs.host.clock().wall_ms();
-    let from_bytes = volume.total_bytes;
+    let from_bytes = room.size_bytes;
     let (log_dir, why) = (path.display(), reason.name());
     tracing::info!(%log_dir, from_bytes, to_bytes, why, "growing the volume of a log dir");
     state.change(path, |state| {
@@ -192,8 +205,9 @@ async fn act(
     }
     state.change(path, |state| {
         match &grown {
-            Ok(volume) => {
-                (state.volume, state.grown, state.failed) = (Some(*volume), Some(now), None);
+            Ok(larger) => {
+                state.has_fixed_inodes = larger.inodes <= room.inodes;
+                (state.room, state.grown, state.failed) = (Some(*larger), Some(now), None);
                 state.growths += 1;
             }
             Err(_) => state.failed = Some(now),
@@ -206,12 +220,12 @@ async fn act(
 }
 
 /// Waits until the file system is larger.
-async fn see_growth(logs: &LocalLogs, dir: &Arc<Dir>, from_bytes: u64) -> Result<Volume, String> {
+async fn see_growth(logs: &LocalLogs, dir: &Arc<Dir>, from_bytes: u64) -> Result<Room, String> {
     let clock = logs.host.clock();
     let deadline = clock.now() + SEEN_WITHIN;
     loop {
-        if let Some(volume) = measure_volume(dir).await.filter(|volume| volume.total_bytes > from_bytes) {
-            return Ok(volume);
+        if let Some(room) = room_of(dir).await.filter(|room| room.size_bytes > from_bytes) {
+            return Ok(room);
         }
         if clock.now() > deadline {
             return Err("the command succeeded, but the file system did not grow; \

@@ -492,6 +492,10 @@ pub(crate) const LOG_DIR_SIZE: Name =
     gauge("weir_log_dir_size_bytes", "The size of the file system of a log dir.");
 pub(crate) const LOG_DIR_FREE: Name =
     gauge("weir_log_dir_free_bytes", "Free space on the file system of a log dir.");
+pub(crate) const LOG_DIR_INODES: Name =
+    gauge("weir_log_dir_inodes", "The inodes of the file system of a log dir, if it limits them.");
+pub(crate) const LOG_DIR_FREE_INODES: Name =
+    gauge("weir_log_dir_free_inodes", "Free inodes on the file system of a log dir, if it limits them.");
 pub(crate) const LOG_DIR_FULL_SECONDS: Name =
     gauge("weir_log_dir_full_seconds", "Time until a log dir is full at the current rate; +Inf if never.");
 pub(crate) const LOG_DIR_GROWTHS: Name =

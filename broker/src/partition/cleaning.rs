@@ -11,10 +11,13 @@ use protocol::ids::Offset;
 use storage::{Cleanable, Cleaning, CleaningRules, CleaningStats, CleaningStep, Log};
 
 use super::Partition;
+use crate::disks::free_space::{FreeSpace, Writer};
 use crate::settings::topic_settings::TopicSettings;
 
 /// The number of bytes to read between two checks of the rate limit.
 const STEP_BYTES: u64 = 4 << 20;
+/// A compaction ends if it may write less than this.
+const STEP_BYTES_MIN: u64 = 64 << 10;
 
 /// The broker settings that limit a compaction.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +36,8 @@ pub enum Cleaned {
     To(Offset, CleaningStats),
     /// The log changed in the meantime, so the compaction was abandoned.
     Overtaken,
+    /// The new segment does not fit on the disk. Earlier ones have replaced their sources.
+    NoSpace,
 }
 
 /// The part of the partition's state that retention and compaction use.
@@ -67,12 +72,13 @@ impl Partition {
     /// Compacts the part that `cleanable` found.
     ///
     /// Cancellation is safe: leftover files are removed when the log is next compacted or opened.
-    pub async fn clean(
+    pub(crate) async fn clean(
         self: &Arc<Self>,
         found: Cleanable,
         settings: &TopicSettings,
         pace: CleaningPace,
         time: TimeBounds,
+        (room, writer): (&FreeSpace, Writer),
     ) -> io::Result<Cleaned> {
         let now_ms = time.earliest_ms;
         let rules = CleaningRules {
@@ -93,7 +99,9 @@ impl Partition {
         let clock = self.state().context.clock.clone();
         let began = clock.now();
         loop {
-            let (step, stats) = self.step(&mut cleaning).await?;
+            let Some((step, stats)) = self.step(&mut cleaning, room, writer).await? else {
+                return Ok(Cleaned::NoSpace);
+            };
             match step {
                 // Retention deleted a segment.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Cleaned::Overtaken),
@@ -129,21 +137,30 @@ impl Partition {
         }
     }
 
-    /// Runs one step of the compaction.
+    /// Runs one step of the compaction. Without space for it, abandons the compaction and returns None.
     async fn step(
         &self,
         cleaning: &mut Option<Cleaning>,
-    ) -> io::Result<(io::Result<CleaningStep>, CleaningStats)> {
+        room: &FreeSpace,
+        writer: Writer,
+    ) -> io::Result<Option<(io::Result<CleaningStep>, CleaningStats)>> {
         let mut running = cleaning.take().expect("each step gives it back");
-        let disk = self.disk();
+        let (disk, bytes) = (self.disk(), STEP_BYTES.min(room.spare_bytes(writer)));
+        let written_before = running.output_bytes();
         let stepped = disk.run_in_background(move |fs| {
-            let step = running.step(fs, STEP_BYTES);
-            (running, step)
+            let is_full = |step: &io::Result<_>| {
+                step.as_ref().is_err_and(|it: &io::Error| it.kind() == io::ErrorKind::StorageFull)
+            };
+            match (bytes >= STEP_BYTES_MIN).then(|| running.step(fs, bytes)).filter(|step| !is_full(step)) {
+                Some(step) => Ok(Some((running, step))),
+                None => running.abandon(fs).map(|()| None),
+            }
         });
-        let (running, step) = stepped.await.map_err(io::Error::other)?;
+        let Some((running, step)) = stepped.await.map_err(io::Error::other)?? else { return Ok(None) };
         let stats = running.stats();
+        room.spend(running.output_bytes().saturating_sub(written_before));
         *cleaning = Some(running);
-        Ok((step, stats))
+        Ok(Some((step, stats)))
     }
 }
 

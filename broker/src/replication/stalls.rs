@@ -1,4 +1,5 @@
-//! Keeps a log directory whose disk hangs from stopping more than its own partitions.
+//! Keeps a log directory whose disk hangs from stopping more than its own partitions. `full_disks` does the same for
+//! one that is full.
 //!
 //! ```text
 //!   stalled     requests for its logs fail; its replicas leave every ISR that has another member; metadata is postponed
@@ -7,11 +8,13 @@
 //!
 //! **Invariant:** a stall loses no record and takes no directory offline. The last in-sync replica stays the leader.
 
+pub(super) mod full_disks;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use protocol::Uuid;
 use protocol::ids::PartitionId;
 use protocol::messages::AlterPartitionRequest;
@@ -26,7 +29,7 @@ const RETRY_WAIT: Duration = Duration::from_millis(250);
 /// The partitions of one request.
 const PARTITIONS_MAX: usize = 1000;
 
-/// The partitions whose metadata was not applied, each with the stalled directory.
+/// The partitions whose metadata was not applied, each with the directory that is stalled or full.
 #[derive(Default)]
 pub(crate) struct Postponed(Mutex<BTreeMap<PartitionId, Arc<Dir>>>);
 
@@ -49,9 +52,11 @@ impl Postponed {
     }
 }
 
-/// Runs until the broker stops. Start it after the logs were recovered, which no time-out may interrupt.
+/// Watches for stalled and for full disks until the broker stops. Start it after the logs were recovered, which no time-out may interrupt.
 pub(crate) async fn run(logs: &LocalLogs, link: &ControllerLink) {
-    join_all(logs.log_dirs.all().map(|dir| watch(logs, link, dir))).await;
+    let watches =
+        logs.log_dirs.all().map(|dir| join(watch(logs, link, dir), full_disks::watch(logs, link, dir)));
+    join_all(watches).await;
 }
 
 async fn watch(logs: &LocalLogs, link: &ControllerLink, dir: &Arc<Dir>) {
@@ -68,7 +73,7 @@ async fn watch(logs: &LocalLogs, link: &ControllerLink, dir: &Arc<Dir>) {
         // A fetcher that waits for this disk also serves partitions on other disks.
         logs.replicas.fetchers.restart();
         while dir.disk.is_stalled() {
-            leave_isrs(logs, link, dir).await;
+            leave_isrs(logs, link, replicas_in(logs, dir)).await;
             // Cancellation is safe: waiting changes nothing.
             let _ = clock.timeout(RETRY_WAIT, dir.disk.until_stalled(false)).await;
         }
@@ -76,16 +81,23 @@ async fn watch(logs: &LocalLogs, link: &ControllerLink, dir: &Arc<Dir>) {
     }
 }
 
-/// Asks the controller to remove the replicas in `dir` from their ISRs. The metadata shows the result.
-async fn leave_isrs(logs: &LocalLogs, link: &ControllerLink, dir: &Arc<Dir>) {
-    let (image, (broker_id, broker_epoch)) = (logs.metadata.current(), link.registration());
+/// Includes those that could not be opened.
+fn replicas_in(logs: &LocalLogs, dir: &Arc<Dir>) -> Vec<PartitionId> {
     let open =
         logs.replicas.all().into_iter().filter(|partition| partition.place().log_dir == dir.files.path());
-    let mut ids: Vec<PartitionId> = open.map(|partition| partition.id).collect();
+    open.map(|partition| partition.id).chain(unopened_in(logs, dir)).collect()
+}
+
+fn unopened_in(logs: &LocalLogs, dir: &Arc<Dir>) -> Vec<PartitionId> {
     let postponed = logs.replicas.postponed.lock().clone();
     let unopened =
         postponed.iter().filter(|(id, of)| Arc::ptr_eq(of, dir) && logs.replicas.find(**id).is_none());
-    ids.extend(unopened.map(|(id, _)| *id));
+    unopened.map(|(id, _)| *id).collect()
+}
+
+/// Asks the controller to remove replicas of this broker from their ISRs. The metadata shows the result.
+async fn leave_isrs(logs: &LocalLogs, link: &ControllerLink, ids: Vec<PartitionId>) {
+    let (image, (broker_id, broker_epoch)) = (logs.metadata.current(), link.registration());
     let request_for = |id: PartitionId| {
         let registered = image.topics.partition(id.topic_id, id.partition)?;
         let has_other =

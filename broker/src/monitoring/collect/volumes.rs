@@ -15,9 +15,13 @@ pub(super) fn write(sources: &BrokerSources, text: &mut MetricsText) {
             (path.to_string_lossy().into_owned(), sources.storage_autoscaling.of(path))
         })
         .collect();
-    let families: [Family; 5] = [
-        (&names::LOG_DIR_SIZE, |state| Some(state.volume?.total_bytes as f64)),
-        (&names::LOG_DIR_FREE, |state| Some(state.volume?.free_bytes as f64)),
+    let families: [Family; 7] = [
+        (&names::LOG_DIR_SIZE, |state| Some(state.room?.size_bytes as f64)),
+        (&names::LOG_DIR_FREE, |state| Some(state.room?.free_bytes as f64)),
+        (&names::LOG_DIR_INODES, |state| Some(state.room.filter(|it| it.inodes > 0)?.inodes as f64)),
+        (&names::LOG_DIR_FREE_INODES, |state| {
+            Some(state.room.filter(|it| it.inodes > 0)?.free_inodes as f64)
+        }),
         (&names::LOG_DIR_FULL_SECONDS, |state| {
             Some(state.full_in_ms().map_or(f64::INFINITY, |ms| ms as f64 / 1e3))
         }),

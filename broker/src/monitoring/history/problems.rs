@@ -181,7 +181,8 @@ fn of_log_dirs(sources: &BrokerSources) -> Vec<Finding> {
             return Some(finding(ProblemKind::LogDirOffline, name(path), ""));
         }
         if dir.room.is_short() {
-            return Some(finding(ProblemKind::LogDirFull, name(path), ""));
+            let detail = dir.room.too_few_inodes().map(|free| format!("only {free} inodes are free"));
+            return Some(finding(ProblemKind::LogDirFull, name(path), detail.unwrap_or_default()));
         }
         let minutes = sources.storage_autoscaling.of(path).full_in_ms().filter(|ms| *ms < DAY_MS)? / 60_000;
         let detail = format!("full in {} h {} min", minutes / 60, minutes % 60);

@@ -80,7 +80,7 @@ impl Sampler {
 fn add_disk_usage(sources: &BrokerSources, sample: &mut Sample) {
     let usages = sources.logs.log_dirs.all().filter(|dir| dir.is_usable()).filter_map(|dir| {
         let state = sources.storage_autoscaling.of(dir.files.path());
-        let volume = state.volume?;
+        let volume = state.volume()?;
         Some((100.0 * volume.used_bytes() as f64 / volume.total_bytes.max(1) as f64, state.full_in_ms()))
     });
     let Some((percent, full_in_ms)) = usages.max_by(|one, other| one.0.total_cmp(&other.0)) else { return };
