@@ -25,7 +25,6 @@ pub use groups::offsets::{OffsetAndMetadata, Offsets, TopicPartition};
 pub use groups::operation::{
     Commit, ConsumerHeartbeat, Fetch, FetchedOffset, GroupOperation, Join, Presence,
 };
-pub use groups::records::group_entry_without_effect;
 pub use groups::refusal::Refusal;
 pub use groups::shard::{GroupMeasure, GroupShard, MeasuredPage};
 pub use groups::share::check_share_heartbeat;

@@ -1,61 +1,64 @@
-//! Proves that no other broker has taken over a shard, so that an earlier read of it was current.
+//! Proves that no other broker has taken over a shard, so that an earlier read of it was current. It writes nothing.
 //!
-//! A replaced leader cannot commit an entry. This one bypasses the shard's task: it changes no state, and other reads
-//! must not wait for it.
+//! ```text
+//!   the other in-sync replicas   one of them would be the next leader, but none knows a later leader epoch
+//!   or the controllers           the metadata is current, and this broker still leads; takes up to a second
+//! ```
+//! The first proof that arrives counts. So neither a follower that hangs nor a lost quorum blocks reads.
 
 use std::time::Duration;
 
-use coordinator::Entry;
+use futures_util::future::try_join_all;
 use protocol::ErrorCode;
-use protocol::batch::{BatchBuilder, BatchOptions};
-use protocol::ids::LeaderEpoch;
-use storage::Origin;
+use protocol::messages::OffsetForLeaderEpochRequest;
+use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 
 use super::runtime::{CoordinatorContext, Kind, Shard};
-use crate::partition::waiters::Commit;
-use crate::partition::{AppendError, AppendRequest};
+use crate::replication::peers::Peers;
 
 const METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Cancellation is safe: the entry has no effect.
 pub(super) async fn confirm<K: Kind>(
     context: &CoordinatorContext<K>,
     shard: &Shard<K>,
-    no_change: Entry,
+    peers: &Peers,
 ) -> Result<(), ErrorCode> {
-    let (partition, config) = (&shard.partition, &context.config);
-    if !partition.has_other_replicas() {
+    if !shard.partition.has_other_replicas() {
         return Ok(());
     }
-    let now_ms = context.host.clock().latest_ms();
-    let mut batch = BatchBuilder::new(BatchOptions::default());
-    batch.append(now_ms, Some(&no_change.key), no_change.value.as_deref(), &[]);
-    let request = AppendRequest {
-        batch: batch.finish(),
-        origin: Origin::Coordinator,
-        settings: partition.settings(&context.metadata.current(), &config.server, config.node_id),
-        now_ms,
-        requires_min_isr: true,
-        leader_epoch: Some(LeaderEpoch(shard.leader_epoch)),
-        expected_offset: None,
-        stream_shard: None,
+    // Cancellation is safe: neither branch changes state.
+    tokio::select! {
+        biased;
+        Some(()) = ask_followers(shard, peers) => Ok(()),
+        () = wait_for_current_metadata(context) => {
+            if shard.queue.is_closed() { Err(ErrorCode::NotCoordinator) } else { Ok(()) }
+        }
+    }
+}
+
+/// None if the followers cannot prove it.
+async fn ask_followers<K: Kind>(shard: &Shard<K>, peers: &Peers) -> Option<()> {
+    let partition = &shard.partition;
+    let followers = partition.possible_successors(shard.leader_epoch)?;
+    // For the present epoch, a follower and a broker that no longer has the replica would return the same error.
+    let next_epoch = OffsetForLeaderPartition {
+        partition: partition.id.partition,
+        current_leader_epoch: shard.leader_epoch.checked_add(1)?,
+        leader_epoch: shard.leader_epoch,
+        ..Default::default()
     };
-    let is_leader = match partition.append_as_leader(request).await {
-        Ok((appended, epoch)) => {
-            partition.committed(appended.last_offset, epoch).wait().await == Commit::Reached
-        }
-        Err(AppendError::NotEnoughReplicas { .. }) => {
-            wait_for_current_metadata(context).await;
-            !shard.queue.is_closed()
-        }
-        Err(error) => {
-            if error.is_failure() {
-                partition.log_failed(&context.log_dirs, &error.to_string());
-            }
-            false
-        }
+    let topic = OffsetForLeaderTopic {
+        topic: partition.topic.clone(),
+        partitions: vec![next_epoch],
+        ..Default::default()
     };
-    if is_leader { Ok(()) } else { Err(ErrorCode::NotCoordinator) }
+    let request = &OffsetForLeaderEpochRequest { topics: vec![topic], ..Default::default() };
+    let ask = |id| async move {
+        let response = peers.call(id, request).await.map_err(drop)?;
+        let code = response.topics.first().and_then(|topic| topic.partitions.first()).map(|it| it.error_code);
+        if code == Some(ErrorCode::UnknownLeaderEpoch.code()) { Ok(()) } else { Err(()) }
+    };
+    try_join_all(followers.into_iter().map(ask)).await.ok().map(drop)
 }
 
 /// Waits for two metadata fetches, because the first may have begun before this call.

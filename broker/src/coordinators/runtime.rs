@@ -4,10 +4,10 @@
 //! callers get NOT_COORDINATOR.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use coordinator::{Entry, Machine, Producer, Ticket};
+use coordinator::{Machine, Producer, Ticket};
 use host::Host;
 use metadata::{Changes, Image};
 use protocol::ErrorCode;
@@ -15,6 +15,7 @@ use protocol::batch::Compression;
 use protocol::config::Configs;
 use protocol::ids::PartitionId;
 use storage::VerificationGuard;
+use wire::client::ClientSecurity;
 
 use super::confirm::confirm;
 use super::queue::{PendingResponse, Queue, Work};
@@ -24,7 +25,7 @@ use crate::cluster::metadata_cache::MetadataCache;
 use crate::disks::log_dirs::LogDirs;
 use crate::partition::Partition;
 use crate::replication::local_logs::LocalLogs;
-use crate::replication::replicas::Replicas;
+use crate::replication::peers::Peers;
 use crate::settings::config::BrokerConfig;
 
 /// The parts in which coordinators differ. The shards of a coordinator share one value of this type.
@@ -89,7 +90,9 @@ pub(super) struct Shard<K: Kind> {
 /// The shards of one internal topic on this broker.
 pub struct Coordinator<K: Kind> {
     context: Arc<CoordinatorContext<K>>,
-    replicas: Arc<Replicas>,
+    logs: LocalLogs,
+    /// The connections for `confirmation`.
+    peers: OnceLock<Arc<Peers>>,
     shards: Mutex<BTreeMap<i32, Arc<Shard<K>>>>,
 }
 
@@ -97,10 +100,15 @@ impl<K: Kind> Coordinator<K> {
     const TOPIC: &'static str = K::Machine::TOPIC.name();
 
     pub(crate) fn new(kind: K, logs: &LocalLogs) -> Coordinator<K> {
-        let LocalLogs { host, config, metadata, log_dirs, replicas } = logs.clone();
+        let LocalLogs { host, config, metadata, log_dirs, .. } = logs.clone();
         let settings = K::shard_settings(&config.server);
         let context = CoordinatorContext { kind, settings, host, config, metadata, log_dirs };
-        Coordinator { context: Arc::new(context), replicas, shards: Mutex::default() }
+        Coordinator {
+            context: Arc::new(context),
+            logs: logs.clone(),
+            peers: OnceLock::new(),
+            shards: Mutex::default(),
+        }
     }
 
     pub(crate) fn kind(&self) -> &K {
@@ -111,13 +119,21 @@ impl<K: Kind> Coordinator<K> {
     ///
     /// # Errors
     /// NOT_COORDINATOR if this broker does not coordinate the key, COORDINATOR_LOAD_IN_PROGRESS while the shard loads,
-    /// COORDINATOR_NOT_AVAILABLE if its queue is full.
+    /// COORDINATOR_NOT_AVAILABLE if its queue or its disk is full.
     pub fn submit<R>(
         &self,
         key: &str,
         operation: impl FnOnce(Ticket<R>) -> Operation<K>,
     ) -> Result<PendingResponse<R>, ErrorCode> {
-        self.shard_of(key)?.queue.push(operation)
+        self.shard_with_space(key)?.queue.push(operation)
+    }
+
+    /// Any operation may write, so none runs on a disk that is about to be full.
+    fn shard_with_space(&self, key: &str) -> Result<Arc<Shard<K>>, ErrorCode> {
+        let shard = self.shard_of(key)?;
+        let mut exhausted = self.context.log_dirs.all().filter(|dir| dir.room.is_exhausted());
+        let is_refused = exhausted.any(|dir| dir.files.path() == shard.partition.place().log_dir);
+        if is_refused { Err(ErrorCode::CoordinatorNotAvailable) } else { Ok(shard) }
     }
 
     /// Like `submit`, but the entries become part of the producer's transaction. If the log rejects the producer or the
@@ -156,16 +172,18 @@ impl<K: Kind> Coordinator<K> {
         Ok(Arc::clone(&self.shard_of(key)?.partition))
     }
 
-    /// A future that proves that the present shard of `key` has not been replaced. It may append `no_change`.
+    /// A future that proves that the present shard of `key` has not been replaced.
     pub(crate) fn confirmation(
         &self,
         key: &str,
-        no_change: Entry,
+        security: Option<&ClientSecurity>,
     ) -> impl Future<Output = Result<(), ErrorCode>> + use<K> {
         let (context, shard) = (Arc::clone(&self.context), self.shard_of(key));
+        let peers =
+            Arc::clone(self.peers.get_or_init(|| Arc::new(Peers::new(&self.logs, security.cloned()))));
         async move {
             let (shard, limit) = (shard?, context.settings.commit_timeout);
-            let confirmed = context.host.clock().timeout(limit, confirm(&context, &shard, no_change)).await;
+            let confirmed = context.host.clock().timeout(limit, confirm(&context, &shard, &peers)).await;
             confirmed.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
         }
     }
@@ -239,7 +257,7 @@ impl<K: Kind> Coordinator<K> {
                 continue;
             }
             // The partition has no log if its log directory has failed. It then has no coordinator.
-            let Some(partition) = self.replicas.find(id) else { continue };
+            let Some(partition) = self.logs.replicas.find(id) else { continue };
             let shard = Arc::new(Shard { partition, leader_epoch, queue: Queue::new() });
             shards.insert(index, Arc::clone(&shard));
             ShardTask::spawn(shard, &self.context);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::{Fetch, FetchedOffset, GroupOperation, TopicPartition, group_entry_without_effect};
+use coordinator::{Fetch, FetchedOffset, GroupOperation, TopicPartition};
 use futures_util::future::join_all;
 use metadata::{Image, Mirror, deliveries};
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -119,10 +119,10 @@ fn start_group(
     // An admin client sends no member id or epoch.
     let names_itself = group.member_id.is_some() || group.member_epoch >= 0;
     let member = names_itself.then(|| (group.member_id.clone().unwrap_or_default(), group.member_epoch));
-    // A consumer must not get the old offsets of a replaced coordinator. Tools must work while nothing can be committed.
+    // A consumer must not get the old offsets of a replaced coordinator. Lists of all offsets need no other node.
     let needs_latest = require_stable || (is_only_group && partitions.is_some() && !is_for_retention);
     let confirmation =
-        needs_latest.then(|| broker.groups.confirmation(&group.group_id, group_entry_without_effect()));
+        needs_latest.then(|| broker.groups.confirmation(&group.group_id, broker.link_security.as_ref()));
     let fetch = Fetch { group: group.group_id.clone(), member, partitions, require_stable };
     let pending = submit(broker, image, fetch, is_only_group);
     let offsets = Box::pin(async move {

@@ -354,8 +354,32 @@ fn sim_replaced_coordinator_does_not_report_old_offsets() {
             assert_eq!(
                 (listed.error_code, listed.groups.len()),
                 (0, 1),
-                "tools do not wait for the tombstones"
+                "tools do not wait for the confirmation"
             );
+        });
+    }
+}
+
+#[test]
+fn sim_reading_offsets_writes_nothing_and_needs_the_followers_or_the_controllers() {
+    const SETTINGS: &[(&str, &str)] = &[("offsets.topic.num.partitions", "1"), ("min.insync.replicas", "2")];
+    for loses_controller in [false, true] {
+        simulate(Layout { settings: SETTINGS, ..Layout::default() }, move |case| async move {
+            let (cluster, client) = (&case.cluster, &case.admin.client);
+            let topic = ("a", client.topic("a").await.unwrap().topic_id);
+            while committer::commit(client, topic, 9).await != Some(true) {
+                case.sleep(1).await;
+            }
+            let id = committer::coordinator(client).await.unwrap();
+            let (node, replicas) = (client.node(id).unwrap(), cluster.live_brokers()[&id].replicas.all());
+            let log = replicas.iter().find(|replica| *replica.topic == *"__consumer_offsets").unwrap();
+            let (end, began) = (log.offsets().log_end, cluster.world.now());
+            let silent = if loses_controller { 1 } else { 11 + (id + 2) % 3 };
+            assert_ne!(silent, id);
+            cluster.world.partition(cluster.machine(id), cluster.machine(silent));
+            assert_eq!(committer::committed(&node, topic, true).await, Some(9));
+            assert!((cluster.world.now() - began).as_millis() < 2000);
+            assert_eq!(log.offsets().log_end, end);
         });
     }
 }

@@ -117,11 +117,6 @@ pub(crate) fn offset(key: OffsetCommitKey, value: Option<OffsetCommitValue>) -> 
     entry(GroupKey::OffsetCommit(key), encoded)
 }
 
-/// An entry that changes nothing, also in Kafka: the tombstone of an offset that cannot exist.
-pub fn group_entry_without_effect() -> Entry {
-    offset(OffsetCommitKey { group: Str::default(), topic: Str::default(), partition: -1 }, None)
-}
-
 /// The state of a classic group, or its tombstone.
 pub(crate) fn group(group: Str, value: Option<GroupMetadataValue>) -> Entry {
     let encoded = value.map(|value| {
