@@ -139,6 +139,12 @@ fn start_group(
 ///
 /// A consumer names one group and its partitions. Other requests come from tools and never wait for a source.
 fn submit(broker: &Arc<Broker>, image: &Image, fetch: Fetch, is_only_group: bool) -> PendingOffsets {
+    // Tools, such as the restore itself, fetch all offsets of a group.
+    if fetch.partitions.as_ref().is_some_and(|named| !named.is_empty())
+        && let Err(error) = broker.groups.check_restored()
+    {
+        return Box::pin(std::future::ready(Err(error)));
+    }
     let group = fetch.group.clone();
     // A mirror may be about to create a topic that does not exist.
     let may_be_copy = |(topic, _): &TopicPartition| {
