@@ -130,6 +130,17 @@ groups:
             No partition serves them, and they may be the only copy. `weir storage stray list` shows them. Adopt or
             discard them with `weir storage stray`.
 
+      - alert: PartitionCopiesDiffer
+        expr: weir_log_dir_differing_ranges{job="weir"} > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Replicas in {{ $labels.logDirectory }} on {{ $labels.instance }} differ from another copy.
+          description: >-
+            Consumers may get other records after a leader election. `weir partition verify` lists the offsets and the
+            other replica or the object in the bucket. The alert ends when a comparison finds no difference.
+
       - alert: LogDirectoryStalled
         expr: max_over_time(weir_log_dir_stalled{job="weir"}[5m]) == 1
         labels:
