@@ -193,6 +193,17 @@ groups:
           summary: The disk of {{ $labels.logDirectory }} on {{ $labels.instance }} has only {{ $value | humanizePercentage }} left.
           description: *disk
 
+      - alert: DiskNearlyOutOfInodes
+        expr: weir_log_dir_free_inodes{job="weir"} / weir_log_dir_inodes{job="weir"} < 0.1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of {{ $labels.logDirectory }} on {{ $labels.instance }} has only {{ $value | humanizePercentage }} of its inodes left.
+          description: >-
+            Without inodes, producers get errors although bytes are free. Each segment needs about four. Expand the
+            volume, lower the retention, or raise `segment.ms` and `segment.bytes` of topics with many small segments.
+
       - alert: VolumeDoesNotGrow
         expr: weir_log_dir_cannot_grow{job="weir"} == 1
         for: 10m

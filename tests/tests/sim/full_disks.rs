@@ -1,0 +1,119 @@
+//! Simulates a cluster in which the disk of one broker fills up. That broker keeps running.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::sim::DiskFaults;
+use protocol::{ErrorCode, Uuid};
+use tests::sim::client::Client;
+use tests::sim::invariants::equal_logs;
+use tests::sim::tiered::requests;
+use tests::sim::{Broken, Cluster, Layout, committer, seeds};
+
+const SECOND: Duration = Duration::from_secs(1);
+const OFFSETS: &str = "__consumer_offsets";
+const CAPACITY_BYTES: u64 = 2_000_000;
+const RESERVE_BYTES: u64 = CAPACITY_BYTES / 20;
+
+/// The topic `t`, whose leader is broker 11, and a group that has committed an offset.
+struct Case {
+    cluster: Arc<Cluster>,
+    client: Client,
+    topic_id: Uuid,
+}
+
+fn simulate<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Case) -> F + Send + 'static) {
+    let settings = &[("offsets.topic.num.partitions", "1"), ("min.insync.replicas", "2")];
+    let layout = Layout { controllers: 1, brokers: 3, settings, ..Layout::default() };
+    let cluster = Arc::new(Cluster::start(seeds::selected(1).start, layout, Broken::default()));
+    cluster.world.run_for(3 * SECOND);
+    let (of_case, client) = (Arc::clone(&cluster), Client::new(cluster.world.host(), cluster.addresses()));
+    let run = async move {
+        let configs = [("internal.segment.bytes", "200000")];
+        requests::create_topic(&client.any(), "t", &[&[11, 12, 13]], &configs).await.unwrap();
+        client.pause(SECOND).await;
+        let topic_id = client.topic("t").await.unwrap().topic_id;
+        let case = Case { cluster: of_case, client, topic_id };
+        case.commit(1).await;
+        test(case).await;
+    };
+    cluster.world.block_on(600 * SECOND, run).expect("it ends");
+    assert_eq!(cluster.take_failed(), []);
+}
+
+impl Case {
+    async fn commit(&self, offset: i64) {
+        while committer::commit(&self.client, ("t", self.topic_id), offset).await != Some(true) {
+            self.client.pause(SECOND / 4).await;
+        }
+    }
+
+    async fn is_in_sync(&self, topic: &str, broker: i32) -> bool {
+        self.client.topic(topic).await.unwrap().partitions[0].isr_nodes.contains(&broker)
+    }
+
+    fn limit(&self, broker: i32, capacity_bytes: u64) {
+        self.cluster.machine(broker).set_disk_faults(DiskFaults { capacity_bytes, ..DiskFaults::default() });
+    }
+
+    fn free_bytes(&self, broker: i32) -> u64 {
+        let broker = &self.cluster.live_brokers()[&broker];
+        let dir = broker.log_dirs.all().next().unwrap();
+        assert!(!dir.is_offline());
+        dir.room.free_bytes()
+    }
+}
+
+#[test]
+fn a_follower_pauses_at_the_reserve_and_resumes_after_a_deletion() {
+    simulate(async |case: Case| {
+        let (client, value) = (&case.client, "x".repeat(20_000));
+        case.limit(13, CAPACITY_BYTES);
+        client.pause(2 * SECOND).await;
+        let began = case.cluster.world.now();
+        for offset in 0..130 {
+            assert_eq!(client.produce("t", 0, &value).await, Some((ErrorCode::None, offset)));
+        }
+        assert!(
+            case.cluster.world.now() - began < 4 * SECOND,
+            "commits do not wait for replica.lag.time.max.ms"
+        );
+        case.commit(2).await;
+        client.pause(20 * SECOND).await;
+        assert!(!case.is_in_sync("t", 13).await && case.is_in_sync(OFFSETS, 13).await);
+        assert!(
+            (RESERVE_BYTES * 4 / 10..RESERVE_BYTES).contains(&case.free_bytes(13)),
+            "{}",
+            case.free_bytes(13)
+        );
+        // The paused follower has this offset, so it learns the new start from a response with records.
+        let (leader, began) = (client.node(11).unwrap(), case.cluster.world.now());
+        while requests::delete_records(&leader, ("t", 0), 80).await != Ok(80) {
+            assert!(case.cluster.world.now() - began < 20 * SECOND);
+        }
+        client.pause(40 * SECOND).await;
+        assert!(case.is_in_sync("t", 13).await);
+        assert_eq!(equal_logs::check(&case.cluster).await, Vec::<String>::new());
+    });
+}
+
+#[test]
+fn a_coordinator_moves_away_from_a_disk_that_is_almost_full() {
+    simulate(async |case: Case| {
+        let former = committer::coordinator(&case.client).await.unwrap();
+        case.limit(former, CAPACITY_BYTES);
+        let disk = case.cluster.machine(former).host().disk("/data".as_ref());
+        let fill = |fs: &host::Fs| {
+            let path = std::path::Path::new("/of-another-program");
+            let bytes = vec![1; (fs.free_bytes(path).unwrap() - RESERVE_BYTES / 10) as usize];
+            fs.open(path, host::OpenMode::Create).unwrap().write_all_at(&bytes, 0).unwrap();
+        };
+        disk.run(fill).await.unwrap();
+        case.client.pause(3 * SECOND).await;
+        for offset in 2..200 {
+            case.commit(offset).await;
+        }
+        assert_ne!(committer::coordinator(&case.client).await, Some(former));
+        assert!(case.free_bytes(former) > RESERVE_BYTES / 16);
+    });
+}
