@@ -11,6 +11,7 @@ use protocol::bounds;
 use super::fetch::FetchItem;
 use super::{Fetcher, FetcherContext, FollowedPartition};
 use crate::partition::{Partition, Position};
+use crate::replication::stalls::full_disks;
 
 #[derive(Default)]
 pub(super) struct DueList {
@@ -98,7 +99,7 @@ async fn position(
         fetcher.gives_up(followed);
         return None;
     };
-    if partition.is_stalled() || partition.is_restoring() {
+    if partition.is_stalled() || partition.is_restoring() || full_disks::is_paused(context, partition) {
         fetcher.waits(followed, context.host.clock().now() + bounds::LOG_DIR_CHECK_INTERVAL_MAX);
         return None;
     }

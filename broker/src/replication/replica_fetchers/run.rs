@@ -24,6 +24,7 @@ use super::pipeline::Pipeline;
 use super::{Fetcher, FetcherContext, FollowedPartition};
 use crate::partition::{FollowError, Replicated};
 use crate::replication::append_marks;
+use crate::replication::stalls::full_disks;
 
 /// The connection to a leader, with its address.
 struct LeaderLink {
@@ -238,7 +239,7 @@ async fn follow(context: &FetcherContext, item: &FetchItem, data: PartitionData)
         now_ms: context.host.clock().latest_ms(),
         append_marks: append_marks::read(&data.append_marks),
     };
-    Ok(partition.append_as_follower(replicated).await?)
+    Ok(full_disks::append(context, partition, replicated).await?)
 }
 
 /// Leaves the restart of the log to `tiering`, so that a slow store does not delay the other partitions. Fetches fail
