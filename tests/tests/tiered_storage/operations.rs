@@ -392,9 +392,9 @@ fn verify_reports_a_lost_object_in_the_bucket() {
 
 #[test]
 fn replicas_that_disagree_are_reported_by_verify_the_log_and_a_metric() {
-    let nodes = Node::cluster(2, &[CLUSTER_ID]);
+    let nodes = Node::cluster(3, &[CLUSTER_ID]);
     let (node, bootstrap) = (&nodes[0], nodes[0].bootstrap());
-    WAIT.until("both brokers are registered", || weir(&bootstrap, "topic create t -p 1 -r 2").code == 0);
+    WAIT.until("all brokers are registered", || weir(&bootstrap, "topic create t -p 1 -r 3").code == 0);
     // The later records let the follower learn that the first is committed.
     for line in ["a\n", "b\n", "c\n"] {
         weir_with_input(&bootstrap, "produce t -z none", line).out();
