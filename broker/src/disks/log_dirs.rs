@@ -91,7 +91,7 @@ fn roomiest(dirs: &[&Arc<Dir>], count: impl Fn(&Path) -> usize) -> Option<Arc<Di
         return Some(Arc::clone(only));
     }
     let room = |dir: &Arc<Dir>| dir.room.free_bytes().max(1) / (count(dir.files.path()) as u64 + 1);
-    dirs.iter().rev().max_by_key(|dir| room(dir)).map(|dir| Arc::clone(dir))
+    dirs.iter().rev().max_by_key(|dir| (!dir.room.is_short(), room(dir))).map(|dir| Arc::clone(dir))
 }
 
 impl LogDirs {
@@ -300,6 +300,12 @@ impl LogDirs {
         let dir = refusing.find(|dir| dir.files.path() == path)?;
         if !dir.room.is_short() {
             return Some(format!("the log dir {} is stalled: its disk does not respond", path.display()));
+        }
+        if let Some(free) = dir.room.too_few_inodes() {
+            let path = path.display();
+            return Some(format!(
+                "the log dir {path} has only {free} inodes left: delete records or add disk space"
+            ));
         }
         let free = dir.room.free_bytes();
         Some(format!(

@@ -12,6 +12,7 @@ use wire::{Context, Operation, Reply, Resource};
 
 use crate::broker::Broker;
 use crate::disks::log_dirs::Dir;
+use crate::maintenance::log_dir_moves::Arrival;
 use crate::maintenance::storage_autoscaling::{GrowthDecision, GrowthPolicy, GrowthRecord};
 use crate::partition::{Partition, Role};
 use crate::settings::cordoned_dirs::absolute;
@@ -26,8 +27,9 @@ pub async fn handle(
         return Reply::Now(DescribeLogDirsResponse { error_code, ..Default::default() });
     }
     let mut response = DescribeLogDirsResponse::default();
-    for dir in broker.log_dirs.all() {
-        let mut result = describe(&broker, &request, dir).await;
+    for contents in snapshot(&broker) {
+        let dir = contents.dir;
+        let mut result = describe(&broker, &request, contents).await;
         if request.include_strays && dir.is_usable() {
             match dir.describe_strays().await {
                 Some(strays) => response.strays.extend(strays),
@@ -47,7 +49,37 @@ pub async fn handle(
     Reply::Now(response)
 }
 
-async fn describe(broker: &Broker, request: &DescribeLogDirsRequest, dir: &Dir) -> DescribeLogDirsResult {
+/// The replicas of one log dir.
+struct Contents<'a> {
+    dir: &'a Dir,
+    current: Vec<Arc<Partition>>,
+    arrivals: Vec<Arrival>,
+}
+
+/// Reads the place of each replica once, so that a move that ends meanwhile neither hides it nor lists it twice.
+fn snapshot(broker: &Broker) -> Vec<Contents<'_>> {
+    let dirs = broker.log_dirs.all();
+    // The moves come first. Otherwise a replica could appear in its former dir, with no move in progress.
+    let mut all: Vec<Contents<'_>> = dirs
+        .map(|dir| Contents { dir, current: Vec::new(), arrivals: broker.log_dir_moves.arrivals(dir) })
+        .collect();
+    for partition in broker.replicas.all() {
+        let place = partition.place();
+        if let Some(contents) = all.iter_mut().find(|it| it.dir.files.path() == place.log_dir) {
+            contents.current.push(partition);
+        }
+    }
+    for Contents { current, arrivals, .. } in &mut all {
+        arrivals.retain(|arrival| current.binary_search_by_key(&arrival.id, |it| it.id).is_err());
+    }
+    all
+}
+
+async fn describe(
+    broker: &Broker,
+    request: &DescribeLogDirsRequest,
+    Contents { dir, current, arrivals }: Contents<'_>,
+) -> DescribeLogDirsResult {
     let mut result = DescribeLogDirsResult {
         log_dir: Str::from(absolute(dir.files.path()).to_string_lossy().into_owned()),
         is_cordoned: dir.is_cordoned(),
@@ -63,16 +95,10 @@ async fn describe(broker: &Broker, request: &DescribeLogDirsRequest, dir: &Dir) 
         (result.total_bytes, result.usable_bytes) = (bytes(total), bytes(usable));
     }
     add_growth(broker, dir, &mut result);
-    let is_requested = |topic: &str, partition: i32| match &request.topics {
-        None => true,
-        Some(topics) => topics.iter().any(|t| t.topic == *topic && t.partitions.contains(&partition)),
-    };
     let mut topics: BTreeMap<Str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     let (image, now_ms) = (broker.metadata.current(), broker.host.clock().wall_ms());
-    for partition in broker.replicas.all() {
-        if partition.place().log_dir != dir.files.path()
-            || !is_requested(&partition.topic, partition.id.partition)
-        {
+    for partition in current {
+        if !is_requested(request, &partition) {
             continue;
         }
         let settings = partition.settings(&image, &broker.config.server, broker.config.node_id);
@@ -97,9 +123,9 @@ async fn describe(broker: &Broker, request: &DescribeLogDirsRequest, dir: &Dir) 
             ..tier_fields(&partition)
         });
     }
-    for arrival in broker.log_dir_moves.arrivals(dir) {
+    for arrival in arrivals {
         let Some(partition) = broker.replicas.find(arrival.id) else { continue };
-        if is_requested(&partition.topic, partition.id.partition) {
+        if is_requested(request, &partition) {
             topics.entry(partition.topic.clone()).or_default().push(DescribeLogDirsPartition {
                 partition_index: partition.id.partition,
                 partition_size: i64::try_from(arrival.size_bytes).unwrap_or(i64::MAX),
@@ -116,6 +142,11 @@ async fn describe(broker: &Broker, request: &DescribeLogDirsRequest, dir: &Dir) 
         DescribeLogDirsTopic { name, partitions }
     };
     DescribeLogDirsResult { topics: topics.into_iter().map(topic).collect(), ..result }
+}
+
+fn is_requested(request: &DescribeLogDirsRequest, partition: &Partition) -> bool {
+    let Some(topics) = &request.topics else { return true };
+    topics.iter().any(|t| t.topic == partition.topic && t.partitions.contains(&partition.id.partition))
 }
 
 /// The fields of tiered storage. Those of other topics keep their defaults, which are not sent.

@@ -4,9 +4,12 @@
 //!   request --> pause compaction --> copy at the configured rate --> replace the original log
 //! ```
 //!
+//! A move ends as soon as the rest of the log would make space low in its destination.
+//!
 //! After a shutdown or crash, the next start removes the partial copy and restarts the move.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -19,6 +22,7 @@ use storage::{Authority, CheckpointKind};
 use tokio::sync::Notify;
 use tracing::Instrument;
 
+use crate::disks::free_space::Writer;
 use crate::disks::log_dirs::{Dir, UnfinishedMove};
 use crate::maintenance::log_cleaner::LogCleaner;
 use crate::partition::{LogCopy, Partition, Relocated, RelocationError};
@@ -62,6 +66,7 @@ enum Outcome {
     },
     /// The move was cancelled, or another log dir was requested.
     Cancelled,
+    NoSpace,
 }
 
 impl LogDirMoves {
@@ -195,6 +200,10 @@ async fn move_replica(context: &MoveContext<'_>, partition: &Arc<Partition>, to:
                 Authority::OtherLogDir,
             );
         }
+        Ok(Outcome::NoSpace) => {
+            let error = "the destination has too little space; free some, and request the move again (weir.log.dir.reserve.bytes)";
+            tracing::warn!(%topic, partition = index, to = %to_dir, %error, "replica was not moved to another log dir");
+        }
         Ok(Outcome::Cancelled) | Err(RelocationError::Retired | RelocationError::Disk(_)) => {}
         Err(error) if error.is_of_target() => {
             context.logs.log_dirs.set_offline(to.files.path(), &error.to_string())
@@ -220,13 +229,17 @@ async fn copy_and_switch(
     while context.cleaner.is_cleaning(id) {
         clock.sleep(RETRY_WAIT).await;
     }
+    if !fits(partition, to, 0) {
+        return Ok(Outcome::NoSpace);
+    }
     let unique = || Uuid::from_random(|| context.logs.host.entropy().u128());
     let settings = context.logs.settings(partition, &context.logs.metadata.current());
     let mut copy = partition.begin_copy(to, settings, unique(), clock.latest_ms()).await?;
     *copy_dir = Some(copy.dir().to_owned());
     loop {
-        let Some(near) = copy_most(context, partition, to, copy).await? else {
-            return Ok(Outcome::Cancelled);
+        let near = match copy_most(context, partition, to, copy).await? {
+            ControlFlow::Continue(near) => near,
+            ControlFlow::Break(outcome) => return Ok(outcome),
         };
         // The destination must have the log start offset before the copy replaces the log.
         partition.announce_arrival(Some(to.files.path().to_owned()));
@@ -242,18 +255,25 @@ async fn copy_and_switch(
     }
 }
 
-/// Copies until the copy has nearly caught up. Returns None if the move was cancelled.
+fn fits(partition: &Partition, to: &Dir, copied_bytes: u64) -> bool {
+    partition.measure().log.size_bytes.saturating_sub(copied_bytes) < to.room.spare_bytes(Writer::Optional)
+}
+
+/// Copies until the copy has nearly caught up, unless the move ends first.
 async fn copy_most(
     context: &MoveContext<'_>,
     partition: &Arc<Partition>,
     to: &Arc<Dir>,
     mut copy: LogCopy,
-) -> Result<Option<LogCopy>, RelocationError> {
+) -> Result<ControlFlow<Outcome, LogCopy>, RelocationError> {
     let (clock, throttle) = (context.logs.host.clock(), context.throttle);
     let mut is_flushed = false;
     loop {
         if partition.is_retired() || !context.moves.is_wanted(partition.id, to) {
-            return Ok(None);
+            return Ok(ControlFlow::Break(Outcome::Cancelled));
+        }
+        if !fits(partition, to, copy.progress().1) {
+            return Ok(ControlFlow::Break(Outcome::NoSpace));
         }
         if throttle.is_exceeded() {
             clock.sleep(RETRY_WAIT).await;
@@ -262,9 +282,10 @@ async fn copy_most(
         let (further, bytes) = partition.advance_copy(copy, clock.latest_ms()).await?;
         copy = further;
         throttle.record(bytes);
+        to.room.spend(bytes);
         context.moves.note(partition.id, copy.progress());
         if bytes < NEAR_BYTES && is_flushed {
-            return Ok(Some(copy));
+            return Ok(ControlFlow::Continue(copy));
         }
         if bytes < NEAR_BYTES {
             // Flushing gigabytes is slow, and more records arrive in the meantime.

@@ -37,7 +37,7 @@ use crate::partition::{CachedSettings, Partition, PartitionContext, Place, Regis
 use crate::replication::deleted_files;
 use crate::replication::holds::Holds;
 use crate::replication::replica_fetchers::{Leader, ReplicaFetchers};
-use crate::replication::stalls::Postponed;
+use crate::replication::stalls::{Postponed, full_disks};
 use crate::settings::broken::Broken;
 use crate::settings::config::BrokerConfig;
 use crate::settings::cordoned_dirs;
@@ -204,6 +204,8 @@ impl Replicas {
             self.has_stale_checkpoints.store(!are_written, Ordering::SeqCst);
         }
         for (_, (dir, openings)) in new {
+            let name_of = |it: &LogToOpen| (it.assigned.id, it.assigned.topic.clone());
+            let openings = full_disks::logs_that_fit(&self.postponed, &dir, openings, name_of).await;
             self.open(dir, openings, &mut following).await;
         }
         if before.end_offset == 0 {

@@ -5,6 +5,7 @@ use protocol::messages::DescribeLogDirsRequest;
 
 use super::compacting::update;
 use super::disk::{SMALL_SEGMENTS, fill};
+use super::moving_logs::request_move;
 use super::*;
 
 const RESERVE: (&str, &str) = ("weir.log.dir.reserve.bytes", "100000");
@@ -39,6 +40,26 @@ fn a_lack_of_inodes_stops_producers_and_shows_in_metrics_and_autoscaling() {
 }
 
 #[test]
+fn a_move_that_does_not_fit_leaves_both_dirs_online() {
+    with_broker(&[("log.dirs", "/data,/other"), RESERVE], async |rig: Rig| {
+        rig.topic("t", &[1], SMALL_SEGMENTS).await;
+        fill(&rig, "t", 30).await;
+        let place = || rig.broker.replicas.all()[0].place().log_dir.clone();
+        let to = if place().ends_with("data") { "/other" } else { "/data" };
+        // The simulated dirs share one disk.
+        for (free_bytes, moves) in [(2_000_000, false), (4_000_000, true)] {
+            rig.node.set_disk_faults(DiskFaults::default());
+            rig.sleep(2).await;
+            rig.leave_free(free_bytes).await;
+            assert_eq!(request_move(&rig, to, 0).await, ErrorCode::None);
+            rig.sleep(5).await;
+            assert_eq!(place() == std::path::Path::new(to), moves);
+            assert!(rig.broker.log_dirs.all().all(|dir| !dir.is_offline() && !dir.room.is_short()));
+        }
+    });
+}
+
+#[test]
 fn a_compaction_that_does_not_fit_frees_its_space_and_runs_when_there_is_more() {
     with_broker(&[RESERVE, ("log.cleaner.backoff.ms", "20000")], async |rig: Rig| {
         rig.topic("t", &[1], &[SMALL_SEGMENTS[0], ("cleanup.policy", "compact")]).await;
@@ -63,5 +84,20 @@ fn a_compaction_that_does_not_fit_frees_its_space_and_runs_when_there_is_more() 
         rig.node.set_disk_faults(DiskFaults::default());
         rig.sleep(30).await;
         assert!(size() < before / 2);
+    });
+}
+
+#[test]
+fn new_logs_wait_for_inodes() {
+    with_broker(&[], async |rig: Rig| {
+        let limit = |capacity_inodes| DiskFaults { capacity_inodes, ..Default::default() };
+        rig.node.set_disk_faults(limit(200));
+        rig.controller.create_topic("t", 100, &[1], &[]);
+        rig.sleep(10).await;
+        assert!(!rig.broker.log_dirs.all_offline());
+        assert!((10..100).contains(&rig.broker.replicas.all().len()));
+        rig.node.set_disk_faults(limit(2000));
+        rig.sleep(5).await;
+        assert_eq!(rig.broker.replicas.all().len(), 100);
     });
 }

@@ -202,3 +202,33 @@ fn sim_a_crash_in_a_move_loses_nothing_and_leaves_one_log() {
         world.block_on(LIMIT, crash_in_a_move(seed, controller, node, driver)).expect("it ends");
     }
 }
+
+#[test]
+fn a_moving_replica_is_always_listed_once_as_the_current_one() {
+    with_broker(&[("log.dirs", "/data,/other")], async |rig: Rig| {
+        let id = rig.topic("t", &[1], &[]).await;
+        write(&rig, &mut Vec::new(), 1).await;
+        let delay_max = Duration::from_millis(20);
+        rig.node.set_disk_faults(host::sim::DiskFaults { delay_max, ..Default::default() });
+        for _ in 0..20 {
+            let to = other(&rig.log_dir(id));
+            assert_eq!(request_move(&rig, to, 0).await, ErrorCode::None);
+            loop {
+                let dirs =
+                    rig.call(4, &DescribeLogDirsRequest { topics: None, ..Default::default() }).await.results;
+                let places = |is_future: bool| -> Vec<&str> {
+                    let replicas = dirs.iter().flat_map(|dir| {
+                        let all = dir.topics.iter().flat_map(|topic| &topic.partitions);
+                        all.map(move |replica| (dir.log_dir.as_str(), replica.is_future_key))
+                    });
+                    replicas.filter(|(_, is)| *is == is_future).map(|(dir, _)| dir).collect()
+                };
+                if places(false) == [to] && places(true).is_empty() {
+                    break;
+                }
+                assert_eq!((places(false), places(true)), (vec![other(to.as_ref())], vec![to]));
+            }
+            rig.sleep(1).await;
+        }
+    });
+}
