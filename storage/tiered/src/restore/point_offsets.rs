@@ -88,7 +88,7 @@ impl Replay<'_> {
     fn record(&mut self, record: Record) -> Option<()> {
         let key: GroupKey = decode_key(record.key?).ok()?;
         let kind = key.record_type();
-        if let GroupKey::ShareGroupMetadata(key) = &key {
+        if let GroupKey::ShareGroupStatePartitionMetadata(key) = &key {
             self.groups.entry(key.group_id.to_string()).or_default().is_share = record.value.is_some();
         }
         let GroupKey::OffsetCommit(key) = key else { return None };

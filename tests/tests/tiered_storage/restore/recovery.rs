@@ -130,3 +130,23 @@ fn a_running_cluster_checks_its_own_backup_and_the_list_of_sources_names_the_ori
         .cli
         .assert_fails(&format!("{check} 1h"), "the objects of offsets 0 to 0 are missing or unreadable");
 }
+
+#[test]
+fn the_offsets_of_share_groups_are_saved_within_the_copy_delay_and_a_point_without_them_names_the_group() {
+    let bucket = tempfile::tempdir().unwrap();
+    let source =
+        Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK, "weir.remote.backup.interval.ms=3600000"]);
+    source.create("t", &format!("-p 1 {TIERED}"));
+    source.fill("t", 0, 1);
+    source.weir("group reset-offsets queue --share -t t:0 --to-offset 1 --execute");
+    source.wait_for_backup(1, 1);
+    wait_for_point(&source, &moment());
+    let backups = source.dir.join("backups");
+    drop(source);
+
+    let is_of_shares =
+        |path: &PathBuf| ["/offsets-", "/shares-"].iter().any(|it| path.to_str().unwrap().contains(it));
+    files(&backups).into_keys().filter(is_of_shares).for_each(|path| std::fs::remove_file(path).unwrap());
+    let report = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]).cli.run("cluster restore --time latest");
+    assert!(report.code == 0 && report.err.contains("before they start: queue"), "{report:?}");
+}
