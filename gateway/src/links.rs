@@ -138,6 +138,7 @@ impl Links {
             request_timeout: wait.max(REQUEST_TIMEOUT_MIN),
             connect_timeout: wait.max(REQUEST_TIMEOUT_MIN),
             timeout_doublings_max: 0,
+            overlaps_connections: false,
             // A request must not wait because an earlier one could not connect.
             reconnect_wait_min: Duration::ZERO,
             reconnect_wait_max: Duration::ZERO,

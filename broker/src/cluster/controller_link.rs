@@ -151,6 +151,8 @@ impl ControllerLink {
             request_timeout: bounds::CONTROLLER_CALL_TIMEOUT,
             connect_timeout: bounds::CONTROLLER_CALL_TIMEOUT,
             timeout_doublings_max: TIMEOUT_DOUBLINGS_MAX,
+            // The controller may take a closed connection for a sign of failure.
+            overlaps_connections: true,
             reconnect_wait_min: bounds::CONTROLLER_RETRY_WAIT,
             reconnect_wait_max: bounds::CONTROLLER_RETRY_WAIT_MAX,
             security,

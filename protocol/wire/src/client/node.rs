@@ -80,6 +80,9 @@ pub struct NodeOptions {
     pub connect_timeout: Duration,
     /// How often both time-outs may double after they have expired.
     pub timeout_doublings_max: u32,
+    /// Closes a connection whose SASL session expires only when its successor is ready. Do not use this if the server
+    /// ties state to the connection, such as a share session: the next request could arrive before the close.
+    pub overlaps_connections: bool,
     /// `reconnect.backoff.ms` and `reconnect.backoff.max.ms`
     pub reconnect_wait_min: Duration,
     pub reconnect_wait_max: Duration,
@@ -95,6 +98,7 @@ impl Default for NodeOptions {
             request_timeout: CLIENT_REQUEST_TIMEOUT,
             connect_timeout: CLIENT_CONNECT_TIMEOUT,
             timeout_doublings_max: 0,
+            overlaps_connections: false,
             reconnect_wait_min: CLIENT_RECONNECT_WAIT_MIN,
             reconnect_wait_max: CLIENT_RECONNECT_WAIT_MAX,
             security: None,
@@ -224,6 +228,9 @@ impl Inner {
         failed_before: u64,
     ) -> BoxFuture<'a, Result<Session, CallError>> {
         Box::pin(async move {
+            if !self.connector.options.overlaps_connections {
+                state.session = None;
+            }
             if let Some(error) = &state.last_error
                 && self.failed.load(Ordering::SeqCst) != failed_before
             {
@@ -252,7 +259,6 @@ impl Inner {
             (Err(connector.connect_error(ended.to_string())), connector.host.clock().now())
         });
         state.attempt = None;
-        // An expiring session stays open until now, because the server may take its end for a failure of this node.
         state.session = connected.as_ref().ok().cloned();
         match &connected {
             Ok(_) => {
