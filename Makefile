@@ -1,7 +1,7 @@
 # Weir. `make help` lists the targets. CI runs only targets of this file.
 
 SEED ?=
-SEEDS ?= 5000
+SEEDS ?= 50
 SECONDS_PER_TARGET ?= 60
 PREFIX ?= /usr/local
 FROM ?= a5a8a259
@@ -71,15 +71,15 @@ chart: ## test the Helm chart without a cluster: lint, schemas of two Kubernetes
 ##@ Long tests
 .PHONY: sim properties extremes transaction-search fuzz faults frameworks deliveries functions aws console mirror-long upgrade differential-random k8s kernel-tls
 
-sim: deps ## run the simulations with SEEDS=5000 seeds, or replay SEED=n
-	OPTIMIZE_TESTS=true WEIR_SIM_SEED=$(SEED) WEIR_SIM_SEEDS=$(SEEDS) cargo test --release --locked --workspace --lib --test sim --test scale sim -- --nocapture
+sim: deps ## run the simulations with new seeds for CPU_MINUTES=60, or replay SEED=n
+	CPU_MINUTES=$(CPU_MINUTES) SEED=$(SEED) tests/sim.sh
 
 properties: deps ## run the property tests with CASES=20000 random cases each, or replay SEED=n
 	@seed=$(or $(SEED),$$(date +%s)); echo "SEED=$$seed"; OPTIMIZE_TESTS=true PROPTEST_DISABLE_FAILURE_PERSISTENCE=1 PROPTEST_CASES=$(or $(CASES),20000) PROPTEST_RNG_SEED=$$seed \
 	  cargo test --release --locked --target-dir target/properties --no-fail-fast -p coordinator -p metadata -p protocol --lib --test batch
 
 extremes: build ## store extreme values through all requests and settings with SEEDS=50, or replay SEED=n
-	WEIR_SIM_SEED=$(SEED) WEIR_SIM_SEEDS=$(if $(filter file,$(origin SEEDS)),50,$(SEEDS)) cargo test --release --locked --workspace --test single_node extreme_values
+	WEIR_SIM_SEED=$(SEED) WEIR_SIM_SEEDS=$(SEEDS) cargo test --release --locked --workspace --test single_node extreme_values
 
 transaction-search: deps ## search the transaction coordinator exhaustively, with a crash and a duplicate request
 	OPTIMIZE_TESTS=true cargo test --release --locked --workspace --lib combined_faults -- --ignored --nocapture

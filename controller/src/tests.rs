@@ -26,11 +26,7 @@ const _: Option<&str> = option_env!("OPTIMIZE_TESTS");
 const LIMIT: Duration = Duration::from_secs(120);
 
 fn seeds(default: u64) -> Vec<u64> {
-    let number = |name: &str| std::env::var(name).ok().and_then(|v| v.parse().ok());
-    match number("WEIR_SIM_SEED") {
-        Some(seed) => vec![seed],
-        None => (0..number("WEIR_SIM_SEEDS").unwrap_or(default)).collect(),
-    }
+    host::sim::seeds(default).collect()
 }
 
 #[test]

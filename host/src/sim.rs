@@ -19,6 +19,7 @@ mod executor;
 mod files;
 mod network;
 mod pipe;
+mod seeds;
 mod world;
 
 pub(crate) use disk::SimDisk;
@@ -27,4 +28,5 @@ pub(crate) use network::SimListener;
 pub(crate) use pipe::{PipeReader, PipeWriter, pipe_pair};
 
 pub use disk::DiskFaults;
+pub use seeds::seeds;
 pub use world::{CrashKind, Node, Stuck, World};

@@ -28,6 +28,7 @@ const NOT_SETTINGS: &[&str] = &[
     "WEIR_LOG",
     "WEIR_CACHE",
     "WEIR_CMD",
+    "WEIR_SIM_FIRST_SEED",
     "WEIR_SIM_SEED",
     "WEIR_SIM_SEEDS",
 ];

@@ -10,18 +10,14 @@ use super::chaos::Outcome;
 
 type Run = fn(u64, Broken) -> Outcome;
 
-/// `WEIR_SIM_SEED` alone, with logs as `RUST_LOG` selects them, or the first `WEIR_SIM_SEEDS` seeds.
+/// Like `host::sim::seeds`. With `WEIR_SIM_SEED`, it also enables the logs that `RUST_LOG` selects.
 pub fn selected(default_count: u64) -> Range<u64> {
-    let number = |name: &str| std::env::var(name).ok().and_then(|s| s.parse().ok());
-    match number("WEIR_SIM_SEED") {
-        Some(seed) => {
-            let filter = tracing_subscriber::EnvFilter::from_default_env();
-            // Another test of the same program may have installed it.
-            drop(tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init());
-            seed..seed + 1
-        }
-        None => 0..number("WEIR_SIM_SEEDS").unwrap_or(default_count),
+    if std::env::var("WEIR_SIM_SEED").is_ok_and(|seed| !seed.is_empty()) {
+        let filter = tracing_subscriber::EnvFilter::from_default_env();
+        // Another test of the same program may have installed it.
+        drop(tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init());
     }
+    host::sim::seeds(default_count)
 }
 
 /// Runs a seed, and reports a panic as a violated guarantee.

@@ -1,7 +1,7 @@
 //! Simulates three controllers, three to five brokers and clients in one process. `sim::chaos` describes the faults.
 //!
 //! `WEIR_SIM_SEED` replays one seed, and `RUST_LOG` enables the nodes' logs, whose timestamps are not simulated time.
-//! `WEIR_SIM_SEEDS` sets the number of seeds (default 200; `make sim` runs 5,000).
+//! `WEIR_SIM_SEEDS` sets the number of seeds (default 200).
 
 mod distance;
 mod failed_syncs;

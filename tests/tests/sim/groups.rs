@@ -157,9 +157,7 @@ fn run(seed: u64, is_durable: bool, kinds: &[u64]) -> Vec<String> {
 }
 
 fn seeds() -> impl Iterator<Item = u64> {
-    let one = std::env::var("WEIR_SIM_SEED").ok().and_then(|s| s.parse().ok());
-    let count: u64 = std::env::var("WEIR_SIM_SEEDS").ok().and_then(|s| s.parse().ok()).unwrap_or(200);
-    one.map_or(0..count, |seed: u64| seed..seed + 1)
+    host::sim::seeds(200)
 }
 
 #[test]

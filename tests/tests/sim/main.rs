@@ -1,6 +1,6 @@
 //! Simulations: whole clusters and their clients in one process, from one seed.
 //!
-//! `make sim` runs the tests whose path contains `sim` with thousands of seeds, so no module has that in its name.
+//! `make sim` runs the tests whose path contains `sim` with new seeds for an hour, so no module has that in its name.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stdout, clippy::unwrap_used)]
 
 mod clocks;

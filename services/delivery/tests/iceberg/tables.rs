@@ -37,7 +37,7 @@ pub(crate) fn one(number: u64, value: Value) -> Batch {
 
 /// `WEIR_SIM_SEEDS` changes their number.
 fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("WEIR_SIM_SEEDS").map_or(4, |count| count.parse().unwrap())
+    host::sim::seeds(4)
 }
 
 /// Two owners for each of two tasks write the same batches, and maintain the table.

@@ -393,11 +393,7 @@ fn run_seed(seed: u64, sabotage: Sabotage) {
 }
 
 pub(super) fn seeds() -> std::ops::Range<u64> {
-    let number = |name: &str| std::env::var(name).ok().and_then(|s| s.parse::<u64>().ok());
-    match number("WEIR_SIM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("WEIR_SIM_SEEDS").unwrap_or(200),
-    }
+    host::sim::seeds(200)
 }
 
 fn fails(seed: u64, sabotage: Sabotage) -> bool {
