@@ -22,7 +22,7 @@
 mod strays;
 mod summary;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock};
@@ -90,6 +90,8 @@ pub struct LogDir {
     /// Set if the previous incarnation shut down cleanly.
     clean: Option<CleanShutdown>,
     checkpoints: Checkpoints,
+    /// The logs that had records by the checkpoints, and no directory at the start.
+    missing: BTreeSet<(String, i32)>,
     failed: OnceLock<String>,
     /// None while the directory is released.
     lock: Mutex<Option<LockGuard>>,
@@ -200,7 +202,14 @@ impl LogDir {
             high_watermarks: OffsetCheckpoint::read(fs, &path.join(HIGH_WATERMARKS)).map_err(io)?,
             cleaned: OffsetCheckpoint::read(fs, &path.join(CLEANED)).map_err(io)?,
         };
+        let is_missing = |(log, end): &(&(String, i32), &i64)| {
+            **end > checkpoints.log_starts.offsets.get(*log).copied().unwrap_or(0)
+                && !fs.exists(&path.join(format!("{}-{}", log.0, log.1)))
+        };
+        let missing =
+            checkpoints.high_watermarks.offsets.iter().filter(is_missing).map(|(log, _)| log.clone());
         Ok(LogDir {
+            missing: missing.collect(),
             path: path.to_owned(),
             directory_id: meta.directory_id,
             clean,
@@ -231,6 +240,11 @@ impl LogDir {
 
     pub fn was_clean(&self) -> bool {
         self.clean.is_some()
+    }
+
+    /// Whether the directory of a log with records was gone at the start.
+    pub fn has_lost(&self, topic: &str, partition: i32) -> bool {
+        self.missing.contains(&(topic.to_owned(), partition))
     }
 
     /// False if Kafka or an earlier release has written a checkpoint.

@@ -80,6 +80,8 @@ pub(super) struct Damages {
     attempt: Option<watch::Sender<()>>,
     /// See `is_restoring`.
     restores_until: Option<Instant>,
+    /// Set if the whole log was lost. Until then, other replicas may report their logs first.
+    yields_until: Option<Instant>,
     /// No source had the known damage at the last attempt.
     has_no_copy: bool,
     /// Held during a repair.
@@ -158,7 +160,7 @@ impl Partition {
             tracing::error!(
                 topic = %self.topic,
                 partition = self.id.partition,
-                first_offset = damage.offsets.start,
+                first_offset = damage.offsets.start.max(log.log_start_offset().0),
                 last_offset = damage.offsets.end - 1,
                 log_dir = %self.place().log_dir.display(),
                 file = %damage.file.display(),
@@ -188,6 +190,24 @@ impl Partition {
         let state = self.state();
         let is_waiting = state.damages.restores_until.is_some_and(|until| state.context.clock.now() < until);
         is_waiting && !state.damages.known.is_empty()
+    }
+
+    /// Reports that the directory of the log was gone at the start.
+    pub fn note_lost_log(&self) {
+        let (topic, partition, place) = (&self.topic, self.id.partition, self.place());
+        tracing::error!(%topic, partition, log_dir = %place.log_dir.display(), "the directory of a log with records is gone; the replica starts empty, and only another copy can restore them");
+        self.dir_damage().found.fetch_add(1, Ordering::Relaxed);
+        let mut state = self.state();
+        state.damages.yields_until = Some(state.context.clock.now() + RESTORE_WAIT);
+    }
+
+    /// Whether the replica knows that it lacks records, and therefore stays out of an election for now.
+    pub(super) fn avoids_election(&self) -> bool {
+        let state = self.state();
+        let yields = state.damages.yields_until.is_some_and(|until| state.context.clock.now() < until);
+        let yields = yields && state.offsets.log_end == Offset::ZERO;
+        drop(state);
+        yields || self.is_restoring()
     }
 
     /// Extends `is_restoring`, because a repair has made progress.

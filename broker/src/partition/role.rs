@@ -98,7 +98,7 @@ impl Partition {
     /// None if the partition has a leader, while the replica is being restored, or if it has no role because its disk is
     /// stalled or has failed.
     pub fn leaderless_log(&self) -> Option<ReplicaLog> {
-        if self.is_restoring() {
+        if self.avoids_election() {
             return None;
         }
         let membership = &self.state().membership;

@@ -210,6 +210,7 @@ impl Replicas {
         }
         if before.end_offset == 0 {
             self.log_dirs.set_strays_aside(&self.host).await;
+            self.report_lost_logs();
             self.correct_checkpoints().await;
         }
         self.fetchers.follow(following);
@@ -407,6 +408,17 @@ impl Replicas {
         for partition in partitions.values().filter(|partition| partition.place().log_dir == log_dir) {
             if let Some(log) = logs.get(&(partition.topic.to_string(), partition.id.partition)) {
                 partition.keeps_log_start(Offset(log.log_start_offset));
+            }
+        }
+    }
+
+    fn report_lost_logs(&self) {
+        for partition in
+            self.all().into_iter().filter(|partition| partition.offsets().log_end == Offset::ZERO)
+        {
+            let has_lost = |dir: &Arc<Dir>| dir.files.has_lost(&partition.topic, partition.id.partition);
+            if self.log_dirs.all().any(has_lost) {
+                partition.note_lost_log();
             }
         }
     }

@@ -17,7 +17,8 @@
 //! failed write the page still treats the block as in use, and data written through that page reads as zeros after the
 //! next mount. XFS looks up the state of the block each time. Dropping the pages works on both.
 //!
-//! Invariant: recovery reads the data after the recovery point, and at most one index interval before it.
+//! Invariant: recovery reads the data after the recovery point, and at most one index interval before it. The search
+//! for losses (`open/losses`) also reads the end of each closed segment.
 
 use std::io;
 use std::path::Path;

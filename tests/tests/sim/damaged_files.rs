@@ -71,7 +71,8 @@ struct Run {
 
 /// Returns the violated guarantee, if any.
 fn simulate(seed: u64, lacks_evidence: bool) -> Result<(), String> {
-    let settings = [SETTINGS, if seed % 2 == 0 { FREQUENT_CHECKPOINTS } else { &[] }].concat().leak();
+    let settings =
+        [SETTINGS, if seed.is_multiple_of(2) { FREQUENT_CHECKPOINTS } else { &[] }].concat().leak();
     let layout = Layout { controllers: 3, brokers: 3, flushes: seed % 4 == 3, settings, ..Layout::default() };
     let cluster = Arc::new(Cluster::start(seed, layout, Broken::default()));
     cluster.world.run_for(Duration::from_secs(4));

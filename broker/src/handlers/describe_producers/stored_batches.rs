@@ -165,6 +165,8 @@ async fn verify(
             remaining.iter().filter(is_part).map(|left| range(left, DAMAGED)).collect();
         damage.extend(if left.is_empty() { vec![range(found, REPAIRED)] } else { left });
     }
+    let log_start = partition.offsets().log_start.0;
+    damage.iter_mut().for_each(|range| range.first_offset = range.first_offset.max(log_start));
     Ok(PartitionResponse {
         from_offset: offsets.start,
         to_offset: point.offset,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use host::sim::CrashKind;
 use protocol::ErrorCode;
 use tests::sim::client::Client;
+use tests::sim::tiered::requests;
 use tests::sim::{Broken, Cluster, Layout};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -74,4 +75,43 @@ fn sim_a_replica_that_never_returns_only_delays_the_recovery() {
     cluster.world.run_for(protocol::bounds::RECOVERY_WAIT + 10 * SECOND);
     assert_eq!(leader(&cluster), Some(order[1]));
     assert_eq!(next_offset(&cluster), Some((ErrorCode::None, RECORDS)));
+}
+
+#[test]
+fn a_last_leader_without_its_log_waits_for_the_others_although_one_copy_is_enough() {
+    let layout = Layout { controllers: 1, brokers: 3, ..Layout::default() };
+    let cluster = Cluster::start(0, layout, Broken::default());
+    let client = Client::new(cluster.world.host(), cluster.addresses());
+    cluster.world.run_for(5 * SECOND);
+    let write = async move {
+        let configs = [("min.insync.replicas", "1")];
+        requests::create_topic(&client.any(), "t", &[&[11, 12, 13]], &configs).await.unwrap();
+        client.pause(2 * SECOND).await;
+        assert_eq!(client.produce("t", 0, "v").await, Some((ErrorCode::None, 0)));
+        client.pause(10 * SECOND).await;
+    };
+    cluster.world.block_on(LIMIT, write).unwrap();
+    for id in [13, 12, 11] {
+        cluster.crash(id, CrashKind::Process);
+        cluster.world.run_for(15 * SECOND);
+    }
+    let disk = cluster.machine(11).restart().disk("/data".as_ref());
+    let remove =
+        |fs: &host::Fs| ["/data/t-0", "/other/t-0"].map(|dir| fs.remove_dir_all(dir.as_ref()).is_ok());
+    assert!(
+        cluster
+            .world
+            .block_on(LIMIT, async move { disk.run_slow(remove).await })
+            .unwrap()
+            .unwrap()
+            .contains(&true)
+    );
+    cluster.run(11);
+    cluster.world.run_for(10 * SECOND);
+    assert_eq!(leader(&cluster), None);
+    cluster.restart(12);
+    cluster.world.run_for(20 * SECOND);
+    assert_eq!(next_offset(&cluster), Some((ErrorCode::None, 1)));
+    let replica = cluster.live_brokers()[&11].replicas.all().remove(0);
+    assert_eq!(replica.dir_damage().found.load(std::sync::atomic::Ordering::Relaxed), 1);
 }
