@@ -11,10 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use host::Backoff;
-use protocol::messages::DescribeProducersRequest;
-use protocol::messages::describe_producers_request::TopicRequest;
-use protocol::{ErrorCode, stored_batches};
-use storage::{AbortedTransaction, Damage, IntactRange, Patch};
+use storage::{Damage, Patch};
 use tracing::Instrument;
 use wire::client::ClientSecurity;
 
@@ -25,7 +22,6 @@ use crate::replication::peers::Peers;
 
 const RETRY_WAIT_MIN: Duration = Duration::from_millis(500);
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(30);
-const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 const BUCKET_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a repair starts again because compaction or a truncation has changed the log.
 const RESTARTS_MAX: usize = 3;
@@ -244,13 +240,11 @@ impl Repairer {
             let from = missing.start.max(requested_to);
             // Cancellation is safe: both only read.
             let range = match source {
-                Source::Replica(id) => {
-                    let copied =
-                        clock.timeout(REPLICA_TIMEOUT, self.copy(id, partition, from..missing.end)).await;
-                    copied
-                        .unwrap_or_else(|_| Err("no response".to_owned()))
-                        .map_err(|why| format!("broker {id} cannot be asked ({why})"))?
-                }
+                Source::Replica(id) => self
+                    .peers
+                    .copy(id, partition, from..missing.end)
+                    .await
+                    .map_err(|why| format!("broker {id} cannot be asked ({why})"))?,
                 Source::Bucket => {
                     let copied = clock.timeout(BUCKET_TIMEOUT, partition.copy_from_bucket(from)).await;
                     let copied = copied
@@ -266,48 +260,5 @@ impl Repairer {
             requested_to = range.offsets.end;
         }
         Ok(())
-    }
-
-    async fn copy(
-        &self,
-        broker: i32,
-        partition: &Partition,
-        offsets: Range<i64>,
-    ) -> Result<IntactRange, String> {
-        let topic = TopicRequest {
-            name: partition.topic.clone(),
-            partition_indexes: vec![partition.id.partition],
-            ..Default::default()
-        };
-        let request = DescribeProducersRequest {
-            topics: vec![topic],
-            batch_action: stored_batches::COPY,
-            topic_id: partition.id.topic_id,
-            from_offset: offsets.start,
-            to_offset: offsets.end,
-            ..Default::default()
-        };
-        let response = self.peers.call(broker, &request).await.map_err(|error| error.to_string())?;
-        let copy =
-            response.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or("empty response")?;
-        match ErrorCode::from_code(copy.error_code) {
-            ErrorCode::None if copy.to_offset < 0 => {
-                return Err("its release cannot repair records".to_owned());
-            }
-            ErrorCode::None => {}
-            error => return Err(error.to_string()),
-        }
-        let aborted = |numbers: &[i64]| AbortedTransaction {
-            producer_id: numbers[0],
-            first_offset: numbers[1],
-            last_offset: numbers[2],
-            last_stable_offset: -1,
-        };
-        Ok(IntactRange {
-            offsets: copy.from_offset..copy.to_offset,
-            batches: copy.batches,
-            committed_end: copy.high_watermark,
-            aborted: copy.aborted_offsets.chunks_exact(3).map(aborted).collect(),
-        })
     }
 }

@@ -3,13 +3,15 @@
 //! A connection returns its responses in order, and each of them may wait for a commit. A request therefore takes the
 //! least busy of several connections, so that one slow partition does not delay the others.
 
+mod copy;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use metadata::Image;
 use protocol::{ApiKey, Request, Str, Uuid, bounds};
 use tokio::sync::Semaphore;
-use wire::client::{CallError, ClientSecurity, Node, NodeOptions, Target};
+use wire::client::{CallError, ClientSecurity, Node, NodeOptions, Target, TimeoutGrowth};
 
 use crate::replication::local_logs::LocalLogs;
 
@@ -36,6 +38,7 @@ pub(crate) struct Peers {
     logs: LocalLogs,
     options: NodeOptions,
     by_id: Mutex<BTreeMap<i32, Peer>>,
+    copy_growth: TimeoutGrowth,
 }
 
 impl Peers {
@@ -44,7 +47,7 @@ impl Peers {
         options.connection.client_id = Some(Str::from_static(security::COORDINATOR_CLIENT_ID));
         // With transaction version 1, a marker that arrives after its retry would end the next transaction.
         options.connection.resets_on_close = true;
-        Peers { logs: logs.clone(), options, by_id: Mutex::default() }
+        Peers { logs: logs.clone(), options, by_id: Mutex::default(), copy_growth: TimeoutGrowth::default() }
     }
 
     /// Sends a request to a broker. Fails when the controller fences that broker, which is earlier than the time-out.

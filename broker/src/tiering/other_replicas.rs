@@ -1,21 +1,15 @@
 //! Reads the records of a damaged object from the other replicas, whose disks may still have them.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use protocol::batch::{Batch, batches};
-use protocol::messages::DescribeProducersRequest;
-use protocol::messages::describe_producers_request::TopicRequest;
-use protocol::{ErrorCode, stored_batches};
 use tiered::{RemoteError, RemoteSegment, Run, Sources};
 
 use crate::partition::Partition;
 use crate::replication::local_logs::LocalLogs;
 use crate::replication::peers::Peers;
-
-const REPLICA_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct OtherReplicas<'a> {
     pub(crate) logs: &'a LocalLogs,
@@ -42,10 +36,7 @@ impl OtherReplicas<'_> {
         let start = |run: &Run| run.batches.first().map_or(i64::MAX, |first| first.header.base_offset.0);
         let (mut best, mut failure) = (Run::default(), None);
         for broker in replicas.unwrap_or_default().into_iter().filter(|id| *id != self.logs.config.node_id) {
-            // Cancellation is safe: the request only reads.
-            let copied =
-                self.logs.host.clock().timeout(REPLICA_TIMEOUT, self.copy(broker, segment, &offsets));
-            match copied.await.unwrap_or_else(|_| Err("no response".to_owned())) {
+            match self.copy(broker, segment, &offsets).await {
                 Ok(run) if start(&run) == offsets.start => return Ok(run),
                 Ok(run) if start(&run) < start(&best) => best = run,
                 Ok(_) => {}
@@ -56,28 +47,8 @@ impl OtherReplicas<'_> {
     }
 
     async fn copy(&self, broker: i32, segment: &RemoteSegment, offsets: &Range<i64>) -> Result<Run, String> {
-        let topic = TopicRequest {
-            name: self.partition.topic.clone(),
-            partition_indexes: vec![self.partition.id.partition],
-            ..Default::default()
-        };
-        let request = DescribeProducersRequest {
-            topics: vec![topic],
-            batch_action: stored_batches::COPY,
-            topic_id: self.partition.id.topic_id,
-            from_offset: offsets.start,
-            to_offset: offsets.end,
-            ..Default::default()
-        };
-        let response = self.peers.call(broker, &request).await.map_err(|error| error.to_string())?;
-        let copy =
-            response.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or("empty response")?;
-        match ErrorCode::from_code(copy.error_code) {
-            ErrorCode::None if copy.to_offset < 0 => return Err("its release cannot copy records".to_owned()),
-            ErrorCode::None => {}
-            error => return Err(error.to_string()),
-        }
-        let (end, mut next) = (offsets.end.min(copy.high_watermark), None);
+        let copy = self.peers.copy(broker, self.partition, offsets.clone()).await?;
+        let (end, mut next) = (offsets.end.min(copy.committed_end), None);
         let fits = |batch: &Batch| {
             let (base, after) = (batch.header.base_offset.0, batch.header.next_offset().0);
             // A replica that was offline during an unclean election has another history.
@@ -92,7 +63,11 @@ impl OtherReplicas<'_> {
                 .skip_while(|one| one.header.base_offset.0 < offsets.start)
                 .take_while(fits)
                 .collect(),
-            aborted: copy.aborted_offsets.chunks_exact(3).map(|one| (one[0], one[1], one[2])).collect(),
+            aborted: copy
+                .aborted
+                .iter()
+                .map(|one| (one.producer_id, one.first_offset, one.last_offset))
+                .collect(),
         })
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use broker::Broker;
 use host::Host;
+use host::sim::DiskFaults;
 use node::aws_apis;
 use serde_json::{Value, json};
 use tests::sim::{Broken, Cluster, Layout, seeds};
@@ -172,28 +173,53 @@ fn run_for(cluster: &Cluster, served: &mut Vec<Weak<Broker>>, millis: u64) {
     }
 }
 
-#[test]
-fn sim_reshards_under_faults_lose_and_reorder_no_record() {
+/// Starts a cluster with a stream of one shard.
+fn start(seed: u64, has_default_times: bool) -> (Cluster, Vec<Weak<Broker>>, Client) {
     let settings = &[
         ("weir.aws.address", "b{id}:4567"),
         ("weir.aws.anonymous.remote.enable", "true"),
         ("default.replication.factor", "3"),
         ("min.insync.replicas", "2"),
     ];
+    let layout = Layout { controllers: 3, brokers: 3, settings, has_default_times, ..Layout::default() };
+    let (cluster, mut served) = (Cluster::start(seed, layout, Broken::default()), Vec::new());
+    let (world, host) = (&cluster.world, cluster.world.host());
+    let client = Client {
+        http: web::Client::new(&host, Default::default()),
+        host: host.clone(),
+        is_stopped: Arc::default(),
+    };
+    run_for(&cluster, &mut served, 10_000);
+    let creator = client.clone();
+    world
+        .block_on(LIMIT, async move { creator.call("CreateStream", json!({"ShardCount": 1})).await })
+        .unwrap();
+    (cluster, served, client)
+}
+
+#[test]
+fn a_reshard_ends_on_slow_disks() {
+    let (cluster, _, client) = start(0, true);
+    for (_, machine) in &cluster.brokers {
+        machine.set_disk_faults(DiskFaults { sync_time: Duration::from_millis(900), ..Default::default() });
+    }
+    let reshard = async move {
+        client.call("PutRecord", json!({"PartitionKey": "k", "Data": "0000"})).await;
+        client
+            .attempt("SplitShard", json!({"ShardToSplit": "shardId-000000000000", "NewStartingHashKey": "9"}))
+            .await;
+        client.host.clock().sleep(Duration::from_secs(25)).await;
+        client.call("DescribeStreamSummary", json!({})).await["StreamDescriptionSummary"].take()
+    };
+    let summary = cluster.world.block_on(LIMIT, reshard).unwrap();
+    assert_eq!((&summary["StreamStatus"], &summary["OpenShardCount"]), (&json!("ACTIVE"), &json!(2)));
+}
+
+#[test]
+fn sim_reshards_under_faults_lose_and_reorder_no_record() {
     for seed in seeds::selected(6) {
-        let layout = Layout { controllers: 3, brokers: 3, settings, ..Layout::default() };
-        let (cluster, mut served) = (Cluster::start(seed, layout, Broken::default()), Vec::new());
+        let (cluster, mut served, client) = start(seed, false);
         let (world, host) = (&cluster.world, cluster.world.host());
-        let client = Client {
-            http: web::Client::new(&host, Default::default()),
-            host: host.clone(),
-            is_stopped: Arc::default(),
-        };
-        run_for(&cluster, &mut served, 10_000);
-        let creator = client.clone();
-        world
-            .block_on(LIMIT, async move { creator.call("CreateStream", json!({"ShardCount": 1})).await })
-            .unwrap();
         let writers: Vec<_> = (0..KEYS).map(|key| host.spawn("writer", client.clone().write(key))).collect();
         let (resharder, follower) = (
             host.spawn("resharder", client.clone().reshard()),
