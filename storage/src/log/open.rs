@@ -23,6 +23,7 @@ use crate::append_times::AppendTimes;
 use crate::checker::Step;
 use crate::deletion::Authority;
 use crate::deletion::segments::Fate;
+use crate::leader_epochs::LeaderEpochs;
 use crate::partition_metadata;
 use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
@@ -133,7 +134,7 @@ impl Log {
         let deleted =
             names.iter().filter(|name| name.ends_with(".deleted")).map(|name| dir.join(name)).collect();
         let first_end = segments.get(1).map_or(log_end_offset, |second| second.base_offset - 1);
-        let start = log_start(files, &landmarks, first_end);
+        let start = log_start(files, &landmarks, &leader_epochs, first_end);
         let local_start = start.max(segments[0].base_offset);
         let log_start_offset = if is_tiered { start } else { local_start };
         landmarks.set(fs, &dir, Landmark::LogStart, log_start_offset)?;
@@ -294,8 +295,11 @@ pub(super) fn replay_segment(
 }
 
 /// The log start. A number without a checksum counts only up to `first_end`, where it would delete a file.
-fn log_start(files: &LogFiles, landmarks: &Landmarks, first_end: i64) -> i64 {
+fn log_start(files: &LogFiles, landmarks: &Landmarks, epochs: &LeaderEpochs, first_end: i64) -> i64 {
     let unchecked = if files.is_foreign { files.log_start_offset } else { landmarks.get(Landmark::LogStart) };
+    // After a clean shutdown, the first leader epoch begins at the log start.
+    let witness = epochs.entries().first().filter(|_| files.is_foreign && files.clean);
+    let unchecked = witness.map_or(unchecked, |(_, start)| unchecked.min(*start));
     let checked = if files.is_foreign { 0 } else { files.log_start_offset };
     if unchecked <= first_end { checked.max(unchecked) } else { checked }
 }

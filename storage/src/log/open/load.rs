@@ -59,7 +59,8 @@ impl Found {
             fs.atomic_write(&dir.join(tiered::MARK), &[])?;
             is_tiered = true;
         }
-        let is_known = !files.is_foreign && (!is_tiered || local_start > 0);
+        // A clean shutdown has also stored the start in the leader epochs, which `fill_start` consults.
+        let is_known = (!files.is_foreign || files.clean) && (!is_tiered || local_start > 0);
         let expected = Some(start.max(local_start)).filter(|_| is_known);
         let listing = Listing { dir, names: &names };
         match first_base {

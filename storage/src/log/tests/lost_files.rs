@@ -125,6 +125,21 @@ fn a_log_start_without_a_checksum_deletes_no_segment() {
 }
 
 #[test]
+fn the_log_start_of_an_earlier_release_is_checked_against_the_leader_epochs() {
+    on_disk(|fs| {
+        let foreign =
+            |name, log_start_offset| LogFiles { log_start_offset, is_foreign: true, ..files_of(name, true) };
+        ["a-0", "b-0"].iter().for_each(|name| write_log(fs, name));
+        let mut log = reopen(fs, "a-0", true);
+        log.advance_log_start(fs, Offset(10), Authority::DeleteRecords).expect("deleted");
+        log.close(fs).expect("closed");
+        assert_eq!(open_with(fs, &foreign("a-0", 30)).log_start_offset().0, 10);
+        remove(fs, "b-0", 0, true);
+        assert_eq!(damaged(&open_with(fs, &foreign("b-0", 0))), Some(0..32));
+    });
+}
+
+#[test]
 fn a_gap_that_an_earlier_release_left_is_accepted_until_a_comparison_disputes_it() {
     on_disk(|fs| {
         ["a-0", "b-0"].iter().for_each(|name| write_log(fs, name));
