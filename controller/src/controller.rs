@@ -29,6 +29,7 @@ use wire::client::ClientSecurity;
 use crate::decide::{Broken, Settings};
 use crate::delegation_tokens::TokenSettings;
 use crate::format::{self, Opened, Wanted};
+use crate::full_disk::SpaceWait;
 use crate::handlers::describe_configs;
 use crate::kv::{Kv, KvKind};
 use crate::liveness::Liveness;
@@ -313,6 +314,7 @@ impl Controller {
     /// Transfers leadership if this node is the leader, then stops.
     pub async fn stop(&self) {
         self.node.hand_over().await;
+        self.store.stop_waiting_for_space();
         self.listener.stop().await;
         for task in self.tasks.lock().expect("no code that holds this lock panics").drain(..) {
             task.abort();
@@ -476,7 +478,16 @@ async fn open_directory(
         new_directory_id: Uuid::from_random(|| entropy.u128()),
     };
     let disk = host.disk(&format::log_dir(&config.metadata_dir));
-    Ok(disk.run_slow(move |fs| format::open(fs, &wanted)).await??)
+    let space = SpaceWait::new(host.clock());
+    loop {
+        let wanted = wanted.clone();
+        match disk.run_slow(move |fs| format::open(fs, &wanted)).await? {
+            Err(format::Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => {
+                space.pause().await
+            }
+            opened => return Ok(opened?),
+        }
+    }
 }
 
 /// Loads the persisted Raft state.

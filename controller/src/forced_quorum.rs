@@ -129,6 +129,7 @@ impl StoppedController {
         let disk = host.disk(&format::log_dir(&config.metadata_dir));
         let opened = disk.run_slow(move |fs| format::open(fs, &wanted)).await??;
         let store = LogStore::open(host, disk, opened.kv).await.map_err(StartError::Log)?;
+        store.stop_waiting_for_space();
         let (machine, image, changed_ms) = match replay(host, store.clone()).await {
             Ok(replayed) => replayed,
             Err(error) => {

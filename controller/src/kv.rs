@@ -9,8 +9,8 @@
 //! **Invariant:** writes become durable in order, and each batch is atomic. A write with `sync` survives a power loss,
 //! as do all earlier writes.
 //!
-//! All calls are synchronous and run inside jobs of `host.disk(dir)`. A failed write is never retried: the state on
-//! disk is then unknown, so the store rejects all further writes.
+//! All calls are synchronous and run inside jobs of `host.disk(dir)`. A write that fails with `StorageFull` may be
+//! repeated. After any other failure the state on disk is unknown, so the store rejects all further writes.
 
 mod journal;
 mod rocks;

@@ -21,6 +21,7 @@ pub mod dispatch;
 mod fencing;
 pub mod forced_quorum;
 pub mod format;
+mod full_disk;
 pub mod handlers;
 mod joining;
 pub mod kv;

@@ -39,10 +39,11 @@ use crate::{File, Fs, Lane};
 #[error("the disk is unavailable")]
 pub struct DiskGone;
 
-/// Whether an error is transient and not a disk failure: a lack of file descriptors or memory, an interrupting
-/// signal, or [`DiskGone`]. The operation did not happen and may be retried.
+/// Whether an error is transient and not a disk failure: a lack of file descriptors, memory or disk space, an
+/// interrupting signal, or [`DiskGone`]. The operation may be retried. A write may have stored its first bytes.
 pub fn is_transient(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EINTR))
+        || error.kind() == io::ErrorKind::StorageFull
         || error.get_ref().is_some_and(|cause| cause.is::<DiskGone>())
 }
 

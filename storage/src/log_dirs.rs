@@ -75,7 +75,9 @@ impl LogDirError {
     pub fn is_of_one_dir(&self) -> bool {
         match self {
             // A transient error, such as too many open files, only needs a restart.
-            LogDirError::Io { source, .. } => !host::is_transient(source),
+            LogDirError::Io { source, .. } => {
+                !host::is_transient(source) || source.kind() == io::ErrorKind::StorageFull
+            }
             LogDirError::Damaged { .. } | LogDirError::Version { .. } => true,
             _ => false,
         }

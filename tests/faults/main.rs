@@ -5,6 +5,7 @@
 mod cluster;
 mod disk;
 mod fault;
+mod full_disk;
 mod network;
 mod run;
 mod server;

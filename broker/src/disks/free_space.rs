@@ -10,7 +10,7 @@
 //! Space stays low until 1.25 times the reserve is free. Checks become more frequent as space shrinks, so that producers
 //! cannot fill the reserve between two checks. Followers and the cleaner also count their writes.
 //!
-//! **Invariant:** no writer of records fills a disk. A disk that another program fills goes offline, like a failed one.
+//! **Invariant:** no writer of records fills a disk. If another program does, writes fail and are retried.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -294,15 +294,20 @@ impl Replicas {
         }
     }
 
-    /// Retries while there are too many open files, because nothing else would open these logs later.
+    /// Retries while file descriptors, memory or space are lacking, because nothing else would open these logs later.
     async fn open(&self, dir: Arc<Dir>, mut openings: Vec<LogToOpen>, following: &mut Following) {
         loop {
-            openings = self.try_to_open(&dir, openings, following).await;
+            let errors: Vec<std::io::Error>;
+            (openings, errors) = self.try_to_open(&dir, openings, following).await.into_iter().unzip();
             if openings.is_empty() {
                 return;
             }
             let (log_dir, logs) = (dir.files.path().display().to_string(), openings.len());
-            tracing::warn!(log_dir, logs, "cannot open logs: too many open files, or out of memory");
+            if errors[0].kind() == std::io::ErrorKind::StorageFull {
+                tracing::warn!(log_dir, logs, "cannot open logs: the disk is full; waiting for free space");
+            } else {
+                tracing::warn!(log_dir, logs, "cannot open logs: too many open files, or out of memory");
+            }
             self.host.clock().sleep(bounds::LOG_OPEN_RETRY_WAIT).await;
         }
     }
@@ -313,7 +318,7 @@ impl Replicas {
         dir: &Arc<Dir>,
         openings: Vec<LogToOpen>,
         following: &mut Following,
-    ) -> Vec<LogToOpen> {
+    ) -> Vec<(LogToOpen, std::io::Error)> {
         let clock = self.host.clock().clone();
         let replicas = openings
             .iter()
@@ -333,9 +338,16 @@ impl Replicas {
             openings.iter().map(|_| Uuid::from_random(|| self.host.entropy().u128())).collect();
         let (job_dir, metrics) = (Arc::clone(dir), Arc::clone(&self.metrics));
         let openings = openings.into_iter().zip(unique).collect();
+        // Waiting for space would also stop the partitions of the other dirs.
+        let is_only_dir = self.log_dirs.all().filter(|dir| dir.is_usable()).count() == 1;
         let job = dir.disk.run_each(self.recovery_threads(), openings, move |fs, (opening, unique)| {
             let log = match open_log(fs, &job_dir, &opening, unique, now_ms) {
-                Err(OpenError::Io { source, .. }) if host::is_transient(&source) => return Ok(Err(opening)),
+                Err(OpenError::Io { source, .. })
+                    if host::is_transient(&source)
+                        && (is_only_dir || source.kind() != std::io::ErrorKind::StorageFull) =>
+                {
+                    return Ok(Err((opening, source)));
+                }
                 opened => opened?,
             };
             let Assignment { id, topic, registration } = opening.assigned;

@@ -213,14 +213,18 @@ impl Kv for Journal {
         } else {
             state.append(batch.ops(), sync)
         };
-        state.failed = written.is_err();
+        // The repeated write replaces a partial one.
+        let is_fatal = |result: &io::Result<()>| {
+            result.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::StorageFull)
+        };
+        state.failed = is_fatal(&written);
         written?;
         let State { map, map_bytes, .. } = &mut *state;
         for op in batch.ops() {
             apply(map, map_bytes, op);
         }
         let compacted = state.compact(fs, &self.dir);
-        state.failed = compacted.is_err();
+        state.failed = is_fatal(&compacted);
         compacted
     }
 

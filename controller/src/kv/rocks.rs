@@ -4,7 +4,8 @@
 //! durable.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use bytes::Bytes;
 use host::Fs;
@@ -16,25 +17,47 @@ use rocksdb::{
 
 use super::{Batch, Kv, Op, wal};
 
+/// Opening the database creates files. Without this much room, each attempt would only leave more of them.
+const OPEN_BYTES_MIN: u64 = 128 << 10;
+
 pub struct Rocks {
-    db: DB,
+    dir: PathBuf,
+    /// None after the disk was full. RocksDB rejects all writes from then on, until it is opened again.
+    db: Mutex<Option<DB>>,
 }
 
 impl Rocks {
     /// # Errors
     /// `InvalidData` for a corrupt database, or a disk error.
     pub fn open(fs: &Fs, dir: &Path) -> io::Result<Rocks> {
-        wal::cut_torn_end(fs, dir)?;
-        let db = DB::open(&options(), dir).map_err(io_error)?;
-        Ok(Rocks { db })
+        Ok(Rocks { dir: dir.to_owned(), db: Mutex::new(Some(open_db(fs, dir)?)) })
     }
+
+    fn with_db<T>(&self, fs: &Fs, act: impl FnOnce(&DB) -> Result<T, rocksdb::Error>) -> io::Result<T> {
+        let mut slot = self.db.lock().expect("no code that holds this lock panics");
+        let db = slot.take().map_or_else(|| open_db(fs, &self.dir), Ok)?;
+        let result = act(&db).map_err(io_error);
+        let is_full = result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
+        *slot = Some(db).filter(|_| !is_full);
+        result
+    }
+}
+
+fn open_db(fs: &Fs, dir: &Path) -> io::Result<DB> {
+    if fs.room_bytes(dir).is_ok_and(|(size, free)| size > 0 && free < OPEN_BYTES_MIN) {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    wal::cut_torn_end(fs, dir)?;
+    DB::open(&options(), dir).map_err(io_error)
 }
 
 /// Converts a RocksDB error. A referenced file that is missing also counts as corruption.
 fn io_error(error: rocksdb::Error) -> io::Error {
-    let is_missing = || error.kind() == ErrorKind::IOError && error.as_ref().contains("No such file");
-    if error.kind() == ErrorKind::Corruption || is_missing() {
+    let says = |text| error.kind() == ErrorKind::IOError && error.as_ref().contains(text);
+    if error.kind() == ErrorKind::Corruption || says("No such file") {
         io::Error::new(io::ErrorKind::InvalidData, error)
+    } else if says("No space left on device") && !says("While fdatasync") && !says("While fsync") {
+        io::Error::new(io::ErrorKind::StorageFull, error)
     } else {
         io::Error::other(error)
     }
@@ -64,7 +87,7 @@ fn options() -> Options {
 }
 
 impl Kv for Rocks {
-    fn write(&self, _fs: &Fs, batch: &Batch, sync: bool) -> io::Result<()> {
+    fn write(&self, fs: &Fs, batch: &Batch, sync: bool) -> io::Result<()> {
         let mut writes = WriteBatch::default();
         for op in batch.ops() {
             match op {
@@ -75,17 +98,19 @@ impl Kv for Rocks {
         }
         let mut options = WriteOptions::default();
         options.set_sync(sync);
-        self.db.write_opt(writes, &options).map_err(io_error)
+        self.with_db(fs, |db| db.write_opt(writes, &options))
     }
 
-    fn get(&self, _fs: &Fs, key: &[u8]) -> io::Result<Option<Bytes>> {
-        Ok(self.db.get(key).map_err(io_error)?.map(Bytes::from))
+    fn get(&self, fs: &Fs, key: &[u8]) -> io::Result<Option<Bytes>> {
+        Ok(self.with_db(fs, |db| db.get(key))?.map(Bytes::from))
     }
 
-    fn scan(&self, _fs: &Fs, from: &[u8], to: &[u8]) -> io::Result<Vec<(Bytes, Bytes)>> {
+    fn scan(&self, fs: &Fs, from: &[u8], to: &[u8]) -> io::Result<Vec<(Bytes, Bytes)>> {
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(to.to_vec());
-        let entries = self.db.iterator_opt(IteratorMode::From(from, Direction::Forward), options);
-        entries.map(|entry| entry.map(|(k, v)| (Bytes::from(k), Bytes::from(v))).map_err(io_error)).collect()
+        self.with_db(fs, |db| {
+            let entries = db.iterator_opt(IteratorMode::From(from, Direction::Forward), options);
+            entries.map(|entry| entry.map(|(k, v)| (Bytes::from(k), Bytes::from(v)))).collect()
+        })
     }
 }

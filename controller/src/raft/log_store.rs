@@ -8,7 +8,8 @@
 //! ```
 //!
 //! **Invariant:** votes, appends, truncations and purges reach the disk in the order that openraft requested them. A
-//! callback runs only after the fsync that covers its entries. After a write fails, all later writes fail.
+//! callback runs only after the fsync that covers its entries. After a write fails, all later writes fail. On a full
+//! disk, they wait instead.
 //!
 //! The mirror holds the entries since the last purge. Snapshots limit its size (`bounds::CONTROLLER_LOG_*`).
 
@@ -16,6 +17,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
@@ -28,6 +30,7 @@ use tracing::Instrument;
 
 use super::codec;
 use super::types::{Entry, LogId, TypeConfig, Vote};
+use crate::full_disk::SpaceWait;
 use crate::kv::{Batch, Kv};
 
 const VOTE: &[u8] = b"v";
@@ -46,6 +49,31 @@ pub struct LogStore {
 struct Shared {
     mirror: Mutex<Mirror>,
     writes: mpsc::Sender<Write>,
+    is_stopping: Arc<AtomicBool>,
+}
+
+/// What the writer task writes to.
+struct Target {
+    disk: Disk,
+    kv: Arc<dyn Kv>,
+    space: SpaceWait,
+    is_stopping: Arc<AtomicBool>,
+}
+
+impl Target {
+    async fn write(&self, batch: Batch, sync: bool) -> io::Result<()> {
+        let batch = Arc::new(batch);
+        loop {
+            let (kv, batch) = (Arc::clone(&self.kv), Arc::clone(&batch));
+            let written =
+                self.disk.run_slow(move |fs| kv.write(fs, &batch, sync)).await.map_err(io::Error::other)?;
+            let is_full = written.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
+            if !is_full || self.is_stopping.load(Ordering::Relaxed) {
+                return written;
+            }
+            self.space.pause().await;
+        }
+    }
 }
 
 #[derive(Default)]
@@ -177,8 +205,11 @@ impl LogStore {
             disk.run_slow(move |fs| Mirror::load(&*reading, fs)).await.map_err(io::Error::other)??;
         let (writes, queue) = mpsc::channel(bounds::CONTROLLER_LOG_WRITES_MAX);
         let name = "raft log writer";
-        host.spawn(name, write_loop(disk, kv, queue).instrument(tracing::debug_span!("task", task = name)));
-        Ok(LogStore { shared: Arc::new(Shared { mirror: Mutex::new(mirror), writes }) })
+        let is_stopping = Arc::default();
+        let target =
+            Target { disk, kv, space: SpaceWait::new(host.clock()), is_stopping: Arc::clone(&is_stopping) };
+        host.spawn(name, write_loop(target, queue).instrument(tracing::debug_span!("task", task = name)));
+        Ok(LogStore { shared: Arc::new(Shared { mirror: Mutex::new(mirror), writes, is_stopping }) })
     }
 
     fn mirror(&self) -> MutexGuard<'_, Mirror> {
@@ -220,6 +251,11 @@ impl LogStore {
         Ok(())
     }
 
+    /// Makes writes fail on a full disk, so that Raft can shut down.
+    pub fn stop_waiting_for_space(&self) {
+        self.shared.is_stopping.store(true, Ordering::Relaxed);
+    }
+
     /// Flushes queued writes and closes the store. Later writes fail.
     pub async fn close(&self) {
         let (sender, closed) = oneshot::channel();
@@ -249,7 +285,7 @@ impl LogStore {
 ///
 /// Writes that need no sync are merged into the next synced write, so each write is durable before the next begins. A
 /// power loss can then tear only the last write, which distinguishes it from other damage (see `kv::wal`).
-async fn write_loop(disk: Disk, kv: Arc<dyn Kv>, mut queue: mpsc::Receiver<Write>) {
+async fn write_loop(target: Target, mut queue: mpsc::Receiver<Write>) {
     let mut failed: Option<String> = None;
     let mut held = Batch::default();
     while let Some(first) = queue.recv().await {
@@ -267,13 +303,7 @@ async fn write_loop(disk: Disk, kv: Arc<dyn Kv>, mut queue: mpsc::Receiver<Write
             continue;
         }
         if failed.is_none() {
-            let kv = kv.clone();
-            let written = disk.run_slow(move |fs| kv.write(fs, &batch, sync)).await;
-            let error = match written {
-                Ok(Ok(())) => None,
-                Ok(Err(e)) => Some(e.to_string()),
-                Err(e) => Some(e.to_string()),
-            };
+            let error = target.write(batch, sync).await.err().map(|error| error.to_string());
             if let Some(error) = &error {
                 tracing::error!(%error, "cannot write the metadata log; stopping this controller");
             }
@@ -294,6 +324,7 @@ async fn write_loop(disk: Disk, kv: Arc<dyn Kv>, mut queue: mpsc::Receiver<Write
         }
         if let Some(sender) = closing {
             // Closing the database writes to disk, so it must run as a disk job.
+            let Target { disk, kv, .. } = target;
             let _ = disk.run_slow(move |_| drop(kv)).await;
             let _ = sender.send(());
             return;

@@ -52,7 +52,7 @@ pub(crate) fn list(path: &Path) -> io::Result<Vec<String>> {
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let dir = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-    Ok(long_operation(|| rustix::fs::fsync(dir))?)
+    long_operation(|| rustix::fs::fsync(dir)).map_err(|errno| crate::lasting(errno.into()))
 }
 
 pub(crate) fn sync(fd: &OwnedFd) -> io::Result<()> {

@@ -420,8 +420,11 @@ fn a_failed_write_takes_the_log_offline_permanently() {
     let node = world.node("a");
     let disk = node.host().disk(Path::new("/d"));
     let log = Arc::new(Mutex::new(None));
-    let append_with = |capacity_bytes: u64, sequence: i32| {
-        node.set_disk_faults(host::sim::DiskFaults { capacity_bytes, ..host::sim::DiskFaults::default() });
+    let intact = host::sim::DiskFaults::default();
+    let full = host::sim::DiskFaults { capacity_bytes: 0, ..intact.clone() };
+    let failing = host::sim::DiskFaults { write_errors_per_million: 1_000_000, ..intact.clone() };
+    let append_with = |faults: &host::sim::DiskFaults, sequence: i32| {
+        node.set_disk_faults(faults.clone());
         let (disk, log) = (disk.clone(), Arc::clone(&log));
         let job = async move {
             let append = move |fs: &Fs| {
@@ -436,15 +439,20 @@ fn a_failed_write_takes_the_log_offline_permanently() {
         };
         world.block_on(Duration::from_secs(60), job).expect("it ends").expect("it runs")
     };
-    assert!(matches!(append_with(u64::MAX, 0), (Ok(()), false, false)));
-    assert!(matches!(append_with(0, 1), (Err(AppendError::Io(_)), true, true)));
+    assert!(matches!(append_with(&intact, 0), (Ok(()), false, false)));
     assert!(
-        matches!(append_with(u64::MAX, 1), (Err(AppendError::Io(_)), true, true)),
+        matches!(append_with(&full, 1), (Err(AppendError::Io(_)), false, false)),
+        "a full disk is intact"
+    );
+    assert!(matches!(append_with(&intact, 1), (Ok(()), false, false)));
+    assert!(matches!(append_with(&failing, 2), (Err(AppendError::Io(_)), true, true)));
+    assert!(
+        matches!(append_with(&intact, 2), (Err(AppendError::Io(_)), true, true)),
         "it is not tried again"
     );
     // A sequence gap would make a producer start a new epoch and write duplicates, here and in other partitions.
-    assert!(matches!(append_with(u64::MAX, 2), (Err(AppendError::Io(_)), true, true)), "nor judged");
-    assert!(matches!(append_with(u64::MAX, 0), (Err(AppendError::Io(_)), true, true)), "nor a repetition");
+    assert!(matches!(append_with(&intact, 3), (Err(AppendError::Io(_)), true, true)), "nor judged");
+    assert!(matches!(append_with(&intact, 0), (Err(AppendError::Io(_)), true, true)), "nor a repetition");
 }
 
 #[test]

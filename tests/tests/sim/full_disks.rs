@@ -117,3 +117,28 @@ fn a_coordinator_moves_away_from_a_disk_that_is_almost_full() {
         assert!(case.free_bytes(former) > RESERVE_BYTES / 16);
     });
 }
+
+#[test]
+fn nodes_whose_disks_another_program_has_filled_keep_running_and_resume() {
+    simulate(async |case: Case| {
+        let client = &case.client;
+        assert_eq!(client.produce("t", 0, "before").await, Some((ErrorCode::None, 0)));
+        for node in [1, 11, 12, 13] {
+            case.limit(node, 1);
+        }
+        assert_eq!(client.produce("t", 0, "refused").await.unwrap().0, ErrorCode::KafkaStorageError);
+        assert!(!client.create_topic("new", 1, (3, 2), 5 * SECOND).await);
+        // All checkpoints become due.
+        client.pause(90 * SECOND).await;
+        let read = requests::fetch(&client.node(11).unwrap(), requests::Read::at(case.topic_id, 0, 0)).await;
+        assert_eq!(read.unwrap().records.len(), 1);
+        for node in [1, 11, 12, 13] {
+            case.limit(node, u64::MAX);
+        }
+        client.pause(30 * SECOND).await;
+        assert_eq!(client.produce("t", 0, "after").await, Some((ErrorCode::None, 1)));
+        assert!(client.create_topic("later", 1, (3, 2), 30 * SECOND).await);
+        case.commit(2).await;
+        assert_eq!(equal_logs::check(&case.cluster).await, Vec::<String>::new());
+    });
+}
