@@ -99,7 +99,8 @@ fn is_secret(kind: ResourceType, name: &str, value: &str) -> bool {
             ResourceType::CLIENT_METRICS => is_sensitive(config::client_metrics().get(name)),
             ResourceType::MIRROR => is_sensitive(config::mirror().get(name)),
             ResourceType::ACCESS_KEY | ResourceType::STREAM | ResourceType::SERVICE_STATE => {
-                name == KEY_SECRET
+                // The files of stored configurations are kept as they were typed.
+                name == KEY_SECRET || name.starts_with("file.")
             }
             ResourceType::DELIVERY | ResourceType::DELETED_TOPICS => false,
             _ => true,
@@ -146,6 +147,7 @@ mod tests {
             setting(ResourceType::BROKER, "ssl.key.password", "hunter2"),
             setting(ResourceType::BROKER, "config.providers.vault.param.token", "hunter2"),
             setting(ResourceType::BROKER, "weir.aws.functions", "f=function+https://a.example/?code=hunter2"),
+            setting(ResourceType::SERVICE_STATE, "file.1", "hunter2"),
             setting(ResourceType::MIRROR, "sasl.jaas.config", "hunter2"),
             setting(ResourceType::CONSOLE_SESSIONS, "session", "hunter2"),
             setting(ResourceType(120), "of.a.later.release", "hunter2"),
@@ -155,7 +157,7 @@ mod tests {
         ];
         let mut hidden = Hidden::default();
         let out = hide(log_of(&values), &mut hidden).unwrap();
-        assert_eq!(hidden, Hidden { secrets: 11, unknown: 1 });
+        assert_eq!(hidden, Hidden { secrets: 12, unknown: 1 });
         let text = String::from_utf8_lossy(&out).into_owned();
         assert!(!text.contains("hunter2") && text.contains("orders") && text.contains("secret.token"));
         let batch = Batch::read(&out.into()).unwrap();
