@@ -178,9 +178,13 @@ impl ConnectionQuotas {
     }
 
     /// Records a new connection and returns the delay before the next accept. Allows a burst of one second's quota.
-    pub(crate) fn pace(&self, listener: &Str, now: Instant) -> Duration {
+    pub(crate) fn pace(&self, listener: &Str, is_protected: bool, now: Instant) -> Duration {
         let state = &mut *self.lock();
-        let of_all = delay(&mut state.paced, state.limits.created_per_second_max, now);
+        let of_all = if is_protected {
+            Duration::ZERO
+        } else {
+            delay(&mut state.paced, state.limits.created_per_second_max, now)
+        };
         let (limits, own) = state.of_listener(listener);
         of_all.max(delay(&mut own.paced, limits.created_per_second_max, now))
     }
@@ -253,11 +257,17 @@ mod tests {
         let limits = ConnectionLimits { created_per_second_max: Some(10), ..ConnectionLimits::default() };
         let quotas = ConnectionQuotas::new(limits);
         let now = Instant::from_start(Duration::from_secs(100));
-        let waits: Vec<u128> = (0..12).map(|_| quotas.pace(&Str::default(), now).as_millis()).collect();
+        let waits: Vec<u128> =
+            (0..12).map(|_| quotas.pace(&Str::default(), false, now).as_millis()).collect();
         assert_eq!(waits, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 100, 200]);
-        assert_eq!(quotas.pace(&Str::default(), now + Duration::from_secs(60)), Duration::ZERO);
+        assert_eq!(
+            quotas.pace(&Str::default(), true, now),
+            Duration::ZERO,
+            "the listener for brokers is exempt"
+        );
+        assert_eq!(quotas.pace(&Str::default(), false, now + Duration::from_secs(60)), Duration::ZERO);
         quotas.set_limits(ConnectionLimits::default());
-        assert_eq!(quotas.pace(&Str::default(), now), Duration::ZERO);
+        assert_eq!(quotas.pace(&Str::default(), false, now), Duration::ZERO);
     }
 
     #[test]
@@ -288,7 +298,7 @@ mod tests {
         let own = ListenerLimits { created_per_second_max: Some(2), ..Default::default() };
         let by_listener = [(public.clone(), own)].into();
         let quotas = ConnectionQuotas::new(ConnectionLimits { by_listener, ..Default::default() });
-        assert_eq!([(); 4].map(|()| quotas.pace(&public, now).as_millis()), [0, 0, 500, 1000]);
-        assert_eq!([(); 4].map(|()| quotas.pace(&inner, now).as_millis()), [0; 4]);
+        assert_eq!([(); 4].map(|()| quotas.pace(&public, false, now).as_millis()), [0, 0, 500, 1000]);
+        assert_eq!([(); 4].map(|()| quotas.pace(&inner, false, now).as_millis()), [0; 4]);
     }
 }

@@ -298,7 +298,7 @@ async fn accept(inner: Arc<Inner>, mut listener: Listener) {
                     }
                 }
                 let clock = inner.host.clock();
-                let wait = quotas.pace(&inner.info.name, clock.now());
+                let wait = quotas.pace(&inner.info.name, inner.config.is_protected, clock.now());
                 if !wait.is_zero() {
                     clock.sleep(wait).await;
                 }
