@@ -135,6 +135,15 @@ impl GroupCoordinator {
         if self.awaits_restore() { Err(ErrorCode::CoordinatorLoadInProgress) } else { Ok(()) }
     }
 
+    /// The same for a heartbeat. A member of the lost cluster must join again, because its group will not exist.
+    pub(crate) fn check_restored_for(&self, member_epoch: i32) -> Result<(), ErrorCode> {
+        match member_epoch {
+            ..0 => Ok(()),
+            0 => self.check_restored(),
+            1.. => self.check_restored().map_err(|_| ErrorCode::UnknownMemberId),
+        }
+    }
+
     fn check_feature(&self, feature: &str, is_configured: bool) -> Result<(), ErrorCode> {
         let level = self.kind().metadata.current().features.level(feature);
         if is_configured && level > 0 { Ok(()) } else { Err(ErrorCode::UnsupportedVersion) }

@@ -28,7 +28,7 @@ pub async fn handle(
     if names.into_iter().any(|name| !cx.allowed(Operation::Describe, Resource::topic(name))) {
         return Reply::Now(refused(ErrorCode::TopicAuthorizationFailed));
     }
-    if let (0.., Err(error)) = (request.member_epoch, broker.groups.check_restored()) {
+    if let Err(error) = broker.groups.check_restored_for(request.member_epoch) {
         return Reply::Now(refused(error));
     }
     // A member joins with epoch 0.

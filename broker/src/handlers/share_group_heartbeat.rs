@@ -45,9 +45,7 @@ fn check(broker: &Broker, cx: &Context, request: &ShareGroupHeartbeatRequest) ->
     if topics.any(|name| !cx.allowed(Operation::Describe, Resource::topic(name))) {
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
-    if request.member_epoch >= 0 {
-        broker.groups.check_restored()?;
-    }
+    broker.groups.check_restored_for(request.member_epoch)?;
     Ok(check_share_heartbeat(request)?)
 }
 

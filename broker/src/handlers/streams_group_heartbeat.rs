@@ -44,9 +44,7 @@ fn check(
 ) -> Result<StreamsHeartbeat, GroupError> {
     let access = broker.groups.check_streams_access(cx, Operation::Read, &request.group_id);
     access.map_err(|code| broker.groups.explain_refusal(STREAMS_VERSION, code))?;
-    if request.member_epoch >= 0 {
-        broker.groups.check_restored()?;
-    }
+    broker.groups.check_restored_for(request.member_epoch)?;
     if check_streams_topics(&request)?
         .iter()
         .any(|name| !cx.allowed(Operation::Describe, Resource::topic(name)))
