@@ -32,6 +32,9 @@ pub(crate) struct Refused {
 
 impl Refused {
     pub(crate) fn again(former: Option<Refused>, why: CallError, now: Instant) -> Refused {
+        // Only an id that stays taken is fatal.
+        let is_taken = |why: &CallError| matches!(why, CallError::IdTaken(_));
+        let former = former.filter(|former| is_taken(&former.why) || !is_taken(&why));
         let (since, is_logged) = former.map_or((now, false), |former| (former.since, former.is_logged));
         Refused { since, why, is_logged }
     }

@@ -303,11 +303,14 @@ impl Node {
         if membership.get_node(&id) == Some(&node) {
             return Response::Observing;
         }
-        if let Some(twin) = twin(&metrics, id, self.member_timeout()) {
+        // A member at the same address may be this controller with its former disk. The response there decides.
+        let twin = twin(&metrics, id, self.member_timeout());
+        if let Some(twin) = twin.clone().filter(|twin| *twin != node) {
             return Response::IdTaken { address: twin.address };
         }
         let admitted = match hello(&self.access, &node.address, &self.cluster_id, self.id).await {
             Ok(there) if there.id == id => self.let_observe(id, node).await.map_err(|e| e.to_string()),
+            Ok(_) if twin.is_some() => return Response::IdTaken { address: node.address },
             Ok(there) => Err(format!("the controller at {} is {}", node.address, there.id)),
             Err(error) => Err(format!("cannot reach a controller at {}: {error}", node.address)),
         };
