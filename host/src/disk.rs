@@ -114,7 +114,7 @@ impl Disk {
         {
             return Ok(turn.run(job));
         }
-        self.submit(Schedule::UnlessStalled, job).await
+        self.submit(Schedule::ShortIn(lane), job).await
     }
 
     /// Like `run_slow`, but short jobs in other lanes continue meanwhile.
@@ -204,14 +204,16 @@ impl Disk {
                 Schedule::Short => Box::pin(disk.run(job)),
                 Schedule::Slow => Box::pin(disk.run_slow(job)),
                 Schedule::SlowIn(lane) => Box::pin(disk.run_slow_in(lane, job)),
-                Schedule::UnlessStalled => Box::pin(disk.stall().write(job, |job| disk.run_queued(job))),
+                Schedule::ShortIn(lane) => {
+                    Box::pin(disk.stall().write(job, move |job| disk.run_queued(Some(lane.id()), job)))
+                }
                 Schedule::Beside => Box::pin(disk.read_slow(job)),
                 Schedule::BesideUnlessStalled => Box::pin(disk.stall().read(disk.read_slow(job))),
                 Schedule::Background => Box::pin(disk.run_in_background(job)),
             },
             DiskKind::Sim(disk) => match schedule {
                 Schedule::Short | Schedule::Slow | Schedule::SlowIn(_) => Box::pin(disk.run(job)),
-                Schedule::UnlessStalled => Box::pin(disk.stall().write(job, |job| disk.run(job))),
+                Schedule::ShortIn(_) => Box::pin(disk.stall().write(job, |job| disk.run(job))),
                 Schedule::Beside | Schedule::Background => Box::pin(disk.read(job)),
                 Schedule::BesideUnlessStalled => Box::pin(disk.stall().read(disk.read(job))),
             },
@@ -224,7 +226,8 @@ enum Schedule<'a> {
     Short,
     Slow,
     SlowIn(&'a Lane),
-    UnlessStalled,
+    /// It fails if the disk is stalled.
+    ShortIn(&'a Lane),
     Beside,
     BesideUnlessStalled,
     Background,

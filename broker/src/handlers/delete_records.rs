@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use host::Instant;
 use metadata::Image;
 use protocol::ids::{Offset, PartitionId};
@@ -23,6 +24,8 @@ use crate::errors::Coded;
 use crate::partition::{Partition, Role};
 use crate::replication::deleted_files;
 
+/// The deletion of a segment waits for two syncs.
+const DELETIONS_AT_ONCE: usize = 64;
 /// How long the leader may take to write its log start.
 const OWN_WRITE_MAX: Duration = Duration::from_secs(30);
 /// How long followers may take to write theirs, regardless of the client's time-out.
@@ -39,11 +42,14 @@ pub async fn handle(
     for (at, (name, requested)) in by_partition(&request).into_iter().enumerate() {
         let checked = check(&cx, &image, name);
         let mut partitions = Vec::with_capacity(requested.len());
-        for (partition_index, offset) in requested {
-            let deleted = match checked {
-                Ok(()) => delete(&broker, &image, name, (partition_index, offset)).await,
-                Err(error) => Err(error),
-            };
+        let (broker, image) = (&broker, &image);
+        let deletions = stream::iter(requested).map(|(index, offset)| async move {
+            match checked {
+                Ok(()) => (index, delete(broker, image, name, (index, offset)).await),
+                Err(error) => (index, Err(error)),
+            }
+        });
+        for (partition_index, deleted) in deletions.buffered(DELETIONS_AT_ONCE).collect::<Vec<_>>().await {
             let (low_watermark, error) = match deleted {
                 Ok((partition, start)) => {
                     waiting.push(((at, partitions.len()), partition, start));

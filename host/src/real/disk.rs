@@ -8,7 +8,8 @@
 //!     idle --run--> caller runs it --no new jobs--> idle
 //!                                  --jobs queued--> thread drains --empty--> idle
 //!
-//! A short job in a `Lane` bypasses the queue, unless an exclusive job or a slow job of its lane is pending.
+//! A short job in a `Lane` bypasses the queue, unless an exclusive job or a slow job of its lane is pending. After a
+//! job that has waited for a slow disk, the queued lanes run side by side, so that their waits do not add up.
 //!
 //! **Invariant:** an exclusive job runs alone, after all jobs that were called before it. A sync starts at its position
 //! in the queue, but runs concurrently with later jobs (see `flush`).
@@ -27,13 +28,14 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, RwLockReadGuard};
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
 use self::flush::Flushes;
 use self::inline_policy::{InlineJob, InlinePolicy};
-use self::lane::Gate;
 pub use self::lane::Lane;
+use self::lane::{Gate, LaneId};
 use self::low_priority::Background;
 use crate::disk::{DiskKind, Disks};
 use crate::fs::FsKind;
@@ -44,11 +46,16 @@ use crate::stall::Stall;
 use crate::{Disk, DiskGone, File, Fs};
 
 const FS: Fs = Fs(FsKind::Real);
+/// A job or sync of this duration shows that the disk is slow.
+const SLOW_FROM: Duration = Duration::from_millis(100);
+/// The jobs, and the syncs, that wait for a slow disk at the same time.
+const SLOW_THREADS_MAX: usize = 64;
 
 type Job = Box<dyn FnOnce(&Fs) + Send>;
 
 enum Queued {
-    Job(Job),
+    /// An exclusive job has no lane.
+    Job(Option<LaneId>, Job),
     Sync(File, oneshot::Sender<io::Result<()>>),
 }
 
@@ -173,7 +180,7 @@ impl RealDisk {
                     state.busy = true;
                     Ok((job, inline))
                 }
-                None => Err(self.queue(state, job)),
+                None => Err(self.queue(state, None, job)),
             }
         };
         let (job, (inline, _running)) = match turn {
@@ -189,7 +196,7 @@ impl RealDisk {
         &self,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
-        self.run_queued(self.handle.shared.gate.exclusive(job)).await
+        self.run_queued(None, self.handle.shared.gate.exclusive(job)).await
     }
 
     /// None if a short job in this lane must be queued.
@@ -210,14 +217,15 @@ impl RealDisk {
         lane: &Lane,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
-        self.run_queued(lane.slow(job)).await
+        self.run_queued(Some(lane.id()), lane.slow(job)).await
     }
 
     pub(crate) async fn run_queued<T: Send + 'static>(
         &self,
+        lane: Option<LaneId>,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> Result<T, DiskGone> {
-        let result = self.queue(self.handle.shared.lock(), job);
+        let result = self.queue(self.handle.shared.lock(), lane, job);
         result.await.map_err(|_| DiskGone)
     }
 
@@ -274,13 +282,17 @@ impl RealDisk {
     fn queue<T: Send + 'static>(
         &self,
         mut state: MutexGuard<'_, State>,
+        lane: Option<LaneId>,
         job: impl FnOnce(&Fs) -> T + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (sender, result) = oneshot::channel();
-        state.queue.push_back(Queued::Job(Box::new(move |fs| {
-            // The job runs even if the caller has stopped waiting.
-            let _ = sender.send(job(fs));
-        })));
+        state.queue.push_back(Queued::Job(
+            lane,
+            Box::new(move |fs| {
+                // The job runs even if the caller has stopped waiting.
+                let _ = sender.send(job(fs));
+            }),
+        ));
         if !state.thread_started {
             state.thread_started = true;
             let shared = Arc::clone(&self.handle.shared);
@@ -357,27 +369,48 @@ impl Drop for Turn<'_> {
 
 /// The directory's thread: waits until it owns the queue, runs all jobs, and releases the queue.
 fn drain(shared: &Shared) {
-    let mut state = shared.lock();
+    let run = |job: Job| {
+        let _running = shared.watched.begin();
+        // A panic fails only the job's caller, by dropping the sender. The queue continues.
+        let _ = catch_unwind(AssertUnwindSafe(|| guarded(shared.on_panic, || job(&FS))));
+    };
+    let (mut state, mut is_slow) = (shared.lock(), false);
     loop {
         if state.thread_owns {
             shared.release_syncs(&mut state);
-            if let Some(Queued::Job(job)) = state.queue.pop_front() {
+            let began = Instant::now();
+            if is_slow && matches!(state.queue.front(), Some(Queued::Job(Some(_), _))) {
+                let lanes = take_lanes(&mut state.queue);
                 drop(state);
-                let running = shared.watched.begin();
-                // A panic fails only the job's caller, by dropping the sender. The queue continues.
-                let outcome = catch_unwind(AssertUnwindSafe(|| guarded(shared.on_panic, || job(&FS))));
-                drop((outcome, running));
-                state = shared.lock();
+                side_by_side::run(SLOW_THREADS_MAX, lanes, |jobs| jobs.into_iter().for_each(run));
+            } else if let Some(Queued::Job(_, job)) = state.queue.pop_front() {
+                drop(state);
+                run(job);
             } else {
-                state.thread_owns = false;
-                state.busy = false;
+                (state.thread_owns, state.busy, is_slow) = (false, false, false);
+                continue;
             }
+            (is_slow, state) = (began.elapsed() >= SLOW_FROM, shared.lock());
         } else if state.closed {
             return;
         } else {
             state = shared.wake.wait(state).expect("the lock is never poisoned");
         }
     }
+}
+
+/// Takes the jobs before the first exclusive one, by lane. The syncs among them stay, and so begin after them.
+fn take_lanes(queue: &mut VecDeque<Queued>) -> Vec<Vec<Job>> {
+    let end = queue.iter().position(|queued| matches!(queued, Queued::Job(None, _))).unwrap_or(queue.len());
+    let (mut later, mut lanes) = (queue.split_off(end), BTreeMap::<_, Vec<Job>>::new());
+    for queued in std::mem::take(queue) {
+        match queued {
+            Queued::Job(lane, job) => lanes.entry(lane).or_default().push(job),
+            sync @ Queued::Sync(..) => queue.push_back(sync),
+        }
+    }
+    queue.append(&mut later);
+    lanes.into_values().collect()
 }
 
 /// One queue per directory.

@@ -15,13 +15,14 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex};
+use std::time::Instant;
 
 use tokio::sync::oneshot;
 
-use super::start_thread;
+use super::{SLOW_FROM, SLOW_THREADS_MAX, start_thread};
 use crate::File;
 
-/// Files of one directory that are synced at the same time.
+/// Files of one directory that are synced at the same time, unless syncs are slow.
 pub(super) const FLUSH_THREADS_MAX: usize = 4;
 
 type Waiter = oneshot::Sender<io::Result<()>>;
@@ -36,7 +37,8 @@ struct State {
     /// The error of a failed sync.
     failed: Option<io::Error>,
     threads: usize,
-    idle_threads: usize,
+    /// The last sync was slow.
+    is_slow: bool,
     closed: bool,
 }
 
@@ -66,12 +68,17 @@ impl Flushes {
             return;
         }
         state.waiting.push_back((file, vec![waiter]));
-        if state.idle_threads < state.waiting.len() && state.threads < FLUSH_THREADS_MAX {
+        self.add_threads(&mut state);
+        self.wake.notify_one();
+    }
+
+    fn add_threads(self: &Arc<Flushes>, state: &mut State) {
+        let threads_max = if state.is_slow { SLOW_THREADS_MAX } else { FLUSH_THREADS_MAX };
+        while state.threads < threads_max.min(state.syncing.len() + state.waiting.len()) {
             state.threads += 1;
             let this = Arc::clone(self);
             start_thread("weir-flush", move || this.work());
         }
-        self.wake.notify_one();
     }
 
     pub(super) fn close(&self) {
@@ -79,7 +86,7 @@ impl Flushes {
         self.wake.notify_all();
     }
 
-    fn work(&self) {
+    fn work(self: &Arc<Flushes>) {
         let mut state = self.state.lock().expect("the lock is never poisoned");
         loop {
             let State { waiting, syncing, .. } = &*state;
@@ -88,6 +95,7 @@ impl Flushes {
                 state.syncing.push(file.clone());
                 let failed = state.failed.as_ref().map(|error| Err(copy(error)));
                 drop(state);
+                let began = Instant::now();
                 let result = failed.unwrap_or_else(|| (self.sync_file)(&file));
                 state = self.state.lock().expect("the lock is never poisoned");
                 if let Err(error) = &result {
@@ -96,12 +104,13 @@ impl Flushes {
                 // This thread handles new requests for the file: it checks the queue again before it sleeps.
                 state.syncing.retain(|s| !s.is_same(&file));
                 send_result(waiters, &result);
-            } else if state.closed {
+                state.is_slow = began.elapsed() >= SLOW_FROM;
+                self.add_threads(&mut state);
+            } else if state.closed || state.threads > FLUSH_THREADS_MAX {
+                state.threads -= 1;
                 return;
             } else {
-                state.idle_threads += 1;
                 state = self.wake.wait(state).expect("the lock is never poisoned");
-                state.idle_threads -= 1;
             }
         }
     }

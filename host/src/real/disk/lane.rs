@@ -36,7 +36,14 @@ impl Drop for Pending {
     }
 }
 
+/// Distinguishes the lanes that exist at the same time.
+pub(crate) type LaneId = usize;
+
 impl Lane {
+    pub(crate) fn id(&self) -> LaneId {
+        Arc::as_ptr(&self.slow_jobs).addr()
+    }
+
     /// Closes the lane to callers until the returned job has run.
     pub(super) fn slow<T, F: FnOnce(&Fs) -> T>(&self, job: F) -> impl FnOnce(&Fs) -> T + use<T, F> {
         let pending = Pending::new(&self.slow_jobs);

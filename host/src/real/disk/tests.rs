@@ -316,9 +316,9 @@ fn a_sync_waits_for_the_jobs_before_it_and_not_for_those_behind() {
     let gated = gated();
     let (open, gate) = mpsc::channel::<()>();
     let before = gated.disk.handle.shared.lock();
-    let before = gated.disk.queue(before, move |_: &Fs| gate.recv().unwrap());
+    let before = gated.disk.queue(before, None, move |_: &Fs| gate.recv().unwrap());
     let sync = gated.start_sync(0);
-    let behind = gated.disk.queue(gated.disk.handle.shared.lock(), |_: &Fs| ());
+    let behind = gated.disk.queue(gated.disk.handle.shared.lock(), None, |_: &Fs| ());
     assert_eq!(gated.syncs.load(Ordering::SeqCst), 0, "what it shall make durable is not written yet");
     open.send(()).unwrap();
     wait(before).unwrap();
@@ -326,4 +326,39 @@ fn a_sync_waits_for_the_jobs_before_it_and_not_for_those_behind() {
     wait(behind).expect("a job goes on while the sync is under way");
     gated.open.send(Ok(())).unwrap();
     wait(sync).unwrap().unwrap();
+}
+
+#[test]
+fn after_a_slow_sync_more_files_are_synced_side_by_side() {
+    let gated = gated();
+    let all: Vec<Syncing> = (0..6).map(|file| gated.start_sync(file)).collect();
+    let begin = |count| (0..count).for_each(|_| assert!(gated.begun.recv_timeout(LIMIT).is_ok()));
+    begin(FLUSH_THREADS_MAX);
+    thread::sleep(SLOW_FROM);
+    gated.open.send(Ok(())).unwrap();
+    begin(2);
+    (1..all.len()).for_each(|_| gated.open.send(Ok(())).unwrap());
+    all.into_iter().for_each(|sync| wait(sync).unwrap().unwrap());
+}
+
+#[test]
+fn after_a_slow_job_the_queued_lanes_run_side_by_side_and_each_in_order() {
+    let (disk, order) = (gated().disk, Arc::new(Mutex::new(Vec::new())));
+    let ((open, gate), (meet, met)) = (mpsc::channel(), mpsc::channel());
+    let queue = |lane, number, job: Box<dyn FnOnce() + Send>| {
+        let order = Arc::clone(&order);
+        disk.queue(disk.handle.shared.lock(), lane, move |_| {
+            job();
+            order.lock().unwrap().push(number);
+        })
+    };
+    drop(queue(None, 0, Box::new(move || thread::sleep(gate.recv().unwrap()))));
+    drop(queue(Some(1), 2, Box::new(move || met.recv_timeout(LIMIT).unwrap())));
+    drop(queue(Some(1), 3, Box::new(|| ())));
+    drop(queue(Some(2), 1, Box::new(|| ())));
+    drop(disk.queue(disk.handle.shared.lock(), Some(2), move |_| meet.send(()).unwrap()));
+    let last = queue(None, 4, Box::new(|| ()));
+    open.send(SLOW_FROM).unwrap();
+    wait(last).unwrap();
+    assert_eq!(*order.lock().unwrap(), [0, 1, 2, 3, 4]);
 }
