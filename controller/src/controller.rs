@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -31,7 +31,7 @@ use crate::delegation_tokens::TokenSettings;
 use crate::format::{self, Opened, Wanted};
 use crate::full_disk::SpaceWait;
 use crate::handlers::describe_configs;
-use crate::kv::{Kv, KvKind};
+use crate::kv::KvKind;
 use crate::liveness::Liveness;
 use crate::mutation_quotas;
 use crate::node::Node;
@@ -162,12 +162,13 @@ impl Controller {
 
     async fn open(host: &Host, config: ControllerConfig) -> Result<Controller, StartError> {
         let voters = checked_voters(&config)?;
-        let opened = open_directory(host, &config, &voters).await?;
+        let (opened, store) = open_or_replace_store(host, &config).await?;
         let Opened { cluster_id, directory_id, first_voters, first_records, kv, locks } = opened;
+        // Closing the store must close the database.
+        drop(kv);
         let id = RaftId { node: config.node_id, directory: directory_id };
         let advertised_address = advertised_address(&config, &voters)?;
         let initial_voters = initial_voters(&config, &voters, first_voters.as_ref(), &advertised_address);
-        let store = open_store(host, &config.metadata_dir, kv).await?;
         let publisher = Arc::new(Publisher::default());
         let mut security = node_security(host, &config, &publisher, &first_records);
         let link = own_link(&mut security, &config)?;
@@ -460,14 +461,30 @@ fn initial_voters(
     }
 }
 
-async fn open_directory(
+async fn open_or_replace_store(
     host: &Host,
     config: &ControllerConfig,
-    voters: &BTreeMap<i32, String>,
-) -> Result<Opened, StartError> {
-    let entropy = host.entropy();
+) -> Result<(Opened, LogStore), StartError> {
+    use format::Error::{StoreDamaged, StoreMissing};
+    let wanted = wanted_directory(host, config);
+    match open_store(host, &wanted).await {
+        Err(error @ StartError::Directory(StoreDamaged { .. } | StoreMissing(_)))
+            if config.voters.len() > 1 =>
+        {
+            let publisher = Arc::new(Publisher::default());
+            let link = own_link(&mut node_security(host, config, &publisher, &[]), config)?;
+            let access = PeerAccess::new(host, link, &publisher.activity, &config.properties);
+            crate::lost_store::replace(&access, config, wanted.clone(), error).await?;
+            open_store(host, &wanted).await
+        }
+        opened => opened,
+    }
+}
+
+fn wanted_directory(host: &Host, config: &ControllerConfig) -> Wanted {
+    let (entropy, voters) = (host.entropy(), &config.voters);
     let is_sole_voter = voters.len() == 1 || voters.is_empty() && config.joining.bootstrap_servers.is_empty();
-    let wanted = Wanted {
+    Wanted {
         metadata_dir: config.metadata_dir.clone(),
         node_id: config.node_id,
         cluster_id: config.cluster_id.clone(),
@@ -476,13 +493,18 @@ async fn open_directory(
         locks_metadata_dir: config.locks_metadata_dir,
         new_cluster_id: Uuid::from_random(|| entropy.u128()),
         new_directory_id: Uuid::from_random(|| entropy.u128()),
-    };
-    let disk = host.disk(&format::log_dir(&config.metadata_dir));
+    }
+}
+
+async fn open_directory(host: &Host, wanted: &Wanted) -> Result<Opened, StartError> {
+    let disk = host.disk(&format::log_dir(&wanted.metadata_dir));
     let space = SpaceWait::new(host.clock());
     loop {
-        let wanted = wanted.clone();
+        let (wanted, store) = (wanted.clone(), format::store_dir(&wanted.metadata_dir));
         match disk.run_slow(move |fs| format::open(fs, &wanted)).await? {
-            Err(format::Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => {
+            Err(format::Error::Io { path, source })
+                if path == store && source.kind() == std::io::ErrorKind::StorageFull =>
+            {
                 space.pause().await
             }
             opened => return Ok(opened?),
@@ -491,9 +513,11 @@ async fn open_directory(
 }
 
 /// Loads the persisted Raft state.
-async fn open_store(host: &Host, metadata_dir: &Path, kv: Arc<dyn Kv>) -> Result<LogStore, StartError> {
+async fn open_store(host: &Host, wanted: &Wanted) -> Result<(Opened, LogStore), StartError> {
+    let (opened, metadata_dir) = (open_directory(host, wanted).await?, &wanted.metadata_dir);
     let disk = host.disk(&format::log_dir(metadata_dir));
-    LogStore::open(host, disk, kv).await.map_err(|source| match source.kind() {
+    let store = LogStore::open(host, disk, Arc::clone(&opened.kv)).await;
+    store.map(|store| (opened, store)).map_err(|source| match source.kind() {
         std::io::ErrorKind::InvalidData => {
             let path = format::store_dir(metadata_dir);
             StartError::Directory(format::Error::StoreDamaged { path, source })

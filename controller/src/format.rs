@@ -155,6 +155,7 @@ pub fn open(fs: &Fs, wanted: &Wanted) -> Result<Opened, Error> {
     if !is_made && fs.exists(&wanted.metadata_dir.join(STARTED)) {
         return Err(Error::StoreMissing(store));
     }
+    fs.adjust_ballast(&wanted.metadata_dir);
     let kv = kv::open(fs, &store, wanted.kv).map_err(|source| match source.kind() {
         io::ErrorKind::InvalidData => Error::StoreDamaged { path: store.clone(), source },
         _ => Error::Io { path: store.clone(), source },
@@ -174,7 +175,13 @@ pub fn open(fs: &Fs, wanted: &Wanted) -> Result<Opened, Error> {
         }
         read => read?,
     };
-    let first_records = first_records(fs, &users_file)?;
+    let first_records = match first_records(fs, &users_file) {
+        Err(Error::FirstRecords { path, why }) if has_entries() => {
+            tracing::warn!(file = %path.display(), why, "ignoring damaged bootstrap metadata; the quorum already exists");
+            Vec::new()
+        }
+        read => read?,
+    };
     Ok(Opened { cluster_id, directory_id, first_voters, first_records, kv, locks })
 }
 
@@ -247,7 +254,7 @@ pub fn write_first_voters(
 
 /// Reads the cluster id and directory id from meta.properties. A missing file is created only if there is no store,
 /// because a store is tied to the ids that it was created with.
-fn identity(fs: &Fs, wanted: &Wanted, has_store: bool) -> Result<(ClusterId, Uuid), Error> {
+pub(crate) fn identity(fs: &Fs, wanted: &Wanted, has_store: bool) -> Result<(ClusterId, Uuid), Error> {
     let path = wanted.metadata_dir.join("meta.properties");
     let io = |source| Error::Io { path: path.clone(), source };
     if !fs.exists(&path) && !has_store {

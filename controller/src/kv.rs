@@ -14,6 +14,7 @@
 
 mod journal;
 mod rocks;
+mod sequence_file;
 #[cfg(test)]
 mod tests;
 mod wal;

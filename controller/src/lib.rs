@@ -27,6 +27,7 @@ mod joining;
 pub mod kv;
 mod listener;
 pub mod liveness;
+mod lost_store;
 mod mutation_quotas;
 pub mod node;
 mod observing;

@@ -141,6 +141,15 @@ impl Fs {
         self.sync_dir(path.parent().unwrap_or(Path::new(".")))
     }
 
+    /// Keeps a few megabytes allocated in an empty file of `dir`, and frees them if the disk is full. A node can then
+    /// still start and delete records. Simulated disks have no such file.
+    pub fn adjust_ballast(&self, dir: &Path) {
+        if matches!(self.0, FsKind::Real) {
+            // Some file systems cannot allocate ahead.
+            let _ = real::fs::adjust_ballast(dir);
+        }
+    }
+
     /// Locks a file against other processes and nodes, creating it if necessary. `WouldBlock` if it is already locked.
     pub fn lock(&self, path: &Path) -> io::Result<LockGuard> {
         let file = self.open(path, OpenMode::Create)?;

@@ -15,7 +15,7 @@ use rocksdb::{
     WriteBatch, WriteOptions,
 };
 
-use super::{Batch, Kv, Op, wal};
+use super::{Batch, Kv, Op, sequence_file, wal};
 
 /// Opening the database creates files. Without this much room, each attempt would only leave more of them.
 const OPEN_BYTES_MIN: u64 = 128 << 10;
@@ -48,7 +48,9 @@ fn open_db(fs: &Fs, dir: &Path) -> io::Result<DB> {
         return Err(io::ErrorKind::StorageFull.into());
     }
     wal::cut_torn_end(fs, dir)?;
-    DB::open(&options(), dir).map_err(io_error)
+    let db = DB::open(&options(), dir).map_err(io_error)?;
+    sequence_file::check(fs, dir, db.latest_sequence_number())?;
+    Ok(db)
 }
 
 /// Converts a RocksDB error. A referenced file that is missing also counts as corruption.
@@ -73,6 +75,8 @@ fn options() -> Options {
     options.set_max_background_jobs(1);
     options.set_max_total_wal_size(4 * bounds::CONTROLLER_KV_BUFFER_BYTES as u64);
     options.set_max_open_files(64);
+    // The default of 4 MiB can take the last space of a disk before the database is open.
+    options.set_manifest_preallocation_size(32 << 10);
     // The default starts 16 threads for a few files.
     options.set_max_file_opening_threads(1);
     options.set_compression_type(DBCompressionType::Lz4);
@@ -98,7 +102,14 @@ impl Kv for Rocks {
         }
         let mut options = WriteOptions::default();
         options.set_sync(sync);
-        self.with_db(fs, |db| db.write_opt(writes, &options))
+        self.with_db(fs, |db| {
+            // The number leaves out the last write, which `wal` may take for a torn one.
+            let before = db.latest_sequence_number();
+            db.write_opt(writes, &options)?;
+            // After a failure, the file keeps an earlier number.
+            let _ = sync.then(|| sequence_file::write(fs, &self.dir, before));
+            Ok(())
+        })
     }
 
     fn get(&self, fs: &Fs, key: &[u8]) -> io::Result<Option<Bytes>> {

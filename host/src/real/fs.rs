@@ -74,6 +74,22 @@ pub(crate) fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
+pub(crate) fn adjust_ballast(dir: &Path) -> io::Result<()> {
+    const BALLAST_BYTES_MAX: u64 = 8 << 20;
+    const FULL_BELOW_BYTES: u64 = 256 << 10;
+    let ((size_bytes, free_bytes), path) = (room_bytes(dir)?, dir.join(".ballast"));
+    if free_bytes < FULL_BELOW_BYTES {
+        remove_file(&path)?;
+    } else if free_bytes > size_bytes / 8 {
+        let (file, length) = (
+            operation(|| std::fs::File::options().create(true).append(true).open(&path))?,
+            BALLAST_BYTES_MAX.min(size_bytes / 32),
+        );
+        long_operation(|| rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, length))?;
+    }
+    Ok(())
+}
+
 /// Takes two independent locks: `flock`, and the `fcntl` lock that Java's `FileLock` uses. The latter belongs to the
 /// open file description, so closing another descriptor of the file does not release it.
 pub(crate) fn lock(fd: &OwnedFd) -> io::Result<()> {

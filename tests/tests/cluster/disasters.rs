@@ -237,3 +237,27 @@ fn a_cluster_rebuilds_its_metadata_and_keeps_the_longest_log() {
     await_records(&nodes[0], "t", 0..110);
     assert_eq!(strays(&nodes[0]), Vec::<Value>::new());
 }
+
+#[test]
+fn a_controller_without_its_write_ahead_log_copies_the_metadata_from_the_others() {
+    let mut nodes = three_nodes();
+    create(&nodes[0], "t", 3);
+    produce(&nodes[0], "t", 0..100);
+    nodes[0].kill();
+    let files = std::fs::read_dir(store(&nodes[0])).unwrap().map(|entry| entry.unwrap().path());
+    files
+        .filter(|path| path.extension().is_some_and(|it| it == "log"))
+        .for_each(|path| std::fs::remove_file(path).unwrap());
+    nodes[0].launch();
+    assert!(nodes[0].log().contains("the metadata store is damaged"));
+    let properties = std::fs::read_to_string(nodes[0].data().join("meta.properties")).unwrap();
+    let new_id = properties.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap();
+    LONG_WAIT.until("it has joined", || {
+        weir(&nodes[0].bootstrap(), "controller list -o json").out.contains(new_id)
+    });
+    await_three_voters(&nodes[0]);
+    await_in_sync(&nodes);
+    nodes[1].kill();
+    create(&nodes[0], "later", 2);
+    await_records(&nodes[0], "t", 0..100);
+}
