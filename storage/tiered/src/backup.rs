@@ -111,6 +111,17 @@ impl BackupKeys {
         Generations { dir: format!("{}/log/{shard}", self.dir) }
     }
 
+    /// The shard, if the object has records of its log.
+    pub(crate) fn shard_of_records(&self, key: &str) -> Option<i32> {
+        key.strip_suffix(".log")?
+            .strip_prefix(&self.dir)?
+            .strip_prefix("/log/")?
+            .split_once('/')?
+            .0
+            .parse()
+            .ok()
+    }
+
     pub fn progress_dir(&self) -> String {
         format!("{}/progress", self.dir)
     }

@@ -232,6 +232,10 @@ impl Plan {
             return Ok(receipt);
         }
         let mut plan = self.clone();
+        if source.is_compacted {
+            // Its leader serves nothing until it has loaded every segment.
+            plan.stored.leave_out_damaged(bucket).await?;
+        }
         let mut attempts = 1;
         let blueprint = loop {
             let attempt = async {

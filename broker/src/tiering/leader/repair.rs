@@ -15,6 +15,8 @@ use crate::tiering::{OtherReplicas, check_store};
 
 /// A former leader's upload may arrive after the sweep of the new one.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+/// An operator, or the replication of the bucket, may bring the objects of a gap back.
+const GAP_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) fn warn_of_set_aside(round: &Round<'_>) {
     let (topic, partition) = (&round.partition.topic, round.partition.id.partition);
@@ -22,7 +24,7 @@ pub(super) fn warn_of_set_aside(round: &Round<'_>) {
 }
 
 impl Claim {
-    /// Rebuilds a manifest that is damaged or missing, or that ends before the local log starts.
+    /// Rebuilds a manifest that is damaged or missing, ends before the local log starts, or has a gap whose objects are back.
     pub(super) async fn rebuild(&mut self, round: &Round<'_>) -> Result<(), RoundError> {
         let (partition, current) = (round.partition, Arc::clone(self.writer.manifest()));
         let (exists, damage) = (self.writer.exists(), self.writer.damage().cloned());
@@ -30,7 +32,10 @@ impl Claim {
         // A restore writes the manifest last.
         let is_restoring =
             partition.awaits_manifest() && round.settings.tiering.is_some_and(|t| t.is_restored);
-        if damage.is_none() && ((exists && !is_short) || is_restoring || round.settings.deletes_remote) {
+        let gaps: Vec<_> = current.segments.iter().filter(|segment| segment.is_gap()).collect();
+        if damage.is_none()
+            && ((exists && !is_short && gaps.is_empty()) || is_restoring || round.settings.deletes_remote)
+        {
             return Ok(());
         }
         let survey = match self.writer.survey().await {
@@ -41,7 +46,14 @@ impl Claim {
         let view = partition.compare_with(Arc::clone(&current)).await?;
         let remains = [survey.fragments, survey.unreadable].concat();
         let next = current.rebuilt(&survey.unlisted, &remains, &view, round.logs.host.clock().latest_ms());
-        let is_better = if exists { next.end() >= view.local_start } else { !survey.unlisted.is_empty() };
+        let fills = |gap: &&RemoteSegment| {
+            !next.segments.iter().any(|one| one.name == gap.name && one.end_offset >= gap.end_offset)
+        };
+        let is_better = if exists {
+            next.end() >= view.local_start && (is_short || gaps.iter().any(fills))
+        } else {
+            !survey.unlisted.is_empty()
+        };
         if damage.is_some() || is_better {
             let (topic, partition, segments) =
                 (&partition.topic, partition.id.partition, next.segments.len());
@@ -58,6 +70,7 @@ impl Claim {
         if !self.writer.exists() || now < self.sweep_at || round.logs.config.broken.leaks_objects {
             return Ok(());
         }
+        self.rebuild(round).await?;
         let survey = self.writer.survey().await?;
         if self.writer.is_stale() {
             return Ok(());
@@ -78,7 +91,8 @@ impl Claim {
         if sets_aside {
             warn_of_set_aside(round);
         }
-        self.sweep_at = now + SWEEP_INTERVAL;
+        let has_gap = self.writer.manifest().segments.iter().any(RemoteSegment::is_gap);
+        self.sweep_at = now + if has_gap { GAP_SWEEP_INTERVAL } else { SWEEP_INTERVAL };
         Ok(())
     }
 

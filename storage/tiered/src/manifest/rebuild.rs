@@ -10,6 +10,11 @@ use super::{LocalView, Manifest, RemoteSegment};
 use crate::layout::{base_offset_of, segment_name};
 
 impl RemoteSegment {
+    /// Whether it stands for offsets of which a rebuild has found no object.
+    pub fn is_gap(&self) -> bool {
+        self.size_bytes == 0 && self.name == segment_name(self.base_offset, 0, 0)
+    }
+
     /// Later segments of one history, and those of a later history, compare as greater.
     fn recency(&self) -> (Option<i32>, i64, i64) {
         (self.epochs.last().map(|(epoch, _)| *epoch), self.appended_ms.1, self.end_offset)
@@ -48,7 +53,8 @@ impl Manifest {
         let kept = self.abandoned.iter().chain(&self.expired).map(|(segment, _)| segment);
         let log_start = self.log_start.max(log.log_start);
         // After old disks were restored, the history that was set aside may have the higher epochs.
-        let all = self.segments.iter().chain(found).chain(kept);
+        let listed = self.segments.iter().filter(|one| !one.is_gap());
+        let all = listed.clone().chain(found).chain(kept);
         let mut usable: Vec<_> = all.filter_map(|one| one.part_agreeing_with(&log.epochs)).collect();
         usable.retain(|one| one.end_offset > log_start);
         usable.sort_by_key(|one| (one.base_offset, std::cmp::Reverse(one.recency())));
@@ -61,12 +67,23 @@ impl Manifest {
             }
             next.push(segment);
         }
+        if !next.segments.is_empty() && next.end() < log.local_start {
+            // The age of these records is not known.
+            let local = RemoteSegment {
+                base_offset: log.local_start,
+                max_timestamp: now_ms,
+                youngest_ms: now_ms,
+                appended_ms: (now_ms, now_ms),
+                ..RemoteSegment::default()
+            };
+            next.append(gap(next.end(), &local, fragments), &log.epochs);
+        }
         next.log_start = next.start();
         let live: BTreeSet<(&str, i64)> = next.segments.iter().map(|s| (&*s.name, s.end_offset)).collect();
         let is_left = |one: &RemoteSegment| !live.contains(&(&*one.name, one.end_offset));
         next.abandoned.retain(|(segment, _)| is_left(segment));
         next.expired.retain(|(segment, _)| is_left(segment));
-        let mut left: Vec<_> = self.segments.iter().chain(found).filter(|one| is_left(one)).collect();
+        let mut left: Vec<_> = listed.chain(found).filter(|one| is_left(one)).collect();
         // An entry that ends early is of no use beside the whole segment.
         left.retain(|one| live.range((&*one.name, one.end_offset)..=(&*one.name, i64::MAX)).next().is_none());
         left.sort_by_key(|one| one.base_offset);

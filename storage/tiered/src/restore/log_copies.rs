@@ -155,6 +155,13 @@ impl LogCopies {
             };
             let manifest =
                 candidate.manifest.as_of(if request.includes_expired { i64::MIN } else { time_ms });
+            if request.may_be_incomplete
+                && !self.is_tiered
+                && !std::mem::replace(&mut candidate.is_checked, true)
+            {
+                candidate.stored.check(bucket).await?;
+                candidate.stored.leave_out_damaged(bucket).await?;
+            }
             match candidate.cut(bucket, manifest, target).await? {
                 Ok(stored) => return Ok(Ok(stored)),
                 Err(own) => {

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::Uuid;
 
 use super::point::read_progress;
-use super::{TopicDir, restored_source};
+use super::{Selection, TopicDir, log_copies, point_offsets, restored_source};
 use crate::backup::{
     Backup, BackupKeys, ClusterState, GroupOffsets, PURGING, SavedGroup, SavedTopic, has_backup, is_in_bucket,
 };
@@ -224,9 +224,27 @@ pub struct SavedGroups {
     pub errors: Vec<RemoteError>,
 }
 
-pub async fn group_offsets(bucket: &Bucket, keys: &BackupKeys) -> Result<SavedGroups, RemoteError> {
+/// A shard without its object is replayed from the backup of its log, for these topics.
+pub async fn group_offsets(
+    bucket: &Bucket,
+    keys: &BackupKeys,
+    topics: &[SavedTopic],
+) -> Result<SavedGroups, RemoteError> {
     let (mut shards, mut errors) = (Vec::new(), Vec::new());
-    for object in bucket.list(&keys.dir).await? {
+    let objects = bucket.list(&keys.dir).await?;
+    let mut unsaved: BTreeSet<i32> =
+        objects.iter().filter_map(|object| keys.shard_of_records(&object.key)).collect();
+    unsaved.retain(|shard| {
+        let key = keys.offsets(*shard);
+        objects.iter().all(|object| object.key != key)
+    });
+    for shard in unsaved {
+        match replayed_offsets(bucket, keys, shard, topics).await {
+            Ok(replayed) => shards.push(replayed),
+            Err(error) => errors.push(error),
+        }
+    }
+    for object in objects {
         if keys.is_offsets(&object.key) {
             match Backup::<GroupOffsets>::read(bucket, &object.key).await {
                 Ok(shard) => shards.extend(shard.map(|(shard, _)| shard)),
@@ -242,4 +260,18 @@ pub async fn group_offsets(bucket: &Bucket, keys: &BackupKeys) -> Result<SavedGr
         saved.groups.extend(shard.state.groups);
     }
     Ok(saved)
+}
+
+/// The log has no offsets of share groups.
+async fn replayed_offsets(
+    bucket: &Bucket,
+    keys: &BackupKeys,
+    shard: i32,
+    topics: &[SavedTopic],
+) -> Result<Backup<GroupOffsets>, RemoteError> {
+    let log = log_copies::whole_generation(bucket, &keys.generations(shard), Selection::Live).await?;
+    let mut groups = point_offsets::replay(bucket, &log, topics, i64::MAX).await?;
+    groups.retain(|_, group| !group.is_share);
+    let written_ms = log.manifest.segments.last().map_or(0, |last| last.appended_ms.1);
+    Ok(Backup { leader_epoch: 0, written_ms, state: GroupOffsets { groups } })
 }

@@ -197,6 +197,15 @@ impl Stored {
         Ok(())
     }
 
+    /// Downloads the records, and counts the segments with a wrong checksum as missing.
+    pub(super) async fn leave_out_damaged(&mut self, bucket: &Bucket) -> Result<(), RemoteError> {
+        for (from, to) in self.damage(bucket).await? {
+            let damaged = self.manifest.segments_from(from).iter().take_while(|one| one.base_offset < to);
+            self.missing.extend(damaged.map(|one| one.name.clone()));
+        }
+        Ok(())
+    }
+
     /// Downloads the records. Returns the offsets of the blocks whose checksum is wrong.
     pub(super) async fn damage(&self, bucket: &Bucket) -> Result<Vec<(i64, i64)>, RemoteError> {
         let keys = self.keys();

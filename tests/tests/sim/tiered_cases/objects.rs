@@ -228,3 +228,26 @@ fn the_objects_that_never_change_are_renewed_and_a_missing_mark_is_written_again
         assert!(store.object(&keys[0]).is_some());
     });
 }
+
+#[test]
+fn a_bucket_without_its_newest_segment_serves_the_others_and_takes_it_back_or_gives_it_up() {
+    for comes_back in [true, false] {
+        simulate(ONE_BROKER, async move |case: Case| {
+            case.write(35).await;
+            let (store, (records, index)) = (&case.cluster.store, case.objects(2));
+            store.remove(&tiered_logs::layout().partition(case.id).manifest());
+            let lost = [records, index].map(|key| (store.remove(&key).unwrap(), key));
+            case.restart(11).await;
+            assert!(case.fetch(11, 0).await.is_ok() && case.read(20, false).await.is_err());
+            if comes_back {
+                lost.into_iter().for_each(|(bytes, key)| store.insert(&key, bytes));
+                case.sleep(120).await;
+                case.assert_log(0..35).await;
+            } else {
+                case.replica(11).discard_in_bucket(0..i64::MAX, false).await.unwrap();
+                case.sleep(3).await;
+                assert_eq!(case.read(0, false).await.unwrap().len(), 25);
+            }
+        });
+    }
+}

@@ -160,7 +160,8 @@ impl Content {
         }
         // A running source continues to commit. Its offsets are read first, so that they are not ahead of the records.
         let keys = BackupKeys::new(&layout, &lineage);
-        let groups = restore::group_offsets(&destination.bucket, &keys).await.map_err(to_message)?;
+        let topics = backup.as_ref().map_or(&[][..], |backup| &backup.state.topics);
+        let groups = restore::group_offsets(&destination.bucket, &keys, topics).await.map_err(to_message)?;
         let copied_ends = restore::copied_ends(&destination.bucket, &keys).await.map_err(to_message)?;
         let selection = if args.expired { Selection::Expired } else { Selection::Live };
         let Some(mut query) = query else {
