@@ -28,6 +28,10 @@ pub(super) async fn run(host: &Host, server: &ServerArgs, execute: bool) -> Resu
         "Changes of the metadata that only the dropped voters have are lost: topics, settings, users and ACLs. If \
          several controllers have survived, use the one with the highest metadata_end_offset.",
     );
+    output.note(
+        "An earlier, shorter retention may apply again and delete records. To check the settings first, start the \
+         brokers with log.initial.task.delay.ms=3600000.",
+    );
     output.note(match (execute, forced.image.features.level(KRAFT_VERSION)) {
         (false, _) => "Nothing was changed. Stop all nodes, and add --execute to make this node the only voter.",
         (true, 0) => {
