@@ -104,6 +104,8 @@ pub(crate) struct Checker<'a> {
     pub(crate) reads_records: bool,
     /// Where the log ended when it was flushed. The last batch of a log has no neighbour that confirms its offsets.
     pub(crate) last_batch_end: Option<i64>,
+    /// A last batch above this offset must follow its predecessor without a gap.
+    pub(crate) gaps_end: i64,
     pub(crate) at: Cursor,
     /// Damage that was found and is not among the known.
     pub(crate) found: Vec<Damage>,
@@ -126,6 +128,7 @@ impl<'a> Checker<'a> {
             epochs_end: i64::MAX,
             reads_records: true,
             last_batch_end: None,
+            gaps_end: i64::MAX,
             at,
             found: Vec::new(),
         })
@@ -245,6 +248,7 @@ impl<'a> Checker<'a> {
             let end_without_gap = at.next_offset + i64::from(header.last_offset_delta) + 1;
             match next.map(|next| next.header.base_offset.0) {
                 None if self.last_batch_end == Some(end_without_gap) => return Ok(damaged),
+                None if header.base_offset.0 > self.gaps_end => return Ok(damaged),
                 Some(base) if base == end_without_gap => return Ok(damaged),
                 Some(base) if (end_without_gap..header.next_offset().0).contains(&base) => {
                     return Ok(Verdict::Damaged(batch.end()));

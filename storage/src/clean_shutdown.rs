@@ -46,6 +46,10 @@ impl CleanShutdown {
         fs.atomic_write(&dir.join(NAME), text.as_bytes())
     }
 
+    pub(crate) fn exists(fs: &Fs, dir: &Path) -> bool {
+        fs.exists(&dir.join(NAME))
+    }
+
     /// Reads and removes the file, so that a later crash is detected. An empty or damaged file (after a power failure,
     /// or from Kafka before 3.8) does not prove a clean shutdown, so the logs are recovered from their recovery points.
     pub(crate) fn take(fs: &Fs, dir: &Path) -> io::Result<Option<CleanShutdown>> {

@@ -67,7 +67,15 @@ impl IndexFile {
 
     fn open(&mut self, fs: &Fs) -> io::Result<&File> {
         if self.file.is_none() {
-            self.file = Some(fs.open(&self.path(), OpenMode::Create)?);
+            let length = self.written.unwrap_or(0) * self.entry_bytes as u64;
+            let mode = if length > 0 { OpenMode::ReadWrite } else { OpenMode::Create };
+            self.file = Some(match fs.open(&self.path(), mode) {
+                // Another program has removed it. Entries of zeros point to the start of the segment.
+                Err(error) if length > 0 && error.kind() == io::ErrorKind::NotFound => fs
+                    .open(&self.path(), OpenMode::Create)
+                    .and_then(|file| file.set_len(length).map(|()| file))?,
+                opened => opened?,
+            });
         }
         Ok(self.file.as_ref().expect("just opened"))
     }

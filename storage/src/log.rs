@@ -22,6 +22,7 @@ mod gaps;
 mod hold;
 mod landmarks;
 mod list;
+mod lost_aborts;
 mod lost_markers;
 mod open;
 mod patch;
@@ -474,6 +475,18 @@ impl Log {
         })
     }
 
+    /// Deletes the active segment too if all records are below the log start.
+    ///
+    /// # Errors
+    /// When writing fails.
+    pub fn free_if_deleted(&mut self, fs: &Fs) -> io::Result<()> {
+        if self.log_start_offset < self.log_end_offset {
+            return Ok(());
+        }
+        self.roll(fs)?;
+        self.guarded(|log| log.delete_segments_below(fs, log.log_start_offset, Authority::LogStart))
+    }
+
     fn delete_segments_below(&mut self, fs: &Fs, start: i64, authority: Authority) -> io::Result<()> {
         let keep_from = self.segment_of(start);
         if keep_from == 0 {
@@ -494,6 +507,7 @@ impl Log {
         repair::remove_saved_below(fs, &self.dir, &names, base_offset)?;
         let removed = self.segments.drain(..keep_from).collect();
         self.deleted.extend(segments::mark_deleted(fs, &self.dir, removed, authority)?);
+        self.store_txn_index_count(fs);
         self.names_changed += 1;
         Ok(())
     }

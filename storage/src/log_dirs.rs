@@ -91,8 +91,9 @@ pub struct LogDir {
     directory_id: Uuid,
     /// Set if the previous incarnation shut down cleanly.
     clean: Option<CleanShutdown>,
+    was_changed: bool,
     checkpoints: Checkpoints,
-    /// The logs that had records by the checkpoints, and no directory at the start.
+    /// The logs that had records by the checkpoints, and no directory or an emptied one at the start.
     missing: BTreeSet<(String, i32)>,
     failed: OnceLock<String>,
     /// None while the directory is released.
@@ -112,6 +113,7 @@ struct Checkpoints {
 /// The checkpointed offsets of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogCheckpoint {
+    pub topic_id: Option<Uuid>,
     pub recovery_point: i64,
     pub log_start_offset: i64,
     pub high_watermark: i64,
@@ -197,6 +199,8 @@ impl LogDir {
             }
         };
         meta.check(path, cluster_id, node_id)?;
+        fs.adjust_ballast(path);
+        let was_closed = CleanShutdown::exists(fs, path);
         let clean = CleanShutdown::take(fs, path).map_err(io)?;
         let checkpoints = Checkpoints {
             recovery_points: OffsetCheckpoint::read(fs, &path.join(RECOVERY_POINTS)).map_err(io)?,
@@ -206,12 +210,14 @@ impl LogDir {
         };
         let is_missing = |(log, end): &(&(String, i32), &i64)| {
             **end > checkpoints.log_starts.offsets.get(*log).copied().unwrap_or(0)
-                && !fs.exists(&path.join(format!("{}-{}", log.0, log.1)))
+                && !fs
+                    .exists(&path.join(format!("{}-{}", log.0, log.1)).join(crate::partition_metadata::NAME))
         };
         let missing =
             checkpoints.high_watermarks.offsets.iter().filter(is_missing).map(|(log, _)| log.clone());
         Ok(LogDir {
             missing: missing.collect(),
+            was_changed: was_closed && clean.is_none(),
             path: path.to_owned(),
             directory_id: meta.directory_id,
             clean,
@@ -244,6 +250,11 @@ impl LogDir {
         self.clean.is_some()
     }
 
+    /// Whether files have changed between a clean shutdown and this start.
+    pub fn was_changed(&self) -> bool {
+        self.was_changed
+    }
+
     /// Whether the directory of a log with records was gone at the start.
     pub fn has_lost(&self, topic: &str, partition: i32) -> bool {
         self.missing.contains(&(topic.to_owned(), partition))
@@ -255,10 +266,12 @@ impl LogDir {
         [recovery_points, log_starts, high_watermarks, cleaned].iter().all(|file| !file.is_foreign)
     }
 
-    pub fn checkpoint(&self, topic: &str, partition: i32) -> LogCheckpoint {
-        let of =
-            |file: &OffsetCheckpoint| file.offsets.get(&(topic.to_owned(), partition)).copied().unwrap_or(0);
+    /// With a `topic_id`, it ignores the offsets of an earlier topic with that name.
+    pub fn checkpoint(&self, topic: &str, partition: i32, topic_id: Option<Uuid>) -> LogCheckpoint {
+        let log = (topic.to_owned(), partition);
+        let of = |file: &OffsetCheckpoint| file.get(&log, topic_id);
         LogCheckpoint {
+            topic_id,
             recovery_point: of(&self.checkpoints.recovery_points),
             log_start_offset: of(&self.checkpoints.log_starts),
             high_watermark: of(&self.checkpoints.high_watermarks),
@@ -433,7 +446,9 @@ impl LogDir {
             // Most logs are never cleaned.
             let is_listed = |log: &LogCheckpoint| *kind != CheckpointKind::Cleaned || log.cleaned_to > 0;
             let lines: Vec<String> = logs.iter().filter(|(_, log)| is_listed(log)).map(line).collect();
-            OffsetCheckpoint::write(fs, &self.path.join(kind.file_name()), lines)
+            let topic_ids =
+                logs.values().filter(|log| is_listed(log)).filter_map(|log| log.topic_id).collect();
+            OffsetCheckpoint::write(fs, &self.path.join(kind.file_name()), lines, &topic_ids)
         })
     }
 

@@ -34,7 +34,7 @@ impl Located {
 pub(crate) fn headers(
     file: &File,
     mut position: u64,
-    end: u64,
+    mut end: u64,
     read_bytes: usize,
     mut visit: impl FnMut(Located) -> bool,
 ) -> io::Result<()> {
@@ -45,8 +45,13 @@ pub(crate) fn headers(
         if at + HEADER_BYTES > filled {
             start = position;
             let most = (buffer.len() as u64).min(end - position) as usize;
-            file.read_exact_at(&mut buffer[..most], position)?;
-            filled = most;
+            match file.read_exact_at(&mut buffer[..most], position) {
+                // The missing end of a file stops the scan, like any invalid header.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                    (end, filled) = (end.min(file.len()?), 0)
+                }
+                read => filled = read.map(|()| most)?,
+            }
             continue;
         }
         let Ok(header) = BatchHeader::read(&buffer[at..filled]) else { return Ok(()) };

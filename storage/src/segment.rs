@@ -330,7 +330,7 @@ impl Segment {
             max = later(max, &located.header);
             true
         })?;
-        if hint.is_some_and(|(indexed, _)| max.is_none_or(|(found, _)| found != indexed)) {
+        if hint.map(|(indexed, _)| indexed) != max.map(|(found, _)| found) {
             // A damaged timestamp must not decide about retention.
             max = None;
             let start = self.anchor(fs, from)?;

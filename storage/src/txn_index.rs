@@ -128,6 +128,11 @@ impl TxnIndex {
         self.exists
     }
 
+    /// Whether another program has removed the file.
+    pub(crate) fn is_removed(&self, fs: &Fs) -> bool {
+        self.exists && !fs.exists(&self.path())
+    }
+
     pub(crate) fn entries(&self, fs: &Fs) -> io::Result<Vec<AbortedTransaction>> {
         if !self.exists || self.damaged {
             return Ok(Vec::new());
@@ -182,11 +187,16 @@ impl TxnIndex {
 
     /// Returns true if the file was created, so that the directory must be synced too.
     pub(crate) fn append(&mut self, fs: &Fs, aborted: AbortedTransaction) -> io::Result<bool> {
-        let file = fs.open(&self.path(), OpenMode::Create)?;
+        self.last_offset_max = self.last_offset_max.max(aborted.last_offset);
+        let file =
+            match fs.open(&self.path(), if self.exists { OpenMode::ReadWrite } else { OpenMode::Create }) {
+                // A new file would hide the loss. The next reader causes a rebuild, which includes this transaction.
+                Err(error) if self.exists && error.kind() == io::ErrorKind::NotFound => return Ok(false),
+                opened => opened?,
+            };
         let end = file.len()? / ENTRY_BYTES as u64 * ENTRY_BYTES as u64;
         file.write_all_at(&aborted.to_bytes(), end)?;
         self.checksum = self.checksum.map(|checksum| checksum.append(&aborted.to_bytes()));
-        self.last_offset_max = self.last_offset_max.max(aborted.last_offset);
         self.dirty = true;
         Ok(!std::mem::replace(&mut self.exists, true))
     }
@@ -293,7 +303,7 @@ impl TxnIndex {
 
     /// The file, if it is not known to be durable. The caller syncs it, so this also writes the checksum.
     pub(crate) fn unsynced(&mut self, fs: &Fs) -> io::Result<Option<File>> {
-        if !self.dirty {
+        if !self.dirty || self.is_removed(fs) {
             return Ok(None);
         }
         self.write_checksum(fs)?;

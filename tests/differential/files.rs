@@ -15,8 +15,8 @@ pub fn partition(data: &Path, partition: &str, ids: &mut Ids) -> Json {
     paths.sort();
     for path in paths {
         let name = path.file_name().expect("files have names").to_string_lossy().into_owned();
-        // Weir's own: when records came in whose producers have wrong clocks, and the topic id of an unflushed log.
-        if name == "append-times" || name.ends_with(".topic-id") {
+        // Weir's own: when records came in whose producers have wrong clocks, the topic id of an unflushed log, and a landmark.
+        if name == "append-times" || name.ends_with(".topic-id") || name.ends_with(".compacted") {
             continue;
         }
         let bytes = Bytes::from(std::fs::read(&path).unwrap_or_default());

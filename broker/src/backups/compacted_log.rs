@@ -3,7 +3,7 @@
 //! ```text
 //!   load      once in a leader epoch, and after a failure: continue the newest generation if the log has its records
 //!   extend    add the new records
-//!   begin     copy the whole log if no generation can continue, or if most of its records are obsolete
+//!   begin     copy the whole log if no generation can continue, if it is damaged, or if most of its records are obsolete
 //!   delete    delete the generations that were replaced before the grace period
 //! ```
 //!
@@ -15,7 +15,7 @@ use std::time::Duration;
 use metadata::Image;
 use protocol::InternalTopic;
 use protocol::ids::Offset;
-use tiered::backup::{BackupKeys, Coverage, Generation, GenerationWriter, Generations, delete_dir};
+use tiered::backup::{Coverage, Generation, GenerationWriter, Generations, delete_dir};
 use tiered::restore::CLOCK_ERROR_MS;
 use tiered::{Document, Manifest, PartitionKeys, RemoteError, RemoteLog};
 
@@ -54,11 +54,7 @@ impl LogCopy {
         image: &Image,
         earlier: Option<LogCopy>,
     ) -> Result<(LogCopy, Coverage), RemoteError> {
-        let generations = match InternalTopic::of(&partition.topic) {
-            Some(_) => BackupKeys::new(context.layout, &partition.id.topic_id.to_string())
-                .generations(partition.id.partition),
-            None => context.layout.generations(partition.id),
-        };
+        let generations = partition.generations(context.layout);
         let confirmed_ms = context.logs.metadata.confirmed_ms();
         let round = Round { context, partition, leader_epoch, image, generations, confirmed_ms };
         let mut copy = match earlier {
@@ -66,8 +62,15 @@ impl LogCopy {
             None => round.load().await?,
         };
         let log_size = copy.extend(&round).await?;
+        let is_damaged = *partition.backup_damage().borrow();
+        if is_damaged {
+            // Another write of its manifest could make it look like the newest one.
+            let now_ms = context.logs.host.clock().latest_ms();
+            copy.replaced.extend(copy.active.drain(..).map(|writer| (writer.keys().clone(), now_ms)));
+        }
         if copy.active.last().is_none_or(|current| current.is_wasteful(log_size)) {
             copy.active.push(round.begin().await?);
+            partition.backup_damage().send_replace(false);
         }
         copy.delete_replaced(&round).await;
         if partition.backup_set_aside_bytes() > 0 {

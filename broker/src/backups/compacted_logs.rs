@@ -105,10 +105,12 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
             !Arc::ptr_eq(&next.configs, &image.configs)
                 && settings(context, partition, next).is_none_or(|backup| backup.interval != interval)
         };
-        // Cancellation is safe: both only wait.
+        let mut damage = partition.backup_damage().subscribe();
+        // Cancellation is safe: all only wait.
         tokio::select! {
             biased;
             _ = metadata.wait_for(clock, deadline, has_changed) => {}
+            _ = damage.wait_for(|is_damaged| *is_damaged), if !is_failing => {}
             () = new_schemas(context, partition, end), if *topic == *SCHEMAS_TOPIC => {}
         }
     }

@@ -170,7 +170,11 @@ impl Broker {
 
     #[inline]
     fn start_maintenance_tasks(self: &Arc<Self>) {
-        self.keep_running("checkpoints", async |b| checkpoints::run(&b.logs).await);
+        self.keep_running("checkpoints", async |b| {
+            // Before the logs are open, it would write empty files.
+            b.ready().await;
+            checkpoints::run(&b.logs).await;
+        });
         self.keep_running("timed flushes", async |b| timed_flushes::run(&b.logs).await);
         self.keep_running("expected time", async |b| expected_time::run(b.host.clock(), &b.log_dirs).await);
         self.keep_running("log cleanup", async |b| retention::run(&b.logs).await);
@@ -191,6 +195,7 @@ impl Broker {
             log_cleaner::run(&b.logs, &b.log_cleaner, &b.log_dir_moves).await;
         });
         self.keep_running("scrub", async |b| {
+            b.ready().await;
             crate::maintenance::scrub::run(&b.logs, b.link_security.clone()).await;
         });
         self.keep_running("repairs", async |b| {

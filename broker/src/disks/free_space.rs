@@ -8,7 +8,7 @@
 //!   below 1/16          their compaction stops; the rest is for deletions, checkpoints and the metadata log
 //! ```
 //! Space stays low until 1.25 times the reserve is free. Checks become more frequent as space shrinks, so that producers
-//! cannot fill the reserve between two checks. Followers and the cleaner also count their writes.
+//! cannot fill the reserve between two checks. All writers of records also count their bytes.
 //!
 //! **Invariant:** no writer of records fills a disk. If another program does, writes fail and are retried.
 
@@ -27,8 +27,13 @@ const NEARLY_FULL_SHARE: u64 = 10;
 const _: () = assert!(NEARLY_FULL_SHARE * 5 / 4 < bounds::LOG_DIR_RESERVE_SHARE);
 /// Enough for 2,500 logs to start a segment at the same time.
 const RESERVE_INODES_MAX: u64 = 10_000;
+/// The files that closing or recovering one log can create.
+const CLOSING_INODES: u64 = 6;
 /// The highest assumed rate of new files. It determines the time of the next check.
 const INODES_PER_MS_MAX: u64 = 100;
+
+/// More than producers can write between two checks.
+const TIGHT_BYTES: u64 = 1 << 30;
 
 /// What a new log needs: its directory and its small files.
 const NEW_LOG_INODES: u64 = 8;
@@ -42,17 +47,20 @@ pub(crate) struct Room {
     /// 0 if the file system has no such limit.
     pub(crate) inodes: u64,
     pub(crate) free_inodes: u64,
+    /// The logs of the broker, if they were counted.
+    pub(crate) logs: u64,
 }
 
 impl Room {
     pub(crate) fn measure(fs: &Fs, path: &Path) -> Option<Room> {
         let (size_bytes, free_bytes) = fs.room_bytes(path).ok()?;
         let (inodes, free_inodes) = fs.room_inodes(path).ok()?;
-        Some(Room { size_bytes, free_bytes, inodes, free_inodes })
+        Some(Room { size_bytes, free_bytes, inodes, free_inodes, logs: 0 })
     }
 
     fn reserve_inodes(&self) -> u64 {
-        RESERVE_INODES_MAX.min(self.inodes / bounds::LOG_DIR_RESERVE_SHARE)
+        let of_logs = (self.logs * CLOSING_INODES).min(self.inodes / 2);
+        RESERVE_INODES_MAX.min(self.inodes / bounds::LOG_DIR_RESERVE_SHARE).max(of_logs)
     }
 
     /// The free bytes, or the part of the size that corresponds to the free inodes if that is less.
@@ -147,7 +155,9 @@ impl FreeSpace {
     pub(crate) fn spare_logs(&self, room: Room, writer: Writer) -> u64 {
         let spare = |free: u64, reserve| free.saturating_sub(writer.leaves(reserve));
         let of_bytes = spare(room.free_bytes, self.reserve_bytes.load(Ordering::Relaxed)) / NEW_LOG_BYTES;
-        let of_inodes = spare(room.free_inodes, room.reserve_inodes()) / NEW_LOG_INODES;
+        let of_inodes =
+            spare(room.free_inodes, room.reserve_inodes().max(self.reserve_inodes.load(Ordering::Relaxed)))
+                / NEW_LOG_INODES;
         let limits = [(room.size_bytes, of_bytes), (room.inodes, of_inodes)];
         limits.into_iter().filter(|(total, _)| *total > 0).map(|(_, logs)| logs).min().unwrap_or(u64::MAX)
     }
@@ -155,6 +165,18 @@ impl FreeSpace {
     /// Whether even internal topics must stop.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.is_short() && self.spare_bytes(Writer::InternalTopic) == 0
+    }
+
+    /// Whether producers must count their writes.
+    pub(crate) fn is_tight(&self) -> bool {
+        self.free_bytes() < TIGHT_BYTES
+    }
+
+    /// Counts the write of a producer, unless earlier ones have reached the reserve.
+    pub(crate) fn admits_producer(&self, bytes: u64) -> bool {
+        let is_admitted = self.spare_bytes(Writer::Follower) > self.reserve_bytes.load(Ordering::Relaxed) / 4;
+        self.spend(if is_admitted { bytes } else { 0 });
+        is_admitted
     }
 
     /// Counts a write until the next measurement.
@@ -234,8 +256,8 @@ mod tests {
     fn inodes_have_a_reserve_too() {
         let room = FreeSpace::default();
         let see = |inodes, free_inodes| {
-            let wait_ms =
-                room.see(Room { size_bytes: 1 << 40, free_bytes: 1 << 39, inodes, free_inodes }, 1000);
+            let wait_ms = room
+                .see(Room { size_bytes: 1 << 40, free_bytes: 1 << 39, inodes, free_inodes, logs: 0 }, 1000);
             (wait_ms, room.too_few_inodes(), room.is_short(), room.is_exhausted())
         };
         assert_eq!(see(1 << 30, 20_000), (100, None, false, false));
@@ -244,6 +266,11 @@ mod tests {
         assert_eq!(see(3000, 17), (0, Some(17), true, true));
         assert_eq!(see(3000, 187), (0, None, false, false));
         assert_eq!(see(0, 0), (274_877, None, false, false), "the file system has no limit");
+        assert_eq!(
+            Room { inodes: 3000, logs: 200, ..Room::default() }.reserve_inodes(),
+            1200,
+            "for a shutdown"
+        );
     }
 
     #[test]
@@ -258,6 +285,8 @@ mod tests {
         assert_eq!(spare(), [400, 1200, 1600, 1800, 1900]);
         room.spend(1000);
         assert_eq!(spare(), [0, 200, 600, 800, 900]);
+        see_bytes(&room, (1 << 40, 2000), 1600);
+        assert_eq!([300; 4].map(|bytes| room.admits_producer(bytes)), [true, true, true, false]);
         see_bytes(&room, (1 << 40, 1000), 1600);
         assert_eq!(spare(), [0, 0, 600, 800, 900]);
     }

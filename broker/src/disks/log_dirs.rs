@@ -314,6 +314,17 @@ impl LogDirs {
         ))
     }
 
+    /// Like `write_refusal`, and counts the bytes. Producers could use up a small reserve between two measurements.
+    pub fn take_space(&self, path: &Path, bytes: u64) -> Option<String> {
+        self.write_refusal(path).or_else(|| {
+            let dir = self.dirs.iter().find(|dir| dir.room.is_tight() && dir.files.path() == path)?;
+            let refusal = || {
+                format!("the log dir {} has no space left: delete records or add disk space", path.display())
+            };
+            (!dir.room.admits_producer(bytes)).then(refusal)
+        })
+    }
+
     /// Applies `cordoned.log.dirs`.
     pub fn cordon(&self, entries: &[String]) {
         let mut is_other = false;

@@ -310,7 +310,7 @@ impl Produce<'_> {
     ) -> PartitionProduceResponse {
         let index = data.index;
         let Some(records) = records(data) else { return refused(index, ErrorCode::InvalidRecord) };
-        if let Some(why) = self.broker.log_dirs.write_refusal(&partition.place().log_dir) {
+        if let Some(why) = self.broker.log_dirs.take_space(&partition.place().log_dir, records.len() as u64) {
             return explained(index, (ErrorCode::KafkaStorageError, Some(Str::from(why))));
         }
         let settings = partition.settings(self.image, &self.broker.config.server, self.broker.config.node_id);

@@ -5,6 +5,7 @@
 //!
 //! **Invariant:** a comparison never replaces or removes an intact batch. If intact copies disagree, it only reports.
 
+mod backup;
 mod bucket;
 mod gaps;
 mod keys;
@@ -35,6 +36,8 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 pub(super) enum Purpose {
     Scrub,
     Request,
+    /// A start has found changed files.
+    Loss,
 }
 
 /// Why a comparison has ended early.
@@ -65,7 +68,7 @@ impl Comparison<'_> {
     fn step_bytes(&self) -> u64 {
         match self.purpose {
             Purpose::Scrub => scrub::step_bytes(self.logs),
-            Purpose::Request => DIGEST_BYTES_MAX,
+            Purpose::Request | Purpose::Loss => DIGEST_BYTES_MAX,
         }
     }
 
@@ -80,6 +83,7 @@ impl Comparison<'_> {
         self.report.read_bytes = self.report.read_bytes.saturating_add(read_bytes);
         let continues = match self.purpose {
             Purpose::Scrub => scrub::pause(self.logs, read_bytes).await,
+            Purpose::Loss => true,
             Purpose::Request => {
                 let awaited =
                     self.partition.compared(self.with, |known| Some(known.requested.as_ref()?.awaited));

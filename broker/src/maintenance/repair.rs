@@ -130,6 +130,10 @@ impl Repairer {
         let _turn = partition.repair_turn().await;
         let (mut offset, mut restarts, mut all_discarded, mut failure) = (i64::MIN, 0, Vec::new(), None);
         let mut has_reached_all = true;
+        if let Err(error) = partition.restore_txn_indexes().await {
+            partition.operation_failed(&self.logs.log_dirs, &error);
+            return Err(PatchError::Log(error).into());
+        }
         while let Some((damage, mut patch)) = partition.begin_repair(offset).await.map_err(PatchError::Log)? {
             let unasked = self.fill(partition, &damage, &mut patch).await;
             has_reached_all &= unasked.is_none();

@@ -6,6 +6,9 @@ use std::time::Duration;
 use crate::replication::deleted_files;
 use crate::replication::local_logs::LocalLogs;
 
+/// An operator who deletes records or shortens a retention is waiting for the space.
+const LOW_SPACE_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Runs until the broker stops.
 pub(crate) async fn run(logs: &LocalLogs) {
     let server = &logs.config.server;
@@ -15,6 +18,8 @@ pub(crate) async fn run(logs: &LocalLogs) {
         clean_up(logs).await;
         // Cancellation is safe: the notification only triggers an earlier check.
         let wait = pause("log.retention.check.interval.ms");
+        let is_short = logs.log_dirs.all().any(|dir| dir.room.is_short());
+        let wait = if is_short { wait.min(LOW_SPACE_INTERVAL) } else { wait };
         let _ = logs.host.clock().timeout(wait, logs.log_dirs.became_short.notified()).await;
     }
 }
@@ -25,8 +30,11 @@ async fn clean_up(logs: &LocalLogs) {
         let settings = logs.settings(&partition, &image);
         let delay = settings.file_delete_delay;
         let now_ms = logs.expiry_time_ms();
-        let hold = logs.hold(&partition).filter(|_| !logs.is_nearly_full(&partition));
-        let Some(cleaned) = partition.unless_stalled(partition.clean_up(settings, hold, now_ms)).await else {
+        let needs_space = logs.is_nearly_full(&partition);
+        let hold = logs.hold(&partition).filter(|_| !needs_space);
+        let Some(cleaned) =
+            partition.unless_stalled(partition.clean_up(settings, hold, needs_space, now_ms)).await
+        else {
             continue;
         };
         deleted_files::remove_later(&logs.host, &logs.log_dirs, &partition, delay);

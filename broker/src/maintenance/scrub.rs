@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
+use host::Backoff;
 use metadata::Image;
 use protocol::config::Value;
 use protocol::ids::PartitionId;
@@ -25,6 +26,8 @@ use crate::replication::peers::Peers;
 const RATE: &str = "weir.log.scrub.bytes.per.second";
 const INTERVAL: &str = "weir.log.scrub.interval.ms";
 const CHECK_INTERVAL_MS_MAX: u64 = 60_000;
+const CHANGED_WAIT_MIN: Duration = Duration::from_millis(250);
+const CHANGED_WAIT_MAX: Duration = Duration::from_secs(600);
 /// A step counts as at least this many bytes.
 const STEP_BYTES_MIN: u64 = 64 << 10;
 /// Limits the checks that clients can cause in one log dir.
@@ -33,7 +36,10 @@ const SUSPECT_BYTES_PER_SECOND: u64 = 16 << 20;
 /// Runs until the broker stops. Log dirs do not wait for each other.
 pub(crate) async fn run(logs: &LocalLogs, security: Option<ClientSecurity>) {
     let (dirs, peers) = (logs.log_dirs.all().map(|dir| dir.files.path()), Peers::new(logs, security));
-    join_all(dirs.map(|dir| join(scrub(logs, &peers, dir), check_suspects(logs, dir)))).await;
+    join_all(dirs.map(|dir| {
+        join3(scrub(logs, &peers, dir), compare_changed(logs, &peers, dir), check_suspects(logs, dir))
+    }))
+    .await;
 }
 
 fn setting(logs: &LocalLogs, image: &Image, name: &str) -> u64 {
@@ -113,6 +119,27 @@ async fn scrub(logs: &LocalLogs, peers: &Peers, log_dir: &Path) {
                     compare((logs, peers), &partition, with, Purpose::Scrub).await;
                 }
             }
+        }
+    }
+}
+
+/// A start cannot distinguish a lost segment from a compacted one. If it has found changed files, each compacted
+/// replica is therefore compared as soon as it is in sync.
+async fn compare_changed(logs: &LocalLogs, peers: &Peers, log_dir: &Path) {
+    if !logs.log_dirs.dir(log_dir).is_some_and(|dir| dir.files.was_changed()) {
+        return;
+    }
+    let is_due = |p: &Arc<Partition>| {
+        p.place().log_dir == log_dir && logs.settings(p, &logs.metadata.applied()).compacted
+    };
+    let mut due: Vec<PartitionId> = logs.replicas.all().into_iter().filter(is_due).map(|p| p.id).collect();
+    let mut backoff = Backoff::new(logs.host.entropy(), CHANGED_WAIT_MIN, CHANGED_WAIT_MAX);
+    while !due.is_empty() {
+        logs.host.clock().sleep(backoff.next_wait()).await;
+        for id in std::mem::take(&mut due) {
+            let Some(partition) = logs.replicas.find(id) else { continue };
+            let report = compare((logs, peers), &partition, Counterpart::Replicas, Purpose::Loss).await;
+            due.extend((!report.omissions.is_empty()).then_some(id));
         }
     }
 }

@@ -46,7 +46,8 @@ async fn check_dir(logs: &LocalLogs, dir: &Arc<Dir>) -> Option<u64> {
         protocol::config::Value::Long(bytes) => u64::try_from(bytes).unwrap_or(0),
         _ => 0,
     };
-    Some(dir.room.see(measure(logs, dir).await?, reserve_bytes))
+    let room = Room { logs: logs.replicas.count() as u64, ..measure(logs, dir).await? };
+    Some(dir.room.see(room, reserve_bytes))
 }
 
 /// Uses a task of its own, which a disk that hangs can block without delaying the checks of other disks.
@@ -58,6 +59,12 @@ async fn measure(logs: &LocalLogs, dir: &Arc<Dir>) -> Option<Room> {
 
 /// None if the disk fails or is stalled.
 pub(super) async fn room_of(dir: &Dir) -> Option<Room> {
-    let path = dir.files.path().to_owned();
-    dir.disk.read(move |fs| Room::measure(fs, &path)).await.ok()?
+    let (path, was_nearly_full) = (dir.files.path().to_owned(), dir.room.is_nearly_full());
+    let measure = move |fs: &host::Fs| {
+        if was_nearly_full {
+            fs.adjust_ballast(&path);
+        }
+        Room::measure(fs, &path)
+    };
+    dir.disk.read(measure).await.ok()?
 }

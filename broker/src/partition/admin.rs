@@ -139,6 +139,7 @@ impl Partition {
         self: &Arc<Self>,
         settings: Arc<TopicSettings>,
         hold: Option<Hold>,
+        needs_space: bool,
         now_ms: i64,
     ) -> std::io::Result<usize> {
         let partition = Arc::clone(self);
@@ -149,6 +150,10 @@ impl Partition {
                 Some(retention) => log.delete_unless_held(fs, retention, hold, now_ms)?,
                 None => 0,
             };
+            if needs_space {
+                log.free_if_deleted(fs)?;
+                partition.state().cleanup.deleted.extend(log.take_deleted());
+            }
             partition.state().observe(&mut log);
             partition.note_damage(&log);
             if is_idle && log.recovery_point() < log.log_end_offset() {

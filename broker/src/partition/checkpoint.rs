@@ -35,6 +35,7 @@ impl Partition {
         // Uses the cached state. This runs for all logs every few seconds, so it must not wait for a disk job.
         let state = self.state();
         storage::LogCheckpoint {
+            topic_id: Some(self.id.topic_id),
             recovery_point: state.durability.flushed_end.0,
             log_start_offset: state.offsets.log_start.0,
             high_watermark: state.offsets.high_watermark.0,

@@ -17,7 +17,10 @@ impl Partition {
 
     /// Reports a failed operation on the log. A transient error (too many open files) fails only that operation.
     pub fn operation_failed(&self, log_dirs: &LogDirs, error: &std::io::Error) {
-        if !host::is_transient(error) && !self.report_damage(error) {
+        if error.kind() == std::io::ErrorKind::NotFound {
+            // The repair rebuilds a removed index, and takes the directory offline if more is wrong.
+            self.request_repair();
+        } else if !host::is_transient(error) && !self.report_damage(error) {
             self.log_failed(log_dirs, &error.to_string());
         }
     }

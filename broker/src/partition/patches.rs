@@ -75,6 +75,10 @@ impl Partition {
         turn.lock_owned().await
     }
 
+    pub async fn restore_txn_indexes(self: &Arc<Self>) -> io::Result<()> {
+        self.mend(|fs, log| log.restore_txn_indexes(fs)).await
+    }
+
     /// The first damage that ends after an offset, and a patch with what this replica can supply itself.
     pub async fn begin_repair(self: &Arc<Self>, offset: i64) -> io::Result<Option<(Damage, Patch)>> {
         let Some((damage, mut patch)) = self.examine(move |fs, log| log.begin_repair(fs, offset)).await?

@@ -16,6 +16,7 @@ use host::Fs;
 use protocol::ids::Offset;
 use storage::{Authority, ClosedSegment, Log, Remainder, RemotePart, Retention};
 use tiered::{LocalView, Manifest, RemoteLog};
+use tokio::sync::watch;
 
 use super::{Partition, Role, State};
 use crate::settings::tiering::Tiering;
@@ -43,6 +44,8 @@ pub(super) struct Tiers {
     noted_empty: Option<Option<Offset>>,
     error: Option<String>,
     backup_set_aside_bytes: u64,
+    /// True from a check that has found damage in the backup until the log is copied again.
+    backup_damage: Option<watch::Sender<bool>>,
     discards: Vec<objects::BucketDiscard>,
 }
 
@@ -91,6 +94,7 @@ impl Tiers {
             noted_empty: None,
             error: None,
             backup_set_aside_bytes: 0,
+            backup_damage: None,
             discards: Vec::new(),
         }
     }

@@ -42,6 +42,9 @@ use crate::settings::broken::Broken;
 use crate::settings::config::BrokerConfig;
 use crate::settings::cordoned_dirs;
 
+/// Closing a log mostly waits for syncs, which the file system can combine.
+const CLOSING_THREADS: usize = 64;
+
 /// The replicas on this broker.
 pub struct Replicas {
     host: Host,
@@ -128,7 +131,7 @@ impl Replicas {
         Duration::from_millis(self.server.long("replica.lag.time.max.ms").max(1).unsigned_abs())
     }
 
-    /// `num.recovery.threads.per.data.dir`: the number of logs per directory that are opened or closed in parallel.
+    /// `num.recovery.threads.per.data.dir`: the number of logs per directory that are opened in parallel.
     fn recovery_threads(&self) -> usize {
         usize::try_from(self.server.int("num.recovery.threads.per.data.dir")).unwrap_or(1)
     }
@@ -137,7 +140,7 @@ impl Replicas {
         self.partitions.read().expect("no code that holds this lock panics").get(&id).cloned()
     }
 
-    fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.partitions.read().expect("no code that holds this lock panics").len()
     }
 
@@ -312,6 +315,18 @@ impl Replicas {
         }
     }
 
+    fn partition_context(&self) -> PartitionContext {
+        PartitionContext {
+            clock: self.host.clock().clone(),
+            lag_max: self.lag_max(),
+            log_start_due: Arc::clone(&self.log_start_due),
+            timed_flush_due: Arc::clone(&self.timed_flush_due),
+            damage: Arc::clone(&self.damage),
+            remote: self.remote.clone(),
+            broken: self.broken,
+        }
+    }
+
     /// Returns the logs that failed with a transient error.
     async fn try_to_open(
         &self,
@@ -319,21 +334,11 @@ impl Replicas {
         openings: Vec<LogToOpen>,
         following: &mut Following,
     ) -> Vec<(LogToOpen, std::io::Error)> {
-        let clock = self.host.clock().clone();
         let replicas = openings
             .iter()
             .map(|LogToOpen { assigned, .. }| (assigned.id, self.leader(&assigned.registration)));
         let replicas: Vec<_> = replicas.collect();
-        let now_ms = clock.wall_ms();
-        let context = PartitionContext {
-            clock,
-            lag_max: self.lag_max(),
-            log_start_due: Arc::clone(&self.log_start_due),
-            timed_flush_due: Arc::clone(&self.timed_flush_due),
-            damage: Arc::clone(&self.damage),
-            remote: self.remote.clone(),
-            broken: self.broken,
-        };
+        let (now_ms, context) = (self.host.clock().wall_ms(), self.partition_context());
         let unique: Vec<Uuid> =
             openings.iter().map(|_| Uuid::from_random(|| self.host.entropy().u128())).collect();
         let (job_dir, metrics) = (Arc::clone(dir), Arc::clone(&self.metrics));
@@ -459,7 +464,7 @@ impl Replicas {
         }
         for (path, partitions) in dirs {
             let Some(dir) = self.log_dirs.dir(&path).filter(|dir| !dir.is_offline()) else { continue };
-            let closed = dir.disk.run_each(self.recovery_threads(), partitions, |fs, p| p.close(fs));
+            let closed = dir.disk.run_each(CLOSING_THREADS, partitions, |fs, p| p.close(fs));
             let Some(closed) = dir.unless_stalled(closed).await else {
                 self.log_dirs
                     .set_offline(&path, "it is stalled at shutdown; the next start will recover its logs");
@@ -475,7 +480,7 @@ impl Replicas {
 /// Opens or creates a partition's log. First sets aside any log of another topic with the same name.
 fn open_log(fs: &Fs, dir: &Dir, opening: &LogToOpen, unique: Uuid, now_ms: i64) -> Result<Log, OpenError> {
     let (topic, index) = (&opening.assigned.topic, opening.assigned.id.partition);
-    let checkpoint = dir.files.checkpoint(topic, index);
+    let checkpoint = dir.files.checkpoint(topic, index, Some(opening.assigned.id.topic_id));
     let mut files = LogFiles {
         dir: dir.files.partition_dir(topic, index),
         topic_id: Some(opening.assigned.id.topic_id),

@@ -101,3 +101,16 @@ fn new_logs_wait_for_inodes() {
         assert_eq!(rig.broker.replicas.all().len(), 100);
     });
 }
+
+#[test]
+fn deleting_all_records_frees_the_active_segment_of_a_full_disk() {
+    with_broker(&[RESERVE, ("log.initial.task.delay.ms", "0")], async |rig: Rig| {
+        rig.topic("t", &[1], &[]).await;
+        fill(&rig, "t", 30).await;
+        rig.leave_free(50_000).await;
+        assert_eq!(fill(&rig, "t", 1).await, ErrorCode::KafkaStorageError);
+        rig.broker.replicas.all()[0].delete_records(-1).await.unwrap();
+        rig.sleep(8).await;
+        assert_eq!(fill(&rig, "t", 1).await, ErrorCode::None);
+    });
+}

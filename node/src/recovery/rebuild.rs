@@ -12,13 +12,16 @@ use std::path::{Path, PathBuf};
 use controller::forced_quorum::{self, StoppedController};
 use host::Fs;
 use metadata::Record;
-use protocol::{ClusterId, Uuid};
+use protocol::{ClusterId, InternalTopic, Uuid};
 use storage::{CheckpointKind, LogCheckpoint, LogDir};
 
 use super::topics::{self, FoundTopic};
 use super::{DiskLog, StoppedNode};
 use crate::Failure;
 use crate::format::{self, random_id};
+
+/// The default for all internal topics.
+const INTERNAL_PARTITIONS: usize = 50;
 
 /// The options of a rebuild.
 pub struct Rebuild {
@@ -61,7 +64,15 @@ impl StoppedNode<'_> {
             return Err(format!("controller.quorum.voters does not list node {}", options.controller));
         }
         let users = format::scram_records(host, &options.scram_users)?;
-        let topics = topics::find(&options.logs, &options.topic_ids);
+        let mut topics = topics::find(&options.logs, &options.topic_ids);
+        for topic in &mut topics {
+            if let Some((internal, config)) = InternalTopic::of(&topic.name).zip(plan.controller()) {
+                let configured = config.properties.get(internal.partitions_setting());
+                topic.complete(
+                    configured.and_then(|count| count.trim().parse().ok()).unwrap_or(INTERNAL_PARTITIONS),
+                );
+            }
+        }
         if let Some(id) =
             options.topic_ids.iter().find(|id| topics.iter().all(|topic| topic.id != Some(**id)))
         {
@@ -164,7 +175,7 @@ fn reinstate_in(
         if strays.contains_key(&name) {
             files.mark_stray(fs, &name.0, name.1, unique())?;
         } else {
-            checkpoints.insert(name.clone(), files.checkpoint(&name.0, name.1));
+            checkpoints.insert(name.clone(), files.checkpoint(&name.0, name.1, None));
         }
     }
     let here = || strays.iter().filter(|(_, (log, _))| log.path.parent() == Some(files.path()));

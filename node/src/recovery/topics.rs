@@ -92,6 +92,14 @@ impl FoundTopic {
         self.partitions.iter().flatten()
     }
 
+    /// Adds the last partitions of an internal topic if their logs are lost, because their number decides where each
+    /// group is. A setting of twice their number or more is not the one that the topic was created with.
+    pub(super) fn complete(&mut self, configured: usize) {
+        if (self.partitions.len()..2 * self.partitions.len()).contains(&configured) {
+            self.partitions.resize_with(configured, Vec::new);
+        }
+    }
+
     /// It may have had another policy since then, so it does not get this one back.
     pub fn was_compacted(&self) -> bool {
         self.logs().any(|log| log.is_compacted)
@@ -103,7 +111,7 @@ impl FoundTopic {
 
     /// `new_id` is used if no log has one.
     pub(super) fn to_rebuilt(&self, new_id: Uuid) -> RebuiltTopic {
-        let last = self.partitions.last().expect("a topic was found by a log");
+        let last = self.partitions.iter().rfind(|logs| !logs.is_empty()).expect("a topic was found by a log");
         let partition = |(index, logs): (usize, &Vec<DiskLog>)| {
             let placed_like = if logs.is_empty() { last } else { logs };
             let mut replicas: Vec<i32> = placed_like.iter().map(|log| log.broker).collect();
@@ -154,6 +162,15 @@ mod tests {
             find(&[log(1, 0, OLD, 100, true), log(1, 0, NEW, new_end, false)], preferred)[0].id
         };
         assert_eq!([id(0, &[]), id(1, &[]), id(1, &[OLD])], [Some(OLD), Some(NEW), Some(OLD)]);
+    }
+
+    #[test]
+    fn an_internal_topic_keeps_its_configured_partitions() {
+        for (configured, expected) in [(3, 4), (5, 5), (50, 4)] {
+            let mut topic = find(&[log(1, 3, OLD, 5, false)], &[]).remove(0);
+            topic.complete(configured);
+            assert_eq!(topic.to_rebuilt(NEW).partitions.len(), expected);
+        }
     }
 
     #[test]

@@ -125,7 +125,11 @@ fn take_away(
     mut away: impl FnMut(&Path) -> io::Result<()>,
 ) -> io::Result<()> {
     for segment in &segments {
-        away(&segment.path())?;
+        match away(&segment.path()) {
+            // An operator has removed it already.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !fs.exists(&segment.path()) => {}
+            result => result?,
+        }
     }
     if segments.iter().any(|segment| segment.txn_index.exists()) {
         fs.sync_dir(dir)?;

@@ -17,7 +17,7 @@ use protocol::batch::{
 use protocol::ids::{LeaderEpoch, Offset};
 
 use super::read::BatchPlace;
-use super::{Log, LogConfig, TAIL_BATCHES};
+use super::{Landmark, Log, LogConfig, TAIL_BATCHES};
 use crate::deletion::Authority;
 use crate::producer_state::{Marker, OpenTransaction, ProducerError, Verdict};
 use crate::segment::SEGMENT_BYTES_MAX;
@@ -257,6 +257,7 @@ impl Log {
         self.verifications.clear();
         let rolled = self.guarded(|log| {
             log.rebase_empty(fs, &first.header)?;
+            log.note_gaps(fs, &given)?;
             log.begin_segment(fs, now_ms, config)?;
             let (mut rolled, mut run) = (false, 0);
             for at in 0..given.len() {
@@ -274,6 +275,18 @@ impl Log {
             Ok(rolled)
         })?;
         Ok(Some(self.appended(first_offset, rolled, now_ms, config)))
+    }
+
+    /// Lets a recovery distinguish the gaps before these batches from a damaged base offset.
+    fn note_gaps(&mut self, fs: &Fs, given: &[Given]) -> io::Result<()> {
+        let end_before =
+            |at: usize| at.checked_sub(1).map_or(self.log_end_offset, |at| given[at].header.next_offset().0);
+        let Some(last) = (0..given.len()).rfind(|at| given[*at].header.base_offset.0 > end_before(*at))
+        else {
+            return Ok(());
+        };
+        self.names_changed += 1;
+        self.landmarks.raise(fs, &self.dir, Landmark::CopiedGaps, given[last].header.base_offset.0)
     }
 
     /// Prepares the active segment for its first write since the log was opened.

@@ -232,6 +232,7 @@ impl Log {
                 fs.rename(&log.dir.join(format!("{name}{SWAP}")), &log.dir.join(name))?;
             }
             log.names_changed += 1;
+            log.store_txn_index_count(fs);
             Ok(true)
         })
     }

@@ -102,6 +102,7 @@ impl Log {
                 log.drop_snapshots(fs)?;
             }
             log.leader_epochs.write(fs)?;
+            log.store_txn_index_count(fs);
             let (mut segments, mut beside_segments) = (Vec::new(), Vec::new());
             let last = log.segments.len() - 1;
             let bases: Vec<i64> = log.segments.iter().map(|s| s.base_offset).collect();

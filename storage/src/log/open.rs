@@ -121,8 +121,8 @@ impl Log {
 
     fn open_files(fs: &Fs, files: &LogFiles, config: &LogConfig, now_ms: i64) -> io::Result<Log> {
         let dir: Arc<Path> = Arc::from(files.dir.as_path());
-        // Each of the three kinds of loss can need another pass.
-        let mut passes = (0..4).map(|_| Recovered::load(fs, &dir, files, config));
+        // Wrong names, and each of the three kinds of loss, can need another pass.
+        let mut passes = (0..5).map(|_| Recovered::load(fs, &dir, files, config));
         let loaded = passes.find_map(Result::transpose);
         let loaded =
             loaded.unwrap_or_else(|| Err(io::Error::other("cannot mark the lost offsets of the log")))?;
@@ -139,6 +139,7 @@ impl Log {
         let log_start_offset = if is_tiered { start } else { local_start };
         landmarks.set(fs, &dir, Landmark::LogStart, log_start_offset)?;
         landmarks.set(fs, &dir, Landmark::LocalStart, if is_tiered { segments[0].base_offset } else { 0 })?;
+        landmarks.raise(fs, &dir, Landmark::CopiedGaps, recovery.gaps_end)?;
         let recovery_point = if is_clean { log_end_offset } else { recovery_point };
         let append_times = AppendTimes::read(fs, &dir, Offset(log_end_offset))?;
         let mut log = Log {
@@ -191,6 +192,7 @@ impl Log {
         self.leader_epochs.truncate_from_start(start);
         self.delete_segments_below(fs, start, Authority::LogStart)?;
         self.rebuild_producers(fs, newest)?;
+        self.check_txn_index_count(fs)?;
         self.rest();
         Ok(())
     }
@@ -294,7 +296,7 @@ pub(super) fn replay_segment(
     Ok(aborted)
 }
 
-/// The log start. A number without a checksum counts only up to `first_end`, where it would delete a file.
+/// The log start. A landmark, or a number without a checksum, counts only up to `first_end`, where it would delete a file.
 fn log_start(files: &LogFiles, landmarks: &Landmarks, epochs: &LeaderEpochs, first_end: i64) -> i64 {
     let unchecked = if files.is_foreign { files.log_start_offset } else { landmarks.get(Landmark::LogStart) };
     // After a clean shutdown, the first leader epoch begins at the log start.

@@ -45,6 +45,8 @@ pub(super) struct Recovery {
     pub(super) log_end_offset: i64,
     /// Bytes of batches that were read and checked.
     pub(super) checked_bytes: u64,
+    /// The base offset of the last checked batch that follows a gap, or 0.
+    pub(super) gaps_end: i64,
     /// An incomplete tail was truncated.
     is_cut: bool,
 }
@@ -56,8 +58,12 @@ pub(super) struct Place<'a> {
     pub(super) recovery_point: i64,
     /// The batches below this offset were durable.
     pub(super) durable_end: i64,
+    /// A truncation has lowered `durable_end`, so no batch need end there.
+    pub(super) was_truncated: bool,
     /// The batches below this offset were committed.
     pub(super) high_watermark: i64,
+    /// No later batch was appended after a gap.
+    pub(super) gaps_end: i64,
     pub(super) unflushed: &'a Unflushed,
 }
 
@@ -87,8 +93,13 @@ pub(super) fn recover(
     let Place { recovery_point, unflushed, .. } = place;
     let first = segments.partition_point(|s| s.base_offset < recovery_point).saturating_sub(1);
     let base_offset = segments[first].base_offset;
-    let mut found =
-        Recovery { from: base_offset, log_end_offset: base_offset, checked_bytes: 0, is_cut: false };
+    let mut found = Recovery {
+        from: base_offset,
+        log_end_offset: base_offset,
+        checked_bytes: 0,
+        gaps_end: 0,
+        is_cut: false,
+    };
     let epochs = &mut Epochs::of(epochs);
     for at in first..segments.len() {
         let segment = &mut segments[at];
@@ -102,6 +113,7 @@ pub(super) fn recover(
         let part = recover_segment(fs, segment, (from, place), epochs, config)?;
         found.log_end_offset = part.log_end_offset;
         found.checked_bytes += part.checked_bytes;
+        found.gaps_end = found.gaps_end.max(part.gaps_end);
         found.is_cut = part.is_cut;
         found.from = if at == first { part.from } else { found.from };
     }
@@ -133,7 +145,9 @@ fn remove_behind_hole(fs: &Fs, place: Place<'_>, mut segments: Vec<Segment>) -> 
     let first = segments.iter().find(|segment| segment.size_bytes > 0);
     let fate = place.fate_from(fs, first.map_or(i64::MAX, |first| first.base_offset))?;
     segments.reverse();
-    segments::remove(fs, place.dir, segments, &fate)
+    segments::remove(fs, place.dir, segments, &fate)?;
+    // Otherwise a power failure could bring them back after new batches that end at their base offset.
+    fs.sync_dir(place.dir)
 }
 
 /// Drops a segment's indexes from the page cache, so that they are read from the disk.
@@ -154,10 +168,10 @@ fn recover_segment(
     epochs: &mut Epochs<'_>,
     config: &LogConfig,
 ) -> io::Result<Recovery> {
-    let (length, flushed_end) = (segment.size_bytes, place.durable_end);
+    let length = segment.size_bytes;
     let (position, believed_end) = believed(fs, segment, from)?;
-    let is_whole =
-        read_batches(fs, segment, Cursor::new(position, believed_end), flushed_end, epochs, config)?;
+    let (is_whole, gaps_end) =
+        read_batches(fs, segment, Cursor::new(position, believed_end), place, epochs, config)?;
     let next = segment.end_offset;
     // Keep entries below the recovery point. Rebuilt entries would not be durable until the next flush.
     let durable_end = believed_end.max(from).min(next);
@@ -178,6 +192,7 @@ fn recover_segment(
         from: durable_end,
         log_end_offset: next,
         checked_bytes: end - position,
+        gaps_end,
         is_cut: end < length || !is_whole,
     })
 }
@@ -192,15 +207,16 @@ fn is_followed_by_batch(fs: &Fs, segment: &mut Segment, length: u64) -> io::Resu
 }
 
 /// Makes the segment end after its last valid batch from `start` on. Damage below `flushed_end` does not end it. Returns
-/// false if it ends with damage that reaches beyond `flushed_end`.
+/// false if it ends with damage that reaches beyond `flushed_end`, and the base offset of the last batch after a gap.
 fn read_batches(
     fs: &Fs,
     segment: &mut Segment,
     start: Cursor,
-    flushed_end: i64,
+    Place { durable_end: flushed_end, gaps_end, was_truncated, .. }: Place<'_>,
     Epochs { rebuilt, stored }: &mut Epochs<'_>,
     config: &LogConfig,
-) -> io::Result<bool> {
+) -> io::Result<(bool, i64)> {
+    let mut after_gap = 0;
     rebuilt.truncate_from_end(start.next_offset);
     let mut extent = segment.extent(fs)?;
     extent.file.drop_cache(start.position)?;
@@ -208,17 +224,21 @@ fn read_batches(
     segment.restart_at(fs, start.position, start.next_offset)?;
     let mut checker = Checker::new(&extent, start, READ_BYTES)?;
     (checker.epochs, checker.epochs_end) = (stored.as_slice(), flushed_end);
-    checker.last_batch_end = Some(flushed_end).filter(|_| extent.end_offset == i64::MAX);
+    checker.last_batch_end = Some(flushed_end).filter(|_| extent.end_offset == i64::MAX && !was_truncated);
     loop {
         let step = if segment.end_offset < flushed_end {
             checker.step()?
         } else {
             checker.last_batch_end = None;
+            checker.gaps_end = if extent.end_offset == i64::MAX { gaps_end } else { i64::MAX };
             checker.intact()?.map(Step::Batch)
         };
         match step {
-            None => return Ok(true),
+            None => return Ok((true, after_gap)),
             Some(Step::Batch(Located { header, .. })) => {
+                if header.base_offset.0 > segment.end_offset {
+                    after_gap = header.base_offset.0;
+                }
                 rebuilt.assign_stored(header.leader_epoch.0, header.base_offset.0);
                 segment.note(fs, &header, config.index_interval_bytes)?;
             }
@@ -232,7 +252,7 @@ fn read_batches(
                 (segment.size_bytes, segment.end_offset) = (damage.positions.end, damage.offsets.end);
                 segment.note_damage(damage);
                 if !is_whole {
-                    return Ok(false);
+                    return Ok((false, after_gap));
                 }
             }
         }
@@ -280,5 +300,5 @@ pub(super) fn load_active(
     }
     segment.end_offset = next;
     segment.load_timestamps(fs)?;
-    Ok(Recovery { from: i64::MAX, log_end_offset: next, checked_bytes: 0, is_cut: false })
+    Ok(Recovery { from: i64::MAX, log_end_offset: next, checked_bytes: 0, gaps_end: 0, is_cut: false })
 }

@@ -133,7 +133,21 @@ impl Log {
             Found::Damage(cut) => (cut.positions.start, cut.offsets.start),
             Found::End => (active.size_bytes, active.end_offset),
         };
-        self.log_end_offset = active.truncate(fs, position, kept_end, fate)?;
+        // A power failure can leave a part of the first removed batch, which may begin before `end`. It is no damage.
+        let mut new_end = active.base_offset;
+        active.scan(fs, kept_end - 1, |batch| {
+            let is_kept = batch.position < position;
+            new_end = if is_kept { batch.header.next_offset().0 } else { new_end };
+            is_kept
+        })?;
+        let damaged_end =
+            active.damage.iter().rfind(|it| it.positions.end <= position).map_or(0, |it| it.offsets.end);
+        self.mark_unsynced(
+            fs,
+            new_end.max(damaged_end),
+            self.recovery_point.max(self.unsynced.map_or(0, |it| it.to)),
+        )?;
+        self.log_end_offset = self.active().truncate(fs, position, kept_end, fate)?;
         if self.log_end_offset < self.log_start_offset {
             // The removed batch contained the log start, so no readable record remains.
             return self.restart(fs, self.log_start_offset, &Fate::Deleted(Authority::LogStart));

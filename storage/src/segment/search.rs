@@ -72,7 +72,7 @@ impl Segment {
         self.offset_index.check(fs, self.size_bytes)?;
         while let Some((last_offset, position)) = self.offset_index.entry_for(fs, offset)? {
             if self.intact_until(position) > position
-                && let Some(batch) = unless_cut_off(self.batch_at(fs, position))?
+                && let Some(batch) = self.batch_at(fs, position)?
                 && batch.header.last_offset().0 == last_offset
             {
                 return Ok(Cursor::before(&batch));
@@ -124,7 +124,7 @@ impl Segment {
         position: Option<u64>,
     ) -> io::Result<Option<Located>> {
         if let Some(position) = position.filter(|position| self.intact_until(*position) > *position)
-            && let Some(batch) = unless_cut_off(self.batch_at(fs, position))?
+            && let Some(batch) = self.batch_at(fs, position)?
             && batch.header.base_offset.0 == offset
         {
             return Ok(Some(batch));
@@ -153,7 +153,7 @@ impl Segment {
         if let Some(damage) = self.damage_at(offset) {
             return Ok(Found::Damage(damage.clone()));
         }
-        if let Some(batch) = unless_cut_off(self.find_by_headers(fs, offset))? {
+        if let Some(batch) = self.find_by_headers(fs, offset)? {
             return Ok(Found::Batch(batch));
         }
         let start = self.anchor(fs, offset)?;
@@ -204,7 +204,7 @@ impl Segment {
         let end = self.intact_until(start.position);
         let end_offset = self.end_offset;
         let (mut next, mut last, mut is_done) = (start, None, false);
-        let scanned = scan::headers(self.log_file(fs)?, start.position, end, SCAN_BYTES, |batch| {
+        scan::headers(self.log_file(fs)?, start.position, end, SCAN_BYTES, |batch| {
             let header = &batch.header;
             if header.base_offset.0 < next.next_offset || header.next_offset().0 > end_offset {
                 return false;
@@ -213,8 +213,7 @@ impl Segment {
             next = Cursor::new(batch.end(), header.next_offset().0);
             is_done = !visit(batch);
             !is_done
-        });
-        unless_cut_off(scanned.map(Some))?;
+        })?;
         if is_done || next.position == self.size_bytes {
             return Ok(());
         }
@@ -288,13 +287,5 @@ impl Segment {
         let is_intact = self.damage.len() == known;
         self.listed = if is_intact { first.position..end } else { 0..0 };
         Ok(is_intact)
-    }
-}
-
-/// A file that is shorter than its segment is damaged, which the checker reports.
-fn unless_cut_off<T>(result: io::Result<Option<T>>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-        result => result,
     }
 }

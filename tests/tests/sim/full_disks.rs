@@ -67,7 +67,8 @@ impl Case {
 #[test]
 fn a_follower_pauses_at_the_reserve_and_resumes_after_a_deletion() {
     simulate(async |case: Case| {
-        let (client, value) = (&case.client, "x".repeat(20_000));
+        // The value is the key too, so a record has 20 kB.
+        let (client, value) = (&case.client, "x".repeat(10_000));
         case.limit(13, CAPACITY_BYTES);
         client.pause(2 * SECOND).await;
         let began = case.cluster.world.now();

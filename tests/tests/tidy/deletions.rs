@@ -12,7 +12,7 @@ const OTHER_FILES: &[(&str, usize, &str)] = &[
     ("storage/src/append_times.rs", 1, "its own file"),
     ("storage/src/clean_shutdown.rs", 1, "its own file"),
     ("storage/src/cleaner.rs", 2, "unfinished output"),
-    ("storage/src/index_file.rs", 1, "an index"),
+    ("storage/src/index_file.rs", 2, "an index"),
     ("storage/src/log.rs", 2, "producer snapshots"),
     ("storage/src/log/clean.rs", 1, "unfinished output"),
     ("storage/src/log/gaps.rs", 2, "an unfinished copy"),

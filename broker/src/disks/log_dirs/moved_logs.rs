@@ -70,7 +70,7 @@ pub(super) async fn settle_unfinished(
 
 /// Whether the log in `preferred` covers the offsets of a copy. False if one of them cannot be read.
 async fn is_covered(log: &Name, (dir, copy): (&Dir, &PathBuf), preferred: &Dir) -> bool {
-    let log_start = |dir: &Dir| dir.files.checkpoint(&log.0, log.1).log_start_offset;
+    let log_start = |dir: &Dir| dir.files.checkpoint(&log.0, log.1, None).log_start_offset;
     let deleted_below = log_start(dir).max(log_start(preferred));
     let (copy, kept) = (copy.clone(), preferred.files.partition_dir(&log.0, log.1));
     let copy = dir.disk.run_slow(move |fs| LogDir::summarize(fs, &copy)).await;

@@ -17,11 +17,11 @@ use crate::partition::comparison::Finding;
 /// A comparison stops after this many segments with a flaw.
 const FLAWS_MAX: usize = 256;
 /// The wait for the next replacement: this long, and the time that a segment takes at the rate below.
-const REPLACE_WAIT: Duration = Duration::from_secs(5);
-const REPLACE_BYTES_PER_MS: u64 = 16 << 10;
+pub(super) const REPLACE_WAIT: Duration = Duration::from_secs(5);
+pub(super) const REPLACE_BYTES_PER_MS: u64 = 16 << 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-fn finding(flaw: &Flaw, is_repaired: bool) -> Finding {
+pub(super) fn finding(flaw: &Flaw, is_repaired: bool) -> Finding {
     let (state, detail) = match flaw.kind {
         FlawKind::Records | FlawKind::Index => (DAMAGED, "the object in the bucket is damaged or missing"),
         FlawKind::Lacks => (DAMAGED, "the object in the bucket lacks these records"),
@@ -43,7 +43,7 @@ impl Comparison<'_> {
     pub(super) async fn compare_bucket(&mut self) -> Result<(), Stop> {
         let Some(remote) = self.partition.remote().filter(|_| self.partition.is_tiered()).map(Arc::clone)
         else {
-            return Ok(());
+            return self.check_backup().await;
         };
         if self.partition.role() != Role::Leader {
             return if self.purpose == Purpose::Request { Err(Stop::NotLeader) } else { Ok(()) };

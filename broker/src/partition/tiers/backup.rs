@@ -8,6 +8,7 @@ use protocol::batch::batches;
 use protocol::ids::Offset;
 use storage::{AppendError, Authority, ClosedSegment, LogConfig};
 use tiered::Manifest;
+use tiered::backup::{BackupKeys, Generations};
 
 use crate::partition::{Partition, Role};
 
@@ -23,6 +24,19 @@ pub struct StableRecords {
 }
 
 impl Partition {
+    /// Whether the backup must be replaced. A comparison sets it, and the backup clears it.
+    pub fn backup_damage(&self) -> tokio::sync::watch::Sender<bool> {
+        self.state().tiers.backup_damage.get_or_insert_default().clone()
+    }
+
+    /// Where the backup of this log is.
+    pub fn generations(&self, layout: &tiered::Layout) -> Generations {
+        match protocol::InternalTopic::of(&self.topic) {
+            Some(_) => BackupKeys::new(layout, &self.id.topic_id.to_string()).generations(self.id.partition),
+            None => layout.generations(self.id),
+        }
+    }
+
     pub async fn stable_records(self: &Arc<Self>, from: Offset) -> io::Result<StableRecords> {
         self.inspect(move |_, fs, log| {
             let parts = log.stable_parts(fs, from)?;

@@ -41,10 +41,13 @@ pub(super) struct Recovered {
 }
 
 impl Found {
-    /// Returns None after it has written placeholders for lost first segments.
+    /// Returns None after it has corrected names, or written placeholders for lost first segments.
     fn load(fs: &Fs, dir: &Arc<Path>, files: &LogFiles) -> io::Result<Option<Found>> {
         let mut names = swaps::finish(fs, dir)?;
         names.sort();
+        if (Listing { dir, names: &names }).correct_names(fs)? {
+            return Ok(None);
+        }
         let mut segments = load_segments(fs, dir, &names)?;
         let (mut unflushed, landmarks) = (Unflushed::of(&names), Landmarks::load(fs, dir, &names)?);
         let leader_epochs = LeaderEpochs::load(fs, &dir.join("leader-epoch-checkpoint"))?;
@@ -60,7 +63,8 @@ impl Found {
             is_tiered = true;
         }
         // A clean shutdown has also stored the start in the leader epochs, which `fill_start` consults.
-        let is_known = (!files.is_foreign || files.clean) && (!is_tiered || local_start > 0);
+        let is_confirmed = !files.is_foreign || files.clean && leader_epochs.latest().is_some();
+        let is_known = is_confirmed && (!is_tiered || local_start > 0);
         let expected = Some(start.max(local_start)).filter(|_| is_known);
         let listing = Listing { dir, names: &names };
         match first_base {
@@ -108,7 +112,17 @@ impl Recovered {
         }
         leader_epochs.find_lost(fs, segments, recovery_point.max(durable_end))?;
         let high_watermark = files.high_watermark;
-        let place = recover::Place { dir, recovery_point, durable_end, high_watermark, unflushed };
+        let gaps_end = landmarks.get(Landmark::CopiedGaps).max(landmarks.get(Landmark::Compacted));
+        let gaps_end = if files.is_foreign { i64::MAX } else { gaps_end };
+        let place = recover::Place {
+            dir,
+            recovery_point,
+            durable_end,
+            was_truncated: unsynced.is_some(),
+            high_watermark,
+            gaps_end,
+            unflushed,
+        };
         let recover = if is_clean { recover::load_active } else { recover::recover };
         let mut recovery = recover(fs, place, segments, leader_epochs, config)?;
         let lost = recovery.log_end_offset..high_watermark.min(recovery_point);
@@ -116,7 +130,7 @@ impl Recovered {
         let is_in_bucket = *is_new && *is_tiered && landmarks.get(Landmark::LocalStart) == 0;
         let is_deleted = lost.end <= files.log_start_offset;
         if !lost.is_empty()
-            && was_flushed
+            && (was_flushed || has_records)
             && !is_in_bucket
             && !is_deleted
             && !truncate::is_interrupted(fs, dir)?

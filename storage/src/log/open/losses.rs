@@ -10,7 +10,8 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use host::Fs;
+use host::{Fs, OpenMode};
+use protocol::batch::{BatchHeader, HEADER_BYTES};
 
 use super::LogFiles;
 use crate::leader_epochs::LeaderEpochs;
@@ -52,6 +53,26 @@ impl Listing<'_> {
         bases
     }
 
+    /// Renames the segments whose first batch and other files agree on another base offset. Returns false if none does.
+    pub(super) fn correct_names(&self, fs: &Fs) -> io::Result<bool> {
+        let has_others = |base| self.has(base, "timeindex") || self.has(base, "snapshot");
+        let bases = self.names.iter().filter_map(|name| name.strip_suffix(".log")?.parse::<i64>().ok());
+        let (path, mut is_renamed) = (|base| self.dir.join(file_name(base, "log")), false);
+        for base in bases.filter(|base| *base > 0 && !has_others(*base)) {
+            let (file, mut head) = (fs.open(&path(base), OpenMode::Read)?, [0; HEADER_BYTES]);
+            let length = file.read_at(&mut head, 0)?;
+            let Ok(first) = BatchHeader::read(&head[..length]).map(|header| header.base_offset.0) else {
+                continue;
+            };
+            if has_others(first) && !fs.exists(&path(first)) {
+                tracing::warn!(file = %path(base).display(), base_offset = first, "correcting the damaged name of a segment");
+                fs.rename(&path(base), &path(first))?;
+                is_renamed = true;
+            }
+        }
+        Ok(is_renamed)
+    }
+
     pub(super) fn remove_orphans(&self, fs: &Fs) -> io::Result<()> {
         self.orphans().try_for_each(|(_, name)| fs.remove_file(&self.dir.join(name)))
     }
@@ -70,7 +91,7 @@ impl Listing<'_> {
 
     /// The base offset for a lost first segment of a log that begins at `start`.
     fn first_base(&self, start: i64) -> i64 {
-        let is_base = self.has(start, "snapshot") || self.has(start, "local-start");
+        let is_base = self.has(start, "snapshot") || self.has(start, &Landmark::LocalStart.suffix(start));
         let earliest = if is_base { start } else { (start - BATCH_OFFSETS_MAX).max(0) };
         self.lost_bases().into_iter().rfind(|base| *base <= start).unwrap_or(earliest)
     }
@@ -84,11 +105,7 @@ impl Listing<'_> {
         epochs: &LeaderEpochs,
     ) -> io::Result<bool> {
         let Some(start) = start.filter(|start| *start < first_base) else { return Ok(false) };
-        let lost_bases = self.lost_bases();
-        let had_records = match epochs.entries().first() {
-            Some((_, first_offset)) => *first_offset < first_base,
-            None => lost_bases.first().is_some_and(|base| *base < first_base),
-        };
+        let had_records = epochs.entries().first().is_none_or(|(_, first_offset)| *first_offset < first_base);
         if had_records {
             self.fill(fs, &(self.first_base(start)..first_base))?;
         }

@@ -437,7 +437,7 @@ fn sim_cleaning_keeps_all_visible_records() {
 }
 
 fn is_found(sabotage: Sabotage) -> bool {
-    (0..200).any(|seed| std::panic::catch_unwind(|| run_seed(seed, sabotage)).is_err())
+    (0..2000).any(|seed| std::panic::catch_unwind(|| run_seed(seed, sabotage)).is_err())
 }
 
 #[test]

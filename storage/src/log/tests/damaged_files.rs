@@ -39,7 +39,7 @@ fn stored(dir: &str) -> Vec<(String, Vec<u8>)> {
 fn open_and_compare(fs: &Fs, meta: &MetaProperties, what: &str) {
     let path = Path::new("/d");
     let dir = LogDir::open(fs, path, &meta.cluster_id, meta.node_id, Uuid(7)).expect(what);
-    let checkpoint = dir.checkpoint("clean", 0);
+    let checkpoint = dir.checkpoint("clean", 0, None);
     let files = LogFiles {
         dir: dir.partition_dir("clean", 0),
         topic_id: None,

@@ -164,7 +164,8 @@ fn a_truncation_sets_committed_records_aside_and_deletes_only_uncommitted_ones()
         assert_eq!(strays(fs), [] as [PathBuf; 0]);
         log.truncate_to(fs, Offset(40), Authority::UncommittedTail).expect("truncated");
         assert_eq!(read_all(fs, &mut log).expect("read"), all[..20]);
-        let mut stray = open_with(fs, &LogFiles { dir: strays(fs).remove(0), ..files(false) });
+        let mut stray =
+            open_with(fs, &LogFiles { dir: strays(fs).remove(0), log_start_offset: 40, ..files(false) });
         assert_eq!(read_all(fs, &mut stray).expect("read"), all[20..50]);
     });
 }
@@ -188,7 +189,8 @@ fn a_wrong_offset_in_the_output_of_an_interrupted_compaction_deletes_no_other_se
         let first = segment_path("a-0", 0);
         change(fs, "a-0", (PER_SEGMENT - 1, 6, 1), |byte| byte ^ 1);
         fs.rename(&first, &first.with_extension("log.swap")).expect("renamed");
-        fs.atomic_write(&segment_path("a-0", PER_SEGMENT).with_extension("compacted"), &[]).expect("written");
+        let landmark = Landmark::Compacted.suffix(2 * PER_SEGMENT);
+        fs.atomic_write(&segment_path("a-0", PER_SEGMENT).with_extension(landmark), &[]).expect("written");
         assert_eq!(damaged(&open_with(fs, &committed("a-0"))), Some(30..32));
     });
 }
@@ -326,4 +328,82 @@ fn a_clean_shutdown_counts_only_if_the_logs_are_unchanged() {
             assert_eq!(open().was_clean(), number == 0, "change {number}");
         });
     }
+}
+
+fn remove_named(fs: &Fs, part: &str) {
+    let dir = Path::new("/d/a-0");
+    for name in fs.list(dir).expect("listed").iter().filter(|name| name.contains(part)) {
+        fs.remove_file(&dir.join(name)).expect("removed");
+    }
+}
+
+#[test]
+fn a_loss_is_found_without_the_leader_epochs() {
+    for (number, lost) in [(0, 0..32), (48, 96..END)] {
+        on_disk(move |fs| {
+            write_log(fs, "a-0");
+            remove(fs, "a-0", number, true);
+            remove_named(fs, "leader-epoch");
+            assert_eq!(damaged(&open_with(fs, &committed("a-0"))), Some(lost));
+        });
+    }
+}
+
+#[test]
+fn aborted_transactions_come_back_after_all_their_files_were_removed() {
+    on_disk(|fs| {
+        let written = write_aborts(fs, "a-0");
+        remove_named(fs, ".txn");
+        let mut log = open_with(fs, &LogFiles { recovery_point: 60, ..files_of("a-0", true) });
+        assert_eq!(aborts(fs, &log), written);
+        remove_named(fs, ".txn");
+        log.restore_txn_indexes(fs).expect("rebuilt");
+        assert_eq!(aborts(fs, &log), written);
+    });
+}
+
+#[test]
+fn an_open_log_survives_the_removal_of_its_indexes_and_of_an_expired_segment() {
+    on_disk(|fs| {
+        write_log(fs, "a-0");
+        let mut log = open_with(fs, &LogFiles { recovery_point: 0, ..files_of("a-0", false) });
+        let before = read_all(fs, &mut log).expect("read");
+        log.segments.iter_mut().for_each(Segment::release);
+        remove_named(fs, "index");
+        assert_eq!(read_all(fs, &mut log).expect("read"), before);
+        remove(fs, "a-0", 0, true);
+        log.advance_log_start(fs, Offset(32), Authority::Retention).expect("deleted");
+    });
+}
+
+#[test]
+fn a_changed_name_of_a_segment_or_landmark_loses_nothing() {
+    for (from, to) in [("032.log", "034.log"), ("0096.log", "4096.log"), ("001.", "003.")] {
+        on_disk(move |fs| {
+            write_log(fs, "a-0");
+            reopen(fs, "a-0", true)
+                .advance_log_start(fs, Offset(1), Authority::DeleteRecords)
+                .expect("deleted");
+            let files = LogFiles { log_start_offset: 1, ..committed("a-0") };
+            let names = fs.list(&files.dir).expect("listed");
+            let name = names.iter().find(|name| name.contains(from)).expect("it exists");
+            fs.rename(&files.dir.join(name), &files.dir.join(name.replacen(from, to, 1))).expect("renamed");
+            let log = open_with(fs, &files);
+            assert_eq!(
+                (log.log_start_offset().0, log.log_end_offset().0, damaged(&log)),
+                (1, END, None),
+                "{to}"
+            );
+        });
+    }
+}
+
+#[test]
+fn a_changed_offset_of_the_last_unflushed_batch_does_not_extend_the_log() {
+    on_disk(|fs| {
+        write_log(fs, "a-0");
+        change(fs, "a-0", (BATCHES - 1, 5, 1), |byte| byte ^ 1);
+        let log = open_with(fs, &LogFiles { recovery_point: 96, ..committed("a-0") });
+        assert_eq!((log.log_end_offset().0, strays(fs).len()), (END - 2, 1));
+    });
 }

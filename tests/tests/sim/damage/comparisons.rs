@@ -227,3 +227,38 @@ fn an_object_in_the_bucket_is_copied_again_while_a_disk_has_its_records_and_repo
     let key = damage();
     assert_eq!(compare(), [(DAMAGED.to_owned(), 0, key)]);
 }
+
+#[test]
+fn a_segment_that_is_emptied_under_a_running_broker_is_repaired() {
+    let mut case = three_brokers(&[CHECKPOINTS], false);
+    for _ in 0..2 {
+        case.write(10);
+        case.cluster.world.run_for(4 * SECOND);
+    }
+    let (path, _) = case.places(12)[&0].clone();
+    case.on_disk(12, move |fs| fs.open(&path, OpenMode::ReadWrite).unwrap().set_len(0).unwrap());
+    case.request_repair(12, VERIFY).unwrap();
+    case.check();
+}
+
+#[test]
+fn a_compacted_replica_whose_files_have_changed_since_its_shutdown_compares_itself() {
+    let mut case = three_brokers(&[CHECKPOINTS], true);
+    case.write(8);
+    case.overwrite(1);
+    case.write(16);
+    case.cluster.world.run_for(5 * SECOND);
+    let ((path, place), broker) =
+        (case.places_in(12, "t-0")[&3].clone(), case.cluster.live_brokers()[&12].clone());
+    case.run(case.cluster.machine(12).host().spawn("stop", async move { broker.stop().await })).unwrap();
+    case.cluster.crash(12, CrashKind::Process);
+    case.cluster.machine(12).restart();
+    case.on_disk(12, move |fs| {
+        let mut bytes = fs.read_to_end(&path).unwrap();
+        bytes.drain(place.start as usize..place.end as usize);
+        fs.atomic_write(&path, &bytes).unwrap();
+    });
+    case.cluster.run(12);
+    case.cluster.world.run_for(15 * SECOND);
+    assert!(case.offsets(12).contains(&3));
+}

@@ -99,7 +99,7 @@ pub(super) fn remove_evidence(fs: &Fs, dir: &Path) {
     for (path, content) in &files {
         let text = String::from_utf8_lossy(content);
         let is_orphan = path.ends_with("index") && !fs.exists(&Path::new(path).with_extension("log"));
-        let content = if is_orphan || ["txncrc", "timeindex"].contains(&file_type(path)) {
+        let content = if is_orphan || ["txncrc", "aborts", "timeindex"].contains(&file_type(path)) {
             None
         } else if let Some((entries, _)) = text.split_once("#crc32c") {
             let entries: Vec<&str> = entries.split_inclusive('\n').skip(2).collect();

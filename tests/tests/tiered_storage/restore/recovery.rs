@@ -150,3 +150,30 @@ fn the_offsets_of_share_groups_are_saved_within_the_copy_delay_and_a_point_witho
     let report = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]).cli.run("cluster restore --time latest");
     assert!(report.code == 0 && report.err.contains("before they start: queue"), "{report:?}");
 }
+
+#[test]
+fn a_damaged_backup_is_copied_again_and_lost_offsets_come_from_their_log() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    let state = lost.create("state", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
+    lost.fill("state", 0, 2);
+    let other = lost.create("other", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
+    lost.fill("other", 0, 2);
+    lost.weir("group reset-offsets billing -t state:0 --to-offset 1 --execute");
+    wait_for_point(&site, &moment());
+    for object in [state, other].map(|dir| objects(&dir, ".log").remove(0)) {
+        plant(&object, &vec![0; std::fs::read(&object).unwrap().len()]);
+    }
+    assert!(lost.weir("partition verify state").contains("repaired"));
+    let (records, backups) = (lost.records("state", "-p 0"), lost.dir.join("backups"));
+    drop(lost);
+    for path in files(&backups).keys().filter(|path| path.to_str().unwrap().contains("/offsets-")) {
+        std::fs::remove_file(path).unwrap();
+    }
+    let restored = site.cli.run("cluster restore");
+    assert!(restored.err.contains("partition 0 of other"), "{restored:?}");
+    site.fill("other", 0, 1);
+    assert_eq!(site.records("state", "-p 0"), records);
+    assert_eq!(site.cli.rows("group describe billing", &["current_offset"]), json!([[1]]));
+}
