@@ -268,6 +268,18 @@ impl TxnIndex {
         Ok(())
     }
 
+    /// Durably replaces the entries whose markers are at or after an offset.
+    pub(crate) fn replace_from(
+        &mut self,
+        fs: &Fs,
+        offset: i64,
+        aborted: &[AbortedTransaction],
+    ) -> io::Result<()> {
+        let stored = self.entries(fs)?;
+        let (earlier, later) = stored.split_at(stored.partition_point(|one| one.last_offset < offset));
+        if later == aborted { Ok(()) } else { self.replace(fs, &[earlier, aborted].concat()) }
+    }
+
     /// Durably completes the index with transactions that it lacks, or that began earlier than it says. `offsets` are
     /// those of its segment.
     pub(crate) fn merge(

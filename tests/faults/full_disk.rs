@@ -40,7 +40,7 @@ fn a_node_on_a_full_disk_serves_reads_and_resumes_when_there_is_space() {
         let replicas = vec![format!("{changes}:100000000"); 2000].join(",");
         let settings =
             ["leader", "follower"].map(|role| format!("{role}.replication.throttled.replicas={replicas}"));
-        weir(&cli.0, &format!("config set topic t {} --timeout 2", settings.join(" ")));
+        let _ = weir(&cli.0, &format!("config set topic t {} --timeout 2", settings.join(" ")));
         node.log().contains(WAITS)
     });
     assert_eq!(count(), 100);

@@ -55,6 +55,7 @@ impl Log {
                 tracing::warn!(file = %segment.txn_index.path().display(), "rebuilding a missing transaction index");
             }
             segment.txn_index.replace(fs, &aborted)?;
+            self.lacks_producer_batches |= !aborted.is_empty() && !segment.damage.is_empty();
             segment.release();
             carried = Some(producers).filter(|_| segment.damage.is_empty());
         }

@@ -215,7 +215,8 @@ impl Log {
             fs.remove_file(&producer_snapshot::path(&self.dir, offset))?;
             self.names_changed += 1;
         }
-        (self.bytes_since_snapshot, self.lacks_producer_batches) = (0, false);
+        let was_incomplete = std::mem::take(&mut self.lacks_producer_batches);
+        self.bytes_since_snapshot = 0;
         if from < self.log_end_offset {
             for at in self.segment_of(from)..self.segments.len() {
                 let segment = &mut self.segments[at];
@@ -223,7 +224,12 @@ impl Log {
                 self.bytes_since_snapshot += segment.size_bytes - position;
                 let aborted = replay_segment(fs, segment, from, &mut self.producers)?;
                 self.lacks_producer_batches |= segment.damage.iter().any(|damage| damage.offsets.end > from);
-                self.note_found_again(fs, at, &aborted)?;
+                if was_incomplete && !self.lacks_producer_batches {
+                    // Without its marker, a committed transaction has counted as the start of the next aborted one.
+                    segment.txn_index.replace_from(fs, from, &aborted)?;
+                } else {
+                    self.note_found_again(fs, at, &aborted)?;
+                }
             }
         }
         // The replayed transactions must not hold the last stable offset until the high watermark next moves.
@@ -248,7 +254,9 @@ impl Log {
         let known: BTreeMap<i64, i64> = entries.iter().map(|t| (t.last_offset, t.first_offset)).collect();
         let missing = || aborted.iter().filter(|aborted| !known.contains_key(&aborted.last_offset));
         let is_incomplete = |aborted: &AbortedTransaction| match known.range(aborted.last_offset..).next() {
-            Some((last, first)) => *last > aborted.last_offset || *first > aborted.first_offset,
+            Some((last, first)) => {
+                *last > aborted.last_offset || *first > aborted.first_offset && !self.lacks_producer_batches
+            }
             None => false,
         };
         if aborted.iter().any(is_incomplete) {

@@ -222,6 +222,17 @@ impl Log {
             }
         }
         self.segments[at].note_repaired(fs, patch.headers())?;
+        // A snapshot from before a restart may lack the batches too. A transaction then continues beyond its marker.
+        let was_missed = |marker: protocol::batch::BatchHeader| {
+            let (id, offset) = (marker.producer_id.0, marker.base_offset.0);
+            let open_since = self.producers.producers().get(&id).and_then(|it| it.transaction_first_offset);
+            open_since.is_some_and(|first| first < offset)
+                || patch
+                    .aborted
+                    .iter()
+                    .any(|it| it.producer_id == id && (it.first_offset..it.last_offset).contains(&offset))
+        };
+        self.lacks_producer_batches |= patch.headers().filter(|header| header.is_control()).any(was_missed);
         if self.lacks_producer_batches && patch.headers().any(|header| header.has_producer_id()) {
             let first = self.damage().first().map_or(i64::MAX, |damage| damage.offsets.start);
             self.verifications.clear();

@@ -197,6 +197,11 @@ fn a_wrong_offset_in_the_output_of_an_interrupted_compaction_deletes_no_other_se
 
 /// Twenty aborted transactions of two records each, in several segments.
 fn write_aborts(fs: &Fs, name: &str) -> Vec<(i64, i64)> {
+    write_transactions(fs, name, |_| false)
+}
+
+/// Returns the first and the last offset of the aborted ones.
+fn write_transactions(fs: &Fs, name: &str, commits: fn(i32) -> bool) -> Vec<(i64, i64)> {
     let mut log = open_with(fs, &LogFiles { recovery_point: 0, ..files_of(name, false) });
     for sequence in 0..40 {
         let (producer_id, base_sequence) = (ProducerId(9), sequence);
@@ -211,7 +216,7 @@ fn write_aborts(fs: &Fs, name: &str) -> Vec<(i64, i64)> {
         batch.append(1, None, Some(b"value"), &[]);
         append(&mut log, fs, &batch.finish().to_bytes(), &config());
         if sequence % 2 == 1 {
-            let marker = end_transaction_batch(false, producer_id, 0, 3, 1);
+            let marker = end_transaction_batch(commits(sequence / 2), producer_id, 0, 3, 1);
             log.append_own(fs, marker, LeaderEpoch(0), 1, &config()).expect("appended");
         }
     }
@@ -405,5 +410,21 @@ fn a_changed_offset_of_the_last_unflushed_batch_does_not_extend_the_log() {
         change(fs, "a-0", (BATCHES - 1, 5, 1), |byte| byte ^ 1);
         let log = open_with(fs, &LogFiles { recovery_point: 96, ..committed("a-0") });
         assert_eq!((log.log_end_offset().0, strays(fs).len()), (END - 2, 1));
+    });
+}
+
+#[test]
+fn a_transaction_whose_commit_marker_was_damaged_is_committed_after_the_repair() {
+    on_disk(|fs| {
+        let [written, _] = ["a-0", "b-0"].map(|name| write_transactions(fs, name, |number| number == 0));
+        let files = |name| LogFiles { recovery_point: 0, ..files_of(name, false) };
+        let marker =
+            open_with(fs, &files("b-0")).segments[0].locate(fs, 2).expect("read").expect("it exists");
+        let file = fs.open(&segment_path("a-0", 0), OpenMode::ReadWrite).expect("it exists");
+        file.write_all_at(&[0xff], marker.end() - 1).expect("written");
+        let mut log = open_with(fs, &files("a-0"));
+        assert_eq!(damaged(&log), Some(2..3));
+        repair(fs, &mut log, &mut open_with(fs, &files("b-0")));
+        assert_eq!(aborts(fs, &log), written);
     });
 }
