@@ -5,12 +5,11 @@ use std::ops::Range;
 use admin::client::{Client, check_code};
 use admin::cluster_state::PartitionState;
 use protocol::ErrorCode;
-use protocol::messages::DescribeProducersRequest;
-use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::{DamagedRange, PartitionResponse};
 use protocol::stored_batches::{DAMAGED, REPAIRED};
 use tiered::batch_actions::{DISCARD_LOST, DISCARD_LOST_FORCED, FIND_LOST};
 
+use super::verify::Replica;
 use crate::cli::DiscardDamagedArgs;
 use crate::output::Output;
 
@@ -29,24 +28,9 @@ async fn send(
     batch_action: i8,
     offsets: Range<i64>,
 ) -> Result<Option<PartitionResponse>, String> {
-    let topic = TopicRequest {
-        name: partition.topic.clone(),
-        partition_indexes: vec![partition.index],
-        ..Default::default()
-    };
-    let request = DescribeProducersRequest {
-        topics: vec![topic],
-        batch_action,
-        from_offset: offsets.start,
-        to_offset: offsets.end,
-        ..Default::default()
-    };
     let what = format!("the objects of partition {partition}");
     let leader = partition.leader.ok_or_else(|| format!("{what}: it has no leader"))?;
-    let response = client.call_broker(leader, &request).await;
-    let response = response.map_err(|error| error.context(|why| format!("{what}: {why}")))?;
-    let result = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-    let result = result.ok_or_else(|| format!("{what}: the response is empty"))?;
+    let result = Replica { client, partition, broker: leader }.call(batch_action, offsets, false).await?;
     if result.error_code == ErrorCode::InvalidRequest.code() {
         return Ok(None);
     }

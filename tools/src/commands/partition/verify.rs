@@ -33,10 +33,10 @@ struct Verified {
 }
 
 #[derive(Clone, Copy)]
-struct Replica<'a> {
-    client: &'a Client,
-    partition: &'a PartitionState,
-    broker: i32,
+pub(super) struct Replica<'a> {
+    pub(super) client: &'a Client,
+    pub(super) partition: &'a PartitionState,
+    pub(super) broker: i32,
 }
 
 impl Replica<'_> {
@@ -48,7 +48,7 @@ impl Replica<'_> {
         format!("partition {} on broker {}", self.partition, self.broker)
     }
 
-    async fn call(
+    pub(super) async fn call(
         self,
         batch_action: i8,
         offsets: Range<i64>,
