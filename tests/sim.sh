@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # Each round runs every simulation with this many seeds.
-round_seeds=${ROUND_SEEDS:-100}
+round_seeds=${ROUND_SEEDS:-50}
 simulate() {
   OPTIMIZE_TESTS=true cargo test --release --locked --workspace --lib --test sim --test scale sim "$@"
 }

@@ -114,7 +114,13 @@ fn a_start_without_a_controller_leaves_clean_logs_clean() {
     let first_incarnation = world
         .block_on(LIMIT, async move {
             let broker = Broker::start(&again.host(), config(&[]), unreachable).await.unwrap();
-            again.host().clock().sleep(Duration::from_secs(5)).await;
+            again.host().clock().sleep(Duration::from_secs(6)).await;
+            let read = |fs: &host::Fs| fs.read_to_end("/data/replication-offset-checkpoint".as_ref());
+            let checkpoint = again.host().disk("/data".as_ref()).run(read).await.unwrap().unwrap();
+            assert!(
+                String::from_utf8_lossy(&checkpoint).contains("\nt 0 0\n"),
+                "it keeps the entries of unopened logs"
+            );
             broker.stop().await;
             broker.link.identity.incarnation_id
         })

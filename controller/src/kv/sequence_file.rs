@@ -26,7 +26,7 @@ pub(super) fn check(fs: &Fs, dir: &Path, sequence: u64) -> io::Result<()> {
     match bytes.first_chunk().map(|number| u64::from_be_bytes(*number)) {
         Some(stored) if sequence < stored && bytes == encode(stored) => {
             let why = format!(
-                "it has only {sequence} of its {stored} writes; on the only controller, remove {} to continue without the others",
+                "it has only {sequence} of its {stored} writes; on the only controller, remove {} to continue without the lost ones",
                 path.display()
             );
             Err(io::Error::new(io::ErrorKind::InvalidData, why))
