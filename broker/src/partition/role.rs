@@ -109,7 +109,7 @@ impl Partition {
         if registered.has_leader() {
             return None;
         }
-        let epochs = log.leader_epochs();
+        let epochs = log.complete_leader_epochs();
         let last = &epochs[epochs.len().saturating_sub(bounds::RECOVERY_EPOCHS_MAX)..];
         Some(Box::new(ReplicaLog {
             topic_id: self.id.topic_id,

@@ -428,3 +428,19 @@ fn a_transaction_whose_commit_marker_was_damaged_is_committed_after_the_repair()
         assert_eq!(aborts(fs, &log), written);
     });
 }
+
+#[test]
+fn a_copy_of_a_compacted_log_claims_no_leader_epoch_for_its_gaps() {
+    on_disk(|fs| {
+        let mut log = open_with(fs, &LogFiles { recovery_point: 0, ..files_of("a-0", false) });
+        for (offset, epoch, complete) in [(0, 0, (0, 0)), (21, 2, (2, 21))] {
+            let (base_offset, leader_epoch) = (Offset(offset), LeaderEpoch(epoch));
+            let mut batch =
+                BatchBuilder::new(BatchOptions { base_offset, leader_epoch, ..Default::default() });
+            batch.append(1, None, Some(b"value"), &[]);
+            log.append_as_follower(fs, batch.finish().to_bytes(), leader_epoch, 0, &config())
+                .expect("appended");
+            assert_eq!(log.complete_leader_epochs(), [complete]);
+        }
+    });
+}
