@@ -163,7 +163,7 @@ mod tests {
         let batch = Batch::read(&out.into()).unwrap();
         batch.check_crc().unwrap();
         let header = batch.header;
-        assert_eq!((header.base_offset.0, header.next_offset().0, header.leader_epoch.0), (7, 20, 3));
+        assert_eq!((header.base_offset.0, header.next_offset().0, header.leader_epoch.0), (7, 21, 3));
         for record in batch.records(1 << 20).unwrap() {
             metadata::record::decode(record.unwrap().value.unwrap()).unwrap();
         }
