@@ -27,6 +27,9 @@ use super::retention_pause::PauseLog;
 use crate::cluster::metadata_cache::MetadataCache;
 use crate::disks::log_dirs::LogDirs;
 
+/// The time in a later response is out of date, for example after a pause of this process.
+const TIME_VALID_FOR: Duration = Duration::from_secs(10);
+
 /// Registers and sends heartbeats until it is dropped. Cancellation is safe: a missed heartbeat is harmless.
 ///
 /// `registration_timeout` limits the first registration. `leaderless_logs` describes the replicas without a leader.
@@ -51,11 +54,14 @@ pub async fn beat(
                 logs: leaderless_logs(&metadata.applied()),
                 ..Default::default()
             };
+            let sent = link.host.clock().now();
             match send(&link, &metadata, &log_dirs, request, wait_limit).await {
                 Ok(response) => {
                     let brokers = metadata.applied().cluster.brokers().filter(|b| b.is_active()).count();
                     quotas.shares.set(&response.quota_shares, brokers);
-                    apply_controller_time(link.host.clock(), response.time_ms);
+                    if link.host.clock().now() - sent < TIME_VALID_FOR {
+                        apply_controller_time(link.host.clock(), response.time_ms);
+                    }
                     pause_log.update(link.host.clock(), &metadata.applied());
                     let _ = link.host.clock().timeout(interval, until_urgent(&link)).await;
                 }

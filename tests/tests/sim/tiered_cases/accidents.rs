@@ -32,6 +32,12 @@ fn sim_accidents_never_cost_the_only_copy_of_a_record() {
     seeds::check(run, SEEDS, &[OLD_DISKS, EMPTY_STORE, VANISHED], 1);
 }
 
+/// With this seed, the machines are paused while a heartbeat's response is on its way.
+#[test]
+fn a_heartbeat_from_before_a_pause_does_not_set_the_time_back() {
+    assert_eq!(run(1_798_732_180_021, Broken::default()).broken, [""; 0]);
+}
+
 #[test]
 fn sim_finds_a_leader_that_deletes_what_it_has_set_aside() {
     seeds::find(
