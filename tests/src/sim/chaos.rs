@@ -272,7 +272,10 @@ impl Chaos {
             let checked = chaos.cluster.world.block_on(LIMIT, check_clients(reader, host, topic_id));
             checked.unwrap_or_else(|stuck| vec![format!("nothing can be read at the end: {stuck}")])
         });
-        broken.extend(self.members.iter().flat_map(|members| members.check(&self.cluster.world, LIMIT)));
+        broken.extend(self.with_whole_disks(|chaos| {
+            chaos.members.iter().flat_map(|members| members.check(&chaos.cluster.world, LIMIT)).collect()
+        }));
+        self.members.iter().for_each(Members::stop);
         let controllers = |chaos: &Chaos| {
             let committed = chaos.cluster.committed_by_controller();
             chaos.witness.images.behind(&committed)

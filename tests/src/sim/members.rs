@@ -38,7 +38,7 @@ impl Members {
         self.running[place] = self.start_one();
     }
 
-    /// What is wrong with the group when faults have ended. Its members leave then.
+    /// What is wrong with the group when faults have ended.
     pub fn check(&self, world: &World, limit: Duration) -> Vec<String> {
         let group = self.group.clone();
         let settled = world.block_on(limit, async move {
@@ -55,9 +55,13 @@ impl Members {
             Ok(unsettled) => unsettled.into_iter().collect(),
             Err(stuck) => vec![format!("no committed offset can be asked for: {stuck}")],
         };
-        self.running.iter().for_each(Running::stop);
         broken.extend(self.group.ledger.notes().broken.clone());
         broken
+    }
+
+    /// Stops all members.
+    pub fn stop(&self) {
+        self.running.iter().for_each(Running::stop);
     }
 
     /// Commits that were acknowledged.
