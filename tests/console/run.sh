@@ -66,9 +66,9 @@ case ${1:-} in
   lint)
     install_packages
     cd "$root"
-    eslint --config tests/console/eslint.config.js --max-warnings 0 tests/console tools/console
+    eslint --config tests/console/eslint.config.js --max-warnings 0 tests/console services/console
     tsc --noEmit --strict --allowJs --checkJs --skipLibCheck --target es2022 --moduleDetection force \
-      tools/console/assets/*.js
+      services/console/assets/*.js
     ;;
   *) sed -n '2,8s/^# \?//p' "$0" >&2 && exit 2 ;;
 esac

@@ -6,7 +6,7 @@ use metadata::{Delta, record};
 
 /// The recorded log of a Kafka node: offset and record.
 fn recorded() -> Vec<(i64, Record)> {
-    let lines = include_str!("../../../metadata/testdata/kafka-4.3.1.txt")
+    let lines = include_str!("../../../../protocol/metadata/testdata/kafka-4.3.1.txt")
         .lines()
         .filter(|line| !line.starts_with('#'));
     let parse = |line: &str| {
@@ -127,7 +127,7 @@ fn create_topics_returns_the_same_configs() {
         .filter(|c| is_kafkas(&c.name))
         .map(|c| format!("{} {} {}", c.name, c.value.unwrap_or_default(), c.config_source))
         .collect();
-    let lines = include_str!("../../../metadata/testdata/topic-configs-4.4.0.txt").lines();
+    let lines = include_str!("../../../../protocol/metadata/testdata/topic-configs-4.4.0.txt").lines();
     let kafkas: Vec<&str> = lines.filter(|line| !line.starts_with('#')).collect();
     assert_eq!(ours, kafkas);
 }
