@@ -29,6 +29,8 @@ mod zstd_reader;
 
 use bytes::Bytes;
 
+use crate::ids::{LeaderEpoch, Offset, ProducerId};
+
 pub use build::{BatchBuilder, BatchOptions};
 pub use compression::{Compression, compress, decompress};
 pub use control::{ControlRecord, ControlRecordType, decided_transaction_batch, end_transaction_batch};
@@ -86,6 +88,25 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// A batch without records, like those that compaction leaves. It spans these offsets, or as many as it can.
+    pub fn empty(offsets: std::ops::Range<i64>) -> Batch {
+        let header = BatchHeader {
+            base_offset: Offset(offsets.start),
+            length: 0,
+            leader_epoch: LeaderEpoch::NONE,
+            crc: 0,
+            attributes: Attributes::default(),
+            last_offset_delta: i32::try_from(offsets.end - offsets.start).unwrap_or(i32::MAX) - 1,
+            base_timestamp: NO_TIMESTAMP,
+            max_timestamp: NO_TIMESTAMP,
+            producer_id: ProducerId::NONE,
+            producer_epoch: -1,
+            base_sequence: NO_SEQUENCE,
+            record_count: 0,
+        };
+        Batch { header: header.emptied(), payload: Bytes::new() }
+    }
+
     /// The batch at the start of `bytes`, which may hold more.
     ///
     /// # Errors

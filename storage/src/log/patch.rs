@@ -15,8 +15,8 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
-use protocol::batch::{Attributes, Batch, BatchHeader, HEADER_BYTES, NO_SEQUENCE, NO_TIMESTAMP, batches};
-use protocol::ids::{LeaderEpoch, Offset, ProducerId};
+use protocol::batch::{Batch, BatchHeader, HEADER_BYTES, batches};
+use protocol::ids::{LeaderEpoch, Offset};
 
 pub(super) use self::epochs::KnownEpochs;
 use super::IntactRange;
@@ -243,7 +243,7 @@ impl Patch {
                 let end = base.saturating_add(span).min(offsets.end).min(next_epoch.unwrap_or(i64::MAX));
                 let mut batch = match self.lost_markers.range(base..end).next() {
                     Some((offset, marker)) if *offset == base => marker.clone(),
-                    next => empty_batch(base..next.map_or(end, |(offset, _)| *offset)),
+                    next => Batch::empty(base..next.map_or(end, |(offset, _)| *offset)),
                 };
                 // The checksum covers neither field.
                 batch.header.base_offset = Offset(base);
@@ -286,23 +286,4 @@ impl Patch {
         }
         Replacement { bytes, rest, index }
     }
-}
-
-/// A batch without records, like those that compaction leaves.
-fn empty_batch(offsets: Range<i64>) -> Batch {
-    let header = BatchHeader {
-        base_offset: Offset(offsets.start),
-        length: 0,
-        leader_epoch: LeaderEpoch::NONE,
-        crc: 0,
-        attributes: Attributes::default(),
-        last_offset_delta: i32::try_from(offsets.end - offsets.start - 1).unwrap_or(i32::MAX),
-        base_timestamp: NO_TIMESTAMP,
-        max_timestamp: NO_TIMESTAMP,
-        producer_id: ProducerId::NONE,
-        producer_epoch: -1,
-        base_sequence: NO_SEQUENCE,
-        record_count: 0,
-    };
-    Batch { header: header.emptied(), payload: Bytes::new() }
 }

@@ -10,9 +10,7 @@ use bucket::{Condition, Upload};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use host::Disk;
-use protocol::batch::{
-    Attributes, Batch, BatchHeader, NO_SEQUENCE, NO_TIMESTAMP, batches, end_transaction_batch,
-};
+use protocol::batch::{Batch, NO_TIMESTAMP, batches, end_transaction_batch};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId};
 use storage::ProducerState;
 
@@ -258,7 +256,7 @@ impl Writer<'_> {
         while start < end {
             let next_epoch = self.old.epochs.iter().map(|(_, at)| *at).find(|at| *at > start);
             let until = markers.keys().next().copied().into_iter().chain(next_epoch).fold(end, i64::min);
-            let mut batch = markers.remove(&start).unwrap_or_else(|| empty_batch(until - start));
+            let mut batch = markers.remove(&start).unwrap_or_else(|| Batch::empty(start..until));
             // The checksum covers neither field.
             batch.header.base_offset = Offset(start);
             batch.header.leader_epoch = LeaderEpoch(self.old.epoch_of(start).unwrap_or(-1));
@@ -305,23 +303,4 @@ impl Writer<'_> {
             !self.lost.is_empty() && self.log.list().await?.contains_key(&keys.records(&self.old.name));
         Ok(Rewritten { segment, lost: self.lost, has_remains })
     }
-}
-
-/// A batch without records that spans this many offsets, or as many as it can.
-fn empty_batch(count: i64) -> Batch {
-    let header = BatchHeader {
-        base_offset: Offset(0),
-        length: 0,
-        leader_epoch: LeaderEpoch::NONE,
-        crc: 0,
-        attributes: Attributes::default(),
-        last_offset_delta: i32::try_from(count - 1).unwrap_or(i32::MAX - 1),
-        base_timestamp: NO_TIMESTAMP,
-        max_timestamp: NO_TIMESTAMP,
-        producer_id: ProducerId::NONE,
-        producer_epoch: -1,
-        base_sequence: NO_SEQUENCE,
-        record_count: 0,
-    };
-    Batch { header: header.emptied(), payload: Bytes::new() }
 }
