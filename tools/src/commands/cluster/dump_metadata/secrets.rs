@@ -92,6 +92,7 @@ fn is_secret(kind: ResourceType, name: &str, value: &str) -> bool {
     let is_sensitive = |definition: Option<&Definition>| definition.is_none_or(Definition::is_sensitive);
     // The rule for deliveries also covers a password or a token in the URL of any other setting.
     deliveries::is_secret(name, value)
+        || has_http_path(value)
         || match kind {
             ResourceType::TOPIC => is_sensitive(config::topic().get(name)),
             ResourceType::BROKER => is_sensitive(definition_of(name)),
@@ -105,6 +106,13 @@ fn is_secret(kind: ResourceType, name: &str, value: &str) -> bool {
             ResourceType::DELIVERY | ResourceType::DELETED_TOPICS => false,
             _ => true,
         }
+}
+
+/// The path of a webhook is often its only credential.
+fn has_http_path(value: &str) -> bool {
+    let value = value.to_ascii_lowercase();
+    let mut urls = ["http://", "https://"].into_iter().flat_map(|scheme| value.split(scheme).skip(1));
+    urls.any(|rest| rest.trim_end_matches('/').contains('/'))
 }
 
 #[cfg(test)]
@@ -144,6 +152,7 @@ mod tests {
             setting(ResourceType::DELIVERY, "secret.token", "hunter2"),
             setting(ResourceType::DELIVERY, "to", "https://a.example/?key=hunter2"),
             setting(ResourceType::BROKER, "listener.name.a.plain.sasl.jaas.config", "hunter2"),
+            setting(ResourceType::DELIVERY, "to", "function+HTTPS://a.example/hooks/hunter2"),
             setting(ResourceType::BROKER, "ssl.key.password", "hunter2"),
             setting(ResourceType::BROKER, "config.providers.vault.param.token", "hunter2"),
             setting(ResourceType::BROKER, "weir.aws.functions", "f=function+https://a.example/?code=hunter2"),
@@ -157,13 +166,13 @@ mod tests {
         ];
         let mut hidden = Hidden::default();
         let out = hide(log_of(&values), &mut hidden).unwrap();
-        assert_eq!(hidden, Hidden { secrets: 12, unknown: 1 });
+        assert_eq!(hidden, Hidden { secrets: 13, unknown: 1 });
         let text = String::from_utf8_lossy(&out).into_owned();
         assert!(!text.contains("hunter2") && text.contains("orders") && text.contains("secret.token"));
         let batch = Batch::read(&out.into()).unwrap();
         batch.check_crc().unwrap();
         let header = batch.header;
-        assert_eq!((header.base_offset.0, header.next_offset().0, header.leader_epoch.0), (7, 21, 3));
+        assert_eq!((header.base_offset.0, header.next_offset().0, header.leader_epoch.0), (7, 22, 3));
         for record in batch.records(1 << 20).unwrap() {
             metadata::record::decode(record.unwrap().value.unwrap()).unwrap();
         }
@@ -175,6 +184,8 @@ mod tests {
             setting(ResourceType::TOPIC, "retention.ms", "5"),
             setting(ResourceType::BROKER, "leader.replication.throttled.rate", "5"),
             setting(ResourceType::MIRROR, "bootstrap.servers", "a.example:9092"),
+            setting(ResourceType::DELIVERY, "to", "s3://lake/orders"),
+            setting(ResourceType::DELIVERY, "to", "https://a.example/"),
             setting(ResourceType::ACCESS_KEY, "user", "alice"),
         ]);
         assert_eq!(hide(log.clone(), &mut Hidden::default()).unwrap(), log);
