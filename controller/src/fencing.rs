@@ -88,8 +88,7 @@ pub(crate) fn start_probe(node: &Arc<Node>, (id, epoch): (i32, i64), suspicion: 
         named.or(broker.listeners.first())
     });
     if let Some(listener) = listener {
-        let (host, port) = (&listener.host, listener.port);
-        let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        let address = protocol::config::address_of(&listener.host, listener.port);
         node.host.spawn("controller probe", probe(node.clone(), (id, epoch), address, suspicion));
     }
 }

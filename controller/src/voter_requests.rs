@@ -4,7 +4,6 @@ use protocol::{ErrorCode, Str, Uuid};
 
 use crate::decide::{Refusal, Seat};
 use crate::node::Node;
-use crate::raft::batches;
 use crate::raft::types::RaftId;
 use crate::writer::Error;
 
@@ -43,7 +42,7 @@ pub(crate) fn address_of(
         };
         refused(ErrorCode::InvalidRequest, message)
     })?;
-    Ok(batches::address_of(host, *port))
+    Ok(protocol::config::address_of(host, *port))
 }
 
 /// The code and message for a failed change. A node that is not the leader returns the Raft APIs' error code.

@@ -49,10 +49,7 @@ pub async fn check(host: &Host, advertised: &[Endpoint]) {
 }
 
 async fn find(host: &Host, endpoint: &Endpoint) -> Result<(), String> {
-    let address = match &*endpoint.host {
-        v6 if v6.contains(':') => format!("[{v6}]:{}", endpoint.port),
-        name => format!("{name}:{}", endpoint.port),
-    };
+    let address = protocol::config::address_of(&endpoint.host, endpoint.port);
     match host.clock().timeout(CONNECT_TIMEOUT, host.net().connect(&address)).await {
         Ok(Ok(_found)) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use metadata::{Delta, Image, MetadataVersion, Record, features, record};
 use protocol::batch::{self, BatchBuilder, BatchOptions, ControlRecord};
+use protocol::config::address_of;
 use protocol::ids::{LeaderEpoch, Offset};
 use protocol::messages::{
     KRaftVersionRecord, LeaderChangeMessage, SnapshotFooterRecord, SnapshotHeaderRecord, VotersRecord,
@@ -295,11 +296,6 @@ pub fn records_of(bytes: &Bytes) -> Result<Vec<Record>, Error> {
         }
     }
     Ok(found)
-}
-
-/// `host:port`, with brackets around the address of an IPv6 host.
-pub fn address_of(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// The image of a checkpoint that covers the log up to `end_offset`.

@@ -31,6 +31,11 @@ pub enum EndpointError {
     DirectoryVoter { setting: &'static str, entry: String },
 }
 
+/// `host:port`, with brackets around the address of an IPv6 host.
+pub fn address_of(host: &str, port: impl std::fmt::Display) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
 /// The protocol of a listener, as in `listener.security.protocol.map`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecurityProtocol {

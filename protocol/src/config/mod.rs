@@ -25,8 +25,8 @@ pub use configs::{Configs, group_default, topic_default};
 pub use definition::{Check, Default, Definition, Importance, Mode, Type};
 pub use documentation::documentation;
 pub use endpoints::{
-    DirectoryVoter, Endpoint, EndpointError, SecurityProtocol, SecurityProtocols, parse_addresses,
-    parse_directory_voters, parse_listeners, parse_voters,
+    DirectoryVoter, Endpoint, EndpointError, SecurityProtocol, SecurityProtocols, address_of,
+    parse_addresses, parse_directory_voters, parse_listeners, parse_voters,
 };
 pub use per_listener::{for_listener, setting_of_listener};
 pub use table::{

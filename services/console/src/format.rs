@@ -36,8 +36,5 @@ pub(crate) fn rate(rate: f64) -> String {
 }
 
 pub(crate) fn address(endpoint: &metadata::Endpoint) -> String {
-    match endpoint.host.contains(':') {
-        true => format!("[{}]:{}", endpoint.host, endpoint.port),
-        false => format!("{}:{}", endpoint.host, endpoint.port),
-    }
+    protocol::config::address_of(&endpoint.host, endpoint.port)
 }

@@ -18,6 +18,7 @@ use host::Instant;
 use metadata::{Changes, Delta, Image, Record};
 use protocol::batch::batches;
 use protocol::bounds;
+use protocol::config::address_of;
 use protocol::ids::PartitionId;
 use protocol::messages::VotersRecord;
 use protocol::messages::voters_record::Endpoint;
@@ -283,9 +284,7 @@ fn decode(value: Option<Bytes>) -> Result<Record, Error> {
 fn learn_voters(link: &ControllerLink, voters: &VotersRecord) {
     for voter in &voters.voters {
         if let Some(Endpoint { host, port, .. }) = voter.endpoints.first() {
-            let address =
-                if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-            link.learn(voter.voter_id, &address);
+            link.learn(voter.voter_id, &address_of(host, port));
         }
     }
 }

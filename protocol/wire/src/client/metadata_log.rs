@@ -175,8 +175,7 @@ impl MetadataLog {
 use MetadataLogError::Malformed;
 
 fn address_of(endpoint: &NodeEndpoint) -> String {
-    let (host, port) = (&endpoint.host, endpoint.port);
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    protocol::config::address_of(&endpoint.host, endpoint.port)
 }
 
 fn check(code: i16, leader: i32) -> Result<(), MetadataLogError> {
