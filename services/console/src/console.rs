@@ -58,6 +58,7 @@ pub struct Console {
     pub(crate) http_client: HttpClient,
     pub(crate) registry: Option<BuiltInRegistry>,
     pub(crate) gateway: Gateway,
+    pub(crate) links: Arc<Links>,
     pub(crate) lanes: log_in::Lanes,
     /// The state of pages, by its type.
     pub(crate) shared: Mutex<Extensions>,
@@ -79,7 +80,7 @@ impl Console {
         let links = Arc::new(Links::new(host, CLIENT_ID, node.bootstrap, node.security));
         let clients = Arc::new(Clients::new(Arc::clone(&links)));
         host.spawn_isolated("console clients", Arc::clone(&clients).close_idle());
-        let gateway = Gateway::new(links, Arc::clone(&node.image), config.wait);
+        let gateway = Gateway::new(Arc::clone(&links), Arc::clone(&node.image), config.wait);
         Arc::new(Console {
             host: host.clone(),
             config,
@@ -88,6 +89,7 @@ impl Console {
             http_client,
             registry,
             gateway,
+            links,
             lanes: log_in::Lanes::default(),
             shared: Mutex::default(),
             clients,

@@ -19,6 +19,8 @@ use crate::GatewayError;
 use crate::probe::Probe;
 
 const REQUEST_TIMEOUT_MIN: Duration = Duration::from_secs(10);
+/// A new connection with TLS and SASL, and a few requests.
+const ROUND_TRIPS_PER_OPERATION: u32 = 20;
 const PROBES_MAX: usize = 1000;
 
 /// Where a service finds its first broker, whose metadata then names the others.
@@ -51,6 +53,14 @@ impl Links {
         security: Option<ClientSecurity>,
     ) -> Links {
         Links { host: host.clone(), client_id, bootstrap, security, probes: Mutex::default() }
+    }
+
+    /// What the distance of the brokers adds to an operation. It is in whole seconds, because clients are pooled by
+    /// their wait.
+    pub fn network_time(&self) -> Duration {
+        let probes = self.probes.lock().expect("no code that holds this lock panics");
+        let longest = probes.values().filter_map(|probe| probe.round_trip()).max().unwrap_or_default();
+        Duration::from_secs((longest * ROUND_TRIPS_PER_OPERATION).as_secs())
     }
 
     pub(crate) fn bootstrap_addresses(&self, image: &Image) -> Vec<String> {

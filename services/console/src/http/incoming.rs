@@ -62,6 +62,7 @@ impl Incoming {
     pub(crate) fn wait(&self) -> Duration {
         let is_change = self.method == Method::POST && !self.is_from_script();
         self.console.config.wait.max(if is_change { CHANGE_WAIT_MIN } else { Duration::ZERO })
+            + self.console.links.network_time()
     }
 
     /// Reads the fields of a submitted form.

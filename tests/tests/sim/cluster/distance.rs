@@ -76,3 +76,20 @@ fn sim_distant_cluster_keeps_its_promises() {
         assert!(outcome.happened[chaos::ACKNOWLEDGED] > 0, "WEIR_SIM_SEED={seed} shows nothing");
     }
 }
+
+#[test]
+fn services_learn_how_much_longer_distant_brokers_take() {
+    for (round_trip_ms, expected_seconds) in [(2, 0), (160, 3)] {
+        let cluster =
+            Cluster::start(1, Layout { controllers: 1, brokers: 1, ..Layout::default() }, Broken::default());
+        cluster.world.run_for(Duration::from_secs(3));
+        let delay = Duration::from_millis(round_trip_ms / 2);
+        cluster.world.set_latency(delay, delay);
+        let bootstrap = gateway::Bootstrap::Addresses(vec!["b11:9092".to_owned()]);
+        let links = std::sync::Arc::new(gateway::Links::new(&cluster.world.host(), "test", bootstrap, None));
+        let client = links.own_client(&Default::default(), Duration::from_millis(900));
+        cluster.world.block_on(LIMIT, async move { drop(client.metadata(None).await) }).unwrap();
+        cluster.world.run_for(Duration::from_secs(1));
+        assert_eq!(links.network_time().as_secs(), expected_seconds);
+    }
+}
