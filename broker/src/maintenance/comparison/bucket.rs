@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use protocol::batch::batches;
 use protocol::stored_batches::{DAMAGED, DIFFERENT, REPAIRED};
-use tiered::{Flaw, FlawKind, RemoteLog, RemoteSegment};
+use tiered::{Flaw, FlawKind, Manifest, RemoteError, RemoteLog, RemoteSegment};
 
 use super::{Comparison, Purpose, Stop};
 use crate::maintenance::scrub;
@@ -49,8 +49,9 @@ impl Comparison<'_> {
             return if self.purpose == Purpose::Request { Err(Stop::NotLeader) } else { Ok(()) };
         }
         let remote_only = self.partition.offsets().log_start.0..self.partition.local_start().0;
-        let Some((manifest, _)) = remote.load().await? else {
-            let detail = "the bucket has no manifest of the partition".to_owned();
+        let Some(manifest) = self.load_manifest(&remote, !remote_only.is_empty()).await? else {
+            let detail = "the bucket has no manifest of the partition; restore its objects, or give up these offsets with \
+                          `weir topic delete-records`".to_owned();
             let missing = Finding { offsets: remote_only, state: DAMAGED, object: String::new(), detail };
             self.report.findings.extend(Some(missing).filter(|missing| !missing.offsets.is_empty()));
             return Ok(());
@@ -87,6 +88,39 @@ impl Comparison<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Lets the leader's next round rebuild a manifest that is damaged, or missing although it `is_needed`.
+    async fn load_manifest(
+        &mut self,
+        remote: &RemoteLog,
+        is_needed: bool,
+    ) -> Result<Option<Arc<Manifest>>, Stop> {
+        let is_needed = is_needed || remote.manifest().is_some_and(|known| !known.segments.is_empty());
+        let is_lost = |loaded: &Result<Option<_>, RemoteError>| match loaded {
+            Ok(found) => found.is_none() && is_needed,
+            Err(error) => matches!(error, RemoteError::Damaged { .. }),
+        };
+        let mut loaded = remote.load().await;
+        let clock = self.logs.host.clock();
+        let deadline = clock.now() + REPLACE_WAIT;
+        while is_lost(&loaded) && clock.now() < deadline {
+            remote.suspect(RemoteLog::MANIFEST);
+            clock.sleep(POLL_INTERVAL).await;
+            self.pause(0).await?;
+            loaded = remote.load().await;
+            if let Ok(Some((manifest, _))) = &loaded {
+                let detail = "the manifest in the bucket was damaged or missing".to_owned();
+                let offsets = manifest.start()..manifest.end();
+                self.report.findings.push(Finding {
+                    offsets,
+                    state: REPAIRED,
+                    object: String::new(),
+                    detail,
+                });
+            }
+        }
+        Ok(loaded?.map(|(manifest, _)| manifest))
     }
 
     /// The gaps of the local log among these offsets for which the bucket has every record.

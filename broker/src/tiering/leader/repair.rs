@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::ids::Offset;
-use tiered::{Broken, FlawKind, LocalView, Manifest, RemoteSegment, missing_in};
+use tiered::{Broken, FlawKind, LocalView, Manifest, RemoteLog, RemoteSegment, missing_in};
 
 use super::{COMMIT_BYTES, COMMIT_SEGMENTS_MAX, Claim};
 use crate::tiering::round::{Next, Round, RoundError};
@@ -99,6 +99,9 @@ impl Claim {
     /// Replaces the segments with a flaw if a replica has their records, and reports the others.
     pub(super) async fn repair(&mut self, round: &Round<'_>) -> Result<Next, RoundError> {
         self.lost.extend(round.remote.take_suspects());
+        if self.lost.remove(RemoteLog::MANIFEST) && !self.writer.is_current().await? {
+            return Ok(Next::Soon);
+        }
         if self.lost.is_empty() {
             return Ok(Next::Regular);
         }

@@ -133,6 +133,9 @@ impl RemoteLog {
         self.findings.lock().expect("no code that holds this lock panics")
     }
 
+    /// Stands for the manifest among the suspects.
+    pub const MANIFEST: &str = "manifest";
+
     /// Records that a segment may be damaged.
     pub fn suspect(&self, segment_name: &str) {
         let suspects = &mut self.findings().suspects;

@@ -181,7 +181,13 @@ fn report_failures(partition: &PartitionState, replicas: &[(Replica<'_>, Verifie
     let has = |state: &str| {
         replicas.iter().flat_map(|(_, verified)| &verified.damage).any(|range| range.state.as_str() == state)
     };
-    if has(DAMAGED) {
+    // Without a manifest, there is no file whose records could be discarded.
+    let mut ranges = replicas.iter().flat_map(|(_, verified)| &verified.damage);
+    if let Some(lost) =
+        ranges.find(|range| is_damaged(range) && range.file.is_empty() && !range.detail.is_empty())
+    {
+        output.failure(format!("partition {partition} has damaged records: {}", lost.detail));
+    } else if has(DAMAGED) {
         output.failure(format!(
             "partition {partition} has damaged records that are not repaired yet; if no intact copy exists, give them \
              up with `weir partition discard-damaged {}:{}`",
