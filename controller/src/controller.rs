@@ -162,7 +162,7 @@ impl Controller {
 
     async fn open(host: &Host, config: ControllerConfig) -> Result<Controller, StartError> {
         let voters = checked_voters(&config)?;
-        let (opened, store) = open_or_replace_store(host, &config).await?;
+        let ((opened, store), rejoins) = open_or_replace_store(host, &config).await?;
         let Opened { cluster_id, directory_id, first_voters, first_records, kv, locks } = opened;
         // Closing the store must close the database.
         drop(kv);
@@ -193,6 +193,7 @@ impl Controller {
             listener_name: config.listeners[0].name.clone(),
             advertised_address,
             auto_join: config.joining.auto_join,
+            rejoins: AtomicBool::new(rejoins),
             addresses,
             changing: AtomicBool::new(false),
             tend_now: Notify::new(),
@@ -461,23 +462,24 @@ fn initial_voters(
     }
 }
 
+/// Also returns whether this controller has lost its place as a voter with its store.
 async fn open_or_replace_store(
     host: &Host,
     config: &ControllerConfig,
-) -> Result<(Opened, LogStore), StartError> {
+) -> Result<((Opened, LogStore), bool), StartError> {
     use format::Error::{StoreDamaged, StoreMissing};
     let wanted = wanted_directory(host, config);
     match open_store(host, &wanted).await {
         Err(error @ StartError::Directory(StoreDamaged { .. } | StoreMissing(_)))
-            if config.voters.len() > 1 =>
+            if !wanted.is_sole_voter =>
         {
             let publisher = Arc::new(Publisher::default());
             let link = own_link(&mut node_security(host, config, &publisher, &[]), config)?;
             let access = PeerAccess::new(host, link, &publisher.activity, &config.properties);
-            crate::lost_store::replace(&access, config, wanted.clone(), error).await?;
-            open_store(host, &wanted).await
+            let was_voter = crate::lost_store::replace(&access, config, wanted.clone(), error).await?;
+            Ok((open_store(host, &wanted).await?, was_voter))
         }
-        opened => opened,
+        opened => Ok((opened?, false)),
     }
 }
 

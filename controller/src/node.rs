@@ -44,6 +44,8 @@ pub struct Node {
     pub advertised_address: String,
     /// `controller.quorum.auto.join.enable`
     pub auto_join: bool,
+    /// The controller has replaced a damaged store, and is not a voter again yet.
+    pub rejoins: AtomicBool,
     pub addresses: Arc<Addresses>,
     /// A voter change is in progress.
     pub changing: AtomicBool,

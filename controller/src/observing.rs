@@ -10,6 +10,7 @@
 //! other after all their addresses have changed.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use host::Instant;
@@ -103,7 +104,7 @@ pub(crate) async fn request_to_observe(node: &Node, metrics: &Metrics) -> Result
     refusal.map_or(Ok(()), Err)
 }
 
-/// Reports a voter's new address, or asks to become a voter if auto-join is enabled. Returns whether it sent a request.
+/// Reports a voter's new address, or asks to become a voter if it should be one. Returns whether it sent a request.
 pub(crate) async fn announce_self(node: &Node, metrics: &Metrics) -> bool {
     let membership = metrics.membership_config.membership();
     let Some(leader) = metrics.current_leader.and_then(|id| membership.get_node(&id).cloned()) else {
@@ -115,13 +116,14 @@ pub(crate) async fn announce_self(node: &Node, metrics: &Metrics) -> bool {
     }
     let voters: BTreeSet<RaftId> = membership.voter_ids().collect();
     let requested = if voters.contains(&node.id) {
+        node.rejoins.store(false, Ordering::Relaxed);
         let has_moved =
             membership.get_node(&node.id).is_some_and(|own| own.address != node.advertised_address);
         if !has_moved {
             return false;
         }
         joining::update_voter(node, &leader.address).await
-    } else if node.auto_join {
+    } else if node.auto_join || node.rejoins.load(Ordering::Relaxed) {
         // A voter with this node id has a different directory id and is gone, so remove it first.
         match voters.iter().find(|voter| voter.node == node.id.node) {
             Some(former) => joining::remove_voter(node, &leader.address, *former).await,

@@ -69,7 +69,7 @@ impl Ledger {
 }
 
 const ADD_LIMIT: Duration = Duration::from_secs(10);
-const DIR: &str = "/data/meta";
+pub(super) const DIR: &str = "/data/meta";
 
 struct Slot {
     node: Node,

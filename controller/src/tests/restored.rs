@@ -154,3 +154,24 @@ fn sim_a_quorum_whose_nodes_all_moved_reconnects_through_the_bootstrap_servers()
         }
     }
 }
+
+#[test]
+fn sim_a_member_of_a_dynamic_quorum_replaces_its_lost_store_and_keeps_its_role() {
+    for seed in seeds(8) {
+        let world = World::new(seed);
+        let cluster = Cluster::dynamic(&world, 4, 3, false);
+        cluster.start_all(&world);
+        cluster.create_topics(&world, 3);
+        let (damaged, other) = ((seed % 4) as usize, ((seed % 4 + 1) % 3) as usize);
+        world.run_for(Duration::from_secs(5));
+        let former = cluster.id(damaged);
+        let store = crate::format::store_dir(Path::new(super::cluster::DIR));
+        between_lives(&world, &cluster, damaged, move |fs| fs.remove_dir_all(&store).unwrap());
+        assert_ne!(cluster.id(damaged), former, "seed {seed}");
+        world.run_for(Duration::from_secs(20));
+        cluster.wait_voters(&world, other, &[0, 1, 2].map(|n| cluster.id(n)));
+        cluster.check_all_acknowledged(&world);
+        cluster.crash(other, CrashKind::Power);
+        cluster.create_topics(&world, 2);
+    }
+}
