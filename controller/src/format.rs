@@ -26,6 +26,7 @@ use metadata::Record;
 use protocol::ids::METADATA_TOPIC;
 use protocol::properties;
 use protocol::{ClusterId, Uuid};
+use storage::MetaProperties;
 
 use crate::kv::{self, Kv, KvKind};
 use crate::raft::batches;
@@ -120,7 +121,7 @@ pub fn log_dir(metadata_dir: &Path) -> PathBuf {
 }
 
 /// Raft's log, vote and snapshots.
-pub(crate) fn store_dir(metadata_dir: &Path) -> PathBuf {
+pub fn store_dir(metadata_dir: &Path) -> PathBuf {
     log_dir(metadata_dir).join("weir")
 }
 
@@ -151,11 +152,16 @@ pub fn open(fs: &Fs, wanted: &Wanted) -> Result<Opened, Error> {
             return Err(Error::KafkaLog(dir));
         }
     }
+    MetaProperties::repair(fs, &wanted.metadata_dir, wanted.node_id);
+    if is_made {
+        MetaProperties::restore(fs, &wanted.metadata_dir, wanted.node_id);
+    }
     let (cluster_id, directory_id) = identity(fs, wanted, is_made)?;
     if !is_made && fs.exists(&wanted.metadata_dir.join(STARTED)) {
         return Err(Error::StoreMissing(store));
     }
     fs.adjust_ballast(&wanted.metadata_dir);
+    MetaProperties::keep_copy(fs, &wanted.metadata_dir);
     let kv = kv::open(fs, &store, wanted.kv).map_err(|source| match source.kind() {
         io::ErrorKind::InvalidData => Error::StoreDamaged { path: store.clone(), source },
         _ => Error::Io { path: store.clone(), source },
@@ -355,6 +361,16 @@ mod tests {
                 fs.atomic_write(&first_voters, damaged).expect("written");
                 drop(open(fs, wanted).expect("the quorum is founded"));
             }
+            let meta = wanted.metadata_dir.join("meta.properties");
+            let intact = fs.read_to_end(&meta).expect("it is there");
+            for damaged in [Some(&intact[..20]), None] {
+                damaged
+                    .map_or_else(|| fs.remove_file(&meta), |cut| fs.atomic_write(&meta, cut))
+                    .expect("damaged");
+                drop(open(fs, wanted).expect("the copy repairs it"));
+                assert_eq!(fs.read_to_end(&meta).expect("it is there"), intact);
+            }
+            fs.atomic_write(&wanted.metadata_dir.join(".meta.properties.copy"), &intact).expect("written");
             for damaged in [&b""[..], b"version=1\ncluster.id=", &[0xff; 40]] {
                 fs.atomic_write(&wanted.metadata_dir.join("meta.properties"), damaged).expect("written");
                 let refused = open(fs, wanted).map(drop).expect_err("its identity is unknown").to_string();

@@ -176,6 +176,15 @@ pub async fn directories(
     let (cluster_id, node_id) = (cluster_id.to_string(), plan.node_id());
     let mut new = Vec::new();
     for dir in plan.directories() {
+        // Containers format at each start.
+        let path = dir.clone();
+        let repair = move |fs: &Fs| {
+            MetaProperties::repair(fs, &path, node_id);
+            if fs.exists(&controller::format::store_dir(&path)) {
+                MetaProperties::restore(fs, &path, node_id);
+            }
+        };
+        host.disk(&dir).run_slow(repair).await.map_err(|e| e.to_string())?;
         let Some(found) = read(host, &dir).await? else {
             new.push(dir);
             continue;

@@ -1,6 +1,7 @@
 //! The log dirs of a broker: their owner, contents and failure state.
 //!
 //!     <log dir>/meta.properties                      version, cluster.id, node.id, directory.id
+//!              /.meta.properties.copy                its copy with a checksum
 //!              /.lock                                held while the broker runs
 //!              /.kafka_cleanshutdown                 written by a clean shutdown, removed at the next start
 //!              /dynamic-settings                     dynamic configs (the broker's `overridden_settings`)
@@ -186,6 +187,7 @@ impl LogDir {
             fs.sync_dir(path.parent().unwrap_or(Path::new("."))).map_err(io)?;
         }
         let lock = lock(fs, path)?;
+        MetaProperties::repair(fs, path, node_id);
         let meta = match MetaProperties::read(fs, path)? {
             Some(meta) => meta,
             None => {
@@ -200,6 +202,7 @@ impl LogDir {
         };
         meta.check(path, cluster_id, node_id)?;
         fs.adjust_ballast(path);
+        MetaProperties::keep_copy(fs, path);
         let was_closed = CleanShutdown::exists(fs, path);
         let clean = CleanShutdown::take(fs, path).map_err(io)?;
         let checkpoints = Checkpoints {

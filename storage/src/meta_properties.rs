@@ -1,5 +1,7 @@
 //! The file `meta.properties`, which names the cluster and the node that own a log dir.
 
+mod copy;
+
 use std::io;
 use std::path::Path;
 
@@ -30,8 +32,13 @@ impl MetaProperties {
         }
         let bytes =
             fs.read_to_end(&path).map_err(|source| LogDirError::Io { dir: dir.to_owned(), source })?;
+        MetaProperties::parse(dir, &bytes).map(Some)
+    }
+
+    fn parse(dir: &Path, bytes: &[u8]) -> Result<MetaProperties, LogDirError> {
+        let path = dir.join(META);
         // Treat a file that is not text as empty.
-        let read = properties::read(&bytes).unwrap_or_default();
+        let read = properties::read(bytes).unwrap_or_default();
         let find = |name: &str| {
             let found = read.iter().rfind(|property| property.name == name);
             found.map(|property| property.value.trim())
@@ -42,11 +49,11 @@ impl MetaProperties {
         if !["1", "2"].contains(&version) {
             return Err(LogDirError::Version { file: path.clone(), found: version.to_owned() });
         }
-        Ok(Some(MetaProperties {
+        Ok(MetaProperties {
             cluster_id: value("cluster.id")?.to_owned(),
             node_id: value("node.id")?.parse().map_err(|_| damaged("node.id"))?,
             directory_id: value("directory.id")?.parse().map_err(|_| damaged("directory.id"))?,
-        }))
+        })
     }
 
     /// Checks that the directory belongs to this node and cluster.
@@ -77,6 +84,8 @@ impl MetaProperties {
         let MetaProperties { cluster_id, node_id, directory_id } = self;
         let cluster_id = properties::line("cluster.id", cluster_id);
         let text = format!("version={version}\n{cluster_id}node.id={node_id}\ndirectory.id={directory_id}\n");
-        fs.atomic_write(&dir.join(META), text.as_bytes())
+        fs.atomic_write(&dir.join(META), text.as_bytes())?;
+        MetaProperties::keep_copy(fs, dir);
+        Ok(())
     }
 }

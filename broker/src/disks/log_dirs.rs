@@ -103,7 +103,12 @@ impl LogDirs {
     ) -> Result<LogDirs, Error> {
         let cluster_id = match cluster_id {
             Some(id) => id.to_string(),
-            None => expected_cluster_id(host, paths).await?,
+            None => match expected_cluster_id(host, paths, node_id, MetaProperties::repair).await {
+                Err(Error::NotFormatted(_)) => {
+                    expected_cluster_id(host, paths, node_id, MetaProperties::restore).await?
+                }
+                found => found?,
+            },
         };
         let (mut dirs, mut unusable) = (Vec::new(), Vec::new());
         let (mut logs, mut copies, mut first_error) = (Vec::new(), Vec::new(), None);
@@ -437,11 +442,20 @@ async fn open(
 
 /// The cluster id in the first formatted dir. An unreadable dir is skipped. Its error is reported when it is opened, or
 /// here if no other dir has an id.
-async fn expected_cluster_id(host: &Host, paths: &[PathBuf]) -> Result<String, Error> {
+async fn expected_cluster_id(
+    host: &Host,
+    paths: &[PathBuf],
+    node_id: i32,
+    prepare: fn(&host::Fs, &Path, i32),
+) -> Result<String, Error> {
     let mut first_error = None;
     for path in paths {
         let dir = path.clone();
-        match host.disk(path).run_slow(move |fs| MetaProperties::read(fs, &dir)).await? {
+        let read = move |fs: &host::Fs| {
+            prepare(fs, &dir, node_id);
+            MetaProperties::read(fs, &dir)
+        };
+        match host.disk(path).run_slow(read).await? {
             Ok(Some(meta)) => return Ok(meta.cluster_id),
             Ok(None) => {}
             Err(error) => {

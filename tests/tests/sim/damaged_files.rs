@@ -194,7 +194,7 @@ impl Run {
         self.check().await
     }
 
-    /// Damage to its identity stops a node with an error, and needs an operator.
+    /// A changed bit can make a directory look like one of the next release. Only that needs an operator.
     async fn follow_the_manual(
         &self,
         victim: Victim,
@@ -202,7 +202,7 @@ impl Run {
         (node, error): (i32, &str),
     ) -> Result<(), String> {
         let is_controller = CONTROLLERS.contains(&node);
-        if victim != Victim::Node(node) || !harm.path.ends_with("meta.properties") {
+        if victim != Victim::Node(node) || !error.contains("meta.properties has version 3,") {
             return Err(format!("node {node} has failed: {error}"));
         }
         self.cluster.crash(node, CrashKind::Process);

@@ -31,6 +31,7 @@ const OTHER_FILES: &[(&str, usize, &str)] = &[
     ("storage/src/log/truncate.rs", 2, "its mark, and producer snapshots"),
     ("storage/src/log/unflushed.rs", 1, "its own files"),
     ("storage/src/log_dirs/strays.rs", 1, "a mark"),
+    ("storage/src/meta_properties/copy.rs", 1, "its own file"),
     ("storage/src/move_mark.rs", 1, "its own file"),
     ("storage/src/partition_metadata.rs", 3, "its own files"),
     ("storage/src/producer_snapshot.rs", 1, "its own file"),
