@@ -297,13 +297,6 @@ impl WriteHalf {
         }
     }
 
-    /// From now on, other work goes first while large file regions are sent. It has no effect with TLS in this process.
-    pub fn send_in_background(&mut self) {
-        if let WriteKind::Real(write) = &mut self.0 {
-            write.is_background = true;
-        }
-    }
-
     /// Signals the end of the stream to the peer.
     pub async fn shutdown(&mut self) -> io::Result<()> {
         match &mut self.0 {

@@ -173,9 +173,6 @@ impl Fetch {
         if is_new && cx.allowed(Operation::ClusterAction, Resource::CLUSTER) {
             cx.mark_as_follower();
         }
-        if cx.client_id.as_deref() == Some(security::DELIVERY_CLIENT_ID) {
-            cx.mark_as_background();
-        }
         let requested = session_request(&image, &cx, follower, request);
         let has_invalid_bytes_max = requested.terms.has_invalid_bytes_max;
         let (session, mut requested) = broker.fetch_sessions.begin(requested, |id| name_of(&image, id))?;

@@ -18,7 +18,7 @@
 mod flush;
 mod inline_policy;
 mod lane;
-pub(super) mod low_priority;
+mod low_priority;
 mod side_by_side;
 #[cfg(test)]
 mod tests;

@@ -189,8 +189,7 @@ fn plain(tcp: TcpStream, peer: SocketAddr, buffers: &Arc<Buffers>) -> io::Result
     let socket = Arc::new(tcp);
     let read = RealRead::Plain(Arc::clone(&socket));
     let buffers = Arc::clone(buffers);
-    let write =
-        RealWrite { kind: RealWriteKind::Plain, socket, buffers, ends_stream: true, is_background: false };
+    let write = RealWrite { kind: RealWriteKind::Plain, socket, buffers, ends_stream: true };
     Ok(Stream {
         read: ReadHalf(ReadKind::Real(read)),
         write: WriteHalf(WriteKind::Real(write)),
@@ -282,7 +281,6 @@ pub(crate) struct RealWrite {
     buffers: Arc<Buffers>,
     /// False once a TLS stream has taken the socket over.
     ends_stream: bool,
-    pub(crate) is_background: bool,
 }
 
 #[derive(Debug)]
@@ -348,9 +346,6 @@ impl RealWrite {
             match front {
                 chunk if chunk.is_empty() => drop(chunks.pop_front()),
                 Chunk::Bytes(_) => write_bytes(&self.socket, chunks).await?,
-                Chunk::File(region) if self.is_background => {
-                    Box::pin(region::background::send(&self.socket, region)).await?;
-                }
                 Chunk::File(region) => Box::pin(region::send(&self.socket, region)).await?,
             }
         }

@@ -58,7 +58,6 @@ pub struct Peer {
     pub(crate) software: OnceLock<ClientSoftware>,
     pub(crate) is_follower: AtomicBool,
     pub(crate) is_broker: AtomicBool,
-    pub(crate) is_background: AtomicBool,
     pub(crate) represented: OnceLock<Box<Represented>>,
     /// The quota accounts that earlier requests used. The crate that implements quotas defines the type.
     pub quota_accounts: OnceLock<Box<dyn Any + Send + Sync>>,
@@ -208,11 +207,6 @@ impl Context {
     /// Marks this as a follower's connection, for observers.
     pub fn mark_as_follower(&self) {
         self.shared.peer.is_follower.store(true, Ordering::Relaxed);
-    }
-
-    /// Lets other work go first while records are sent on this connection.
-    pub fn mark_as_background(&self) {
-        self.shared.peer.is_background.store(true, Ordering::Relaxed);
     }
 
     /// Records that the peer has proved that it is a registered broker.

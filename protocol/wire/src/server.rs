@@ -251,7 +251,6 @@ impl Inner {
             address,
             software: std::sync::OnceLock::new(),
             is_follower: AtomicBool::new(false),
-            is_background: AtomicBool::new(false),
             is_broker: AtomicBool::new(false),
             represented: std::sync::OnceLock::new(),
             quota_accounts: std::sync::OnceLock::new(),

@@ -56,10 +56,6 @@ impl Background {
     }
 }
 
-pub(crate) fn lower_this_thread() {
-    take(Priority::Low);
-}
-
 fn is_starved(took: Duration, used: Duration) -> bool {
     took > STARVED_FROM + used * STARVED_AT
 }

@@ -10,7 +10,6 @@
 //! thread reads cold pages ahead. If a region ends early because its file was truncated, the connection is closed with
 //! an error, since the region's length has already been sent.
 
-pub(super) mod background;
 #[cfg(test)]
 mod tests;
 

@@ -81,13 +81,7 @@ impl Below {
         kind: RealWriteKind,
         peer_certificates: Vec<CertificateDer<'static>>,
     ) -> Stream {
-        let write = RealWrite {
-            kind,
-            socket: self.socket,
-            buffers: self.buffers,
-            ends_stream: true,
-            is_background: false,
-        };
+        let write = RealWrite { kind, socket: self.socket, buffers: self.buffers, ends_stream: true };
         Stream {
             read: ReadHalf(ReadKind::Real(read)),
             write: WriteHalf(WriteKind::Real(write)),

@@ -227,9 +227,6 @@ async fn write_responses(shared: &Shared, mut write: WriteHalf, queue: &Response
 }
 
 async fn write_batch(shared: &Shared, write: &mut WriteHalf, batch: &mut Batch) -> io::Result<()> {
-    if shared.peer.is_background.load(Ordering::Relaxed) {
-        write.send_in_background();
-    }
     while let Some((mut piece, bytes)) = batch.next_piece() {
         write.write_chunks(&mut piece).await?;
         shared.touch();

@@ -243,7 +243,7 @@ fn buffers_are_reused_and_their_number_is_limited() {
 }
 
 #[test]
-fn a_region_in_the_background_arrives_whole_and_a_short_file_is_an_error() {
+fn a_region_arrives_whole_through_a_small_buffer_and_a_short_file_is_an_error() {
     let on_disk = OnDisk::new();
     for (length, error) in [(LENGTH - 3, None), (2 * LENGTH, Some(io::ErrorKind::UnexpectedEof))] {
         runtime().block_on(async {
@@ -252,14 +252,10 @@ fn a_region_in_the_background_arrives_whole_and_a_short_file_is_an_error() {
             rustix::net::sockopt::set_socket_send_buffer_size(&near, 100_000).unwrap();
             let (mut far, _) = listener.accept().await.unwrap();
             let (mut region, mut got) = (on_disk.region(3, length), Vec::new());
-            let send = async move { background::send(&near, &mut region).await };
+            let send = async move { send(&near, &mut region).await };
             let (sent, received) = tokio::join!(send, far.read_to_end(&mut got));
             assert_eq!((sent.err().map(|error| error.kind()), received.unwrap() as u64), (error, LENGTH - 3));
             assert!(got == content(3, LENGTH));
         });
     }
-    let threads = std::fs::read_dir("/proc/self/task").unwrap();
-    let mut names =
-        threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("comm")).ok());
-    assert!(names.any(|name| name == "weir-send\n"));
 }
