@@ -191,7 +191,7 @@ bench-console: build test-deps ## measure the console's page times on a large cl
 	tests/console/run.sh node tests/console/bench.js cost
 
 ##@ Regenerate files in the repository
-.PHONY: settings differential screenshot hot-functions released
+.PHONY: settings differential screenshot released
 
 settings: deps ## regenerate the reference of settings and commands, and the list of settings without effect
 	WEIR_WRITE=1 cargo test --release --locked --workspace --test settings --test command_reference
@@ -201,9 +201,6 @@ differential: build test-deps ## record the responses of Kafka 4.4.0 to the requ
 
 screenshot: build ## create the picture of the console in the README
 	tests/console/run.sh node tests/console/screenshot.js docs/guides/console.png
-
-hot-functions: build test-deps ## list the functions that the linker puts together; run it after a large change of the request path
-	cargo test --release --locked --workspace --test costs write_the_hot_functions -- --ignored
 
 released: build ## save this release's data directories for upgrade tests as RELEASE=name; run it after a format change
 	RELEASED=$(RELEASE) cargo test --release --locked --workspace --test release upgrades::directories_of

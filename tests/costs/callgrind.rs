@@ -8,13 +8,13 @@ use crate::wrap_binary;
 
 pub const STEPS: usize = 500;
 
-/// Starts a cluster under callgrind, with more options for it.
-pub fn start(nodes: u32, options: &str) -> Vec<Node> {
+/// Starts a cluster under callgrind.
+pub fn start(nodes: u32) -> Vec<Node> {
     let mut nodes = Node::unstarted(nodes, &[CLUSTER_ID]);
     for node in &mut nodes {
         let (binary, dir) = (node.binary.display(), node.dir.path().display());
         let command = format!(
-            "valgrind --tool=callgrind --instr-atstart=no --compress-strings=no --compress-pos=no {options} \
+            "valgrind --tool=callgrind --instr-atstart=no --compress-strings=no --compress-pos=no \
              --vgdb-prefix='{dir}/vgdb' --callgrind-out-file='{dir}/profile' '{binary}'"
         );
         wrap_binary(node, &command);
@@ -59,22 +59,19 @@ impl Profile {
         sum as f64 / STEPS as f64
     }
 
-    pub fn calls(&self) -> impl Iterator<Item = Calls<'_>> {
+    fn calls(&self) -> impl Iterator<Item = Calls<'_>> {
         let mut lines = self.0.lines();
         std::iter::from_fn(move || {
             let function = lines.find_map(|line| line.strip_prefix("cfn="))?;
-            let count = lines.next()?.strip_prefix("calls=").unwrap().split(' ').next()?.parse().unwrap();
-            Some(Calls { function, count, instructions: lines.next()?.split(' ').nth(1)?.parse().unwrap() })
+            Some(Calls { function, instructions: lines.nth(1)?.split(' ').nth(1)?.parse().unwrap() })
         })
     }
 }
 
 /// The calls of a function from one place.
-pub struct Calls<'a> {
-    pub function: &'a str,
-    #[cfg_attr(not(target_arch = "x86_64"), allow(dead_code))]
-    pub count: usize,
-    pub instructions: u64,
+struct Calls<'a> {
+    function: &'a str,
+    instructions: u64,
 }
 
 fn take_dump(node: &Node) -> String {

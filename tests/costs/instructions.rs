@@ -29,7 +29,7 @@ fn instructions_stay_within_their_limits() {
     for (work, limit, parts) in LIMITS.into_iter().filter(|(_, _, parts)| is_full() || !parts.is_empty()) {
         if nodes.len() != work.replicas() as usize {
             nodes.clear();
-            nodes = callgrind::start(work.replicas().cast_unsigned(), "");
+            nodes = callgrind::start(work.replicas().cast_unsigned());
         }
         let mut step = work.prepare(Address(nodes[0].port, None), &[]);
         // Background tasks, pauses of inline disk jobs and the log's notes of the time only ever add instructions.

@@ -4,9 +4,6 @@ use std::io::Write;
 
 use clap::Parser;
 
-// Makes cargo link the program again when the list changes. See link.sh.
-const _: &str = include_str!("../hot-functions.txt");
-
 fn main() {
     let failure = match tools::cli::Cli::try_parse() {
         Ok(cli) => tools::run(cli).err(),
