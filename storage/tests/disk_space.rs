@@ -3,7 +3,7 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use host::{Fs, OpenMode};
 use protocol::Uuid;
@@ -14,8 +14,7 @@ use storage::{LeaderBatch, Log, LogConfig, LogFiles, Origin};
 const MIB: u64 = 1 << 20;
 /// The overhead of a file: the rest of its last block, and blocks that list its extents.
 const OVERHEAD_BYTES: u64 = 64 << 10;
-/// A longer allocation pauses the next ones.
-const SLOW_ALLOCATION: Duration = Duration::from_millis(5);
+const NOT_ALLOCATED: &str = "no space was allocated ahead";
 
 /// The length of a file, and the disk space beyond it.
 fn measure(path: &Path) -> (u64, u64) {
@@ -39,28 +38,43 @@ fn check(fs: &Fs, dir: &Path) {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.append(0, None, Some(&vec![b'x'; 1_000_000]), &[]);
     let (batch, origin, timestamp_type) = (builder.finish(), Origin::Producer, TimestampType::CreateTime);
-    let (probe, began) = (dir.join("probe"), Instant::now());
+    let probe = dir.join("probe");
     fs.open(&probe, OpenMode::Create).unwrap().allocate(0, MIB);
-    let mut may_be_paused = began.elapsed() > SLOW_ALLOCATION;
     // Other file systems than ext4 manage the space themselves.
     let allocates = measure(&probe).1 >= MIB;
     for count in 1..=80 {
         let next =
             LeaderBatch { batch: batch.clone(), origin, epoch: LeaderEpoch(0), timestamp_type, now_ms: 0 };
-        let began = Instant::now();
         log.append(fs, next, &config).unwrap();
-        let is_slow = began.elapsed() > SLOW_ALLOCATION;
         let (length, beyond) = measure(&dir.join("00000000000000000000.log"));
         assert_eq!(length, count * batch.size_bytes() as u64);
-        let (is_large, least) = (length >= 64 * MIB, if may_be_paused { 0 } else { OVERHEAD_BYTES });
-        let expected = if is_large { least..length / 32 + OVERHEAD_BYTES } else { 0..OVERHEAD_BYTES };
-        may_be_paused |= is_large && is_slow;
-        assert!(!allocates || expected.contains(&beyond), "{beyond} bytes beyond {length}");
+        let is_large = length >= 64 * MIB;
+        let most = OVERHEAD_BYTES + if is_large { length / 32 } else { 0 };
+        assert!(!allocates || beyond < most, "{beyond} bytes beyond {length}");
+        assert!(!allocates || !is_large || beyond >= OVERHEAD_BYTES, "{NOT_ALLOCATED} of {length} bytes");
     }
 }
 
+/// One slow allocation on a busy disk pauses all others of the process, so each attempt needs a process of its own.
 #[test]
 fn only_a_large_segment_allocates_space_ahead_and_only_a_fraction() {
+    for _ in 0..20 {
+        let attempt = Command::new(std::env::current_exe().unwrap())
+            .args(["--ignored", "--nocapture"])
+            .output()
+            .unwrap();
+        if attempt.status.success() {
+            return assert!(String::from_utf8_lossy(&attempt.stdout).contains(" 1 passed"));
+        }
+        let errors = String::from_utf8_lossy(&attempt.stderr);
+        assert!(errors.contains(NOT_ALLOCATED), "{errors}");
+    }
+    panic!("{NOT_ALLOCATED} in any attempt");
+}
+
+#[test]
+#[ignore = "the test above runs it"]
+fn attempt() {
     let temporary = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let (_entered, dir) = (runtime.enter(), temporary.path().join("orders-0"));
