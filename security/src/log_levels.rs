@@ -10,25 +10,6 @@ use protocol::ErrorCode;
 use tracing::level_filters::LevelFilter;
 
 const ROOT: &str = "root";
-const CRATES: [&str; 17] = [
-    "admin",
-    "aws",
-    "broker",
-    "cloud",
-    "console",
-    "controller",
-    "coordinator",
-    "host",
-    "metadata",
-    "object_store",
-    "openraft",
-    "registry",
-    "security",
-    "storage",
-    "tiered",
-    "tools",
-    "wire",
-];
 const LEVELS: [&str; 7] = ["OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 const LOGGERS_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 200;
@@ -42,14 +23,19 @@ type Levels = BTreeMap<String, String>;
 pub struct LogLevels {
     /// The filter of the start, such as `info,openraft=error`.
     initial: String,
+    crates: Vec<&'static str>,
     changed: Mutex<Levels>,
     apply: Apply,
 }
 
 impl LogLevels {
     /// Makes the levels of this process changeable. `apply` replaces the filter of the log.
-    pub fn install(initial: &str, apply: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static) {
-        OF_PROCESS.get_or_init(|| LogLevels::new(initial, Box::new(apply)));
+    pub fn install(
+        initial: &str,
+        crates: Vec<&'static str>,
+        apply: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static,
+    ) {
+        OF_PROCESS.get_or_init(|| LogLevels::new(initial, crates, Box::new(apply)));
     }
 
     /// The loggers of this process with their levels.
@@ -62,8 +48,8 @@ impl LogLevels {
         OF_PROCESS.get()
     }
 
-    fn new(initial: &str, apply: Apply) -> LogLevels {
-        LogLevels { initial: initial.to_owned(), changed: Mutex::default(), apply }
+    fn new(initial: &str, crates: Vec<&'static str>, apply: Apply) -> LogLevels {
+        LogLevels { initial: initial.to_owned(), crates, changed: Mutex::default(), apply }
     }
 
     fn lock(&self) -> MutexGuard<'_, Levels> {
@@ -85,7 +71,7 @@ impl LogLevels {
         let initial = self.directives().map(|(_, logger, level)| (logger.to_owned(), level.to_uppercase()));
         let mut levels: Levels = initial.chain(self.lock().clone()).collect();
         let of_root = levels.entry(ROOT.to_owned()).or_insert_with(|| "OFF".to_owned()).clone();
-        for name in CRATES {
+        for &name in &self.crates {
             levels.entry(name.to_owned()).or_insert_with(|| of_root.clone());
         }
         levels
@@ -100,10 +86,11 @@ impl LogLevels {
         let mut current = self.lock();
         let mut changed = current.clone();
         for &(logger, level) in changes {
-            if !is_logger(logger) && !self.directives().any(|(_, initial, _)| initial == logger) {
+            if !is_logger(logger, &self.crates) && !self.directives().any(|(_, initial, _)| initial == logger)
+            {
                 let why = format!(
                     "Logger {logger} does not exist; use root, or one of {} or its modules",
-                    CRATES.join(", ")
+                    self.crates.join(", ")
                 );
                 return Err((ErrorCode::InvalidConfig, why));
             }
@@ -147,13 +134,13 @@ impl LogLevels {
     }
 }
 
-fn is_logger(name: &str) -> bool {
+fn is_logger(name: &str, crates: &[&str]) -> bool {
     let is_module =
         |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
     let mut parts = name.split("::");
     name == ROOT
         || name.len() <= NAME_BYTES_MAX
-            && parts.next().is_some_and(|it| CRATES.contains(&it))
+            && parts.next().is_some_and(|it| crates.contains(&it))
             && parts.all(is_module)
 }
 
@@ -177,7 +164,7 @@ mod tests {
             filter.clone_into(&mut of_log.lock().expect("locked"));
             Ok(())
         };
-        let levels = LogLevels::new("info,openraft=error", Box::new(apply));
+        let levels = LogLevels::new("info,openraft=error", vec!["broker", "wire"], Box::new(apply));
         let filter = || applied.lock().expect("locked").clone();
         levels.change(&[(ROOT, Some("DEBUG")), ("broker::tiering", Some("FATAL"))], false).expect("valid");
         assert_eq!(filter(), "openraft=error,broker::tiering=error,debug");

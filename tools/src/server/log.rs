@@ -41,8 +41,19 @@ pub(crate) fn log_to_stderr() {
     let (subscriber, set_filter) = subscriber(initial, is_json(), has_colours, std::io::stderr);
     // A second server in one process keeps the first one's log.
     if subscriber.try_init().is_ok() {
-        LogLevels::install(initial, set_filter);
+        LogLevels::install(initial, loggers(), set_filter);
     }
+}
+
+/// The crates of the workspace, and the libraries that log.
+fn loggers() -> Vec<&'static str> {
+    let dependencies =
+        include_str!("../../../Cargo.toml").lines().take_while(|line| !line.starts_with("[patch"));
+    let own = dependencies.filter_map(|line| line.split_once(" = { path = "));
+    let libraries = DEFAULT_FILTER.split(',').filter_map(|directive| directive.split_once('='));
+    let mut names: Vec<_> = own.chain(libraries).map(|(name, _)| name).collect();
+    names.sort_unstable();
+    names
 }
 
 type SetFilter = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
@@ -121,6 +132,16 @@ mod tests {
             tracing::debug!(target: "cleaner", "second");
         });
         std::fs::read_to_string(file.path()).unwrap().lines().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn each_crate_and_each_released_logger_is_a_logger() {
+        let released = "admin aws broker cloud console controller coordinator host metadata object_store openraft \
+                        registry security storage tiered tools wire";
+        for name in released.split(' ').chain(["client", "delivery", "iceberg"]) {
+            assert!(loggers().contains(&name), "{name}");
+        }
+        assert!(!loggers().contains(&"base2histogram"));
     }
 
     #[test]
