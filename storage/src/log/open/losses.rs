@@ -19,7 +19,7 @@ use crate::log::landmarks::{Landmark, Landmarks};
 use crate::log::placeholders;
 use crate::segment::{Segment, file_name};
 
-const INDEX_SUFFIXES: [&str; 4] = ["index", "timeindex", "txnindex", "txncrc"];
+pub(super) const INDEX_SUFFIXES: [&str; 4] = ["index", "timeindex", "txnindex", "txncrc"];
 /// A log can start inside a batch. The placeholder of a lost first segment begins this much earlier, so that it can
 /// take that batch.
 const BATCH_OFFSETS_MAX: i64 = 1 << 24;
@@ -123,7 +123,11 @@ impl Listing<'_> {
         // Kafka and earlier releases write no landmarks.
         let compacted_to = if files.is_foreign { i64::MAX } else { files.cleaned_to };
         let compacted_to = compacted_to.max(landmarks.get(Landmark::Compacted));
-        let (lost_bases, mut is_filled) = (self.lost_bases(), false);
+        // A `.deleted` file may be from before the last compaction of a lost segment. `swaps` has removed the indexes
+        // that an interrupted compaction left.
+        let orphans = self.orphans().map(|(offset, _)| offset);
+        let lost_bases = if files.is_foreign { self.lost_bases() } else { orphans.collect() };
+        let mut is_filled = false;
         let is_checked = |end: i64| files.log_start_offset < end && end <= durable_end;
         for segment in segments.iter_mut().filter(|segment| is_checked(segment.end_offset)) {
             if let Some(start) = segment.gap_start(fs)? {

@@ -12,6 +12,7 @@ use std::path::Path;
 
 use host::{Fs, OpenMode};
 
+use super::losses::INDEX_SUFFIXES;
 use crate::cleaner::{CLEANING_DIR, cleaning_dir};
 use crate::deletion::segments;
 use crate::log::clean::{SUFFIXES, SWAP};
@@ -59,6 +60,7 @@ pub(super) fn finish(fs: &Fs, dir: &Path) -> io::Result<Vec<String>> {
                 && offset_of(name).is_some_and(|o| o == base_offset || (base_offset..end).contains(&o))
         };
         segments::remove_replaced(fs, dir, names.iter().filter(is_replaced))?;
+        remove_indexes_of_emptied(fs, dir, base_offset)?;
     }
     for name in fs.list(dir)? {
         if let Some(to) = name.strip_suffix(SWAP) {
@@ -70,6 +72,21 @@ pub(super) fn finish(fs: &Fs, dir: &Path) -> io::Result<Vec<String>> {
         fs.remove_dir_all(&unfinished)?;
     }
     fs.list(dir)
+}
+
+/// Removes the indexes of the deleted sources after the last record of a new segment. They would look like a loss.
+fn remove_indexes_of_emptied(fs: &Fs, dir: &Path, base_offset: i64) -> io::Result<()> {
+    let mut names = fs.list(dir)?;
+    names.retain(|name| offset_of(name) > Some(base_offset));
+    let next = names.iter().filter(|name| name.ends_with(".log")).filter_map(|name| offset_of(name)).min();
+    let is_left = |name: &&String| {
+        name.split_once('.').is_some_and(|(base, suffix)| {
+            INDEX_SUFFIXES.contains(&suffix)
+                && offset_of(name) < next
+                && names.contains(&format!("{base}.log.deleted"))
+        })
+    };
+    segments::remove_replaced(fs, dir, names.iter().filter(is_left))
 }
 
 /// Moves the new segment's indexes if the process died after moving only its `.log` file.

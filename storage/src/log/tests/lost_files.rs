@@ -90,6 +90,21 @@ fn a_segment_that_ends_early_at_a_batch_boundary_is_damage_also_in_a_compacted_l
 }
 
 #[test]
+fn a_deleted_file_explains_a_missing_compacted_segment_only_while_its_replacement_is_unfinished() {
+    for (is_interrupted, lost) in [(false, Some(32..64)), (true, None)] {
+        on_disk(move |fs| {
+            write_log(fs, "a-0");
+            let [first, second] = [0, PER_SEGMENT].map(|number| segment_path("a-0", number));
+            fs.rename(&second, &second.with_extension("log.deleted")).expect("renamed");
+            if is_interrupted {
+                fs.rename(&first, &first.with_extension("log.swap")).expect("renamed");
+            }
+            assert_eq!(damaged(&open_with(fs, &LogFiles { cleaned_to: 96, ..committed("a-0") })), lost);
+        });
+    }
+}
+
+#[test]
 fn a_lost_first_segment_is_repaired_from_a_log_start_inside_a_batch() {
     on_disk(|fs| {
         let mut logs = ["a-0", "b-0"].map(|name| {
