@@ -3,9 +3,9 @@
 pub mod advertised;
 pub mod auto_creation;
 pub mod controller_link;
-pub(crate) mod deleted_topics;
-pub(crate) mod directory_assignments;
-pub(crate) mod envelope;
+pub mod deleted_topics;
+pub mod directory_assignments;
+pub mod envelope;
 pub mod metadata_cache;
 pub mod producer_ids;
 pub mod topic_view;

@@ -25,11 +25,11 @@ use crate::replication::local_logs::LocalLogs;
 use crate::settings::config::BrokerConfig;
 use crate::share_state::StateClient;
 
-pub(crate) use error::{GroupError, accepted};
+pub use error::{GroupError, accepted};
 pub(crate) use share_calls::{ShareCalls, share_key};
 
 /// The coordinator of `__consumer_offsets`.
-pub(crate) type GroupCoordinator = Coordinator<Groups>;
+pub type GroupCoordinator = Coordinator<Groups>;
 
 /// The `Kind` of the group coordinator.
 pub struct Groups {
@@ -46,7 +46,7 @@ pub struct Groups {
 }
 
 impl Groups {
-    pub(crate) fn new(logs: &LocalLogs, share_state: &Arc<StateClient>) -> Groups {
+    pub fn new(logs: &LocalLogs, share_state: &Arc<StateClient>) -> Groups {
         let protocols = logs.config.server.list("group.coordinator.rebalance.protocols");
         let serves = |kind| protocols.iter().any(|name| name.eq_ignore_ascii_case(kind));
         Groups {
@@ -174,7 +174,7 @@ impl GroupCoordinator {
     }
 
     /// The first checks of a request for a share group: the feature, and the client's permission on the group.
-    pub(crate) fn check_share_access(
+    pub fn check_share_access(
         &self,
         cx: &Context,
         operation: Operation,
@@ -184,7 +184,7 @@ impl GroupCoordinator {
         cx.allowed(operation, Resource::group(group)).then_some(()).ok_or(ErrorCode::GroupAuthorizationFailed)
     }
 
-    pub(crate) fn submit_share<R>(
+    pub fn submit_share<R>(
         &self,
         group: &str,
         operation: impl FnOnce(Ticket<R>) -> ShareOperation,
@@ -193,7 +193,7 @@ impl GroupCoordinator {
     }
 
     /// Like `check_share_access`, for a streams group.
-    pub(crate) fn check_streams_access(
+    pub fn check_streams_access(
         &self,
         cx: &Context,
         operation: Operation,
@@ -203,7 +203,7 @@ impl GroupCoordinator {
         cx.allowed(operation, Resource::group(group)).then_some(()).ok_or(ErrorCode::GroupAuthorizationFailed)
     }
 
-    pub(crate) fn submit_streams<R>(
+    pub fn submit_streams<R>(
         &self,
         group: &str,
         operation: impl FnOnce(Ticket<R>) -> StreamsOperation,
@@ -211,7 +211,7 @@ impl GroupCoordinator {
         self.submit(group, |ticket| GroupOperation::Streams(operation(ticket)))
     }
 
-    pub(crate) fn share_calls(&self) -> &ShareCalls {
+    pub fn share_calls(&self) -> &ShareCalls {
         &self.kind().share_calls
     }
 
@@ -235,7 +235,7 @@ impl GroupCoordinator {
 
     /// Passes the groups of each shard to `visit`, and skips the rest of a shard when it returns false. Returns the
     /// numbers of shards that responded and that did not.
-    pub(crate) async fn measure(&self, mut visit: impl FnMut(GroupMeasure) -> bool) -> (usize, usize) {
+    pub async fn measure(&self, mut visit: impl FnMut(GroupMeasure) -> bool) -> (usize, usize) {
         let shards = self.partitions();
         let (mut serving, all) = (0, shards.len());
         let offsets_max = bounds::METRICS_GROUP_PAGE_OFFSETS;

@@ -27,7 +27,7 @@ use crate::replication::local_logs::LocalLogs;
 use crate::share_partitions::SharePartitions;
 use backlog::{Backlog, Reader};
 use counts::Counts;
-pub(crate) use progress::Verdict;
+pub use progress::Verdict;
 use progress::{Progress, Sample};
 pub(crate) use replicas::high_watermarks;
 use shares::ShareKeys;
@@ -37,19 +37,19 @@ const LOOKED_UP_FOR_MS: i64 = 300_000;
 
 /// The lag of a group on a partition for which it has a committed offset.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PartitionLag {
-    pub(crate) partition: TopicPartition,
+pub struct PartitionLag {
+    pub partition: TopicPartition,
     /// None if the start offset of a share group is unknown; `why_unknown` then has the reason.
     reader: Option<Reader>,
     why_unknown: &'static str,
     /// `weir.share.delivery.delay.ms`
     delay_ms: i64,
     /// None if unknown.
-    pub(crate) offsets: Option<Offsets>,
+    pub offsets: Option<Offsets>,
     /// None if the log could not be read.
     backlog: Option<Backlog>,
-    pub(crate) progress: Progress,
-    pub(crate) verdict: Verdict,
+    pub progress: Progress,
+    pub verdict: Verdict,
 }
 
 impl PartitionLag {
@@ -62,13 +62,13 @@ impl PartitionLag {
     }
 
     /// For a share group, the start offset.
-    pub(crate) fn committed(&self) -> Option<i64> {
+    pub fn committed(&self) -> Option<i64> {
         self.reader.as_ref().map(|reader| reader.offset)
     }
 
     /// The number of unread records, excluding those that retention deleted. If the log could not be read, every offset
     /// counts.
-    pub(crate) fn lag(&self) -> Option<i64> {
+    pub fn lag(&self) -> Option<i64> {
         let offsets_left = self.offsets_left()?;
         Some(self.backlog.as_ref().map_or(offsets_left, |backlog| backlog.records))
     }
@@ -79,7 +79,7 @@ impl PartitionLag {
 
     /// The first unread record; None if there is none or it is unknown. For a share group with a delay, its time is
     /// when it is due.
-    pub(crate) fn unread(&self) -> Option<Unread> {
+    pub fn unread(&self) -> Option<Unread> {
         match self.backlog.as_ref()?.rest? {
             Rest::Records(unread) => {
                 Some(Unread { since_ms: unread.since_ms.saturating_add(self.delay_ms), ..unread })
@@ -89,7 +89,7 @@ impl PartitionLag {
     }
 
     /// How long the first unread record has waited for the group; 0 if none is due.
-    pub(crate) fn age_ms(&self, now_ms: i64) -> Option<i64> {
+    pub fn age_ms(&self, now_ms: i64) -> Option<i64> {
         if self.lag()? == 0 || self.backlog.as_ref()?.rest? == Rest::Nothing {
             return Some(0);
         }
@@ -97,7 +97,7 @@ impl PartitionLag {
     }
 
     /// What keeps a share group from making progress, apart from its members. Usually empty.
-    pub(crate) fn obstacle(&self) -> Str {
+    pub fn obstacle(&self) -> Str {
         self.backlog.as_ref().map_or(Str::from_static(self.why_unknown), |backlog| backlog.obstacle.clone())
     }
 
@@ -116,48 +116,48 @@ impl PartitionLag {
 
 /// A group and its lags, ordered by topic and partition.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct GroupLags {
-    pub(crate) id: Str,
-    pub(crate) kind: &'static str,
-    pub(crate) state: &'static str,
-    pub(crate) members: usize,
-    pub(crate) partitions: Vec<PartitionLag>,
+pub struct GroupLags {
+    pub id: Str,
+    pub kind: &'static str,
+    pub state: &'static str,
+    pub members: usize,
+    pub partitions: Vec<PartitionLag>,
     /// Partitions are left out because of the limit.
     is_partial: bool,
 }
 
 impl GroupLags {
     /// The worst verdict of the group's partitions.
-    pub(crate) fn verdict(&self) -> Verdict {
+    pub fn verdict(&self) -> Verdict {
         let best = if self.is_partial { Verdict::Unknown } else { Verdict::Fine };
         self.partitions.iter().map(|lag| lag.verdict).fold(best, Verdict::max)
     }
 
     /// The lag of all partitions. None if one of them is unknown.
-    pub(crate) fn lag(&self) -> Option<i64> {
+    pub fn lag(&self) -> Option<i64> {
         total_lag(&self.partitions).filter(|_| !self.is_partial)
     }
 
     /// The partitions, grouped by topic.
-    pub(crate) fn by_topic(&self) -> impl Iterator<Item = &[PartitionLag]> {
+    pub fn by_topic(&self) -> impl Iterator<Item = &[PartitionLag]> {
         self.partitions.chunk_by(|one, next| one.partition.0 == next.partition.0)
     }
 }
 
 /// The sum of the lags. None if one of them is unknown.
-pub(crate) fn total_lag(partitions: &[PartitionLag]) -> Option<i64> {
+pub fn total_lag(partitions: &[PartitionLag]) -> Option<i64> {
     partitions.iter().try_fold(0, |sum: i64, lag| Some(sum.saturating_add(lag.lag()?)))
 }
 
 /// The result of one measurement.
 #[derive(Debug, Default)]
-pub(crate) struct Lags {
-    pub(crate) groups: Vec<GroupLags>,
+pub struct Lags {
+    pub groups: Vec<GroupLags>,
     /// Committed offsets omitted because of the limit.
-    pub(crate) omitted: usize,
-    pub(crate) shards_serving: usize,
-    pub(crate) shards_loading: usize,
-    pub(crate) now_ms: i64,
+    pub omitted: usize,
+    pub shards_serving: usize,
+    pub shards_loading: usize,
+    pub now_ms: i64,
     shares: ShareKeys,
 }
 
@@ -183,7 +183,7 @@ struct Memory {
 }
 
 /// Measures the lag of the groups that this broker coordinates.
-pub(crate) struct GroupLag {
+pub struct GroupLag {
     logs: LocalLogs,
     groups: Arc<GroupCoordinator>,
     shares: Arc<SharePartitions>,
@@ -194,7 +194,7 @@ pub(crate) struct GroupLag {
 }
 
 impl GroupLag {
-    pub(crate) fn new(
+    pub fn new(
         logs: LocalLogs,
         groups: Arc<GroupCoordinator>,
         shares: Arc<SharePartitions>,
@@ -211,7 +211,7 @@ impl GroupLag {
     }
 
     /// Measures the named groups, or all groups of this coordinator if `wanted` is empty.
-    pub(crate) async fn measure(&self, wanted: &[Str]) -> Lags {
+    pub async fn measure(&self, wanted: &[Str]) -> Lags {
         let mut lags = Lags::default();
         let is_wanted = |id: &Str| wanted.is_empty() || wanted.contains(id);
         let mut rows = 0;
@@ -235,7 +235,7 @@ impl GroupLag {
 
     /// Takes samples when no client does, so that even the first query can identify stalled groups. Runs until
     /// shutdown.
-    pub(crate) async fn run(&self) {
+    pub async fn run(&self) {
         let pause_ms = bounds::GROUP_LAG_INTERVAL.as_millis() as i64;
         loop {
             self.logs.host.clock().sleep(bounds::GROUP_LAG_INTERVAL).await;
@@ -247,7 +247,7 @@ impl GroupLag {
     }
 
     /// The number of rebalances of one type of group, up to the last measurement.
-    pub(crate) fn rebalances(&self, kind: &str) -> u64 {
+    pub fn rebalances(&self, kind: &str) -> u64 {
         self.memory().rebalances.get(kind).copied().unwrap_or(0)
     }
 

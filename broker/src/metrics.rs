@@ -10,17 +10,17 @@
 //! object that they describe. The counts of a deleted topic remain in the totals over all topics.
 
 mod counters;
-pub(crate) mod exposition;
+pub mod exposition;
 mod histogram;
-pub(crate) mod names;
+pub mod names;
 mod recent_durations;
-pub(crate) mod remote;
+pub mod remote;
 mod requests;
 mod share_state;
 mod shares;
 pub mod telemetry;
 mod text;
-pub(crate) mod topics;
+pub mod topics;
 mod totals;
 mod transactions;
 
@@ -118,7 +118,7 @@ impl TopicCounters {
 /// The counters of one topic, shared by its partitions on this broker.
 #[derive(Debug)]
 pub struct TopicMetrics {
-    pub(crate) topic: Str,
+    pub topic: Str,
     counters: TopicCounters,
     pub remote: Arc<tiered::Counters>,
     shared: Arc<Shared>,
@@ -278,13 +278,13 @@ impl Metrics {
     }
 
     /// The topics of this broker, in the order of their names.
-    pub(crate) fn topics(&self) -> Vec<Arc<TopicMetrics>> {
+    pub fn topics(&self) -> Vec<Arc<TopicMetrics>> {
         let topics = self.topics.lock().expect("no code that holds this lock panics");
         topics.values().filter_map(Weak::upgrade).collect()
     }
 
     /// The median and the 99th percentile of the time of recent produce requests. None if there were none.
-    pub(crate) fn produce_latency_ms(&self) -> Option<(f64, f64)> {
+    pub fn produce_latency_ms(&self) -> Option<(f64, f64)> {
         self.requests.latency_ms(protocol::ApiKey::Produce)
     }
 
@@ -307,7 +307,7 @@ impl Metrics {
     }
 
     /// The fraction of time that the node's threads were idle since the last window rotation.
-    pub(crate) fn idle_ratio(&self) -> Option<f64> {
+    pub fn idle_ratio(&self) -> Option<f64> {
         let now = self.host.busy()?;
         let then = *self.busy.lock().expect("no code that holds this lock panics");
         let passed = (self.shared.clock.now() - then.at).max(Duration::from_millis(1));
@@ -317,9 +317,9 @@ impl Metrics {
 }
 
 /// Receives the events of the broker's connections.
-pub(crate) struct Watcher {
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) telemetry: Arc<Telemetry>,
+pub struct Watcher {
+    pub metrics: Arc<Metrics>,
+    pub telemetry: Arc<Telemetry>,
 }
 
 impl Observer for Watcher {

@@ -42,7 +42,7 @@ use copying::Copying;
 use producer::SourceProducer;
 use status::MirrorStatus;
 
-pub(crate) use context::MirrorContext;
+pub use context::MirrorContext;
 pub(crate) use groups::OffsetKind;
 pub(crate) use status::CopyProgress;
 
@@ -68,7 +68,7 @@ struct RunningMirror {
 
 /// The running mirrors, by name.
 #[derive(Default)]
-pub(crate) struct Mirrors(Mutex<BTreeMap<Str, RunningMirror>>);
+pub struct Mirrors(Mutex<BTreeMap<Str, RunningMirror>>);
 
 impl Mirrors {
     fn running(&self) -> MutexGuard<'_, BTreeMap<Str, RunningMirror>> {
@@ -77,7 +77,6 @@ impl Mirrors {
 
     /// Starts and stops mirrors to match the metadata. A configuration change restarts a mirror, which loses only its
     /// connections.
-    #[inline] // See `broker/tasks.rs`.
     fn follow(&self, context: &Arc<MirrorContext>, image: &Image) {
         let wanted = Mirror::all(image);
         let mut running = self.running();
@@ -124,7 +123,7 @@ impl Mirrors {
     }
 
     /// Stops all mirrors.
-    pub(crate) fn stop(&self) {
+    pub fn stop(&self) {
         self.running().clear();
     }
 
@@ -163,12 +162,12 @@ impl Mirrors {
     }
 
     /// The progress of a copy that this broker leads.
-    pub(crate) fn progress(&self, id: PartitionId) -> Option<CopyProgress> {
+    pub fn progress(&self, id: PartitionId) -> Option<CopyProgress> {
         self.running().values().find_map(|mirror| mirror.status.progress(id))
     }
 
     /// All copies that this broker leads, by mirror.
-    pub(crate) fn copies(&self) -> Vec<(Str, PartitionId, CopyProgress)> {
+    pub fn copies(&self) -> Vec<(Str, PartitionId, CopyProgress)> {
         let running = self.running();
         let of = |(name, mirror): (&Str, &RunningMirror)| {
             let name = name.clone();
@@ -178,7 +177,7 @@ impl Mirrors {
     }
 
     /// The latest result of querying each mirror's source.
-    pub(crate) fn source_statuses(&self, now: Instant) -> Vec<SourceStatus> {
+    pub fn source_statuses(&self, now: Instant) -> Vec<SourceStatus> {
         self.running().iter().map(|(name, mirror)| mirror.status.source_status(name, now)).collect()
     }
 }
@@ -190,7 +189,7 @@ impl std::fmt::Debug for Mirrors {
 }
 
 /// Runs until the broker stops.
-pub(crate) async fn run(mirrors: &Mirrors, context: Arc<MirrorContext>) {
+pub async fn run(mirrors: &Mirrors, context: Arc<MirrorContext>) {
     let follow = |image: &Image| mirrors.follow(&context, image);
     let stalls = context.log_dirs.all().map(|dir| mirrors.restart_at_stalls(&context.host, &dir.disk));
     join(context.metadata.follow_configs(context.host.clock(), follow), join_all(stalls)).await;

@@ -17,7 +17,7 @@ mod admin;
 mod append;
 mod checkpoint;
 mod cleaning;
-pub(crate) mod comparison;
+pub mod comparison;
 mod damage;
 mod failure;
 mod flushing;
@@ -233,7 +233,7 @@ impl Partition {
         Arc::clone(&self.place.read().expect("no code that holds this lock panics"))
     }
 
-    pub(crate) fn disk(&self) -> Disk {
+    pub fn disk(&self) -> Disk {
         self.place().disk.clone()
     }
 
@@ -258,7 +258,7 @@ impl Partition {
     }
 
     /// Locks the log. Call this only inside a disk job.
-    pub(crate) fn log(&self) -> MutexGuard<'_, Log> {
+    pub fn log(&self) -> MutexGuard<'_, Log> {
         self.log.lock().expect("no code that holds this lock panics")
     }
 

@@ -32,31 +32,32 @@ use crate::partition::Role;
 use crate::replication::local_logs::LocalLogs;
 use crate::share_state::StateClient;
 use dead_letters::DeadLetterWriter;
-pub(crate) use fetch::{Fetch, Source};
+pub use fetch::{Fetch, Source};
 use incidents::Incidents;
-pub(crate) use queue::{Delivered, PendingWrite, Queue};
+pub(crate) use queue::PendingWrite;
+pub use queue::{Delivered, Queue};
 pub(crate) use sessions::{Member, Session, Sessions};
 
 const CACHED_SETTINGS_MAX: usize = 4096;
 
 /// What only the leader knows about the progress of a share-partition.
 #[derive(Debug, Default)]
-pub(crate) struct ShareStatus {
+pub struct ShareStatus {
     /// The start offset and the remaining work of a loaded queue.
-    pub(crate) loaded: Option<(i64, Remainder)>,
+    pub loaded: Option<(i64, Remainder)>,
     /// Records were recently deleted before the group had finished them.
     pub(crate) has_lost: bool,
     /// Why dead letters cannot be written. Empty if they can.
-    pub(crate) obstacle: Str,
+    pub obstacle: Str,
 }
 
-pub(crate) struct SharePartitions {
+pub struct SharePartitions {
     logs: LocalLogs,
     state: Arc<StateClient>,
     metrics: Arc<ShareMetrics>,
     dead_letters: DeadLetterWriter,
     incidents: Arc<Incidents>,
-    pub(crate) sessions: Sessions,
+    pub sessions: Sessions,
     queues: Mutex<BTreeMap<ShareKey, Arc<Queue>>>,
     /// The end offset of an image, and the settings of groups in it.
     settings: Mutex<(i64, BTreeMap<Str, Arc<DeliverySettings>>)>,
@@ -71,7 +72,7 @@ fn key(group_id: &Str, id: PartitionId) -> ShareKey {
 }
 
 impl SharePartitions {
-    pub(crate) fn new(
+    pub fn new(
         logs: &LocalLogs,
         state: &Arc<StateClient>,
         link: &Arc<ControllerLink>,
@@ -90,7 +91,7 @@ impl SharePartitions {
         })
     }
 
-    pub(crate) fn settings(&self, group_id: &Str) -> Arc<DeliverySettings> {
+    pub fn settings(&self, group_id: &Str) -> Arc<DeliverySettings> {
         let (image, config) = (self.logs.metadata.current(), &self.logs.config);
         let (end_offset, by_group) = &mut *lock(&self.settings);
         if std::mem::replace(end_offset, image.end_offset) != image.end_offset
@@ -140,11 +141,11 @@ impl SharePartitions {
         }
     }
 
-    pub(crate) fn find(&self, group_id: &Str, id: PartitionId) -> Option<Arc<Queue>> {
+    pub fn find(&self, group_id: &Str, id: PartitionId) -> Option<Arc<Queue>> {
         lock(&self.queues).get(&key(group_id, id)).cloned()
     }
 
-    pub(crate) fn status(&self, group_id: &Str, id: PartitionId) -> ShareStatus {
+    pub fn status(&self, group_id: &Str, id: PartitionId) -> ShareStatus {
         let has_lost = self.incidents.has_lost(&key(group_id, id));
         let Some(queue) = self.find(group_id, id).filter(|queue| queue.check_open().is_ok()) else {
             return ShareStatus { has_lost, ..ShareStatus::default() };
@@ -179,7 +180,7 @@ impl SharePartitions {
     }
 
     /// The queues of a group, ordered by topic id and partition.
-    pub(crate) fn of_group(&self, group_id: &Str) -> Vec<Arc<Queue>> {
+    pub fn of_group(&self, group_id: &Str) -> Vec<Arc<Queue>> {
         let queues = lock(&self.queues);
         let from_first = queues.range(key(group_id, PartitionId { topic_id: Uuid::ZERO, partition: 0 })..);
         from_first
@@ -188,12 +189,12 @@ impl SharePartitions {
             .collect()
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<Queue>> {
+    pub fn all(&self) -> Vec<Arc<Queue>> {
         lock(&self.queues).values().cloned().collect()
     }
 
     /// Stops the tasks of all queues when the broker stops.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         for queue in self.all() {
             queue.close(ErrorCode::NotLeaderOrFollower);
         }

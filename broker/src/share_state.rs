@@ -10,9 +10,9 @@
 mod client;
 mod coordinator;
 mod messages;
-pub(crate) mod pruning;
+pub mod pruning;
 mod remote;
 
 pub(crate) use self::coordinator::{ShareCoordinator, ShareStates};
-pub(crate) use client::StateClient;
+pub use client::StateClient;
 pub(crate) use messages::StateRequest;

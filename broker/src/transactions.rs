@@ -9,7 +9,7 @@
 //! The decisions are in the `coordinator` crate. If both ends of a request are on this broker, it is a function call.
 
 mod coordinator;
-pub(crate) mod hanging;
+pub mod hanging;
 mod marker_sender;
 mod marker_writer;
 mod offset_commits;
@@ -19,13 +19,14 @@ use std::collections::BTreeMap;
 
 use protocol::{ErrorCode, Str};
 
-pub(crate) use self::coordinator::{Addition, TransactionCoordinator, Transactions};
-pub(crate) use marker_writer::MarkerWriter;
+pub(crate) use self::coordinator::Addition;
+pub use self::coordinator::{TransactionCoordinator, Transactions};
+pub use marker_writer::MarkerWriter;
 pub(crate) use offset_commits::may_hang;
-pub(crate) use verifier::Verifier;
+pub use verifier::Verifier;
 
 /// Groups values by topic name, as requests and responses do.
-pub(crate) fn by_topic<T>(values: impl IntoIterator<Item = (Str, T)>) -> impl Iterator<Item = (Str, Vec<T>)> {
+pub fn by_topic<T>(values: impl IntoIterator<Item = (Str, T)>) -> impl Iterator<Item = (Str, Vec<T>)> {
     let mut topics: BTreeMap<Str, Vec<T>> = BTreeMap::new();
     for (topic, value) in values {
         topics.entry(topic).or_default().push(value);

@@ -46,7 +46,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why a batch is not appended.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ValidationError {
+pub enum ValidationError {
     #[error(transparent)]
     Batch(#[from] AppendError),
     #[error("a record decompresses to {size} bytes, but a topic with schema validation allows at most {max}")]
@@ -60,9 +60,9 @@ pub(crate) enum ValidationError {
 /// A batch of a produce request.
 #[derive(Clone)]
 pub(crate) struct Produced {
-    pub(crate) validation: Arc<Validation>,
-    pub(crate) records: Bytes,
-    pub(crate) rules: AppendRules,
+    pub validation: Arc<Validation>,
+    pub records: Bytes,
+    pub rules: AppendRules,
     /// A time after the request arrived. It is the same for all its batches, which therefore share a catch-up.
     pub(crate) received: Instant,
 }
@@ -74,7 +74,7 @@ struct CatchUps {
     finished: Option<(Instant, Result<(), String>)>,
 }
 
-pub(crate) struct Validator {
+pub struct Validator {
     host: Host,
     source: OnceLock<Arc<dyn SchemaSource>>,
     catch_ups: Mutex<CatchUps>,
@@ -93,7 +93,7 @@ pub(crate) fn is_recompressed(records: &Bytes, rules: &AppendRules) -> bool {
 }
 
 impl Validator {
-    pub(crate) fn new(host: &Host) -> Validator {
+    pub fn new(host: &Host) -> Validator {
         Validator {
             host: host.clone(),
             source: OnceLock::new(),
@@ -104,7 +104,7 @@ impl Validator {
     }
 
     /// Most clients do not show the message of a retriable error.
-    pub(crate) fn warn(&self, topic: &str, error: &ValidationError) {
+    pub fn warn(&self, topic: &str, error: &ValidationError) {
         if let Some(suppressed) = self.warnings.admit() {
             tracing::warn!(topic, suppressed, "producers must retry: {error}");
         }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, QuorumSource};
 use controller::Controller;
 use host::Host;
+use operations::{BrokerServer, QuorumSource};
 use tokio::sync::Notify;
 
 use crate::plan::{Plan, properties_of};
@@ -47,7 +47,7 @@ pub async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
         let port = match &plan.http {
             Some(http) => {
                 let known = (controller.certificates(), quorum_source(controller));
-                let served = broker::serve_controller(&host, http, node_id, properties, known).await;
+                let served = operations::serve_controller(&host, http, node_id, properties, known).await;
                 served.map_err(|e| e.to_string())?
             }
             None => None,
@@ -82,7 +82,7 @@ async fn serve_broker(host: &Host, plan: Plan, controller: Option<&Arc<Controlle
                 config.server.bool("weir.mirror.aws.credentials.enable").then(aws_credentials::of_process);
             config.volume_grower = by_claim.or_else(|| volume_command::grower(host, &config.server));
             let endpoints = plan.quorum.endpoints(controller);
-            let broker = Broker::start(host, config, endpoints).await.map_err(|e| e.to_string())?;
+            let broker = BrokerServer::start(host, config, endpoints).await.map_err(|e| e.to_string())?;
             if let Some(controller) = controller {
                 broker.set_quorum_source(quorum_source(controller));
             }
@@ -110,7 +110,7 @@ async fn serve_broker(host: &Host, plan: Plan, controller: Option<&Arc<Controlle
 }
 
 /// Waits for a shutdown signal or a failure of the controller or broker.
-async fn wait(controller: Option<&Controller>, broker: Option<&Broker>) -> Result<(), Failure> {
+async fn wait(controller: Option<&Controller>, broker: Option<&BrokerServer>) -> Result<(), Failure> {
     let controller_failed = async {
         match controller {
             Some(controller) => controller.failed().await,

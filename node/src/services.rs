@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::{Broker, HttpPort};
 use console::ConsoleConfig;
 use controller::Controller;
 use host::Host;
+use operations::{BrokerServer, HttpPort};
 use protocol::config::Configs;
 use tokio::sync::Notify;
 
@@ -48,7 +48,7 @@ impl Services {
     pub(crate) async fn start_on_broker(
         self,
         host: &Host,
-        broker: &Arc<Broker>,
+        broker: &BrokerServer,
         reboots: Arc<Notify>,
     ) -> Result<(), Failure> {
         let store = aws_apis::attach(broker, reboots);

@@ -20,10 +20,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use broker::{Broker, BrokerConfig, ControllerEndpoints};
+use broker::{BrokerConfig, ControllerEndpoints};
 use controller::{Controller, ControllerConfig, KvKind, Listen};
 use host::Host;
 use host::sim::{Node, World};
+use operations::BrokerServer;
 use protocol::config::{self, Configs};
 use protocol::{Str, Uuid};
 use wire::SecurityProtocol;
@@ -109,8 +110,9 @@ impl GroupWorld {
         let host = self.broker.host();
         let inner = host.clone();
         drop(host.spawn("broker", async move {
-            let broker =
-                Broker::start(&inner, config, endpoints).await.expect("a broker starts on its own disk");
+            let broker = BrokerServer::start(&inner, config, endpoints)
+                .await
+                .expect("a broker starts on its own disk");
             // Held for as long as the machine is up.
             std::future::pending::<()>().await;
             drop(broker);

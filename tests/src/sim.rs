@@ -30,11 +30,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use broker::{Broker, BrokerConfig, ControllerEndpoints};
+use broker::{BrokerConfig, ControllerEndpoints};
 use bucket::sim::SimStore;
 use controller::raft::types::{RaftId, Voter};
 use controller::{Active, Committed, Controller, ControllerConfig, Joining, KvKind, Listen, format};
 use host::sim::{CrashKind, Node, World};
+use operations::BrokerServer;
 use protocol::config::{self, Configs};
 use protocol::{Str, Uuid};
 use tokio::sync::watch;
@@ -119,7 +120,7 @@ pub struct Layout {
 /// The programs that run at this moment, as a test sees them from inside.
 #[derive(Default)]
 struct Running {
-    brokers: BTreeMap<i32, Arc<Broker>>,
+    brokers: BTreeMap<i32, Arc<BrokerServer>>,
     /// Programs that said that they cannot go on, and why.
     failed: Vec<(i32, String)>,
     /// The metadata that each controller has committed.
@@ -229,7 +230,7 @@ impl Cluster {
     }
 
     /// The brokers whose programs run.
-    pub fn live_brokers(&self) -> BTreeMap<i32, Arc<Broker>> {
+    pub fn live_brokers(&self) -> BTreeMap<i32, Arc<BrokerServer>> {
         self.running().brokers.clone()
     }
 
@@ -371,7 +372,7 @@ impl Cluster {
         let (inner, running) = (host.clone(), Arc::clone(&self.running));
         drop(host.spawn("broker", async move {
             let lock = || running.lock().unwrap_or_else(PoisonError::into_inner);
-            let broker = match Broker::start(&inner, config, endpoints).await {
+            let broker = match BrokerServer::start(&inner, config, endpoints).await {
                 Ok(broker) => broker,
                 Err(error) => return lock().failed.push((id, error.to_string())),
             };

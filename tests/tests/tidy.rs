@@ -7,6 +7,8 @@
 
 #[path = "tidy/deletions.rs"]
 mod deletions;
+#[path = "tidy/log_targets.rs"]
+mod log_targets;
 #[path = "tidy/structure.rs"]
 mod structure;
 #[path = "tidy/words.rs"]

@@ -64,7 +64,7 @@ pub(crate) async fn run(
     let metrics = Metrics::new(host.clock());
     if let Some(address) = metrics_address {
         let served = metrics.clone();
-        broker::serve_metrics(host, address, move || served.text())
+        operations::serve_metrics(host, address, move || served.text())
             .await
             .map_err(|error| error.to_string())?;
     }

@@ -11,7 +11,7 @@ use crate::cluster::controller_link::ControllerLink;
 use crate::cluster::metadata_cache::MetadataCache;
 
 /// The start and the shutdown write it; probes, metrics and tasks that wait for the start read it.
-pub(crate) struct Lifecycle {
+pub struct Lifecycle {
     link: Arc<ControllerLink>,
     metadata: Arc<MetadataCache>,
     /// Empty until the listeners accept connections.
@@ -20,29 +20,29 @@ pub(crate) struct Lifecycle {
 }
 
 impl Lifecycle {
-    pub(crate) fn new(link: Arc<ControllerLink>, metadata: Arc<MetadataCache>) -> Lifecycle {
+    pub fn new(link: Arc<ControllerLink>, metadata: Arc<MetadataCache>) -> Lifecycle {
         Lifecycle { link, metadata, servers: watch::Sender::default(), is_stopping: AtomicBool::new(false) }
     }
 
     /// Waits until the listeners accept connections.
-    pub(crate) async fn ready(&self) {
+    pub async fn ready(&self) {
         // This cannot fail: `self` holds the sender.
         let _ = self.servers.subscribe().wait_for(|servers| !servers.is_empty()).await;
     }
 
-    pub(crate) fn is_ready(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         let is_serving = !self.servers.borrow().is_empty();
         is_serving && !self.is_stopping.load(Ordering::SeqCst) && self.is_unfenced(&self.metadata.applied())
     }
 
     /// Whether `image` shows the current registration of this broker as unfenced.
-    pub(crate) fn is_unfenced(&self, image: &Image) -> bool {
+    pub fn is_unfenced(&self, image: &Image) -> bool {
         let (node_id, epoch) = self.link.registration();
         image.cluster.broker(node_id).is_some_and(|own| own.epoch == epoch && !own.fenced)
     }
 
     /// Kafka's `BrokerState`: 1 is starting, 3 is running, 6 is in controlled shutdown.
-    pub(crate) fn state(&self) -> u8 {
+    pub fn state(&self) -> u8 {
         match (self.is_stopping.load(Ordering::SeqCst), self.servers.borrow().is_empty()) {
             (true, _) => 6,
             (false, true) => 1,
@@ -50,16 +50,16 @@ impl Lifecycle {
         }
     }
 
-    pub(crate) fn servers(&self) -> Vec<ServerHandle> {
+    pub fn servers(&self) -> Vec<ServerHandle> {
         self.servers.borrow().clone()
     }
 
-    pub(crate) fn set_servers(&self, servers: Vec<ServerHandle>) {
+    pub fn set_servers(&self, servers: Vec<ServerHandle>) {
         self.servers.send_replace(servers);
     }
 
     /// Returns false if the shutdown has already begun.
-    pub(crate) fn begin_stop(&self) -> bool {
+    pub fn begin_stop(&self) -> bool {
         !self.is_stopping.swap(true, Ordering::SeqCst)
     }
 }

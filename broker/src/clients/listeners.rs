@@ -22,14 +22,14 @@ use crate::settings::config::BrokerConfig;
 use crate::start_error::StartError;
 
 /// State shared by all listeners.
-pub(crate) struct Shared {
-    pub(crate) quotas: Arc<ConnectionQuotas>,
-    pub(crate) request_time_quotas: Arc<dyn RequestTimeQuotas>,
-    pub(crate) watcher: Arc<Watcher>,
+pub struct Shared {
+    pub quotas: Arc<ConnectionQuotas>,
+    pub request_time_quotas: Arc<dyn RequestTimeQuotas>,
+    pub watcher: Arc<Watcher>,
 }
 
 /// Binds all listeners without accepting connections yet.
-pub(crate) async fn bind(
+pub async fn bind(
     host: &Host,
     config: &BrokerConfig,
     shared: &Shared,
@@ -73,7 +73,7 @@ pub(crate) async fn bind(
 }
 
 /// Whether the listener accepts remote clients without authentication.
-pub(crate) fn is_open(protocol: SecurityProtocol, address: SocketAddr) -> bool {
+pub fn is_open(protocol: SecurityProtocol, address: SocketAddr) -> bool {
     protocol == SecurityProtocol::Plaintext && !address.ip().is_loopback()
 }
 
@@ -88,7 +88,7 @@ fn socket_options(server: &Configs) -> SocketOptions {
 }
 
 /// The connection limits in effect for an image.
-pub(crate) fn limits(image: &Image, server: &Configs, node_id: i32) -> ConnectionLimits {
+pub fn limits(image: &Image, server: &Configs, node_id: i32) -> ConnectionLimits {
     let configs = ConfigLayers::new(image, server, node_id);
     let number = |name: &str| match configs.value(name) {
         Value::Int(value) => usize::try_from(value).unwrap_or(0),

@@ -11,10 +11,10 @@ use wire::Context;
 
 use crate::cluster::metadata_cache::MetadataCache;
 
-pub(crate) struct RequestTimeQuotas {
-    pub(crate) clock: Clock,
-    pub(crate) metadata: Arc<MetadataCache>,
-    pub(crate) quotas: Arc<ClientQuotas>,
+pub struct RequestTimeQuotas {
+    pub clock: Clock,
+    pub metadata: Arc<MetadataCache>,
+    pub quotas: Arc<ClientQuotas>,
 }
 
 impl wire::RequestTimeQuotas for RequestTimeQuotas {

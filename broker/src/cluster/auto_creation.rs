@@ -42,7 +42,7 @@ pub struct AutoCreation {
 }
 
 impl AutoCreation {
-    pub(crate) fn new(
+    pub fn new(
         host: &Host,
         server: &Arc<Configs>,
         metadata: &Arc<MetadataCache>,
@@ -194,7 +194,7 @@ pub enum Requester<'a> {
 }
 
 /// The creation request for this topic, according to the configuration.
-pub(crate) fn shape(image: &Image, server: &Configs, name: &Str) -> CreatableTopic {
+pub fn shape(image: &Image, server: &Configs, name: &Str) -> CreatableTopic {
     let number = |setting: &str| {
         let applied = image.configs.value(&ConfigResource::cluster_default(), setting);
         applied.and_then(|text| text.parse().ok()).unwrap_or_else(|| server.int(setting))

@@ -18,7 +18,7 @@ mod configs;
 mod follower;
 mod heartbeat;
 mod registration;
-pub(crate) mod retention_pause;
+pub mod retention_pause;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -291,7 +291,7 @@ impl ControllerLink {
     }
 
     /// The time since a controller last accepted a heartbeat.
-    pub(crate) fn time_without_response(&self) -> Duration {
+    pub fn time_without_response(&self) -> Duration {
         let proven_at = *self.proven_at.lock().expect("no code that holds this lock panics");
         self.host.clock().now() - proven_at
     }

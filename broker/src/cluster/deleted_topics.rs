@@ -19,7 +19,7 @@ use protocol::{Str, Uuid};
 const TOPICS_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct DeletedTopics(Mutex<State>);
+pub struct DeletedTopics(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -48,7 +48,7 @@ impl DeletedTopics {
     }
 
     /// The name of a topic that was deleted.
-    pub(crate) fn name(&self, id: Uuid) -> Option<Str> {
+    pub fn name(&self, id: Uuid) -> Option<Str> {
         self.lock().names.get(&id).cloned()
     }
 

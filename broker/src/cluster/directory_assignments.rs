@@ -24,7 +24,7 @@ use crate::cluster::controller_link::ControllerLink;
 type Queue = BTreeMap<PartitionId, Uuid>;
 
 #[derive(Debug, Default)]
-pub(crate) struct DirectoryAssignments {
+pub struct DirectoryAssignments {
     queue: Mutex<Queue>,
     submitted: Notify,
 }
@@ -35,14 +35,14 @@ impl DirectoryAssignments {
     }
 
     /// Queues a replica whose dir differs from the metadata.
-    pub(crate) fn submit(&self, id: PartitionId, directory: Uuid) {
+    pub fn submit(&self, id: PartitionId, directory: Uuid) {
         self.queue().insert(id, directory);
         self.submitted.notify_one();
     }
 
     /// Runs until it is dropped. Cancellation is safe: the next start reports unsent assignments when it opens the
     /// logs.
-    pub(crate) async fn run(self: Arc<Self>, host: Host, link: Arc<ControllerLink>) {
+    pub async fn run(self: Arc<Self>, host: Host, link: Arc<ControllerLink>) {
         loop {
             self.submitted.notified().await;
             loop {

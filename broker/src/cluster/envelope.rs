@@ -7,7 +7,7 @@ use protocol::{EncodeError, Encoder};
 use wire::{Context, EnvelopeSender, Principal};
 
 /// Wraps the unchanged request with its principal.
-pub(crate) fn envelope(
+pub fn envelope(
     cx: &Context,
     key: protocol::ApiKey,
     version: i16,

@@ -46,16 +46,16 @@ impl Default for MetadataCache {
 
 impl MetadataCache {
     /// `authorizer` determines how this node evaluates ACLs.
-    pub(crate) fn new(authorizer: Authorizer) -> MetadataCache {
+    pub fn new(authorizer: Authorizer) -> MetadataCache {
         MetadataCache { authorizer: Arc::new(authorizer), ..MetadataCache::default() }
     }
 
     /// None if authorization is disabled.
-    pub(crate) fn authorizer(&self) -> Option<&Arc<Authorizer>> {
+    pub fn authorizer(&self) -> Option<&Arc<Authorizer>> {
         Some(&self.authorizer).filter(|authorizer| ***authorizer != Authorizer::None)
     }
 
-    pub(crate) fn deleted_topics(&self) -> &DeletedTopics {
+    pub fn deleted_topics(&self) -> &DeletedTopics {
         &self.deleted_topics
     }
 
@@ -89,7 +89,7 @@ impl MetadataCache {
 
     /// The applied image has all changes that were made before this time. A broker that is cut off from the controllers
     /// does not know who leads its partitions since then.
-    pub(crate) fn confirmed_ms(&self) -> i64 {
+    pub fn confirmed_ms(&self) -> i64 {
         self.confirmed_ms.load(Ordering::Acquire)
     }
 
@@ -98,7 +98,7 @@ impl MetadataCache {
     }
 
     /// Calls `take` now and after every change of configs or quotas. Never returns; cancellation is safe.
-    pub(crate) async fn follow_configs(&self, clock: &Clock, take: impl Fn(&Image)) {
+    pub async fn follow_configs(&self, clock: &Clock, take: impl Fn(&Image)) {
         let mut image = self.applied();
         loop {
             take(&image);

@@ -99,7 +99,7 @@ pub struct Coordinator<K: Kind> {
 impl<K: Kind> Coordinator<K> {
     const TOPIC: &'static str = K::Machine::TOPIC.name();
 
-    pub(crate) fn new(kind: K, logs: &LocalLogs) -> Coordinator<K> {
+    pub fn new(kind: K, logs: &LocalLogs) -> Coordinator<K> {
         let LocalLogs { host, config, metadata, log_dirs, .. } = logs.clone();
         let settings = K::shard_settings(&config.server);
         let context = CoordinatorContext { kind, settings, host, config, metadata, log_dirs };
@@ -111,7 +111,7 @@ impl<K: Kind> Coordinator<K> {
         }
     }
 
-    pub(crate) fn kind(&self) -> &K {
+    pub fn kind(&self) -> &K {
         &self.context.kind
     }
 
@@ -154,7 +154,7 @@ impl<K: Kind> Coordinator<K> {
     }
 
     /// Like `submit`, for the shard of a partition.
-    pub(crate) fn submit_to_shard<R>(
+    pub fn submit_to_shard<R>(
         &self,
         partition: i32,
         operation: impl FnOnce(Ticket<R>) -> Operation<K>,
@@ -214,7 +214,7 @@ impl<K: Kind> Coordinator<K> {
     }
 
     /// The partitions for which this broker runs a shard.
-    pub(crate) fn partitions(&self) -> Vec<i32> {
+    pub fn partitions(&self) -> Vec<i32> {
         self.shards().keys().copied().collect()
     }
 
@@ -227,7 +227,7 @@ impl<K: Kind> Coordinator<K> {
     }
 
     /// Starts and closes shards after a metadata change. The replicas must have applied the change already.
-    pub(crate) fn update_shards(&self, before: &Image, image: &Image, changes: &Changes) {
+    pub fn update_shards(&self, before: &Image, image: &Image, changes: &Changes) {
         let topic = image.topics.by_name(Self::TOPIC);
         let topic_id = topic.map(|topic| topic.id);
         let has_changed = before.topics.by_name(Self::TOPIC).map(|topic| topic.id) != topic_id

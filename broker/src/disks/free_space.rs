@@ -41,18 +41,18 @@ const NEW_LOG_BYTES: u64 = 16 << 10;
 
 /// One measurement of a file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Room {
-    pub(crate) size_bytes: u64,
-    pub(crate) free_bytes: u64,
+pub struct Room {
+    pub size_bytes: u64,
+    pub free_bytes: u64,
     /// 0 if the file system has no such limit.
-    pub(crate) inodes: u64,
-    pub(crate) free_inodes: u64,
+    pub inodes: u64,
+    pub free_inodes: u64,
     /// The logs of the broker, if they were counted.
-    pub(crate) logs: u64,
+    pub logs: u64,
 }
 
 impl Room {
-    pub(crate) fn measure(fs: &Fs, path: &Path) -> Option<Room> {
+    pub fn measure(fs: &Fs, path: &Path) -> Option<Room> {
         let (size_bytes, free_bytes) = fs.room_bytes(path).ok()?;
         let (inodes, free_inodes) = fs.room_inodes(path).ok()?;
         Some(Room { size_bytes, free_bytes, inodes, free_inodes, logs: 0 })
@@ -64,7 +64,7 @@ impl Room {
     }
 
     /// The free bytes, or the part of the size that corresponds to the free inodes if that is less.
-    pub(crate) fn usable_bytes(&self) -> u64 {
+    pub fn usable_bytes(&self) -> u64 {
         let of_inodes =
             (u128::from(self.size_bytes) * u128::from(self.free_inodes)).checked_div(self.inodes.into());
         of_inodes
@@ -75,7 +75,7 @@ impl Room {
 
 /// Who needs space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Writer {
+pub enum Writer {
     /// A follower of a user topic.
     Follower,
     /// The copy of a move, and compaction while space is not low. They must not stop producers.
@@ -122,7 +122,7 @@ impl FreeSpace {
         self.is_short.load(Ordering::Acquire)
     }
 
-    pub(crate) fn is_nearly_full(&self) -> bool {
+    pub fn is_nearly_full(&self) -> bool {
         self.is_nearly_full.load(Ordering::Relaxed)
     }
 
@@ -137,7 +137,7 @@ impl FreeSpace {
     }
 
     /// How many bytes a writer may still write.
-    pub(crate) fn spare_bytes(&self, writer: Writer) -> u64 {
+    pub fn spare_bytes(&self, writer: Writer) -> u64 {
         if !self.is_measured.load(Ordering::Acquire) {
             return u64::MAX;
         }
@@ -180,7 +180,7 @@ impl FreeSpace {
     }
 
     /// Counts a write until the next measurement.
-    pub(crate) fn spend(&self, bytes: u64) {
+    pub fn spend(&self, bytes: u64) {
         self.spent_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
@@ -198,7 +198,7 @@ impl FreeSpace {
     }
 
     /// Records a measurement. Returns for how many milliseconds space cannot become low.
-    pub(crate) fn see(&self, room: Room, reserve_bytes: u64) -> u64 {
+    pub fn see(&self, room: Room, reserve_bytes: u64) -> u64 {
         let Room { size_bytes, free_bytes, inodes, .. } = room;
         let free_inodes = if inodes == 0 { u64::MAX } else { room.free_inodes };
         // The reserve must not take up all of a small disk.

@@ -6,9 +6,9 @@ use protocol::{ErrorCode, Str};
 use crate::coordinators::PendingResponse;
 
 #[derive(Debug)]
-pub(crate) struct GroupError {
-    pub(crate) error_code: i16,
-    pub(crate) error_message: Option<Str>,
+pub struct GroupError {
+    pub error_code: i16,
+    pub error_message: Option<Str>,
 }
 
 impl From<ErrorCode> for GroupError {
@@ -24,7 +24,7 @@ impl From<Refusal> for GroupError {
 }
 
 /// Waits for the response of an operation that the group may refuse.
-pub(crate) async fn accepted<R: 'static>(
+pub async fn accepted<R: 'static>(
     pending: Result<PendingResponse<Result<R, Refusal>>, ErrorCode>,
 ) -> Result<R, GroupError> {
     Ok(pending?.await??)

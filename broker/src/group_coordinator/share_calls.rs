@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// Groups retry a failed change twice per second.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(crate) struct ShareCalls {
+pub struct ShareCalls {
     host: Host,
     client: Arc<StateClient>,
     warnings: WarningLimiter,
@@ -72,7 +72,7 @@ impl ShareCalls {
     }
 
     /// The start offsets and counts of some partitions of a group, in order.
-    pub(crate) async fn summaries(&self, group: &Str, partitions: &[PartitionId]) -> Vec<StateResult> {
+    pub async fn summaries(&self, group: &Str, partitions: &[PartitionId]) -> Vec<StateResult> {
         let keys: Vec<ShareKey> = partitions.iter().map(|id| share_key(group, *id)).collect();
         self.summaries_within(&keys, TIMEOUT).await
     }

@@ -19,7 +19,7 @@ const PEAK_MS: i64 = 300_000;
 
 /// The status of a group on a partition, from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Verdict {
+pub enum Verdict {
     #[default]
     Fine,
     /// The partition, or the state of a share group, cannot be read.
@@ -39,7 +39,7 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Verdict::Fine => "fine",
             Verdict::Unknown => "unknown",
@@ -55,14 +55,14 @@ impl Verdict {
 
 /// The time to catch up at the current rates.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Drain {
+pub enum Drain {
     Seconds(f64),
     Never,
 }
 
 impl Drain {
     /// The value for metrics.
-    pub(crate) fn seconds(self) -> f64 {
+    pub fn seconds(self) -> f64 {
         match self {
             Drain::Seconds(seconds) => seconds,
             Drain::Never => f64::INFINITY,
@@ -84,7 +84,7 @@ pub(super) struct Sample {
 
 /// The history of a group on a partition, from earlier samples.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// When the rates were last computed; 0 before the first sample.
     rated_ms: i64,
     committed_then: i64,
@@ -93,7 +93,7 @@ pub(crate) struct Progress {
     /// The part of the offsets that had no record in the last backlog. The rates count offsets.
     gap_ratio: f64,
     /// The committed offset has not changed since at least this time.
-    pub(crate) unmoved_since_ms: i64,
+    pub unmoved_since_ms: i64,
     /// How long the group has had unread records without committing a new offset.
     stopped_for_ms: i64,
     /// The last time that the group committed a new offset or had no lag.
@@ -153,16 +153,16 @@ impl Progress {
         self.rates.map(|(consumed, produced)| (consumed * density, produced * density))
     }
 
-    pub(crate) fn consumed_per_second(&self) -> f64 {
+    pub fn consumed_per_second(&self) -> f64 {
         self.record_rates().map_or(0.0, |(consumed, _)| consumed)
     }
 
-    pub(crate) fn produced_per_second(&self) -> f64 {
+    pub fn produced_per_second(&self) -> f64 {
         self.record_rates().map_or(0.0, |(_, produced)| produced)
     }
 
     /// Estimates the time to catch up. Returns None if it is not known yet.
-    pub(crate) fn drain(&self, lag: i64) -> Option<Drain> {
+    pub fn drain(&self, lag: i64) -> Option<Drain> {
         if lag == 0 {
             return Some(Drain::Seconds(0.0));
         }
@@ -183,7 +183,7 @@ impl Progress {
     }
 
     /// The peak drain time of the last few minutes.
-    pub(crate) fn drain_peak(&self) -> f64 {
+    pub fn drain_peak(&self) -> f64 {
         self.peaks.0.max(self.peaks.1)
     }
 }

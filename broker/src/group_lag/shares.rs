@@ -55,7 +55,7 @@ pub(super) async fn add(group_lag: &GroupLag, lags: &mut Lags) {
 
 impl GroupLag {
     /// The lag of a share group with these states. Omits the partitions whose leaders do not respond.
-    pub(crate) async fn of_share_group(
+    pub async fn of_share_group(
         &self,
         group: &Str,
         states: Vec<(TopicPartition, &ShareState)>,

@@ -15,7 +15,7 @@ impl Name {
     }
 
     /// Registers one series of this gauge.
-    pub(crate) fn gauge(&self, registry: &Registry, labels: &[(&str, &str)]) -> IntGauge {
+    pub fn gauge(&self, registry: &Registry, labels: &[(&str, &str)]) -> IntGauge {
         register(registry, IntGauge::with_opts(self.options(MetricType::GAUGE, labels)))
     }
 

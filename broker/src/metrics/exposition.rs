@@ -21,32 +21,32 @@ use super::names::Name;
 
 /// The client has disconnected, so the rest is not needed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReaderGone;
+pub struct ReaderGone;
 
 /// Streams the metrics text to a reader, one page at a time.
 #[derive(Debug)]
-pub(crate) struct Pages {
+pub struct Pages {
     /// The metrics with a fixed number of series. They are sent with the last page.
-    pub(crate) fixed: MetricsText,
+    pub fixed: MetricsText,
     text: String,
     family: String,
     out: mpsc::Sender<Bytes>,
 }
 
 impl Pages {
-    pub(crate) fn new(out: mpsc::Sender<Bytes>) -> Pages {
+    pub fn new(out: mpsc::Sender<Bytes>) -> Pages {
         let text = String::with_capacity(bounds::METRICS_PAGE_BYTES);
         Pages { fixed: MetricsText::default(), text, family: String::new(), out }
     }
 
     /// Starts a family, to which the following samples belong.
-    pub(crate) fn family(&mut self, name: &Name) {
+    pub fn family(&mut self, name: &Name) {
         let kind = if name.kind == MetricType::COUNTER { "counter" } else { "gauge" };
         self.named_family(name.name, kind, name.help);
     }
 
     /// Starts a family that a client has named. `name` must be a valid metric name.
-    pub(crate) fn named_family(&mut self, name: &str, kind: &str, help: &str) {
+    pub fn named_family(&mut self, name: &str, kind: &str, help: &str) {
         self.family.clear();
         self.family.push_str(name);
         let written = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
@@ -54,7 +54,7 @@ impl Pages {
     }
 
     /// Writes a sample of the current family. Label values may contain any text.
-    pub(crate) fn sample(&mut self, labels: &[(&str, &str)], value: f64) {
+    pub fn sample(&mut self, labels: &[(&str, &str)], value: f64) {
         self.text.push_str(&self.family);
         for (at, (label, value)) in labels.iter().enumerate() {
             self.text.push(if at == 0 { '{' } else { ',' });
@@ -79,7 +79,7 @@ impl Pages {
     }
 
     /// Starts a family with its series without labels, which covers all topics.
-    pub(crate) fn total(&mut self, name: &Name, value: f64) {
+    pub fn total(&mut self, name: &Name, value: f64) {
         self.family(name);
         self.sample(&[], value);
     }
@@ -88,7 +88,7 @@ impl Pages {
     /// at least once in about a hundred.
     ///
     /// Cancellation is safe: the whole response is abandoned.
-    pub(crate) async fn turn(&mut self) -> Result<(), ReaderGone> {
+    pub async fn turn(&mut self) -> Result<(), ReaderGone> {
         if self.text.len() < bounds::METRICS_PAGE_BYTES - bounds::METRICS_PAGE_BYTES / 8 {
             return Ok(());
         }
@@ -99,12 +99,12 @@ impl Pages {
     }
 
     /// Yields to other tasks during work that produces no text.
-    pub(crate) async fn pause(&self) {
+    pub async fn pause(&self) {
         tokio::task::yield_now().await;
     }
 
     /// Sends the last page.
-    pub(crate) async fn end(mut self) -> Result<(), ReaderGone> {
+    pub async fn end(mut self) -> Result<(), ReaderGone> {
         let fixed = std::mem::take(&mut self.fixed).into_text();
         self.text.push_str(&fixed);
         self.hand_over().await

@@ -15,20 +15,20 @@ mod transactions;
 
 use prometheus::proto::MetricType;
 
-pub(crate) use damage::*;
-pub(crate) use groups::*;
+pub use damage::*;
+pub use groups::*;
 pub(crate) use share_state::*;
-pub(crate) use shares::*;
-pub(crate) use strimzi::*;
-pub(crate) use tiering::*;
-pub(crate) use transactions::*;
+pub use shares::*;
+pub use strimzi::*;
+pub use tiering::*;
+pub use transactions::*;
 
 /// One family of series.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Name {
-    pub(crate) name: &'static str,
-    pub(crate) kind: MetricType,
-    pub(crate) help: &'static str,
+pub struct Name {
+    pub name: &'static str,
+    pub kind: MetricType,
+    pub help: &'static str,
 }
 
 const fn counter(name: &'static str, help: &'static str) -> Name {
@@ -41,9 +41,9 @@ const fn gauge(name: &'static str, help: &'static str) -> Name {
 
 /// A histogram as the JMX exporter's rules export it: quantiles and a count.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Summary {
+pub struct Summary {
     pub(crate) quantiles: Name,
-    pub(crate) count: Name,
+    pub count: Name,
 }
 
 const fn summary(name: &'static str, count: &'static str, help: &'static str) -> Summary {
@@ -113,7 +113,7 @@ pub(crate) const TOPIC_REPLICATION_BYTES_OUT: Name = counter(
 
 // --- requests
 
-pub(crate) const REQUESTS: Name = counter(
+pub const REQUESTS: Name = counter(
     "kafka_network_requestmetrics_requests_total",
     "Completed requests, by request type and version.",
 );
@@ -158,47 +158,47 @@ pub(crate) const RESPONSE_SEND: Summary = summary(
 // --- listeners, by `listener` and `networkProcessor` (always 0: connections have no processor here). Both spellings of the
 // type are in use: that of the rules above, and that of Confluent's dashboards.
 
-pub(crate) const CONNECTION_COUNT: [Name; 2] = [
+pub const CONNECTION_COUNT: [Name; 2] = [
     gauge("kafka_server_socket_server_metrics_connection_count", "Open connections."),
     gauge("kafka_server_socketservermetrics_connection_count", "Open connections."),
 ];
-pub(crate) const CONNECTION_CREATION: [Name; 2] = [
+pub const CONNECTION_CREATION: [Name; 2] = [
     counter("kafka_server_socket_server_metrics_connection_creation_total", "Connections accepted."),
     counter("kafka_server_socketservermetrics_connection_creation_total", "Connections accepted."),
 ];
-pub(crate) const CONNECTION_CLOSE: [Name; 2] = [
+pub const CONNECTION_CLOSE: [Name; 2] = [
     counter("kafka_server_socket_server_metrics_connection_close_total", "Connections closed."),
     counter("kafka_server_socketservermetrics_connection_close_total", "Connections closed."),
 ];
-pub(crate) const INCOMING_BYTES: Name =
+pub const INCOMING_BYTES: Name =
     counter("kafka_server_socket_server_metrics_incoming_byte_total", "Bytes of requests received.");
-pub(crate) const OUTGOING_BYTES: Name =
+pub const OUTGOING_BYTES: Name =
     counter("kafka_server_socket_server_metrics_outgoing_byte_total", "Bytes of responses sent.");
-pub(crate) const SOCKET_REQUESTS: Name =
+pub const SOCKET_REQUESTS: Name =
     counter("kafka_server_socket_server_metrics_request_total", "Requests received.");
-pub(crate) const LOG_INS: Name = counter(
+pub const LOG_INS: Name = counter(
     "kafka_server_socket_server_metrics_successful_authentication_total",
     "Connections that were authenticated.",
 );
-pub(crate) const FAILED_LOG_INS: Name = counter(
+pub const FAILED_LOG_INS: Name = counter(
     "kafka_server_socket_server_metrics_failed_authentication_total",
     "Failed authentications: wrong password, or missing or untrusted certificate.",
 );
-pub(crate) const REAUTHENTICATIONS: Name = counter(
+pub const REAUTHENTICATIONS: Name = counter(
     "kafka_server_socket_server_metrics_successful_reauthentication_total",
     "Successful re-authentications.",
 );
-pub(crate) const FAILED_REAUTHENTICATIONS: Name = counter(
+pub const FAILED_REAUTHENTICATIONS: Name = counter(
     "kafka_server_socket_server_metrics_failed_reauthentication_total",
     "Connections closed because re-authentication failed.",
 );
-pub(crate) const OPEN_LISTENER: Name =
+pub const OPEN_LISTENER: Name =
     gauge("weir_listener_open", "1 if the listener accepts remote clients without authentication.");
-pub(crate) const CERTIFICATE_END: Name = gauge(
+pub const CERTIFICATE_END: Name = gauge(
     "weir_certificate_not_after_seconds",
     "Expiry of a certificate in the keystore or truststore, in seconds since 1970.",
 );
-pub(crate) const IDLE: [Name; 3] = [
+pub const IDLE: [Name; 3] = [
     gauge("kafka_network_socketserver_networkprocessoravgidlepercent", IDLE_HELP),
     gauge("kafka_network_socketserver_networkprocessoravgidle_percent", IDLE_HELP),
     gauge("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", IDLE_HELP),
@@ -207,29 +207,29 @@ const IDLE_HELP: &str = "Fraction of about the last minute in which the node's t
 
 // --- replicas
 
-pub(crate) const PARTITION_COUNT: Name =
+pub const PARTITION_COUNT: Name =
     gauge("kafka_server_replicamanager_partitioncount", "Replicas on this broker.");
-pub(crate) const LEADER_COUNT: Name =
+pub const LEADER_COUNT: Name =
     gauge("kafka_server_replicamanager_leadercount", "Partitions that this broker leads.");
-pub(crate) const UNDER_REPLICATED: Name = gauge(
+pub const UNDER_REPLICATED: Name = gauge(
     "kafka_server_replicamanager_underreplicatedpartitions",
     "Partitions led by this broker that have replicas outside the ISR.",
 );
-pub(crate) const UNDER_MIN_ISR: Name = gauge(
+pub const UNDER_MIN_ISR: Name = gauge(
     "kafka_server_replicamanager_underminisrpartitioncount",
     "Partitions led by this broker whose ISR is smaller than min.insync.replicas.",
 );
-pub(crate) const AT_MIN_ISR: Name = gauge(
+pub const AT_MIN_ISR: Name = gauge(
     "kafka_server_replicamanager_atminisrpartitioncount",
     "Partitions led by this broker whose ISR size equals min.insync.replicas.",
 );
-pub(crate) const OFFLINE_REPLICAS: Name =
+pub const OFFLINE_REPLICAS: Name =
     gauge("kafka_server_replicamanager_offlinereplicacount", "Replicas on log dirs that have failed.");
-pub(crate) const REASSIGNING: Name = gauge(
+pub const REASSIGNING: Name = gauge(
     "kafka_server_replicamanager_reassigningpartitions",
     "Partitions led by this broker that are being reassigned.",
 );
-pub(crate) const PRODUCER_IDS: Name =
+pub const PRODUCER_IDS: Name =
     gauge("kafka_server_replicamanager_produceridcount", "Idempotent producers tracked by the logs.");
 pub(crate) const ISR_SHRINKS: Name = counter(
     "kafka_server_replicamanager_isrshrinks_total",
@@ -243,55 +243,54 @@ pub(crate) const FAILED_ISR_UPDATES: Name = counter(
     "kafka_server_replicamanager_failedisrupdates_total",
     "ISR changes that the controller rejected.",
 );
-pub(crate) const FETCHER_MAX_LAG: Name = gauge(
+pub const FETCHER_MAX_LAG: Name = gauge(
     "kafka_server_replicafetchermanager_maxlag",
     "Maximum lag of a follower on this broker, in records.",
 );
 
 // --- partitions, by `topic` and `partition`
 
-pub(crate) const CLEANER_RECOPY: Name = gauge(
+pub const CLEANER_RECOPY: Name = gauge(
     "kafka_log_logcleaner_cleaner_recopy_percent",
     "Percentage of the bytes read by the last compaction that it rewrote.",
 );
-pub(crate) const CLEANER_BUFFER: Name = gauge(
+pub const CLEANER_BUFFER: Name = gauge(
     "kafka_log_logcleaner_max_buffer_utilization_percent",
     "Utilization of the key buffer in the last compaction.",
 );
-pub(crate) const CLEANER_TIME: Name =
+pub const CLEANER_TIME: Name =
     gauge("kafka_log_logcleaner_max_clean_time_secs", "How long the last compaction of a log took.");
-pub(crate) const CLEANER_DELAY: Name = gauge(
+pub const CLEANER_DELAY: Name = gauge(
     "kafka_log_logcleaner_max_compaction_delay_secs",
     "Longest time by which an uncompacted record exceeds max.compaction.lag.ms.",
 );
-pub(crate) const CLEANER_DIRTY: Name = gauge(
+pub const CLEANER_DIRTY: Name = gauge(
     "kafka_log_logcleanermanager_max_dirty_percent",
     "Uncompacted percentage of the dirtiest compacted log.",
 );
-pub(crate) const CLEANER_IDLE: Name = gauge(
+pub const CLEANER_IDLE: Name = gauge(
     "kafka_log_logcleanermanager_time_since_last_run_ms",
     "Time since the cleaner last checked for logs to compact.",
 );
-pub(crate) const UNCLEANABLE_PARTITIONS: Name = gauge(
+pub const UNCLEANABLE_PARTITIONS: Name = gauge(
     "kafka_log_logcleanermanager_uncleanable_partitions_count",
     "Logs that cannot be compacted; the broker's log says why.",
 );
-pub(crate) const UNCLEANABLE_BYTES: Name =
+pub const UNCLEANABLE_BYTES: Name =
     gauge("kafka_log_logcleanermanager_uncleanable_bytes", "Bytes of logs that cannot be compacted.");
-pub(crate) const LOG_START_OFFSET: Name = gauge("kafka_log_log_logstartoffset", "The first offset of a log.");
-pub(crate) const LOG_END_OFFSET: Name = gauge("kafka_log_log_logendoffset", "The next offset of a log.");
-pub(crate) const LOG_SEGMENTS: Name = gauge("kafka_log_log_numlogsegments", "Segments of a log.");
-pub(crate) const LOG_SIZE: Name = gauge("kafka_log_log_size", "Bytes of a log.");
-pub(crate) const IS_UNDER_REPLICATED: Name =
+pub const LOG_START_OFFSET: Name = gauge("kafka_log_log_logstartoffset", "The first offset of a log.");
+pub const LOG_END_OFFSET: Name = gauge("kafka_log_log_logendoffset", "The next offset of a log.");
+pub const LOG_SEGMENTS: Name = gauge("kafka_log_log_numlogsegments", "Segments of a log.");
+pub const LOG_SIZE: Name = gauge("kafka_log_log_size", "Bytes of a log.");
+pub const IS_UNDER_REPLICATED: Name =
     gauge("kafka_cluster_partition_underreplicated", "1 if a replica is outside the ISR.");
-pub(crate) const IS_UNDER_MIN_ISR: Name =
+pub const IS_UNDER_MIN_ISR: Name =
     gauge("kafka_cluster_partition_underminisr", "1 if the ISR is smaller than min.insync.replicas.");
-pub(crate) const IS_AT_MIN_ISR: Name =
+pub const IS_AT_MIN_ISR: Name =
     gauge("kafka_cluster_partition_atminisr", "1 if the ISR size equals min.insync.replicas.");
-pub(crate) const ISR_COUNT: Name =
-    gauge("kafka_cluster_partition_insyncreplicascount", "Members of the ISR.");
-pub(crate) const REPLICAS_COUNT: Name = gauge("kafka_cluster_partition_replicascount", "Assigned replicas.");
-pub(crate) const LAST_STABLE_LAG: Name = gauge(
+pub const ISR_COUNT: Name = gauge("kafka_cluster_partition_insyncreplicascount", "Members of the ISR.");
+pub const REPLICAS_COUNT: Name = gauge("kafka_cluster_partition_replicascount", "Assigned replicas.");
+pub const LAST_STABLE_LAG: Name = gauge(
     "kafka_cluster_partition_laststableoffsetlag",
     "Records between the last stable offset and the high watermark.",
 );
@@ -303,9 +302,9 @@ pub(crate) const LOG_FLUSH: Summary = summary(
     "kafka_log_logflushstats_logflushrateandtimems_count",
     "Log flushes and their duration, including the wait for the disk.",
 );
-pub(crate) const OFFLINE_LOG_DIRS: Name =
+pub const OFFLINE_LOG_DIRS: Name =
     gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log dirs that have failed.");
-pub(crate) const LOG_DIR_OFFLINE: Name =
+pub const LOG_DIR_OFFLINE: Name =
     gauge("kafka_log_logmanager_logdirectoryoffline", "1 if the log dir has failed.");
 pub(crate) const PURGATORY_SIZE: Name =
     gauge("kafka_server_delayedoperationpurgatory_purgatorysize", "Delayed requests, by operation.");
@@ -315,13 +314,13 @@ pub(crate) const PRODUCE_EXPIRES: Name = counter(
     "kafka_server_delayedproducemetrics_expires_total",
     "Partitions in produce requests that were not committed in time.",
 );
-pub(crate) const FETCH_SESSIONS: Name =
+pub const FETCH_SESSIONS: Name =
     gauge("kafka_server_fetchsessioncache_numincrementalfetchsessions", "Incremental fetch sessions.");
-pub(crate) const FETCH_SESSION_PARTITIONS: Name = gauge(
+pub const FETCH_SESSION_PARTITIONS: Name = gauge(
     "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached",
     "Partitions of incremental fetch sessions.",
 );
-pub(crate) const FETCH_SESSION_EVICTIONS: Name = counter(
+pub const FETCH_SESSION_EVICTIONS: Name = counter(
     "kafka_server_fetchsessioncache_incrementalfetchsessionevictions_total",
     "Incremental fetch sessions evicted.",
 );
@@ -329,57 +328,56 @@ pub(crate) const FETCH_SESSION_EVICTIONS: Name = counter(
 // --- the node
 
 /// 1 starting, 3 running, 6 leaving the cluster (Kafka's `BrokerState`).
-pub(crate) const BROKER_STATE: Name =
+pub const BROKER_STATE: Name =
     gauge("kafka_server_kafkaserver_brokerstate", "1 starting, 3 running, 6 shutting down.");
-pub(crate) const DISK_READ_BYTES: Name =
+pub const DISK_READ_BYTES: Name =
     gauge("kafka_server_kafkaserver_linux_disk_read_bytes", "Bytes that this process read from disks.");
-pub(crate) const DISK_WRITE_BYTES: Name =
+pub const DISK_WRITE_BYTES: Name =
     gauge("kafka_server_kafkaserver_linux_disk_write_bytes", "Bytes that this process wrote to disks.");
-pub(crate) const METADATA_OFFSET: Name = gauge(
+pub const METADATA_OFFSET: Name = gauge(
     "kafka_server_broker_metadata_metrics_last_applied_record_offset",
     "The last record of the metadata log that this broker has applied.",
 );
-pub(crate) const METADATA_VERSION: Name =
+pub const METADATA_VERSION: Name =
     gauge("kafka_server_metadataloader_currentmetadataversion", "The finalized metadata.version.");
-pub(crate) const PROCESS_CPU: Name = counter("process_cpu_seconds_total", "CPU time of this process.");
-pub(crate) const PROCESS_RESIDENT: Name = gauge("process_resident_memory_bytes", "Resident memory.");
-pub(crate) const PROCESS_VIRTUAL: Name = gauge("process_virtual_memory_bytes", "Virtual memory.");
-pub(crate) const PROCESS_OPEN_FDS: Name = gauge("process_open_fds", "Open file descriptors.");
-pub(crate) const PROCESS_MAX_FDS: Name = gauge("process_max_fds", "Maximum open file descriptors.");
-pub(crate) const PROCESS_START: Name =
+pub const PROCESS_CPU: Name = counter("process_cpu_seconds_total", "CPU time of this process.");
+pub const PROCESS_RESIDENT: Name = gauge("process_resident_memory_bytes", "Resident memory.");
+pub const PROCESS_VIRTUAL: Name = gauge("process_virtual_memory_bytes", "Virtual memory.");
+pub const PROCESS_OPEN_FDS: Name = gauge("process_open_fds", "Open file descriptors.");
+pub const PROCESS_MAX_FDS: Name = gauge("process_max_fds", "Maximum open file descriptors.");
+pub const PROCESS_START: Name =
     gauge("process_start_time_seconds", "Process start time, in seconds since 1970.");
 
-pub(crate) const RETENTION_PAUSED: Name =
+pub const RETENTION_PAUSED: Name =
     gauge("weir_retention_paused", "1 while no records expire because the time is not confirmed.");
 /// 0 while the wall clock shows the expected time.
-pub(crate) const CLOCK_AHEAD: Name =
+pub const CLOCK_AHEAD: Name =
     gauge("weir_clock_ahead_seconds", "Seconds that the wall clock is ahead of the expected time.");
 
 // --- kafka_exporter's names; only one broker reports each series, so that sums over brokers are correct
 
-pub(crate) const EXPORTER_BROKERS: Name = gauge("kafka_brokers", "Brokers that are not fenced.");
-pub(crate) const EXPORTER_BROKER_INFO: Name =
-    gauge("kafka_broker_info", "Always 1. Each broker reports itself.");
-pub(crate) const EXPORTER_PARTITIONS: Name = gauge("kafka_topic_partitions", "Partitions of a topic.");
-pub(crate) const EXPORTER_CURRENT_OFFSET: Name =
+pub const EXPORTER_BROKERS: Name = gauge("kafka_brokers", "Brokers that are not fenced.");
+pub const EXPORTER_BROKER_INFO: Name = gauge("kafka_broker_info", "Always 1. Each broker reports itself.");
+pub const EXPORTER_PARTITIONS: Name = gauge("kafka_topic_partitions", "Partitions of a topic.");
+pub const EXPORTER_CURRENT_OFFSET: Name =
     gauge("kafka_topic_partition_current_offset", "The high watermark of a partition.");
-pub(crate) const EXPORTER_OLDEST_OFFSET: Name =
+pub const EXPORTER_OLDEST_OFFSET: Name =
     gauge("kafka_topic_partition_oldest_offset", "The first offset of a partition.");
-pub(crate) const EXPORTER_LEADER: Name = gauge("kafka_topic_partition_leader", "The id of the leader.");
-pub(crate) const EXPORTER_IS_PREFERRED: Name =
+pub const EXPORTER_LEADER: Name = gauge("kafka_topic_partition_leader", "The id of the leader.");
+pub const EXPORTER_IS_PREFERRED: Name =
     gauge("kafka_topic_partition_leader_is_preferred", "1 if the leader is the preferred one.");
-pub(crate) const EXPORTER_REPLICAS: Name =
+pub const EXPORTER_REPLICAS: Name =
     gauge("kafka_topic_partition_replicas", "Assigned replicas of a partition.");
-pub(crate) const EXPORTER_ISR: Name =
+pub const EXPORTER_ISR: Name =
     gauge("kafka_topic_partition_in_sync_replica", "Members of the ISR of a partition.");
-pub(crate) const EXPORTER_IS_UNDER_REPLICATED: Name = gauge(
+pub const EXPORTER_IS_UNDER_REPLICATED: Name = gauge(
     "kafka_topic_partition_under_replicated_partition",
     "1 if a replica of the partition is outside the ISR.",
 );
 
 // --- client telemetry; the pushed series have the clients' names
 
-pub(crate) const TELEMETRY_INSTANCES: Name =
+pub const TELEMETRY_INSTANCES: Name =
     gauge("kafka_server_client_metrics_instance_count", "Client instances registered for telemetry.");
 pub(crate) const TELEMETRY_UNKNOWN: Name = gauge(
     "kafka_server_client_metrics_unknown_subscription_request_count",
@@ -398,37 +396,37 @@ pub(crate) const TELEMETRY_DROPPED: Name =
 
 // --- controllers
 
-pub(crate) const ACTIVE_CONTROLLERS: Name =
+pub const ACTIVE_CONTROLLERS: Name =
     gauge("kafka_controller_kafkacontroller_activecontrollercount", "1 on the active controller.");
-pub(crate) const ACTIVE_BROKERS: Name = gauge(
+pub const ACTIVE_BROKERS: Name = gauge(
     "kafka_controller_kafkacontroller_activebrokercount",
     "Brokers that are neither fenced nor shutting down.",
 );
-pub(crate) const FENCED_BROKERS: Name =
+pub const FENCED_BROKERS: Name =
     gauge("kafka_controller_kafkacontroller_fencedbrokercount", "Brokers that are fenced.");
-pub(crate) const LEAVING_BROKERS: Name = gauge(
+pub const LEAVING_BROKERS: Name = gauge(
     "kafka_controller_kafkacontroller_controlledshutdownbrokercount",
     "Brokers in controlled shutdown.",
 );
-pub(crate) const GLOBAL_TOPICS: Name =
+pub const GLOBAL_TOPICS: Name =
     gauge("kafka_controller_kafkacontroller_globaltopiccount", "Topics of the cluster.");
-pub(crate) const GLOBAL_PARTITIONS: Name =
+pub const GLOBAL_PARTITIONS: Name =
     gauge("kafka_controller_kafkacontroller_globalpartitioncount", "Partitions of the cluster.");
-pub(crate) const OFFLINE_PARTITIONS: Name =
+pub const OFFLINE_PARTITIONS: Name =
     gauge("kafka_controller_kafkacontroller_offlinepartitionscount", "Partitions without a leader.");
-pub(crate) const PREFERRED_IMBALANCE: Name = gauge(
+pub const PREFERRED_IMBALANCE: Name = gauge(
     "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
     "Partitions whose leader is not the preferred one.",
 );
-pub(crate) const LAST_APPLIED_OFFSET: Name = gauge(
+pub const LAST_APPLIED_OFFSET: Name = gauge(
     "kafka_controller_kafkacontroller_lastappliedrecordoffset",
     "The last record of the metadata log that was applied.",
 );
-pub(crate) const LAST_COMMITTED_OFFSET: Name = gauge(
+pub const LAST_COMMITTED_OFFSET: Name = gauge(
     "kafka_controller_kafkacontroller_lastcommittedrecordoffset",
     "The last record of the metadata log that is committed.",
 );
-pub(crate) const TIMED_OUT_HEARTBEATS: Name = gauge(
+pub const TIMED_OUT_HEARTBEATS: Name = gauge(
     "kafka_controller_kafkacontroller_timedoutbrokerheartbeatcount",
     "Brokers that this controller fenced after a heartbeat time-out.",
 );
@@ -438,47 +436,47 @@ const fn raft(name: &'static str, strimzi: &'static str, help: &'static str) -> 
     [gauge(name, help), gauge(strimzi, help)]
 }
 
-pub(crate) const RAFT_STATE: [Name; 2] = raft(
+pub const RAFT_STATE: [Name; 2] = raft(
     "kafka_server_raft_metrics_current_state",
     "kafka_server_raftmetrics_current_state",
     "1 for the state of this voter.",
 );
-pub(crate) const RAFT_EPOCH: [Name; 2] = raft(
+pub const RAFT_EPOCH: [Name; 2] = raft(
     "kafka_server_raft_metrics_current_epoch",
     "kafka_server_raftmetrics_current_epoch",
     "The epoch of the quorum.",
 );
-pub(crate) const RAFT_LEADER: [Name; 2] = raft(
+pub const RAFT_LEADER: [Name; 2] = raft(
     "kafka_server_raft_metrics_current_leader",
     "kafka_server_raftmetrics_current_leader",
     "The active controller; -1 if there is none.",
 );
-pub(crate) const RAFT_VOTE: [Name; 2] = raft(
+pub const RAFT_VOTE: [Name; 2] = raft(
     "kafka_server_raft_metrics_current_vote",
     "kafka_server_raftmetrics_current_vote",
     "The candidate that this voter voted for; -1 if none.",
 );
-pub(crate) const RAFT_HIGH_WATERMARK: [Name; 2] = raft(
+pub const RAFT_HIGH_WATERMARK: [Name; 2] = raft(
     "kafka_server_raft_metrics_high_watermark",
     "kafka_server_raftmetrics_high_watermark",
     "The end of the committed metadata log, in records.",
 );
-pub(crate) const RAFT_LOG_END_OFFSET: [Name; 2] = raft(
+pub const RAFT_LOG_END_OFFSET: [Name; 2] = raft(
     "kafka_server_raft_metrics_log_end_offset",
     "kafka_server_raftmetrics_log_end_offset",
     "End offset of the metadata records that this voter has applied.",
 );
-pub(crate) const RAFT_LOG_END_EPOCH: [Name; 2] = raft(
+pub const RAFT_LOG_END_EPOCH: [Name; 2] = raft(
     "kafka_server_raft_metrics_log_end_epoch",
     "kafka_server_raftmetrics_log_end_epoch",
     "The epoch of the last record of the metadata log.",
 );
-pub(crate) const RAFT_VOTERS: [Name; 2] = raft(
+pub const RAFT_VOTERS: [Name; 2] = raft(
     "kafka_server_raft_metrics_number_of_voters",
     "kafka_server_raftmetrics_number_of_voters",
     "Voters of the quorum.",
 );
-pub(crate) const RAFT_OBSERVERS: [Name; 2] = raft(
+pub const RAFT_OBSERVERS: [Name; 2] = raft(
     "kafka_server_raft_metrics_number_of_observers",
     "kafka_server_raftmetrics_number_of_observers",
     "Observers of the quorum.",
@@ -486,39 +484,38 @@ pub(crate) const RAFT_OBSERVERS: [Name; 2] = raft(
 
 // --- volumes, by `logDirectory`
 
-pub(crate) const LOG_DIR_STALLED: Name =
+pub const LOG_DIR_STALLED: Name =
     gauge("weir_log_dir_stalled", "1 while the disk of a log dir does not respond.");
-pub(crate) const LOG_DIR_SIZE: Name =
-    gauge("weir_log_dir_size_bytes", "The size of the file system of a log dir.");
-pub(crate) const LOG_DIR_FREE: Name =
+pub const LOG_DIR_SIZE: Name = gauge("weir_log_dir_size_bytes", "The size of the file system of a log dir.");
+pub const LOG_DIR_FREE: Name =
     gauge("weir_log_dir_free_bytes", "Free space on the file system of a log dir.");
-pub(crate) const LOG_DIR_INODES: Name =
+pub const LOG_DIR_INODES: Name =
     gauge("weir_log_dir_inodes", "The inodes of the file system of a log dir, if it limits them.");
-pub(crate) const LOG_DIR_FREE_INODES: Name =
+pub const LOG_DIR_FREE_INODES: Name =
     gauge("weir_log_dir_free_inodes", "Free inodes on the file system of a log dir, if it limits them.");
-pub(crate) const LOG_DIR_FULL_SECONDS: Name =
+pub const LOG_DIR_FULL_SECONDS: Name =
     gauge("weir_log_dir_full_seconds", "Time until a log dir is full at the current rate; +Inf if never.");
-pub(crate) const LOG_DIR_GROWTHS: Name =
+pub const LOG_DIR_GROWTHS: Name =
     counter("weir_log_dir_growths_total", "Number of times the volume of a log dir was enlarged.");
-pub(crate) const LOG_DIR_CANNOT_GROW: Name =
+pub const LOG_DIR_CANNOT_GROW: Name =
     gauge("weir_log_dir_cannot_grow", "1 if the volume of a log dir needs to grow but cannot.");
 
 // --- mirrors: the copies that this broker leads, by `mirror`, `topic` and `partition`
 
-pub(crate) const MIRROR_LAG: Name =
+pub const MIRROR_LAG: Name =
     gauge("weir_mirror_lag_records", "Offsets of the source that have not been copied yet.");
-pub(crate) const MIRROR_LAG_BYTES: Name =
+pub const MIRROR_LAG_BYTES: Name =
     gauge("weir_mirror_lag_bytes", "Mirror lag in bytes, estimated from the records copied last.");
-pub(crate) const MIRROR_BEHIND: Name =
+pub const MIRROR_BEHIND: Name =
     gauge("weir_mirror_behind_seconds", "Time for which the copy has been behind the source.");
-pub(crate) const MIRROR_STOPPED: Name =
+pub const MIRROR_STOPPED: Name =
     gauge("weir_mirror_stopped", "1 if copying has stopped because the source lacks the next offset.");
-pub(crate) const MIRROR_UNREACHABLE: Name =
+pub const MIRROR_UNREACHABLE: Name =
     gauge("weir_mirror_source_unreachable", "1 if this broker could not query the source, by `mirror`.");
 
 // --- Amazon MSK's group metrics, by `name`
 
-pub(crate) const MSK_CONSUMER_LAG: Name = gauge(
+pub const MSK_CONSUMER_LAG: Name = gauge(
     "kafka_consumer_group_ConsumerLagMetrics_Value",
     "Lag in records, and seconds until the group catches up.",
 );

@@ -30,7 +30,7 @@ pub(super) fn retire(topic: &Counters, retired: &Counters) {
     }
 }
 
-pub(crate) async fn write(metrics: &Metrics, pages: &mut Pages) -> Result<(), ReaderGone> {
+pub async fn write(metrics: &Metrics, pages: &mut Pages) -> Result<(), ReaderGone> {
     let topics = metrics.topics();
     for (name, of) in COUNTERS {
         let count = |counters: &Counters| of(counters).load(Ordering::Relaxed);

@@ -12,7 +12,7 @@
 //!
 //! **Invariant:** instances, series and their text are bounded, per client and in total.
 
-pub(crate) mod otlp;
+mod otlp;
 mod series;
 
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ use wire::{Context, Peer};
 
 use crate::metrics::names;
 
-pub(crate) use series::{Client, Family, Series};
+pub use series::{Client, Family, Series};
 
 /// Kafka's order of preference. Clients use the first codec that they support.
 const ACCEPTED: [Compression; 4] =
@@ -117,7 +117,7 @@ impl Telemetry {
 
     /// Whether a metrics subscription exists. Telemetry is not advertised until then, because some clients log a line
     /// when they find it.
-    pub(crate) fn is_wanted(&self, configs: &Arc<Configs>) -> bool {
+    pub fn is_wanted(&self, configs: &Arc<Configs>) -> bool {
         let mut state = self.lock();
         state.follow(configs);
         state.subscriptions.iter().any(|subscription| !subscription.metrics.is_empty())
@@ -258,7 +258,7 @@ impl Telemetry {
     }
 
     /// The number of client instances, and the pushed metrics.
-    pub(crate) fn clients(&self) -> (usize, Vec<Arc<Client>>) {
+    pub fn clients(&self) -> (usize, Vec<Arc<Client>>) {
         let mut state = self.lock();
         state.expire(self.now_ms());
         (state.instances.len(), state.series.clients())

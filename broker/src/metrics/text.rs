@@ -25,7 +25,7 @@ impl MetricsText {
         self.family.set_help(help.to_owned());
     }
 
-    pub(crate) fn family(&mut self, name: &Name) {
+    pub fn family(&mut self, name: &Name) {
         self.named_family(name.name, name.kind, name.help);
     }
 
@@ -53,13 +53,13 @@ impl MetricsText {
     }
 
     /// A family of one series without labels.
-    pub(crate) fn single(&mut self, name: &Name, value: f64) {
+    pub fn single(&mut self, name: &Name, value: f64) {
         self.family(name);
         self.sample(&[], value);
     }
 
     /// Adds all metrics of a registry, ordered by name.
-    pub(crate) fn gather(&mut self, registry: &Registry) {
+    pub fn gather(&mut self, registry: &Registry) {
         self.encode(&registry.gather());
     }
 

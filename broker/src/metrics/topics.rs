@@ -42,7 +42,7 @@ const OVER_ALL: [(&Name, Selector); 2] = [
     (&names::TOPIC_REPLICATION_BYTES_OUT, |topic| &topic.replication_bytes_out),
 ];
 
-pub(crate) async fn write(metrics: &Metrics, pages: &mut Pages) -> Result<(), ReaderGone> {
+pub async fn write(metrics: &Metrics, pages: &mut Pages) -> Result<(), ReaderGone> {
     let topics = metrics.topics();
     let over_all = |of: Selector| {
         let live: u64 = topics.iter().map(|topic| of(topic).get()).sum();

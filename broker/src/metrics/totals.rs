@@ -4,7 +4,7 @@ use super::exposition::{Pages, ReaderGone};
 use super::{Metrics, names};
 
 impl Metrics {
-    pub(crate) async fn write(&self, pages: &mut Pages) -> Result<(), ReaderGone> {
+    pub async fn write(&self, pages: &mut Pages) -> Result<(), ReaderGone> {
         self.requests.write(pages).await?;
         self.shared.flushes.write_ms(&mut pages.fixed, &names::LOG_FLUSH);
         self.transactions.write(&mut pages.fixed);

@@ -14,18 +14,18 @@ use crate::replication::replicas::Replicas;
 use crate::settings::config::BrokerConfig;
 
 /// Shared by the tasks of all mirrors.
-pub(crate) struct MirrorContext {
-    pub(crate) host: Host,
-    pub(crate) config: Arc<BrokerConfig>,
-    pub(crate) metadata: Arc<MetadataCache>,
-    pub(crate) log_dirs: Arc<LogDirs>,
-    pub(crate) replicas: Arc<Replicas>,
+pub struct MirrorContext {
+    pub host: Host,
+    pub config: Arc<BrokerConfig>,
+    pub metadata: Arc<MetadataCache>,
+    pub log_dirs: Arc<LogDirs>,
+    pub replicas: Arc<Replicas>,
     /// Creates topics, ACLs and quotas.
-    pub(crate) link: Arc<ControllerLink>,
+    pub link: Arc<ControllerLink>,
     /// Commits the copied offsets of groups.
-    pub(crate) groups: Arc<GroupCoordinator>,
+    pub groups: Arc<GroupCoordinator>,
     /// Finds the high watermarks that limit the copied offsets.
-    pub(crate) group_lag: Arc<GroupLag>,
+    pub group_lag: Arc<GroupLag>,
     /// Divides the rate limit of a mirror among the brokers.
-    pub(crate) client_quotas: Arc<ClientQuotas>,
+    pub client_quotas: Arc<ClientQuotas>,
 }

@@ -10,7 +10,7 @@ use protocol::messages::describe_log_dirs_response::{RefusedTopic, SourceStatus}
 
 /// The state of a mirrored partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CopyState {
+pub enum CopyState {
     /// The copy is receiving records or has caught up.
     Copying,
     /// Blocked by a problem that is temporary or that an operator can fix. The mirror retries.
@@ -28,7 +28,7 @@ pub(crate) enum CopyState {
 }
 
 impl CopyState {
-    pub(crate) fn name(&self) -> &'static str {
+    pub fn name(&self) -> &'static str {
         match self {
             CopyState::Copying => "copying",
             CopyState::Waiting(_) => "waiting",
@@ -41,7 +41,7 @@ impl CopyState {
     }
 
     /// A message that explains why the copy is blocked; empty if it is not.
-    pub(crate) fn obstacle(&self) -> &str {
+    pub fn obstacle(&self) -> &str {
         match self {
             CopyState::Copying
             | CopyState::Held
@@ -55,10 +55,10 @@ impl CopyState {
 
 /// The progress of a mirrored partition.
 #[derive(Clone, Debug)]
-pub(crate) struct CopyProgress {
-    pub(crate) state: CopyState,
+pub struct CopyProgress {
+    pub state: CopyState,
     /// The source's readable end offset at the last fetch; -1 if unknown.
-    pub(crate) source_end: Offset,
+    pub source_end: Offset,
     /// The time when the copy fell behind the source.
     behind_since: Option<Instant>,
     /// When the copy last received records or was caught up. None if that has not happened since this broker started to
@@ -70,11 +70,11 @@ pub(crate) struct CopyProgress {
 
 impl CopyProgress {
     /// Estimates the bytes left to copy after the local log end `end`, from the size of recent records.
-    pub(crate) fn lag_bytes(&self, end: Offset) -> f64 {
+    pub fn lag_bytes(&self, end: Offset) -> f64 {
         (self.source_end.0 - end.0).max(0) as f64 * self.bytes_per_offset
     }
 
-    pub(crate) fn behind_ms(&self, now: Instant) -> i64 {
+    pub fn behind_ms(&self, now: Instant) -> i64 {
         let behind = self.behind_since.map_or(0, |since| (now - since).as_millis());
         i64::try_from(behind).unwrap_or(i64::MAX)
     }

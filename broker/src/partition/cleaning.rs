@@ -72,7 +72,7 @@ impl Partition {
     /// Compacts the part that `cleanable` found.
     ///
     /// Cancellation is safe: leftover files are removed when the log is next compacted or opened.
-    pub(crate) async fn clean(
+    pub async fn clean(
         self: &Arc<Self>,
         found: Cleanable,
         settings: &TopicSettings,

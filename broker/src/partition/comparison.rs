@@ -15,51 +15,51 @@ use storage::{Gap, Log, Read, ReadLimits};
 use tokio::sync::watch;
 
 use self::sums::Aborts;
-pub(crate) use self::sums::{BatchSum, RecordKind, RecordSum, Sum, Summary};
+pub use self::sums::{BatchSum, RecordKind, RecordSum, Sum, Summary};
 use super::{Partition, PatchError, Role};
 
 /// What a replica is compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Counterpart {
+pub enum Counterpart {
     Replicas,
     Bucket,
 }
 
 /// Offsets at which two copies were not the same.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Finding {
-    pub(crate) offsets: Range<i64>,
+pub struct Finding {
+    pub offsets: Range<i64>,
     /// One of the states in `protocol::stored_batches`.
-    pub(crate) state: &'static str,
+    pub state: &'static str,
     /// The key of an object in the bucket, or empty.
-    pub(crate) object: String,
-    pub(crate) detail: String,
+    pub object: String,
+    pub detail: String,
 }
 
 /// The result of one comparison.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Report {
-    pub(crate) findings: Vec<Finding>,
+pub struct Report {
+    pub findings: Vec<Finding>,
     /// The other replicas that were not compared completely, with the reasons.
-    pub(crate) omissions: Vec<String>,
+    pub omissions: Vec<String>,
     /// Why the comparison has stopped early.
-    pub(crate) failure: Option<String>,
-    pub(crate) read_bytes: u64,
+    pub failure: Option<String>,
+    pub read_bytes: u64,
 }
 
 /// A comparison that a client has started.
 #[derive(Debug)]
-pub(crate) struct Requested {
-    pub(crate) report: watch::Receiver<Option<Arc<Report>>>,
+pub struct Requested {
+    pub report: watch::Receiver<Option<Arc<Report>>>,
     /// When a client last waited for it.
-    pub(crate) awaited: Instant,
+    pub awaited: Instant,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Compared {
+pub struct Compared {
     /// The findings that are not repaired.
-    pub(crate) open: Vec<Finding>,
-    pub(crate) requested: Option<Requested>,
+    pub open: Vec<Finding>,
+    pub requested: Option<Requested>,
 }
 
 /// By counterpart. Allocated on demand, because most replicas have nothing to remember.
@@ -68,7 +68,7 @@ pub(crate) struct Comparisons(Option<Box<[Compared; 2]>>);
 
 impl Partition {
     /// Reads or changes what is known about the comparisons with a counterpart.
-    pub(crate) fn compared<T>(&self, with: Counterpart, access: impl FnOnce(&mut Compared) -> T) -> T {
+    pub fn compared<T>(&self, with: Counterpart, access: impl FnOnce(&mut Compared) -> T) -> T {
         let mut state = self.state();
         let mut both = state.comparisons.0.take().unwrap_or_default();
         let result = access(&mut both[with as usize]);
@@ -78,14 +78,14 @@ impl Partition {
     }
 
     /// The number of findings that are not repaired. Only the leader compares the bucket.
-    pub(crate) fn open_findings(&self) -> usize {
+    pub fn open_findings(&self) -> usize {
         let state = self.state();
         let Some([replicas, bucket]) = state.comparisons.0.as_deref() else { return 0 };
         replicas.open.len() + if state.membership.role == Role::Leader { bucket.open.len() } else { 0 }
     }
 
     /// Remembers the findings that are not repaired, and returns the new ones among them.
-    pub(crate) fn remember_findings(&self, with: Counterpart, report: &Report) -> Vec<Finding> {
+    pub fn remember_findings(&self, with: Counterpart, report: &Report) -> Vec<Finding> {
         // Damage of the local log has its own metric and log line.
         let is_open = |found: &&Finding| {
             found.state != REPAIRED && (found.state != DAMAGED || with == Counterpart::Bucket)
@@ -103,7 +103,7 @@ impl Partition {
 
     /// Summarizes the first local batches among the offsets, up to the last stable offset. It reads only the headers in
     /// about `bytes_max` bytes, so a difference must be confirmed with `summarize_records`.
-    pub(crate) async fn summarize_batches(
+    pub async fn summarize_batches(
         self: &Arc<Self>,
         offsets: Range<i64>,
         bytes_max: u64,
@@ -130,10 +130,7 @@ impl Partition {
     }
 
     /// Summarizes the first intact local records among the offsets, up to the last stable offset.
-    pub(crate) async fn summarize_records(
-        self: &Arc<Self>,
-        offsets: Range<i64>,
-    ) -> io::Result<Summary<RecordSum>> {
+    pub async fn summarize_records(self: &Arc<Self>, offsets: Range<i64>) -> io::Result<Summary<RecordSum>> {
         let offsets = self.comparable(offsets);
         if offsets.is_empty() {
             return Ok(Summary::empty(offsets.start..offsets.start));
@@ -147,19 +144,19 @@ impl Partition {
     }
 
     /// No compaction has read the records from this offset on.
-    pub(crate) async fn cleanable_end(self: &Arc<Self>) -> io::Result<i64> {
+    pub async fn cleanable_end(self: &Arc<Self>) -> io::Result<i64> {
         self.examine(|_, log| Ok(log.segment_start(log.last_stable_offset()).0)).await
     }
 
     /// The gap that holds an offset, if the batches around it are intact.
-    pub(crate) async fn gap_at(self: &Arc<Self>, offset: i64) -> io::Result<Option<Gap>> {
+    pub async fn gap_at(self: &Arc<Self>, offset: i64) -> io::Result<Option<Gap>> {
         self.examine(move |fs, log| log.gap_at(fs, offset)).await
     }
 
     /// Turns a gap into damage and requests its repair. Returns false if the log has changed since the gap was found.
     ///
     /// It must not be cancelled while the broker runs, because the next repair would share a file with its disk job.
-    pub(crate) async fn mark_gap(self: &Arc<Self>, mut gap: Gap) -> Result<bool, PatchError> {
+    pub async fn mark_gap(self: &Arc<Self>, mut gap: Gap) -> Result<bool, PatchError> {
         if gap.offsets.end == gap.segment().end {
             return Ok(self.note_missing(gap.offsets).await?);
         }

@@ -14,7 +14,7 @@ use crate::disks::log_dirs::{Dir, LogDirs};
 use crate::partition::Partition;
 
 /// Removes the deleted segments of a partition after a while.
-pub(crate) fn remove_later(host: &Host, log_dirs: &LogDirs, partition: &Partition, delay: Duration) {
+pub fn remove_later(host: &Host, log_dirs: &LogDirs, partition: &Partition, delay: Duration) {
     let files = partition.take_deleted();
     let Some(dir) = log_dirs.dir(&partition.place().log_dir).filter(|_| !files.is_empty()) else { return };
     // The dir must be available to the next start as soon as this broker stops.
@@ -23,13 +23,7 @@ pub(crate) fn remove_later(host: &Host, log_dirs: &LogDirs, partition: &Partitio
 }
 
 /// Removes the directory of a deleted log after a while.
-pub(crate) fn remove_log_later(
-    host: &Host,
-    dir: &Arc<Dir>,
-    log: PathBuf,
-    delay: Duration,
-    authority: Authority,
-) {
+pub fn remove_log_later(host: &Host, dir: &Arc<Dir>, log: PathBuf, delay: Duration, authority: Authority) {
     let job = move |fs: &Fs| unless_gone(LogDir::remove_log(fs, &log, authority));
     host.spawn("remove log", remove(host.clone(), Arc::downgrade(dir), delay, job));
 }

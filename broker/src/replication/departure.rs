@@ -30,14 +30,14 @@ impl LocalLogs {
 
     /// Whether no leader is waiting for this broker to catch up. Replicas that a reassignment is adding have never been
     /// in sync and are ignored.
-    pub(crate) fn is_in_sync(&self) -> bool {
+    pub fn is_in_sync(&self) -> bool {
         let (image, id) = (self.metadata.applied(), self.config.node_id);
         let lags = |p: &Partition| p.has_leader() && !p.isr.contains(&id) && !p.adding.contains(&id);
         !self.registered_partitions(&image).any(|(partition, _)| lags(partition))
     }
 
     /// Keeps serving while stopping would block producers and another replica may still catch up.
-    pub(crate) async fn wait_until_dispensable(&self) {
+    pub async fn wait_until_dispensable(&self) {
         let clock = self.host.clock();
         let wait_ms = self.config.server.long("weir.shutdown.wait.ms").unsigned_abs();
         let deadline = clock.now() + Duration::from_millis(wait_ms);

@@ -14,14 +14,14 @@ use protocol::ids::{Offset, PartitionId};
 use protocol::{Str, Uuid};
 
 /// The committed offsets of a delivery.
-pub(crate) struct Delivered {
-    pub(crate) version: u64,
-    pub(crate) topic_id: Uuid,
-    pub(crate) offsets: BTreeMap<i32, i64>,
+pub struct Delivered {
+    pub version: u64,
+    pub topic_id: Uuid,
+    pub offsets: BTreeMap<i32, i64>,
 }
 
 #[derive(Default)]
-pub(crate) struct Holds(Mutex<State>);
+pub struct Holds(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -48,7 +48,7 @@ impl Holds {
     }
 
     /// Earlier offsets of other deliveries stay valid, so a failed request does not end retention.
-    pub(crate) fn update(&self, image: &Image, fetched: impl IntoIterator<Item = (Str, Delivered)>) {
+    pub fn update(&self, image: &Image, fetched: impl IntoIterator<Item = (Str, Delivered)>) {
         let mut state = self.state(image);
         state.delivered.extend(fetched);
         state.delivered.retain(|name, _| Delivery::named(image, name).is_some());

@@ -142,7 +142,7 @@ pub async fn shrink(host: Host, replicas: Arc<Replicas>, changes: Arc<IsrChanges
 }
 
 /// Asks the controller for a leader epoch of at least `epoch`, because records from elsewhere have reached it.
-pub(crate) async fn raise_leader_epoch(link: &ControllerLink, partition: &Partition, epoch: i32) {
+pub async fn raise_leader_epoch(link: &ControllerLink, partition: &Partition, epoch: i32) {
     let Some(data) = partition.leader_epoch_request(epoch) else { return };
     let (broker_id, broker_epoch) = link.registration();
     let topic = TopicData { topic_id: partition.id.topic_id, partitions: vec![data], ..Default::default() };

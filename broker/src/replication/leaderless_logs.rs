@@ -10,7 +10,7 @@ use protocol::messages::broker_heartbeat_request::ReplicaLog;
 use super::replicas::Replicas;
 
 /// Finds these replicas. It searches the metadata only after a change.
-pub(crate) struct LeaderlessLogs {
+pub struct LeaderlessLogs {
     replicas: Arc<Replicas>,
     /// The end offset of the image that `ids` come from.
     image_end_offset: i64,
@@ -18,12 +18,12 @@ pub(crate) struct LeaderlessLogs {
 }
 
 impl LeaderlessLogs {
-    pub(crate) fn new(replicas: Arc<Replicas>) -> LeaderlessLogs {
+    pub fn new(replicas: Arc<Replicas>) -> LeaderlessLogs {
         LeaderlessLogs { replicas, image_end_offset: 0, ids: Vec::new() }
     }
 
     /// `image` is the applied image.
-    pub(crate) fn report(&mut self, image: &Image) -> Vec<ReplicaLog> {
+    pub fn report(&mut self, image: &Image) -> Vec<ReplicaLog> {
         if self.image_end_offset != image.end_offset {
             self.image_end_offset = image.end_offset;
             self.ids.clear();

@@ -17,28 +17,28 @@ use crate::settings::topic_settings::TopicSettings;
 
 /// Gives no access to clients, coordinators or the controller.
 #[derive(Clone)]
-pub(crate) struct LocalLogs {
-    pub(crate) host: Host,
-    pub(crate) config: Arc<BrokerConfig>,
-    pub(crate) metadata: Arc<MetadataCache>,
-    pub(crate) log_dirs: Arc<LogDirs>,
-    pub(crate) replicas: Arc<Replicas>,
+pub struct LocalLogs {
+    pub host: Host,
+    pub config: Arc<BrokerConfig>,
+    pub metadata: Arc<MetadataCache>,
+    pub log_dirs: Arc<LogDirs>,
+    pub replicas: Arc<Replicas>,
 }
 
 impl LocalLogs {
     /// The settings of a partition's topic in `image`.
-    pub(crate) fn settings(&self, partition: &Partition, image: &Image) -> Arc<TopicSettings> {
+    pub fn settings(&self, partition: &Partition, image: &Image) -> Arc<TopicSettings> {
         partition.settings(image, &self.config.server, self.config.node_id)
     }
 
     /// The time against which the age of records is checked.
-    pub(crate) fn expiry_time_ms(&self) -> i64 {
+    pub fn expiry_time_ms(&self) -> i64 {
         let clock = self.host.clock();
         if self.config.broken.believes_clock { clock.wall_ms() } else { clock.earliest_ms() }
     }
 
     /// What retention must keep for deliveries, unless the disk is nearly full.
-    pub(crate) fn hold(&self, partition: &Partition) -> Option<Hold> {
+    pub fn hold(&self, partition: &Partition) -> Option<Hold> {
         let image = self.metadata.current();
         let from = self.replicas.holds.first_undelivered(&image, &partition.topic, partition.id)?;
         match self.configs(&image).value("weir.delivery.retention.hold.ms") {
@@ -47,12 +47,12 @@ impl LocalLogs {
         }
     }
 
-    pub(crate) fn is_nearly_full(&self, partition: &Partition) -> bool {
+    pub fn is_nearly_full(&self, partition: &Partition) -> bool {
         self.log_dirs.dir(&partition.place().log_dir).is_some_and(|dir| dir.room.is_nearly_full())
     }
 
     /// The settings of this broker in `image`, including the dynamic ones.
-    pub(crate) fn configs<'a>(&'a self, image: &'a Image) -> ConfigLayers<'a> {
+    pub fn configs<'a>(&'a self, image: &'a Image) -> ConfigLayers<'a> {
         ConfigLayers::new(image, &self.config.server, self.config.node_id)
     }
 }

@@ -19,7 +19,7 @@ use crate::replication::local_logs::LocalLogs;
 const CONNECTIONS_PER_BROKER: usize = 8;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PeerError {
+pub enum PeerError {
     #[error("broker {0} is offline")]
     Offline(i32),
     #[error(transparent)]
@@ -34,7 +34,7 @@ struct Peer {
     connections: Vec<Arc<(Node, Semaphore)>>,
 }
 
-pub(crate) struct Peers {
+pub struct Peers {
     logs: LocalLogs,
     options: NodeOptions,
     by_id: Mutex<BTreeMap<i32, Peer>>,
@@ -42,7 +42,7 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    pub(crate) fn new(logs: &LocalLogs, security: Option<ClientSecurity>) -> Peers {
+    pub fn new(logs: &LocalLogs, security: Option<ClientSecurity>) -> Peers {
         let mut options = NodeOptions { security, ..NodeOptions::default() };
         options.connection.client_id = Some(Str::from_static(security::COORDINATOR_CLIENT_ID));
         // With transaction version 1, a marker that arrives after its retry would end the next transaction.
@@ -51,7 +51,7 @@ impl Peers {
     }
 
     /// Sends a request to a broker. Fails when the controller fences that broker, which is earlier than the time-out.
-    pub(crate) async fn call<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, PeerError> {
+    pub async fn call<R: Request>(&self, id: i32, request: &R) -> Result<R::Response, PeerError> {
         let connection = self.connection(id, R::KEY).ok_or(PeerError::Offline(id))?;
         let (node, permits) = &*connection;
         let call = async {

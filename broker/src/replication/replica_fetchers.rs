@@ -38,17 +38,17 @@ use crate::partition::Partition;
 use crate::replication::replication_quotas::ReplicationQuotas;
 
 /// The components that fetchers use.
-pub(crate) struct FetcherContext {
-    pub(crate) host: Host,
-    pub(crate) node_id: i32,
-    pub(crate) server: Arc<Configs>,
+pub struct FetcherContext {
+    pub host: Host,
+    pub node_id: i32,
+    pub server: Arc<Configs>,
     /// `inter.broker.listener.name`
-    pub(crate) listener: Str,
-    pub(crate) security: Option<ClientSecurity>,
-    pub(crate) metadata: Arc<MetadataCache>,
-    pub(crate) link: Arc<ControllerLink>,
-    pub(crate) log_dirs: Arc<LogDirs>,
-    pub(crate) quotas: Arc<ReplicationQuotas>,
+    pub listener: Str,
+    pub security: Option<ClientSecurity>,
+    pub metadata: Arc<MetadataCache>,
+    pub link: Arc<ControllerLink>,
+    pub log_dirs: Arc<LogDirs>,
+    pub quotas: Arc<ReplicationQuotas>,
 }
 
 /// The leader that a replica follows.
@@ -85,14 +85,14 @@ pub(crate) struct Fetcher {
     /// Counts the changes of `followed`.
     version: AtomicU64,
     /// Notified when a partition is added or its leader epoch changes.
-    pub(crate) changed: Notify,
+    pub changed: Notify,
 }
 
 /// A partition in a fetcher.
 #[derive(Clone)]
 pub(crate) struct FollowedPartition {
-    pub(crate) partition: Arc<Partition>,
-    pub(crate) leader_epoch: i32,
+    pub partition: Arc<Partition>,
+    pub leader_epoch: i32,
     /// The earliest time of the next fetch after a failure.
     not_before: Instant,
     /// The number of consecutive failures.
@@ -100,7 +100,7 @@ pub(crate) struct FollowedPartition {
 }
 
 impl ReplicaFetchers {
-    pub(crate) fn new(context: FetcherContext) -> ReplicaFetchers {
+    pub fn new(context: FetcherContext) -> ReplicaFetchers {
         ReplicaFetchers { context: Arc::new(context), fetchers: Mutex::default() }
     }
 

@@ -27,7 +27,7 @@ use storage::{CheckpointKind, Log, LogCheckpoint, LogFiles, OpenError};
 use tiered::RemoteStore;
 use tokio::sync::Notify;
 
-pub(crate) use self::adoption::Adoption;
+pub use self::adoption::Adoption;
 use self::adoption::Adoptions;
 use self::removal::Removal;
 use crate::cluster::directory_assignments::DirectoryAssignments;
@@ -52,20 +52,20 @@ pub struct Replicas {
     server: Arc<Configs>,
     log_dirs: Arc<LogDirs>,
     pub(super) fetchers: ReplicaFetchers,
-    pub(crate) postponed: Postponed,
-    pub(crate) holds: Holds,
-    pub(crate) adoptions: Adoptions,
+    pub postponed: Postponed,
+    pub holds: Holds,
+    pub adoptions: Adoptions,
     /// A checkpoint file may still name a removed log.
     has_stale_checkpoints: AtomicBool,
-    pub(crate) directory_assignments: Arc<DirectoryAssignments>,
+    pub directory_assignments: Arc<DirectoryAssignments>,
     /// None if the broker has no bucket.
-    pub(crate) remote: Option<Arc<RemoteStore>>,
+    pub remote: Option<Arc<RemoteStore>>,
     broken: Broken,
     /// Notified when a log start offset differs from its checkpoint.
-    pub(crate) log_start_due: Arc<Notify>,
+    pub log_start_due: Arc<Notify>,
     /// Notified when a topic sets `flush.ms`.
-    pub(crate) timed_flush_due: Arc<Notify>,
-    pub(crate) damage: Arc<crate::partition::DamageByDir>,
+    pub timed_flush_due: Arc<Notify>,
+    pub damage: Arc<crate::partition::DamageByDir>,
     metrics: Arc<Metrics>,
     partitions: RwLock<Map<PartitionId, Arc<Partition>>>,
 }
@@ -140,7 +140,7 @@ impl Replicas {
         self.partitions.read().expect("no code that holds this lock panics").get(&id).cloned()
     }
 
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.partitions.read().expect("no code that holds this lock panics").len()
     }
 

@@ -62,7 +62,7 @@ impl ReplicationQuotas {
         }
     }
 
-    pub(crate) fn set_limits(&self, image: &Image, server: &Configs, node_id: i32) {
+    pub fn set_limits(&self, image: &Image, server: &Configs, node_id: i32) {
         let configs = ConfigLayers::new(image, server, node_id);
         let limit = |name: &str| match configs.value(name) {
             Value::Long(rate) if rate < i64::MAX => u64::try_from(rate).unwrap_or(0),
@@ -76,7 +76,7 @@ impl ReplicationQuotas {
 
 impl Throttle {
     /// Creates a throttle without a limit.
-    pub(crate) fn new(clock: &Clock, window: Duration, windows: usize) -> Throttle {
+    pub fn new(clock: &Clock, window: Duration, windows: usize) -> Throttle {
         let (clock, bytes_per_second_max) = (clock.clone(), AtomicU64::new(UNLIMITED));
         Throttle { clock, bytes_per_second_max, window, windows, moved: Mutex::default() }
     }

@@ -31,7 +31,7 @@ const PARTITIONS_MAX: usize = 1000;
 
 /// The partitions whose metadata was not applied, each with the directory that is stalled or full.
 #[derive(Default)]
-pub(crate) struct Postponed(Mutex<BTreeMap<PartitionId, Arc<Dir>>>);
+pub struct Postponed(Mutex<BTreeMap<PartitionId, Arc<Dir>>>);
 
 impl Postponed {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Arc<Dir>>> {
@@ -43,7 +43,7 @@ impl Postponed {
     }
 
     /// Removes and returns the partitions whose directory responds again.
-    pub(crate) fn take_due(&self) -> Vec<PartitionId> {
+    pub fn take_due(&self) -> Vec<PartitionId> {
         let mut postponed = self.lock();
         let due: Vec<PartitionId> =
             postponed.iter().filter(|(_, dir)| !dir.disk.is_stalled()).map(|(id, _)| *id).collect();
@@ -53,7 +53,7 @@ impl Postponed {
 }
 
 /// Watches for stalled and for full disks until the broker stops. Start it after the logs were recovered, which no time-out may interrupt.
-pub(crate) async fn run(logs: &LocalLogs, link: &ControllerLink) {
+pub async fn run(logs: &LocalLogs, link: &ControllerLink) {
     let watches =
         logs.log_dirs.all().map(|dir| join(watch(logs, link, dir), full_disks::watch(logs, link, dir)));
     join_all(watches).await;

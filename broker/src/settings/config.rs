@@ -58,7 +58,7 @@ pub enum ConfigError {
 }
 
 /// `weir.remote.backup.key`, unless it is empty.
-pub(crate) fn backup_secret(server: &Configs) -> Option<String> {
+pub fn backup_secret(server: &Configs) -> Option<String> {
     let secret = server.opt_string("weir.remote.backup.key")?;
     Some(protocol::text_file::trim(&secret).to_owned()).filter(|secret| !secret.is_empty())
 }
@@ -123,7 +123,7 @@ impl BrokerConfig {
     }
 
     /// Whether this broker enforces ACLs.
-    pub(crate) fn has_authorizer(&self) -> bool {
+    pub fn has_authorizer(&self) -> bool {
         !self.server.string("authorizer.class.name").is_empty()
     }
 
@@ -136,7 +136,7 @@ impl BrokerConfig {
     }
 
     /// The security protocol of the inter-broker listener.
-    pub(crate) fn inter_broker_protocol(&self) -> SecurityProtocol {
+    pub fn inter_broker_protocol(&self) -> SecurityProtocol {
         let own = self.listeners.iter().find(|listener| listener.name == self.inter_broker_listener);
         own.expect("it was found among them").protocol
     }

@@ -13,11 +13,11 @@ use protocol::config::{Configs, Value};
 
 use crate::settings::config::BrokerConfig;
 
-pub(crate) const SETTING: &str = "cordoned.log.dirs";
+pub const SETTING: &str = "cordoned.log.dirs";
 const ALL: &str = "*";
 
 /// The path of a log dir as clients see it.
-pub(crate) fn absolute(dir: &Path) -> PathBuf {
+pub fn absolute(dir: &Path) -> PathBuf {
     std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned())
 }
 
@@ -45,7 +45,7 @@ fn is_all(entries: &[String]) -> bool {
 }
 
 /// The entries in effect for a broker. Empty if the metadata version does not support cordoning.
-pub(crate) fn entries(image: &Image, server: &Configs, node_id: i32) -> Vec<String> {
+pub fn entries(image: &Image, server: &Configs, node_id: i32) -> Vec<String> {
     if !image.features.metadata_version().has_cordoned_log_dirs() {
         return Vec::new();
     }
@@ -55,13 +55,13 @@ pub(crate) fn entries(image: &Image, server: &Configs, node_id: i32) -> Vec<Stri
     }
 }
 
-pub(crate) fn is_cordoned(entries: &[String], dir: &Path) -> bool {
+pub fn is_cordoned(entries: &[String], dir: &Path) -> bool {
     is_all(entries) || entries.iter().any(|entry| is_same_dir(dir, Path::new(entry)))
 }
 
 /// Removes and rejects the parts of a request that would cordon nonexistent log dirs. Only the broker knows its dirs,
 /// and clients send its configs to it. `new_value` returns a resource's new `cordoned.log.dirs`.
-pub(crate) fn take_refused<T>(
+pub fn take_refused<T>(
     config: &BrokerConfig,
     resources: &mut Vec<T>,
     id: impl Fn(&T) -> ConfigResource,

@@ -8,18 +8,18 @@ use metadata::schema_validation::{KEY, Rule, Strategy, VALUE};
 /// What the broker checks in the records of a topic. At least one part is set.
 #[derive(Debug)]
 pub struct Validation {
-    pub(crate) topic: String,
-    pub(crate) key: Option<Part>,
-    pub(crate) value: Option<Part>,
+    pub topic: String,
+    pub key: Option<Part>,
+    pub value: Option<Part>,
 }
 
 /// The check of keys, or that of values.
 #[derive(Debug)]
-pub(crate) struct Part {
+pub struct Part {
     /// `key` or `value`
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     pub(crate) checks_payload: bool,
-    pub(crate) subject: Subject,
+    pub subject: Subject,
     pub(crate) last_id: LastId,
 }
 
@@ -42,7 +42,7 @@ impl LastId {
 }
 
 #[derive(Debug)]
-pub(crate) enum Subject {
+pub enum Subject {
     Fixed(String),
     /// The name of the record type follows this text.
     Prefix(String),
@@ -50,7 +50,7 @@ pub(crate) enum Subject {
 
 impl Validation {
     /// None if the topic validates nothing.
-    pub(crate) fn of(topic: &str, values: &Values) -> Option<Validation> {
+    pub fn of(topic: &str, values: &Values) -> Option<Validation> {
         let part = |name, rule: Rule| Part {
             name,
             checks_payload: rule.checks_payload,

@@ -13,26 +13,26 @@ use crate::partition::read_set::Budget;
 use crate::partition::waiters::Parked;
 
 /// One partition of a fetch, and its result.
-pub(crate) struct Source {
-    pub(crate) queue: Arc<Queue>,
+pub struct Source {
+    pub queue: Arc<Queue>,
     /// No response in the session has reported the partition since it was added or failed.
-    pub(crate) is_new: bool,
-    pub(crate) result: Result<Delivered, ErrorCode>,
+    pub is_new: bool,
+    pub result: Result<Delivered, ErrorCode>,
 }
 
-pub(crate) struct Fetch<'a> {
-    pub(crate) clock: &'a Clock,
-    pub(crate) session: &'a Session,
-    pub(crate) settings: &'a DeliverySettings,
+pub struct Fetch<'a> {
+    pub clock: &'a Clock,
+    pub session: &'a Session,
+    pub settings: &'a DeliverySettings,
     pub(crate) demand: Demand,
-    pub(crate) budget: Budget,
+    pub budget: Budget,
     pub(crate) arrived: Instant,
-    pub(crate) deadline: Instant,
+    pub deadline: Instant,
 }
 
 impl Fetch<'_> {
     /// If the future is dropped, acquired records stay locked until their time-out or the end of the session.
-    pub(crate) async fn run(&self, sources: &mut [Source]) {
+    pub async fn run(&self, sources: &mut [Source]) {
         if self.has_enough_bytes(sources).await && self.acquire(sources).await {
             return;
         }

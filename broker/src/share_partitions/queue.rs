@@ -25,7 +25,7 @@ use crate::metrics::Counter;
 use crate::partition::waiters::Parked;
 use crate::partition::{Offsets, Partition};
 use crate::replication::local_logs::LocalLogs;
-pub(crate) use acquire::Delivered;
+pub use acquire::Delivered;
 pub(super) use acquire::Request;
 use delay::Delay;
 use lease::Lease;
@@ -36,10 +36,10 @@ const ONE_RECORD: Demand = Demand { records_max: 1, is_strict: true, range_recor
 
 type WriteResult = Result<(), ErrorCode>;
 
-pub(crate) struct Queue {
-    pub(crate) key: ShareKey,
-    pub(crate) partition: Arc<Partition>,
-    pub(crate) lock_timeouts: Counter,
+pub struct Queue {
+    pub key: ShareKey,
+    pub partition: Arc<Partition>,
+    pub lock_timeouts: Counter,
     /// The queue ends with this epoch, so that the stored leader epoch shows which log the stored offsets refer to.
     leader_epoch: i32,
     logs: LocalLogs,
@@ -82,10 +82,10 @@ impl State {
 
 /// The write that makes an acknowledgement durable. None if no write is necessary.
 #[derive(Default)]
-pub(crate) struct PendingWrite(Option<oneshot::Receiver<WriteResult>>);
+pub struct PendingWrite(Option<oneshot::Receiver<WriteResult>>);
 
 impl PendingWrite {
-    pub(crate) async fn wait(self) -> WriteResult {
+    pub async fn wait(self) -> WriteResult {
         let Some(result) = self.0 else { return Ok(()) };
         result.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
     }
@@ -122,12 +122,12 @@ impl Queue {
     }
 
     /// The time on the clock of the machine.
-    pub(crate) fn now_ms(&self) -> i64 {
+    pub fn now_ms(&self) -> i64 {
         millis(self.clock().now())
     }
 
     /// Reads the machine. Returns None during the load.
-    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&SharePartition) -> T) -> Option<T> {
+    pub fn inspect<T>(&self, read: impl FnOnce(&SharePartition) -> T) -> Option<T> {
         lock(&self.state).machine.as_ref().map(read)
     }
 
@@ -136,7 +136,7 @@ impl Queue {
     }
 
     /// Returns the offsets of the partition. Closes the queue if its leader epoch has ended.
-    pub(crate) fn check_open(&self) -> Result<Offsets, ErrorCode> {
+    pub fn check_open(&self) -> Result<Offsets, ErrorCode> {
         if let Some(error) = self.closed.get() {
             return Err(*error);
         }
@@ -148,7 +148,7 @@ impl Queue {
     }
 
     /// Applies acknowledgements. The caller confirms them after the write.
-    pub(crate) fn acknowledge(
+    pub fn acknowledge(
         &self,
         member_id: &Str,
         acknowledgements: &[Acknowledgement],

@@ -10,13 +10,13 @@ use tokio::sync::watch;
 use super::lock;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Member {
-    pub(crate) group_id: Str,
-    pub(crate) member_id: Str,
+pub struct Member {
+    pub group_id: Str,
+    pub member_id: Str,
 }
 
-pub(crate) struct Session {
-    pub(crate) member: Member,
+pub struct Session {
+    pub member: Member,
     is_closed: watch::Sender<bool>,
     next_epoch: Mutex<i32>,
     partitions: Mutex<BTreeMap<PartitionId, SessionPartition>>,
@@ -77,7 +77,7 @@ impl Session {
     }
 }
 
-pub(crate) struct Sessions {
+pub struct Sessions {
     count_max: usize,
     by_member: Mutex<BTreeMap<Member, Arc<Session>>>,
 }
@@ -133,7 +133,7 @@ impl Sessions {
     }
 
     /// The number of sessions, and of the partitions in them.
-    pub(crate) fn counts(&self) -> (usize, usize) {
+    pub fn counts(&self) -> (usize, usize) {
         let by_member = lock(&self.by_member);
         (by_member.len(), by_member.values().map(|session| lock(&session.partitions).len()).sum())
     }

@@ -21,9 +21,9 @@ const BACKOFF_MAX: Duration = Duration::from_millis(200);
 
 /// A call fails with COORDINATOR_NOT_AVAILABLE after twice `share.coordinator.write.timeout.ms`. Such a call, like a
 /// cancelled one, may still take effect.
-pub(crate) struct StateClient {
+pub struct StateClient {
     /// The shards on this broker.
-    pub(crate) coordinator: Arc<ShareCoordinator>,
+    pub coordinator: Arc<ShareCoordinator>,
     logs: LocalLogs,
     auto_creation: Arc<AutoCreation>,
     remote: Arc<RemoteCalls>,
@@ -31,7 +31,7 @@ pub(crate) struct StateClient {
 }
 
 impl StateClient {
-    pub(crate) fn new(
+    pub fn new(
         logs: &LocalLogs,
         auto_creation: &Arc<AutoCreation>,
         security: Option<ClientSecurity>,
@@ -48,7 +48,7 @@ impl StateClient {
     }
 
     /// Creates or resets the state. With a start offset of -1, the leader applies `share.auto.offset.reset`.
-    pub(crate) async fn initialize(
+    pub async fn initialize(
         &self,
         key: &ShareKey,
         state_epoch: i32,
@@ -59,25 +59,25 @@ impl StateClient {
     }
 
     /// Returns the state epoch, the start offset and the batches, and fences earlier leaders.
-    pub(crate) async fn read(&self, key: &ShareKey, leader_epoch: i32) -> StateResult {
+    pub async fn read(&self, key: &ShareKey, leader_epoch: i32) -> StateResult {
         self.call(CallKind::Read, key, ShareState { leader_epoch, ..Default::default() }).await
     }
 
-    pub(crate) async fn write(&self, key: &ShareKey, change: ShareState) -> Result<(), ErrorCode> {
+    pub async fn write(&self, key: &ShareKey, change: ShareState) -> Result<(), ErrorCode> {
         self.call(CallKind::Write, key, change).await.map(drop)
     }
 
-    pub(crate) async fn delete(&self, key: &ShareKey) -> Result<(), ErrorCode> {
+    pub async fn delete(&self, key: &ShareKey) -> Result<(), ErrorCode> {
         self.call(CallKind::Delete, key, ShareState::default()).await.map(drop)
     }
 
     /// Returns the state without its batches. The start offset is -1 if there is no state.
-    pub(crate) async fn summary(&self, key: &ShareKey) -> StateResult {
+    pub async fn summary(&self, key: &ShareKey) -> StateResult {
         self.call(CallKind::Summary, key, ShareState::default()).await
     }
 
     /// Whether the partition of `__share_group_state` for this key exists and has no leader.
-    pub(crate) fn is_offline(&self, key: &ShareKey) -> bool {
+    pub fn is_offline(&self, key: &ShareKey) -> bool {
         locate(&self.logs.metadata.current(), InternalTopic::ShareGroupState, &key.to_string())
             .is_some_and(|location| location.leader == NO_LEADER)
     }

@@ -21,7 +21,7 @@ use crate::settings::config::BrokerConfig;
 pub(crate) type ShareCoordinator = Coordinator<ShareStates>;
 
 /// The `Kind` of the share coordinator.
-pub(crate) struct ShareStates {
+pub struct ShareStates {
     pub(super) logs: LocalLogs,
     pub(super) metrics: Arc<ShareStateMetrics>,
 }
@@ -72,11 +72,7 @@ impl Kind for ShareStates {
 
 impl ShareCoordinator {
     /// Queues the call immediately. `key` is the text form of its key.
-    pub(crate) fn call(
-        self: &Arc<Self>,
-        key: &str,
-        call: StateCall,
-    ) -> impl Future<Output = StateResult> + use<> {
+    pub fn call(self: &Arc<Self>, key: &str, call: StateCall) -> impl Future<Output = StateResult> + use<> {
         let (this, kind, start) = (Arc::clone(self), call.kind, self.kind().logs.host.clock().now());
         let pending = match self.initializes_unknown_topic(&call) && self.coordinates(key) {
             true => Err(ErrorCode::UnknownTopicOrPartition),

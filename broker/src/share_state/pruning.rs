@@ -12,7 +12,7 @@ use crate::coordinators::response_of;
 use crate::replication::local_logs::LocalLogs;
 
 /// Prunes the logs of this broker's shards at intervals. Runs until the broker stops.
-pub(crate) async fn run(coordinator: &ShareCoordinator) {
+pub async fn run(coordinator: &ShareCoordinator) {
     let logs = &coordinator.kind().logs;
     let interval_ms = logs.config.server.int("share.coordinator.state.topic.prune.interval.ms");
     loop {

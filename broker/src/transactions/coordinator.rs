@@ -24,10 +24,10 @@ use crate::metrics::TransactionMetrics;
 use crate::settings::config::BrokerConfig;
 
 /// The coordinator of `__transaction_state`.
-pub(crate) type TransactionCoordinator = Coordinator<Transactions>;
+pub type TransactionCoordinator = Coordinator<Transactions>;
 
 /// The `Kind` of the transaction coordinator.
-pub(crate) struct Transactions {
+pub struct Transactions {
     metadata: Arc<MetadataCache>,
     markers: MarkerSender,
     pub(crate) offset_commits: OffsetCommits,
@@ -35,7 +35,7 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    pub(crate) fn new(
+    pub fn new(
         writer: MarkerWriter,
         security: Option<ClientSecurity>,
         metrics: Arc<TransactionMetrics>,

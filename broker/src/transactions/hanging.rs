@@ -33,12 +33,12 @@ const LATE_MARGIN: Duration = Duration::from_secs(300);
 const TRANSACTIONS_PER_QUERY_MAX: usize = 1000;
 
 /// The age from which an open transaction is late: its coordinator should have ended it.
-pub(crate) fn late_age(logs: &LocalLogs) -> Duration {
+pub fn late_age(logs: &LocalLogs) -> Duration {
     Duration::from_millis(logs.config.server.int("transaction.max.timeout.ms").max(0) as u64) + LATE_MARGIN
 }
 
 /// Runs until the broker stops.
-pub(crate) async fn run(
+pub async fn run(
     writer: &MarkerWriter,
     coordinator: &TransactionCoordinator,
     security: Option<ClientSecurity>,

@@ -25,14 +25,14 @@ enum PendingMarker {
 }
 
 #[derive(Clone)]
-pub(crate) struct MarkerWriter {
-    pub(crate) logs: LocalLogs,
-    pub(crate) groups: Arc<GroupCoordinator>,
+pub struct MarkerWriter {
+    pub logs: LocalLogs,
+    pub groups: Arc<GroupCoordinator>,
 }
 
 impl MarkerWriter {
     /// Appends the marker to each partition. The returned future waits for the commits and yields one code for each.
-    pub(crate) async fn append(
+    pub async fn append(
         &self,
         marker: Marker,
         partitions: &[TopicPartition],

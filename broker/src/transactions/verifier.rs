@@ -20,14 +20,14 @@ use crate::coordinators::locate;
 use crate::replication::local_logs::LocalLogs;
 use crate::replication::peers::Peers;
 
-pub(crate) struct Verifier {
+pub struct Verifier {
     logs: LocalLogs,
     coordinator: Arc<TransactionCoordinator>,
     peers: Peers,
 }
 
 impl Verifier {
-    pub(crate) fn new(
+    pub fn new(
         logs: &LocalLogs,
         coordinator: Arc<TransactionCoordinator>,
         security: Option<ClientSecurity>,
@@ -47,7 +47,7 @@ impl Verifier {
     }
 
     /// Adds the partitions to the transaction, or checks that it contains them. Returns one code for each.
-    pub(crate) async fn verify(
+    pub async fn verify(
         &self,
         id: &Str,
         producer: Producer,

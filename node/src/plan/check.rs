@@ -28,7 +28,7 @@ impl Plan {
             _ => notes.extend(self.check_security(host)?),
         }
         if let Some(config) = &self.broker {
-            notes.extend(broker::check_overridden_settings(host, config).await);
+            notes.extend(operations::check_overridden_settings(host, config).await);
             notes.extend(remote_storage::check(host, &config.server, files_may_be_missing)?);
         }
         Ok(())
@@ -39,9 +39,9 @@ impl Plan {
         let of_controller = self.controller.as_ref().map(|config| controller::check_security(host, config));
         let of_controller = of_controller.transpose().map_err(|e| e.to_string())?.unwrap_or_default();
         let checked = match (&self.broker, &self.controller, &self.http) {
-            (Some(broker), ..) => broker::check_security(host, broker),
+            (Some(broker), ..) => operations::check_security(host, broker),
             (None, Some(controller), Some(http)) => {
-                broker::check_http_security(host, http, controller.node_id, properties_of(controller))
+                operations::check_http_security(host, http, controller.node_id, properties_of(controller))
             }
             _ => Ok(Default::default()),
         };

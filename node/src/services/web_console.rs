@@ -3,11 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use broker::{Broker, HttpConfig, HttpPort};
+use broker::HttpConfig;
 use console::{BuiltInRegistry, Console, ConsoleConfig};
 use controller::Controller;
 use gateway::NodeAccess;
 use host::Host;
+use operations::{BrokerServer, HttpPort};
 use protocol::config::SecurityProtocol;
 use registry::Registry;
 
@@ -19,7 +20,7 @@ const LOG_TARGET: &str = "tools::server::web_console";
 pub(super) fn serve_on_broker(
     host: &Host,
     config: ConsoleConfig,
-    broker: &Arc<Broker>,
+    broker: &BrokerServer,
     registry: Option<Arc<Registry>>,
 ) {
     if let (Some(port), Some(node)) = (&broker.http, access::on_broker(broker)) {

@@ -22,14 +22,14 @@ pub mod tiered_logs;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::Broker;
 use broker::partition::{Partition, Role};
+use operations::BrokerServer;
 
 use super::Cluster;
 
 /// The partitions that brokers lead, each with the broker's id.
-fn led(brokers: &BTreeMap<i32, Arc<Broker>>) -> impl Iterator<Item = (i32, Arc<Partition>)> {
-    let of = |(id, broker): (&i32, &Arc<Broker>)| {
+fn led(brokers: &BTreeMap<i32, Arc<BrokerServer>>) -> impl Iterator<Item = (i32, Arc<Partition>)> {
+    let of = |(id, broker): (&i32, &Arc<BrokerServer>)| {
         let id = *id;
         broker.replicas.all().into_iter().map(move |partition| (id, partition))
     };

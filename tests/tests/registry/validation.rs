@@ -1,4 +1,4 @@
-//! Tests schema validation with the real registry. `broker/src/tests/validating.rs` has the details of the checks.
+//! Tests schema validation with the real registry. `broker/operations/src/tests/validating.rs` has the details of the checks.
 
 use protocol::ApiKey;
 use protocol::batch::{BatchBuilder, BatchOptions, Compression, RecordHeader};

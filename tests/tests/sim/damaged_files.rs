@@ -164,7 +164,7 @@ impl Run {
         self.random.shuffle(&mut nodes);
         let brokers =
             self.cluster.live_brokers().into_iter().filter(|(id, _)| stop.is_clean && nodes.contains(id));
-        let shut_down = |(id, broker): (i32, Arc<broker::Broker>)| {
+        let shut_down = |(id, broker): (i32, Arc<operations::BrokerServer>)| {
             self.cluster.machine(id).host().spawn("stop", async move { broker.stop().await })
         };
         join_all(brokers.map(shut_down)).await;

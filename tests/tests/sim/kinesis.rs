@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use broker::Broker;
 use host::Host;
 use host::sim::DiskFaults;
 use node::aws_apis;
+use operations::BrokerServer;
 use serde_json::{Value, json};
 use tests::sim::{Broken, Cluster, Layout, seeds};
 
@@ -158,7 +158,7 @@ impl Reader {
 }
 
 /// Lets time pass, and gives each new broker its listener.
-fn run_for(cluster: &Cluster, served: &mut Vec<Weak<Broker>>, millis: u64) {
+fn run_for(cluster: &Cluster, served: &mut Vec<Weak<BrokerServer>>, millis: u64) {
     for _ in 0..=millis / 200 {
         for (_, broker) in cluster.live_brokers() {
             if served.iter().all(|known| known.as_ptr() != Arc::as_ptr(&broker)) {
@@ -174,7 +174,7 @@ fn run_for(cluster: &Cluster, served: &mut Vec<Weak<Broker>>, millis: u64) {
 }
 
 /// Starts a cluster with a stream of one shard.
-fn start(seed: u64, has_default_times: bool) -> (Cluster, Vec<Weak<Broker>>, Client) {
+fn start(seed: u64, has_default_times: bool) -> (Cluster, Vec<Weak<BrokerServer>>, Client) {
     let settings = &[
         ("weir.aws.address", "b{id}:4567"),
         ("weir.aws.anonymous.remote.enable", "true"),

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ::registry::{Registry, Threads};
-use broker::Broker;
 use bytes::Bytes;
 use host::Host;
+use operations::BrokerServer;
 use serde_json::{Value, json};
 use tests::sim::{Broken, Cluster, Layout, seeds};
 use wire::Principal;
@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(600);
 /// The registry of one run of a broker.
 #[derive(Clone)]
 struct Server {
-    broker: Arc<Broker>,
+    broker: Arc<BrokerServer>,
     registry: Arc<Registry>,
 }
 

@@ -3,7 +3,7 @@
 use super::{production_files, read, root, without_tests};
 
 const CALLS: [&str; 3] = ["remove_file(", "remove_dir_all(", "set_len("];
-const CRATES: [&str; 3] = ["storage/src/", "broker/src/", "node/src/"];
+const CRATES: [&str; 4] = ["storage/src/", "broker/operations/src/", "broker/src/", "node/src/"];
 
 /// The other calls that remove or shorten files: their number in a file, and why they delete no records.
 const OTHER_FILES: &[(&str, usize, &str)] = &[

@@ -8,12 +8,12 @@ use super::{files, production_files, read, root, without_tests};
 const ONLY: &[(&str, &str)] = &[
     ("rocksdb", "controller"),
     ("openraft", "controller"),
-    ("axum", "aws and broker and console and delivery and registry and web"),
+    ("axum", "aws and console and delivery and operations and registry and web"),
     ("clap", "tools"),
 ];
 
 /// The modules of the broker crate that may use `Broker`, each other, and every other module.
-const TOP_MODULES: &[&str] = &["lib", "broker", "dispatch", "handlers"];
+const TOP_MODULES: &[&str] = &["lib", "broker", "dispatch", "handlers", "server"];
 
 /// Files in a `handlers` directory that serve no API key of their own.
 const NOT_HANDLERS: &[&str] = &[
@@ -81,7 +81,9 @@ fn crates_depend_downwards_only() {
             }
         }
     }
-    let broker = dependencies(&read(&root().join("broker/Cargo.toml")));
+    let broker = ["broker", "broker/operations"]
+        .map(|dir| dependencies(&read(&root().join(dir).join("Cargo.toml"))))
+        .concat();
     assert!(!broker.contains(&"controller".to_owned()), "only the wire joins broker and controller");
 }
 
@@ -165,14 +167,20 @@ fn modules_of_the_broker_use_what_the_architecture_lists() {
     }
     let (mut unused, mut faults) = (allowed.clone(), Vec::new());
     for file in production_files() {
-        let Some(path) = file.strip_prefix("broker/src/") else { continue };
+        let Some(path) =
+            ["broker/src/", "broker/operations/src/"].iter().find_map(|dir| file.strip_prefix(dir))
+        else {
+            continue;
+        };
         let path: Vec<&str> = path.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
         let module = path[0];
         if TOP_MODULES.contains(&module) {
             continue;
         }
         assert!(allowed.contains_key(module), "ARCHITECTURE.md does not list the module {module}");
-        for used in used_from_root(&read(&root().join(&file)), path.len()) {
+        // The crate `operations` names the modules of the crate `broker` by that name.
+        let text = read(&root().join(&file)).replace("\"broker::", "\"").replace("broker::", "crate::");
+        for used in used_from_root(&text, path.len()) {
             unused.get_mut(module).unwrap().remove(&used);
             if used != module && !allowed[module].contains(&used) {
                 faults.push(format!("{file} must not use {used}"));
@@ -199,7 +207,7 @@ fn a_longer_name_or_a_comment_does_not_hide_a_missing_handler() {
 #[test]
 fn each_handler_file_has_one_row_in_the_dispatch_table() {
     let files = files();
-    for name in ["broker", "controller"] {
+    for name in ["broker", "broker/operations", "controller"] {
         let (table, dir) =
             (read(&root().join(name).join("src/dispatch.rs")), format!("{name}/src/handlers/"));
         let modules = files.iter().filter_map(|file| file.strip_prefix(&dir)?.split(['/', '.']).next());

@@ -9,7 +9,7 @@ use super::ControllerLink;
 
 impl ControllerLink {
     /// Sends the request once.
-    pub(crate) async fn set_config(
+    pub async fn set_config(
         &self,
         kind: ResourceType,
         resource: &str,

@@ -10,17 +10,17 @@ use metadata::Image;
 const LOGGED_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PauseReason {
+pub enum PauseReason {
     /// A broker that is down may be the only one that knows the right time.
     BrokerDown,
     ClocksNotConfirmed,
 }
 
 impl PauseReason {
-    pub(crate) const ALL: [PauseReason; 2] = [PauseReason::BrokerDown, PauseReason::ClocksNotConfirmed];
+    pub const ALL: [PauseReason; 2] = [PauseReason::BrokerDown, PauseReason::ClocksNotConfirmed];
 
     /// None if retention is running.
-    pub(crate) fn of(clock: &Clock, image: &Image) -> Option<PauseReason> {
+    pub fn of(clock: &Clock, image: &Image) -> Option<PauseReason> {
         let reason = || match image.cluster.brokers().any(|broker| broker.fenced) {
             true => PauseReason::BrokerDown,
             false => PauseReason::ClocksNotConfirmed,
@@ -28,7 +28,7 @@ impl PauseReason {
         (!clock.bounds().is_known()).then(reason)
     }
 
-    pub(crate) fn label(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             PauseReason::BrokerDown => "broker_down",
             PauseReason::ClocksNotConfirmed => "clocks_not_confirmed",

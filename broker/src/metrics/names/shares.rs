@@ -30,27 +30,27 @@ pub(crate) const DEAD_LETTER_FAILED_WRITES: Name = counter(
     "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total",
     "Failed attempts to write to the dead-letter queue.",
 );
-pub(crate) const DEAD_LETTERS_PENDING: Name =
+pub const DEAD_LETTERS_PENDING: Name =
     gauge("weir_share_dead_letters_pending", "Records that wait to be written to the dead-letter queue.");
 pub(crate) const SHARE_LOST_RECORDS: Name = counter(
     "weir_share_lost_records_total",
     "Records that were deleted before the group had processed them.",
 );
-pub(crate) const SHARE_LOCK_TIMEOUTS: Name = counter(
+pub const SHARE_LOCK_TIMEOUTS: Name = counter(
     "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total",
     "Records whose lock timed out.",
 );
-pub(crate) const SHARE_IN_FLIGHT_RECORDS: Name = gauge(
+pub const SHARE_IN_FLIGHT_RECORDS: Name = gauge(
     "kafka_server_sharepartitionmetrics_inflightmessagecount",
     "Offsets from the start offset to the end of the last delivered batch.",
 );
-pub(crate) const SHARE_IN_FLIGHT_RANGES: Name = gauge(
+pub const SHARE_IN_FLIGHT_RANGES: Name = gauge(
     "kafka_server_sharepartitionmetrics_inflightbatchcount",
     "Ranges of records that were delivered and are not finished.",
 );
-pub(crate) const SHARE_SESSIONS: Name =
+pub const SHARE_SESSIONS: Name =
     gauge("kafka_server_sharesessioncache_sharesessionscount", "Open share sessions.");
-pub(crate) const SHARE_SESSION_PARTITIONS: Name =
+pub const SHARE_SESSION_PARTITIONS: Name =
     gauge("kafka_server_sharesessioncache_sharepartitionscount", "Partitions in share sessions.");
 pub(crate) const SHARE_SESSION_EVICTIONS: Name = counter(
     "kafka_server_sharesessioncache_sharesessionevictions_total",

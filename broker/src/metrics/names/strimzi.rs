@@ -11,44 +11,44 @@ const fn channel(exporter: &'static str, reporter: &'static str, help: &'static 
     [counter(exporter, help), gauge(reporter, help)]
 }
 
-pub(crate) const RAFT_APPEND_RATE: [Name; 2] = raft(
+pub const RAFT_APPEND_RATE: [Name; 2] = raft(
     "kafka_server_raft_metrics_append_records_rate",
     "kafka_server_raftmetrics_append_records_rate",
     "Records per second that the active controller appends.",
 );
-pub(crate) const RAFT_FETCH_RATE: [Name; 2] = raft(
+pub const RAFT_FETCH_RATE: [Name; 2] = raft(
     "kafka_server_raft_metrics_fetch_records_rate",
     "kafka_server_raftmetrics_fetch_records_rate",
     "Records per second that this controller receives from the active one.",
 );
-pub(crate) const RAFT_COMMIT_LATENCY: [Name; 2] = raft(
+pub const RAFT_COMMIT_LATENCY: [Name; 2] = raft(
     "kafka_server_raft_metrics_commit_latency_avg",
     "kafka_server_raftmetrics_commit_latency_avg",
     "Average milliseconds from a proposal of this controller to its commit.",
 );
-pub(crate) const RAFT_STATE_INFO: Name =
+pub const RAFT_STATE_INFO: Name =
     gauge("kafka_server_raft_metrics_current_state_info", "1 for the state of this voter.");
-pub(crate) const RAFT_REQUESTS: [Name; 2] = channel(
+pub const RAFT_REQUESTS: [Name; 2] = channel(
     "kafka_server_raftchannelmetrics_request_total",
     "kafka_server_raft_channel_metrics_request",
     "Raft requests sent to other controllers.",
 );
-pub(crate) const RAFT_OUTGOING_BYTES: [Name; 2] = channel(
+pub const RAFT_OUTGOING_BYTES: [Name; 2] = channel(
     "kafka_server_raftchannelmetrics_outgoing_byte_total",
     "kafka_server_raft_channel_metrics_outgoing_byte",
     "Bytes of Raft requests sent to other controllers.",
 );
-pub(crate) const RAFT_RESPONSES: [Name; 2] = channel(
+pub const RAFT_RESPONSES: [Name; 2] = channel(
     "kafka_server_raftchannelmetrics_response_total",
     "kafka_server_raft_channel_metrics_response",
     "Raft responses received from other controllers.",
 );
-pub(crate) const RAFT_INCOMING_BYTES: [Name; 2] = channel(
+pub const RAFT_INCOMING_BYTES: [Name; 2] = channel(
     "kafka_server_raftchannelmetrics_incoming_byte_total",
     "kafka_server_raft_channel_metrics_incoming_byte",
     "Bytes of Raft responses received from other controllers.",
 );
-pub(crate) const UNCLEAN_ELECTIONS: [Name; 2] = counters(
+pub const UNCLEAN_ELECTIONS: [Name; 2] = counters(
     "kafka_controller_controllerstats_uncleanleaderelections_total",
     "kafka_controller_controllerstats_uncleanleaderelectionspersec_total",
     "Unclean leader elections that this controller has decided.",

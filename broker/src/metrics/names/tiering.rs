@@ -32,48 +32,48 @@ pub(crate) const REMOTE_REBUILD_ERRORS: Name = counter(
     "kafka_server_brokertopicmetrics_buildremotelogauxstateerrors_total",
     "Failed attempts of a replica to restart its log from the object store.",
 );
-pub(crate) const REMOTE_COPY_LAG_BYTES: Name = gauge(
+pub const REMOTE_COPY_LAG_BYTES: Name = gauge(
     "kafka_server_brokertopicmetrics_remotecopylagbytes",
     "Bytes of closed segments that are not in the object store.",
 );
-pub(crate) const REMOTE_COPY_LAG_SEGMENTS: Name = gauge(
+pub const REMOTE_COPY_LAG_SEGMENTS: Name = gauge(
     "kafka_server_brokertopicmetrics_remotecopylagsegments",
     "Closed segments that are not in the object store.",
 );
-pub(crate) const REMOTE_DELETE_LAG_BYTES: Name = gauge(
+pub const REMOTE_DELETE_LAG_BYTES: Name = gauge(
     "kafka_server_brokertopicmetrics_remotedeletelagbytes",
     "Bytes of expired segments that are still in the object store.",
 );
-pub(crate) const REMOTE_DELETE_LAG_SEGMENTS: Name = gauge(
+pub const REMOTE_DELETE_LAG_SEGMENTS: Name = gauge(
     "kafka_server_brokertopicmetrics_remotedeletelagsegments",
     "Expired segments that are still in the object store.",
 );
-pub(crate) const REMOTE_SIZE: Name =
+pub const REMOTE_SIZE: Name =
     gauge("kafka_server_brokertopicmetrics_remotelogsizebytes", "Bytes of segments in the object store.");
-pub(crate) const REMOTE_SEGMENTS: Name =
+pub const REMOTE_SEGMENTS: Name =
     gauge("kafka_server_brokertopicmetrics_remotelogmetadatacount", "Segments in the object store.");
-pub(crate) const REMOTE_FAILING: Name =
+pub const REMOTE_FAILING: Name =
     gauge("weir_remote_failing_partitions", "Replicas that fail to copy or delete segments.");
-pub(crate) const REMOTE_SET_ASIDE: Name =
+pub const REMOTE_SET_ASIDE: Name =
     gauge("weir_remote_set_aside_bytes", "Bytes in the object store whose records the leader's log lacks.");
-pub(crate) const REMOTE_UNCOPIED_AGE: Name =
+pub const REMOTE_UNCOPIED_AGE: Name =
     gauge("weir_remote_uncopied_age_seconds", "Age of the oldest record that is only on disks.");
-pub(crate) const REMOTE_UNCOPIED_AGE_LIMIT: Name = gauge(
+pub const REMOTE_UNCOPIED_AGE_LIMIT: Name = gauge(
     "weir_remote_uncopied_age_limit_seconds",
     "The value of weir.remote.copy.max.delay.ms, if it is set.",
 );
 
 // --- the store
 
-pub(crate) const REMOTE_REQUESTS: Name =
+pub const REMOTE_REQUESTS: Name =
     counter("weir_remote_requests_total", "Requests to the object store, by operation.");
-pub(crate) const REMOTE_REQUEST_FAILURES: Name =
+pub const REMOTE_REQUEST_FAILURES: Name =
     counter("weir_remote_request_failures_total", "Failed requests to the object store, by operation.");
-pub(crate) const REMOTE_BACKUP_AGE: Name = gauge(
+pub const REMOTE_BACKUP_AGE: Name = gauge(
     "weir_remote_backup_age_seconds",
     "Time since this broker's part of the backup was last current, by part.",
 );
-pub(crate) const REMOTE_CACHE_BYTES: Name =
+pub const REMOTE_CACHE_BYTES: Name =
     gauge("weir_remote_cache_bytes", "Bytes of downloaded records in the disk cache.");
-pub(crate) const REMOTE_PENDING_DOWNLOADS: Name =
+pub const REMOTE_PENDING_DOWNLOADS: Name =
     gauge("weir_remote_pending_downloads", "Downloads that are running or waiting.");

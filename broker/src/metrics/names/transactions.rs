@@ -2,7 +2,7 @@
 
 use super::{Name, Summary, counter, gauge, summary};
 
-pub(crate) const LATE_TRANSACTIONS: Name = gauge(
+pub const LATE_TRANSACTIONS: Name = gauge(
     "kafka_server_replicamanager_partitionswithlatetransactionscount",
     "Led partitions with a transaction older than transaction.max.timeout.ms plus 5 minutes.",
 );
@@ -22,13 +22,13 @@ pub(crate) const TRANSACTION_LOAD_AVERAGE: Name = gauge(
     "kafka_server_transaction_coordinator_metrics_partition_load_time_avg",
     "Average time of the recent loads of partitions of __transaction_state, in ms.",
 );
-pub(crate) const OPEN_TRANSACTIONS: Name =
+pub const OPEN_TRANSACTIONS: Name =
     gauge("weir_transactions_open", "Open transactions, summed over the partitions that this broker leads.");
-pub(crate) const OLDEST_TRANSACTION: Name = gauge(
+pub const OLDEST_TRANSACTION: Name = gauge(
     "weir_transaction_oldest_seconds",
     "Age of the oldest open transaction in the partitions that this broker leads.",
 );
-pub(crate) const BLOCKING_TRANSACTION: Name = gauge(
+pub const BLOCKING_TRANSACTION: Name = gauge(
     "weir_transaction_blocking_seconds",
     "Age of a transaction that has blocked read_committed consumers for at least a minute.",
 );

@@ -297,4 +297,6 @@ fn distribution_point(
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+pub(super) mod payloads;
+#[cfg(test)]
+mod tests;

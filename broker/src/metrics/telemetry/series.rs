@@ -14,23 +14,23 @@ use super::otlp::{self, Value};
 
 /// The series of one client and their common labels.
 #[derive(Clone, Debug)]
-pub(crate) struct Client {
+pub struct Client {
     /// Label and value: `client_instance_id`, `client_id`, the software, and the client's resource attributes.
-    pub(crate) labels: Vec<(String, String)>,
-    pub(crate) families: BTreeMap<Family, BTreeMap<Labels, f64>>,
+    pub labels: Vec<(String, String)>,
+    pub families: BTreeMap<Family, BTreeMap<Labels, f64>>,
     expires_ms: i64,
     count: usize,
     bytes: usize,
 }
 
 /// A metric name, and whether it is a counter.
-pub(crate) type Family = (String, bool);
+pub type Family = (String, bool);
 
 /// The labels of a series, in addition to those of its client.
 type Labels = Vec<(String, String)>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Series {
+pub struct Series {
     clients: BTreeMap<Uuid, Arc<Client>>,
     count: usize,
     bytes: usize,
@@ -67,7 +67,7 @@ impl Series {
         dropped
     }
 
-    pub(crate) fn expire(&mut self, now_ms: i64) {
+    pub fn expire(&mut self, now_ms: i64) {
         let (count, bytes) = (&mut self.count, &mut self.bytes);
         self.clients.retain(|_, client| {
             let lives = client.expires_ms > now_ms;
@@ -79,7 +79,7 @@ impl Series {
         });
     }
 
-    pub(crate) fn clients(&self) -> Vec<Arc<Client>> {
+    pub fn clients(&self) -> Vec<Arc<Client>> {
         self.clients.values().cloned().collect()
     }
 }
@@ -212,7 +212,7 @@ fn family_name(name: &str, suffix: &str, is_counter: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::telemetry::otlp::tests::{delta, gauge, payload};
+    use crate::metrics::telemetry::otlp::payloads::{delta, gauge, payload};
 
     fn push(series: &mut Series, id: u128, metrics: &[Vec<u8>]) -> usize {
         let payload = payload(metrics);

@@ -31,25 +31,25 @@ const HEADERS_MAX: usize = 1024;
 /// All that one copy has in a range of offsets. The range begins after the requested offset if the records there are
 /// deleted or damaged. It ends at the requested offset if the copy has no more committed records.
 #[derive(Clone, Debug)]
-pub(crate) struct Summary<T> {
-    pub(crate) offsets: Range<i64>,
-    pub(crate) entries: Vec<T>,
-    pub(crate) read_bytes: u64,
+pub struct Summary<T> {
+    pub offsets: Range<i64>,
+    pub entries: Vec<T>,
+    pub read_bytes: u64,
 }
 
 /// A batch with records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct BatchSum {
-    pub(crate) offsets: Range<i64>,
+pub struct BatchSum {
+    pub offsets: Range<i64>,
     crc: u32,
     leader_epoch: i32,
     is_aborted: bool,
     /// Some of its offsets have no record.
-    pub(crate) is_compacted: bool,
+    pub is_compacted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RecordKind {
+pub enum RecordKind {
     Keyed = 0,
     Tombstone = 1,
     Unkeyed = 2,
@@ -57,17 +57,17 @@ pub(crate) enum RecordKind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RecordSum {
-    pub(crate) offset: i64,
-    pub(crate) key: u64,
-    pub(crate) checksum: u32,
-    pub(crate) leader_epoch: i32,
-    pub(crate) kind: RecordKind,
-    pub(crate) is_aborted: bool,
+pub struct RecordSum {
+    pub offset: i64,
+    pub key: u64,
+    pub checksum: u32,
+    pub leader_epoch: i32,
+    pub kind: RecordKind,
+    pub is_aborted: bool,
 }
 
 /// An entry of a summary.
-pub(crate) trait Sum: Sized {
+pub trait Sum: Sized {
     fn span(&self) -> Range<i64>;
     fn write(&self, bytes: &mut Vec<u8>);
     fn read(bytes: &[u8]) -> Self;
@@ -219,7 +219,7 @@ impl<T: Sum> Summary<T> {
     }
 
     /// The entries that overlap the offsets.
-    pub(crate) fn among(&self, offsets: &Range<i64>) -> &[T] {
+    pub fn among(&self, offsets: &Range<i64>) -> &[T] {
         if offsets.is_empty() {
             return &[];
         }

@@ -17,7 +17,7 @@ const DOUBLINGS_MAX: u32 = 3;
 
 impl Peers {
     /// Cancellation is safe: the request only reads.
-    pub(crate) async fn copy(
+    pub async fn copy(
         &self,
         broker: i32,
         partition: &Partition,

@@ -20,10 +20,10 @@ use crate::clients::fetch_sessions::{INITIAL_EPOCH, next_epoch};
 /// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FetchState {
-    pub(crate) leader_epoch: i32,
-    pub(crate) offset: i64,
-    pub(crate) last_epoch: i32,
-    pub(crate) log_start: i64,
+    pub leader_epoch: i32,
+    pub offset: i64,
+    pub last_epoch: i32,
+    pub log_start: i64,
 }
 
 /// The session between one fetcher and one leader.
@@ -40,10 +40,10 @@ pub(crate) struct FetchSession {
 /// The session fields of a request.
 #[derive(Debug)]
 pub(crate) struct SessionUpdate {
-    pub(crate) session_id: i32,
-    pub(crate) session_epoch: i32,
+    pub session_id: i32,
+    pub session_epoch: i32,
     /// Indexes into the wanted partitions, in request order.
-    pub(crate) named: Vec<usize>,
+    pub named: Vec<usize>,
     pub(crate) forgotten: BTreeMap<Uuid, Vec<i32>>,
 }
 

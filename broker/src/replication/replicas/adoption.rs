@@ -23,18 +23,18 @@ use super::{Removal, Replicas};
 use crate::disks::log_dirs::Dir;
 
 /// A requested adoption.
-pub(crate) struct Adoption {
-    pub(crate) dir: Arc<Dir>,
-    pub(crate) stray: PathBuf,
-    pub(crate) offsets: std::ops::Range<i64>,
+pub struct Adoption {
+    pub dir: Arc<Dir>,
+    pub stray: PathBuf,
+    pub offsets: std::ops::Range<i64>,
     /// The first epoch of the adopted log.
-    pub(crate) leader_epoch: i32,
+    pub leader_epoch: i32,
     /// Dropping the receiver cancels an adoption that has not begun.
-    pub(crate) done: oneshot::Sender<Result<(), String>>,
+    pub done: oneshot::Sender<Result<(), String>>,
 }
 
 #[derive(Default)]
-pub(crate) struct Adoptions(Mutex<State>);
+pub struct Adoptions(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -49,14 +49,14 @@ impl Adoptions {
     }
 
     /// Returns false if the partition waits for another adoption.
-    pub(crate) fn request(&self, id: PartitionId, adoption: Adoption) -> bool {
+    pub fn request(&self, id: PartitionId, adoption: Adoption) -> bool {
         let requested = &mut self.state().requested;
         requested.retain(|_, other| !other.done.is_closed());
         !requested.contains_key(&id) && requested.insert(id, adoption).is_none()
     }
 
     /// Returns false if the adoption has begun.
-    pub(crate) fn cancel(&self, id: PartitionId) -> bool {
+    pub fn cancel(&self, id: PartitionId) -> bool {
         self.state().requested.remove(&id).is_some()
     }
 

@@ -25,20 +25,20 @@ const DOWNLOAD_CHECK_MS: i64 = 20;
 /// A fetch with the rest of its budget.
 #[derive(Clone, Copy)]
 pub(crate) struct Request<'a> {
-    pub(crate) member_id: &'a Str,
-    pub(crate) settings: &'a DeliverySettings,
+    pub member_id: &'a Str,
+    pub settings: &'a DeliverySettings,
     pub(crate) arrived: Instant,
     pub(crate) demand: Demand,
-    pub(crate) bytes_max: u64,
+    pub bytes_max: u64,
     /// The response has no records yet. The first batch may exceed `bytes_max`, and it may have isolated records.
-    pub(crate) at_least_one: bool,
+    pub at_least_one: bool,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Delivered {
-    pub(crate) acquired: Vec<Acquired>,
+pub struct Delivered {
+    pub acquired: Vec<Acquired>,
     /// The batches that contain the acquired records.
-    pub(crate) records: Records,
+    pub records: Records,
 }
 
 fn isolation(settings: &DeliverySettings) -> Isolation {

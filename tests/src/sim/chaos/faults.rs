@@ -13,9 +13,9 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use broker::Broker;
 use host::Task;
 use host::sim::{CrashKind, DiskFaults, Node};
+use operations::BrokerServer;
 
 use super::Chaos;
 
@@ -425,6 +425,6 @@ impl Chaos {
     }
 }
 
-fn lacks_log_dirs(broker: &Broker) -> bool {
+fn lacks_log_dirs(broker: &BrokerServer) -> bool {
     broker.log_dirs.all().any(|dir| dir.is_offline()) || !broker.log_dirs.unusable().is_empty()
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::Broker;
+use operations::BrokerServer;
 use protocol::ids::{Offset, PartitionId};
 
 /// The highest that was seen, of each leader epoch.
@@ -13,7 +13,7 @@ use protocol::ids::{Offset, PartitionId};
 pub struct HighWatermarks(BTreeMap<(PartitionId, i32), Offset>);
 
 impl HighWatermarks {
-    pub fn look(&mut self, brokers: &BTreeMap<i32, Arc<Broker>>) -> Vec<String> {
+    pub fn look(&mut self, brokers: &BTreeMap<i32, Arc<BrokerServer>>) -> Vec<String> {
         let mut broken = Vec::new();
         for (id, partition) in super::led(brokers) {
             let (epoch, now) = (partition.leader_epoch(), partition.offsets().high_watermark);

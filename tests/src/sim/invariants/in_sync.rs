@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::Broker;
 use broker::partition::{Partition, Role};
 use metadata::Image;
+use operations::BrokerServer;
 use protocol::ids::PartitionId;
 
 use super::super::Cluster;
 
 /// The partition on a broker, if it runs as it is registered.
 fn replica(
-    brokers: &BTreeMap<i32, Arc<Broker>>,
+    brokers: &BTreeMap<i32, Arc<BrokerServer>>,
     image: &Image,
     broker: i32,
     id: PartitionId,
@@ -26,7 +26,7 @@ fn replica(
     running.replicas.find(id).filter(|_| is_same)
 }
 
-pub fn look(brokers: &BTreeMap<i32, Arc<Broker>>, image: &Image) -> Vec<String> {
+pub fn look(brokers: &BTreeMap<i32, Arc<BrokerServer>>, image: &Image) -> Vec<String> {
     let mut broken = Vec::new();
     for topic in image.topics.iter() {
         for (index, registered) in topic.partitions.iter() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::Broker;
+use operations::BrokerServer;
 use protocol::ids::PartitionId;
 
 /// Who was seen to lead which epoch.
@@ -11,7 +11,7 @@ use protocol::ids::PartitionId;
 pub struct Leaders(BTreeMap<(PartitionId, i32), i32>);
 
 impl Leaders {
-    pub fn look(&mut self, brokers: &BTreeMap<i32, Arc<Broker>>) -> Vec<String> {
+    pub fn look(&mut self, brokers: &BTreeMap<i32, Arc<BrokerServer>>) -> Vec<String> {
         let mut broken = Vec::new();
         for (id, partition) in super::led(brokers) {
             let epoch = partition.leader_epoch();

@@ -1,0 +1,128 @@
+//! Runs the backup of each compacted log that this broker leads. A long or failing copy does not delay the others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::partition::{Partition, Role};
+use broker::settings::tiering::LogBackup;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use metadata::Image;
+use protocol::ids::{Offset, PartitionId};
+use tiered::backup::SCHEMAS_TOPIC;
+
+use super::compacted_log::LogCopy;
+use super::{BackupContext, MEMORY_MAX, PAUSE_MIN};
+
+const LOG_TARGET: &str = "broker::backups::compacted_logs";
+/// The wait after a failure, unless the interval is shorter.
+const RETRY_WAIT: Duration = Duration::from_secs(10);
+
+pub(super) async fn run(context: &BackupContext<'_>) {
+    let (clock, metadata) = (context.logs.host.clock(), &context.logs.metadata);
+    let (mut running, mut copies) = (BTreeSet::new(), FuturesUnordered::new());
+    loop {
+        let image = metadata.applied();
+        for partition in context.logs.replicas.all() {
+            if settings(context, &partition, &image).is_some() && running.insert(partition.id) {
+                copies.push(repeat(context, partition));
+            }
+        }
+        let mut changed = std::pin::pin!(async {
+            let deadline = clock.now() + context.interval();
+            clock.sleep(PAUSE_MIN.min(context.interval())).await;
+            metadata.wait_for(clock, deadline, |next| next.end_offset != image.end_offset).await;
+        });
+        loop {
+            // Cancellation is safe: the copies continue with the next poll.
+            tokio::select! {
+                biased;
+                () = &mut changed => break,
+                Some(id) = copies.next() => drop(running.remove(&id)),
+            }
+        }
+    }
+}
+
+/// None unless this broker must copy the log now.
+fn settings(context: &BackupContext<'_>, partition: &Partition, image: &Image) -> Option<LogBackup> {
+    let leads = partition.role() == Role::Leader && !partition.is_retired() && !partition.awaits_manifest();
+    let backup = (leads && image.features.has_weir_formats_2())
+        .then(|| context.logs.settings(partition, image).backup);
+    backup.flatten().filter(|backup| !backup.is_restored)
+}
+
+/// Copies one log until the leader epoch ends or the backup is turned off.
+async fn repeat(context: &BackupContext<'_>, partition: Arc<Partition>) -> PartitionId {
+    let (id, role) = (partition.id, partition.role_and_epoch());
+    context.copied.state().logs.insert(id, (None, context.logs.host.clock().now()));
+    // Cancellation is safe: the next leader deletes an unfinished generation.
+    tokio::select! {
+        biased;
+        () = partition.leaves(role) => {}
+        () = Box::pin(copy_regularly(context, &partition, role.1)) => {}
+    }
+    context.copied.state().logs.remove(&id);
+    partition.set_backup_set_aside_bytes(0);
+    id
+}
+
+async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>, leader_epoch: i32) {
+    let (clock, metadata) = (context.logs.host.clock(), &context.logs.metadata);
+    let (topic, index) = (&partition.topic, partition.id.partition);
+    let (mut memory, mut is_failing) = (None, false);
+    loop {
+        let image = metadata.applied();
+        let Some(LogBackup { interval, .. }) = settings(context, partition, &image) else { return };
+        // The objects are checked again from time to time, and when the operator has accepted another store.
+        let period = (
+            clock.now().since_start().as_secs() / MEMORY_MAX.as_secs(),
+            crate::tiering::store_id(&image).map(str::to_owned),
+        );
+        let earlier = memory.take().filter(|(earlier, _)| *earlier == period).map(|(_, copy)| copy);
+        // The logs of a broker are copied together, so that one write of the progress covers them.
+        let mut wait = interval
+            - Duration::from_nanos((clock.now().since_start().as_nanos() % interval.as_nanos()) as u64);
+        let (next, end) = (clock.now() + wait, partition.offsets().last_stable);
+        match LogCopy::round(context, (partition, leader_epoch), &image, earlier).await {
+            Ok((copy, coverage)) => {
+                context.copied.state().logs.insert(partition.id, (Some(coverage), clock.now()));
+                context.copied.has_changed.notify_one();
+                if std::mem::take(&mut is_failing) {
+                    tracing::info!(target: LOG_TARGET, %topic, partition = index, "the backup of a compacted log works again");
+                }
+                (memory, wait) = (Some((period, copy)), next.saturating_since(clock.now()));
+            }
+            Err(error) => {
+                if !std::mem::replace(&mut is_failing, true) {
+                    tracing::warn!(target: LOG_TARGET, %topic, partition = index, %error, "cannot back up a compacted log; retrying");
+                }
+                wait = interval.min(RETRY_WAIT);
+            }
+        }
+        let deadline = clock.now() + wait;
+        let has_changed = |next: &Arc<Image>| {
+            !Arc::ptr_eq(&next.configs, &image.configs)
+                && settings(context, partition, next).is_none_or(|backup| backup.interval != interval)
+        };
+        let mut damage = partition.backup_damage().subscribe();
+        // Cancellation is safe: all only wait.
+        tokio::select! {
+            biased;
+            _ = metadata.wait_for(clock, deadline, has_changed) => {}
+            _ = damage.wait_for(|is_damaged| *is_damaged), if !is_failing => {}
+            () = new_schemas(context, partition, end), if *topic == *SCHEMAS_TOPIC => {}
+        }
+    }
+}
+
+/// Returns when the log has records after `end`. A schema should reach the bucket before the records that use it.
+async fn new_schemas(context: &BackupContext<'_>, partition: &Partition, end: Offset) {
+    loop {
+        context.logs.host.clock().sleep(PAUSE_MIN).await;
+        if partition.offsets().last_stable > end {
+            return;
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The table of the broker's APIs, with their versions and handlers. ApiVersions is derived from it.
+//!
+//! The broker serves all stable versions of Kafka 4.4.0 (`ApiKey::stable_versions`). Handlers check authorization per
+//! resource. The controller handles the rows marked *forward*. Their files define the response when no controller is
+//! available, and how to detect that the change has reached this broker.
+
+use std::sync::{Arc, Weak};
+
+use broker::Broker;
+use protocol::{ApiKey, Request};
+use wire::{Api, Context, Reply, Table};
+
+use crate::handlers::*;
+use crate::server::BrokerServer;
+
+/// The APIs that the broker's listeners serve.
+pub fn table(server: &Weak<BrokerServer>) -> Table<Broker> {
+    Table::new(broker::dispatch::rows().chain(administration(server)).chain(forwarded()))
+}
+
+/// A row whose handler also needs the state of background tasks. The reference is weak, because the server owns the table.
+fn with_server<R: Request, F: Future<Output = Reply<R::Response>> + Send + 'static>(
+    server: &Weak<BrokerServer>,
+    handler: fn(Arc<BrokerServer>, Context, R) -> F,
+) -> Api<Broker> {
+    let server = Weak::clone(server);
+    Api::new(move |_, cx, request| {
+        let reply = server.upgrade().map(|server| handler(server, cx, request));
+        async move {
+            match reply {
+                Some(reply) => reply.await,
+                None => Reply::Close("the broker has stopped"),
+            }
+        }
+    })
+}
+
+fn administration(server: &Weak<BrokerServer>) -> Vec<Api<Broker>> {
+    vec![
+        Api::new(describe_acls::handle),
+        Api::new(describe_configs::handle),
+        with_server(server, alter_replica_log_dirs::handle),
+        with_server(server, describe_log_dirs::handle),
+        Api::new(describe_delegation_token::handle),
+        Api::new(describe_client_quotas::handle),
+        Api::new(describe_user_scram_credentials::handle),
+        with_server(server, describe_cluster::handle),
+        Api::new(get_telemetry_subscriptions::handle),
+        Api::new(push_telemetry::handle),
+        Api::new(list_config_resources::handle),
+        Api::new(describe_topic_partitions::handle),
+        Api::new(delete_records::handle),
+        Api::new(describe_groups::handle),
+        Api::new(list_groups::handle),
+        Api::new(delete_groups::handle),
+        Api::new(offset_delete::handle),
+        Api::new(consumer_group_describe::handle),
+        Api::new(streams_group_describe::handle),
+        Api::new(streams_group_topology_description_update::handle),
+        Api::new(share_group_describe::handle),
+        Api::new(describe_share_group_offsets::handle),
+        Api::new(alter_share_group_offsets::handle),
+        Api::new(delete_share_group_offsets::handle),
+        with_server(server, describe_producers::handle),
+        Api::new(describe_transactions::handle),
+        Api::new(list_transactions::handle),
+    ]
+}
+
+fn forwarded() -> Vec<Api<Broker>> {
+    vec![
+        Api::raw(ApiKey::CreateTopics, create_topics::forward),
+        Api::raw(ApiKey::DeleteTopics, delete_topics::forward),
+        Api::raw(ApiKey::CreateAcls, create_acls::forward),
+        Api::raw(ApiKey::DeleteAcls, delete_acls::forward),
+        Api::raw(ApiKey::AlterConfigs, alter_configs::forward),
+        Api::raw(ApiKey::CreatePartitions, create_partitions::forward),
+        Api::raw(ApiKey::CreateDelegationToken, create_delegation_token::forward),
+        Api::raw(ApiKey::RenewDelegationToken, renew_delegation_token::forward),
+        Api::raw(ApiKey::ExpireDelegationToken, expire_delegation_token::forward),
+        Api::raw(ApiKey::ElectLeaders, elect_leaders::forward),
+        Api::raw(ApiKey::IncrementalAlterConfigs, incremental_alter_configs::forward),
+        Api::raw(ApiKey::AlterPartitionReassignments, alter_partition_reassignments::forward),
+        Api::raw(ApiKey::ListPartitionReassignments, list_partition_reassignments::forward),
+        Api::raw(ApiKey::AlterClientQuotas, alter_client_quotas::forward),
+        Api::raw(ApiKey::AlterUserScramCredentials, alter_user_scram_credentials::forward),
+        Api::raw(ApiKey::DescribeQuorum, describe_quorum::forward),
+        Api::raw(ApiKey::UpdateFeatures, update_features::forward),
+        Api::raw(ApiKey::UnregisterBroker, unregister_broker::forward),
+        Api::raw(ApiKey::AddRaftVoter, add_raft_voter::forward),
+        Api::raw(ApiKey::RemoveRaftVoter, remove_raft_voter::forward),
+        Api::raw(ApiKey::UnregisterController, unregister_controller::forward),
+    ]
+}

@@ -1,0 +1,238 @@
+//! Grows the volumes of log dirs before they fill up. `storage_autoscaling/policy.rs` decides when.
+//!
+//! ```text
+//!   free space, every minute ─► fill rate ─► decision ─► weir.storage.autoscaling.command ─► check the new size
+//! ```
+//!
+//! `VolumeGrower` runs the operator's command, which may use LVM, a cloud API or a Kubernetes claim. Only the node's
+//! static configuration can set it, so a client cannot submit a shell command over the network.
+//!
+//! If a larger part of the inodes is used than of the bytes, that part counts as the usage.
+//!
+//! **Invariant:** a log dir has at most one resize in progress. Failures are retried, and shown in metrics and by `weir
+//! storage autoscaling`. If the disk fills up meanwhile, `disks/free_space.rs` protects it.
+
+mod policy;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use broker::disks::free_space::Room;
+use broker::disks::log_dirs::Dir;
+use broker::replication::local_logs::LocalLogs;
+use broker::settings::volume_grower::{GrowthRequest, VolumeGrower};
+use futures_util::future::join_all;
+use host::Instant;
+use protocol::config::Value;
+
+use crate::maintenance::space_check::room_of;
+pub(crate) use policy::{FillRate, GrowthDecision, GrowthPolicy, GrowthReason, Volume, decide};
+
+const LOG_TARGET: &str = "broker::maintenance::storage_autoscaling";
+/// The same interval as in Amazon MSK. It is short enough for a disk that fills within an hour.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The delay after a failed resize.
+const RETRY_AFTER: Duration = Duration::from_secs(300);
+/// How long to wait for the new size after the command exits.
+const SEEN_WITHIN: Duration = Duration::from_secs(60);
+/// The number of resize attempts kept for each log dir.
+const HISTORY_MAX: usize = 20;
+
+/// One resize attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct GrowthRecord {
+    pub(crate) at_ms: i64,
+    pub(crate) from_bytes: u64,
+    pub(crate) to_bytes: u64,
+    pub(crate) reason: GrowthReason,
+    /// None if the resize succeeded or is in progress.
+    pub(crate) failure: Option<String>,
+}
+
+/// The autoscaling state of a log dir's volume.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VolumeState {
+    pub(crate) room: Option<Room>,
+    /// A resize has added no inodes, so further ones would not help against a lack of them.
+    has_fixed_inodes: bool,
+    pub(crate) rate: FillRate,
+    /// Ordered from oldest to newest.
+    pub(crate) history: VecDeque<GrowthRecord>,
+    pub(crate) growths: u64,
+    /// Why a required resize is blocked.
+    pub(crate) obstacle: Option<String>,
+    /// Uses the monotonic clock, so that a wall clock jump neither delays nor repeats a resize.
+    grown: Option<Instant>,
+    failed: Option<Instant>,
+}
+
+impl VolumeState {
+    fn volume_of(&self, room: Room) -> Volume {
+        let free_bytes = if self.has_fixed_inodes { room.free_bytes } else { room.usable_bytes() };
+        Volume { total_bytes: room.size_bytes, free_bytes }
+    }
+
+    /// The last measurement, in which used inodes count as used space.
+    pub(crate) fn volume(&self) -> Option<Volume> {
+        self.room.map(|room| self.volume_of(room))
+    }
+
+    pub(crate) fn full_in_ms(&self) -> Option<i64> {
+        self.rate.full_in_ms(self.volume()?.free_bytes)
+    }
+
+    pub(crate) fn decide(&self, policy: &GrowthPolicy, now: Instant) -> GrowthDecision {
+        let grown_ms = self.grown.map(|grown| (now - grown).as_millis() as i64);
+        self.room
+            .map_or(GrowthDecision::Stay, |room| decide(policy, &self.volume_of(room), &self.rate, grown_ms))
+    }
+}
+
+impl VolumeState {
+    /// Records a measurement and decides whether to resize. Resizing pauses for a while after a failure.
+    fn record_and_decide(&mut self, policy: &GrowthPolicy, now: Instant, room: Room) -> GrowthDecision {
+        self.rate.see(now.since_start().as_millis() as i64, self.volume_of(room).used_bytes());
+        self.room = Some(room);
+        if self.failed.is_some_and(|failed| now - failed < RETRY_AFTER) {
+            return GrowthDecision::Stay;
+        }
+        let decision = self.decide(policy, now);
+        if decision == GrowthDecision::Stay {
+            // There is enough space again, so the earlier failure no longer matters.
+            self.obstacle = None;
+        }
+        decision
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct StorageAutoscaling(Mutex<BTreeMap<PathBuf, VolumeState>>);
+
+impl StorageAutoscaling {
+    fn volumes(&self) -> MutexGuard<'_, BTreeMap<PathBuf, VolumeState>> {
+        self.0.lock().expect("no code that holds this lock panics")
+    }
+
+    pub(crate) fn of(&self, log_dir: &Path) -> VolumeState {
+        self.volumes().get(log_dir).cloned().unwrap_or_default()
+    }
+
+    fn change<T>(&self, log_dir: &Path, change: impl FnOnce(&mut VolumeState) -> T) -> T {
+        change(self.volumes().entry(log_dir.to_owned()).or_default())
+    }
+}
+
+impl GrowthPolicy {
+    /// The policy from the current configuration.
+    pub(crate) fn current(logs: &LocalLogs) -> GrowthPolicy {
+        let image = logs.metadata.current();
+        let configs = logs.configs(&image);
+        let number = |name: &str| match configs.value(name) {
+            Value::Int(number) => i64::from(number),
+            Value::Long(number) => number,
+            _ => 0,
+        };
+        GrowthPolicy {
+            target_percent: number("weir.storage.autoscaling.target.percent") as u32,
+            min_bytes: number("weir.storage.autoscaling.min.bytes").unsigned_abs(),
+            max_bytes: number("weir.storage.autoscaling.max.bytes").unsigned_abs(),
+            cooldown_ms: number("weir.storage.autoscaling.cooldown.ms"),
+        }
+    }
+}
+
+/// Runs until the broker stops.
+pub(crate) async fn run(logs: &LocalLogs, volumes: &StorageAutoscaling) {
+    let dirs: Vec<Arc<Dir>> = logs.log_dirs.all().cloned().collect();
+    join_all(dirs.iter().map(|dir| watch(logs, volumes, dir))).await;
+}
+
+async fn watch(logs: &LocalLogs, volumes: &StorageAutoscaling, dir: &Arc<Dir>) {
+    let path = dir.files.path();
+    loop {
+        if dir.is_usable()
+            && let Some(room) = room_of(dir).await
+        {
+            let (policy, now) = (GrowthPolicy::current(logs), logs.host.clock().now());
+            let decision = volumes.change(path, |state| state.record_and_decide(&policy, now, room));
+            if let Some(grower) = &logs.config.volume_grower {
+                act(logs, volumes, dir, grower, (decision, room)).await;
+            }
+        }
+        logs.host.clock().sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn act(
+    logs: &LocalLogs,
+    state: &StorageAutoscaling,
+    dir: &Arc<Dir>,
+    grower: &VolumeGrower,
+    (decision, room): (GrowthDecision, Room),
+) {
+    let path = dir.files.path();
+    let (to_bytes, reason) = match decision {
+        GrowthDecision::Stay => return,
+        GrowthDecision::AtMaximum => {
+            let why = format!(
+                "the volume has reached weir.storage.autoscaling.max.bytes ({} bytes): raise the \
+                 limit or delete records",
+                room.size_bytes
+            );
+            return state.change(path, |state| state.obstacle = Some(why));
+        }
+        GrowthDecision::Grow { to_bytes, reason } => (to_bytes, reason),
+    };
+    let at_ms = logs.host.clock().wall_ms();
+    let from_bytes = room.size_bytes;
+    let (log_dir, why) = (path.display(), reason.name());
+    tracing::info!(target: LOG_TARGET, %log_dir, from_bytes, to_bytes, why, "growing the volume of a log dir");
+    state.change(path, |state| {
+        if state.history.len() == HISTORY_MAX {
+            state.history.pop_front();
+        }
+        state.history.push_back(GrowthRecord { at_ms, from_bytes, to_bytes, reason, failure: None });
+    });
+    let request = GrowthRequest { log_dir: path.to_owned(), from_bytes, to_bytes };
+    let grown = match (grower.0)(request).await {
+        Ok(()) => see_growth(logs, dir, from_bytes).await,
+        Err(why) => Err(why),
+    };
+    let now = logs.host.clock().now();
+    if let Err(why) = &grown {
+        tracing::error!(target: LOG_TARGET, %log_dir, to_bytes, why, "cannot grow the volume of a log dir");
+    }
+    state.change(path, |state| {
+        match &grown {
+            Ok(larger) => {
+                state.has_fixed_inodes = larger.inodes <= room.inodes;
+                (state.room, state.grown, state.failed) = (Some(*larger), Some(now), None);
+                state.growths += 1;
+            }
+            Err(_) => state.failed = Some(now),
+        }
+        state.obstacle = grown.err();
+        if let Some(record) = state.history.back_mut() {
+            record.failure.clone_from(&state.obstacle);
+        }
+    });
+}
+
+/// Waits until the file system is larger.
+async fn see_growth(logs: &LocalLogs, dir: &Arc<Dir>, from_bytes: u64) -> Result<Room, String> {
+    let clock = logs.host.clock();
+    let deadline = clock.now() + SEEN_WITHIN;
+    loop {
+        if let Some(room) = room_of(dir).await.filter(|room| room.size_bytes > from_bytes) {
+            return Ok(room);
+        }
+        if clock.now() > deadline {
+            return Err("the command succeeded, but the file system did not grow; \
+                 weir.storage.autoscaling.command must also resize the file system"
+                .to_owned());
+        }
+        clock.sleep(Duration::from_secs(1)).await;
+    }
+}
