@@ -9,6 +9,7 @@ pub(crate) mod offsets;
 pub(crate) mod operation;
 pub(crate) mod records;
 pub(crate) mod refusal;
+pub(crate) mod request;
 mod seen_topics;
 pub(crate) mod shard;
 pub(crate) mod share;

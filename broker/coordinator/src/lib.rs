@@ -18,25 +18,20 @@ use protocol::Str;
 
 pub use groups::check::{check_consumer_heartbeat, check_group_id, check_join};
 pub use groups::classic::{ClassicGroup, State};
-pub use groups::config::{GroupConfig, MigrationPolicy};
-pub use groups::consumer::assignor::Assignor;
-pub use groups::consumer::{ClientRights, ConsumerGroup, ConsumerState};
+pub use groups::config::{Assignor, GroupConfig, MigrationPolicy, StreamsConfig};
+pub use groups::consumer::{ConsumerGroup, ConsumerState};
 pub use groups::offsets::{OffsetAndMetadata, Offsets, TopicPartition};
-pub use groups::operation::{
-    Commit, ConsumerHeartbeat, Fetch, FetchedOffset, GroupOperation, Join, Presence,
-};
+pub use groups::operation::{FetchedOffset, GroupMeasure, GroupOperation, MeasuredPage, Presence};
 pub use groups::refusal::Refusal;
-pub use groups::shard::{GroupMeasure, GroupShard, MeasuredPage};
+pub use groups::request::{ClientRights, Commit, ConsumerHeartbeat, Fetch, Join};
+pub use groups::shard::GroupShard;
 pub use groups::share::check_share_heartbeat;
-pub use groups::share::operation::{
-    DeletedTopics, PartitionErrors, ShareHeartbeat, ShareOperation, ShareStateChange, StartOffsets,
-};
+pub use groups::share::operation::{DeletedTopics, PartitionErrors, ShareHeartbeat, ShareOperation};
 pub use groups::streams::{
-    StreamsConfig, StreamsDeadline, StreamsDescription, StreamsHeartbeat, StreamsOperation, StreamsResponse,
-    check_streams_topics,
+    StreamsDescription, StreamsHeartbeat, StreamsOperation, StreamsResponse, check_streams_topics,
 };
 pub use groups::timing::TimingConfig;
-pub use groups::turn::Deadline;
+pub use groups::turn::{Deadline, ShareStateChange, StartOffsets, StreamsDeadline};
 pub use machine::{Effects, Entry, Machine, Moment, Producer, Response, Ticket};
 pub use timers::Timers;
 pub use transactions::config::TransactionConfig;

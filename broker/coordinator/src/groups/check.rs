@@ -2,13 +2,13 @@
 //!
 //! Kafka also runs them first, so a client with an invalid request is not redirected to another coordinator.
 
+use protocol::ErrorCode;
 use protocol::messages::JoinGroupRequest;
-use protocol::{ErrorCode, Str};
 
 use crate::groups::config::GroupConfig;
 use crate::groups::consumer::check_heartbeat;
-use crate::groups::operation::ConsumerHeartbeat;
 use crate::groups::refusal::Refusal;
+use crate::groups::request::ConsumerHeartbeat;
 
 /// For the requests of classic members, ConsumerGroupDescribe and OffsetDelete. OffsetCommit, OffsetFetch,
 /// DescribeGroups and DeleteGroups accept an empty id.
@@ -31,11 +31,6 @@ pub fn check_join(request: &JoinGroupRequest, config: &GroupConfig) -> Result<()
 /// If a field is missing or invalid. The message names it.
 pub fn check_consumer_heartbeat(beat: &ConsumerHeartbeat, config: &GroupConfig) -> Result<(), Refusal> {
     check_heartbeat(&beat.request, beat.version, &config.consumer_assignors)
-}
-
-/// Like Java's `trim`, this ignores both spaces and control characters.
-pub(crate) fn is_blank(text: &Str) -> bool {
-    text.chars().all(|letter| letter <= ' ')
 }
 
 #[cfg(test)]

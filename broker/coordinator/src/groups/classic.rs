@@ -33,8 +33,8 @@ pub(crate) use member::{Member, Protocol, rebalance_timeout_ms};
 pub(crate) use join::refused as refused_join;
 pub(crate) use sync::refused as refused_sync;
 
-use crate::groups::operation::Join;
 use crate::groups::records;
+use crate::groups::request::Join;
 use crate::groups::turn::{Deadline, Turn};
 use crate::machine::{Moment, Ticket};
 

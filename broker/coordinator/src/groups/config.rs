@@ -2,8 +2,6 @@
 
 use protocol::config::Configs;
 
-use crate::groups::consumer::assignor::Assignor;
-use crate::groups::streams::StreamsConfig;
 use crate::groups::timing::TimingConfig;
 
 /// The directions in which a group with members may change its protocol (`group.consumer.migration.policy`).
@@ -32,6 +30,26 @@ impl MigrationPolicy {
 
     pub(crate) fn allows_downgrade(self) -> bool {
         matches!(self, MigrationPolicy::Downgrade | MigrationPolicy::Bidirectional)
+    }
+}
+
+/// The server-side assignors of consumer groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Assignor {
+    Uniform,
+    Range,
+}
+
+impl Assignor {
+    pub fn named(name: &str) -> Option<Assignor> {
+        [Assignor::Uniform, Assignor::Range].into_iter().find(|assignor| assignor.name() == name)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Assignor::Uniform => "uniform",
+            Assignor::Range => "range",
+        }
     }
 }
 
@@ -86,6 +104,46 @@ impl GroupConfig {
             share_size_max: size("group.share.max.size"),
             streams: StreamsConfig::new(server),
             shows_offsets_early: false,
+        }
+    }
+}
+
+/// The server's `group.streams.*` settings.
+#[derive(Clone, Debug)]
+pub struct StreamsConfig {
+    pub(super) timing: TimingConfig,
+    pub(super) size_max: usize,
+    pub(super) initial_delay_ms: i32,
+    pub(super) standbys: i32,
+    pub(super) standbys_max: i32,
+    pub(super) warmups: i32,
+    pub(super) warmups_max: i32,
+    pub(super) task_offset_interval_ms: i32,
+    pub(super) task_offset_interval_ms_min: i32,
+    pub(super) acceptable_lag: i64,
+    pub(super) location_tags: Vec<String>,
+    /// A deliberate bug that the simulation must detect: a member gets a task that another one still runs.
+    pub activates_tasks_early: bool,
+    /// A deliberate bug that the simulation must detect: a restarted static member loses its tasks to others.
+    pub forgets_task_owners: bool,
+}
+
+impl StreamsConfig {
+    pub(super) fn new(server: &Configs) -> StreamsConfig {
+        StreamsConfig {
+            timing: TimingConfig::new(server, "streams"),
+            size_max: server.int("group.streams.max.size") as usize,
+            initial_delay_ms: server.int("group.streams.initial.rebalance.delay.ms"),
+            standbys: server.int("group.streams.num.standby.replicas"),
+            standbys_max: server.int("group.streams.max.standby.replicas"),
+            warmups: server.int("group.streams.num.warmup.replicas"),
+            warmups_max: server.int("group.streams.max.warmup.replicas"),
+            task_offset_interval_ms: server.int("group.streams.task.offset.interval.ms"),
+            task_offset_interval_ms_min: server.int("group.streams.min.task.offset.interval.ms"),
+            acceptable_lag: server.long("group.streams.acceptable.recovery.lag"),
+            location_tags: server.list("group.streams.rack.aware.assignment.tags"),
+            activates_tasks_early: false,
+            forgets_task_owners: false,
         }
     }
 }

@@ -37,7 +37,6 @@ pub(crate) use heartbeat::{check as check_heartbeat, check_room};
 pub(crate) use member::{EPOCH_AWAY, EPOCH_LEFT, Member, MemberState, Partitions};
 pub(crate) use migration::{Downgrade, check_upgrade};
 use subscription::ResolvedRegex;
-pub use visibility::ClientRights;
 use visibility::HiddenTopics;
 
 /// The state of a consumer group.

@@ -3,78 +3,21 @@
 //! An operation uses Kafka's request and response if they concern a single group. Handlers split the other requests by
 //! group and merge the responses.
 
-use bytes::Bytes;
+use protocol::ids::PartitionId;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest, JoinGroupRequest,
-    JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitValue, SyncGroupRequest,
-    SyncGroupResponse, consumer_group_describe_response,
+    ConsumerGroupHeartbeatResponse, HeartbeatRequest, JoinGroupResponse, LeaveGroupRequest,
+    LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse, consumer_group_describe_response,
 };
-use protocol::{ErrorCode, Str, Uuid};
+use protocol::{ErrorCode, Str};
 
-use crate::groups::consumer::ClientRights;
 use crate::groups::offsets::{OffsetAndMetadata, TopicPartition};
 use crate::groups::refusal::Refusal;
-use crate::groups::shard::MeasuredPage;
+use crate::groups::request::{Commit, ConsumerHeartbeat, Fetch, Join};
 use crate::groups::share::operation::ShareOperation;
 use crate::groups::streams::StreamsOperation;
 use crate::machine::Ticket;
-
-/// A JoinGroup request with its context.
-#[derive(Clone, Debug)]
-pub struct Join {
-    pub request: JoinGroupRequest,
-    pub version: i16,
-    pub client_id: Str,
-    /// `/` and the address, as Kafka writes it.
-    pub client_host: Str,
-    /// The random part of a new member id.
-    pub unique: Uuid,
-}
-
-/// A ConsumerGroupHeartbeat request with its context.
-#[derive(Clone, Debug)]
-pub struct ConsumerHeartbeat {
-    pub request: ConsumerGroupHeartbeatRequest,
-    pub version: i16,
-    pub client_id: Str,
-    /// `/` and the address, as Kafka writes it.
-    pub client_host: Str,
-    /// The id for a new member that uses version 0.
-    pub unique: Uuid,
-    /// None if the cluster has no authorizer, so that all topics are visible.
-    pub rights: Option<ClientRights>,
-}
-
-/// OffsetCommit or TxnOffsetCommit of one group.
-#[derive(Clone, Debug)]
-pub struct Commit {
-    pub version: i16,
-    pub group: Str,
-    pub member_id: Str,
-    pub instance_id: Option<Str>,
-    /// The generation or member epoch; negative if the client is not a member.
-    pub generation: i32,
-    pub offsets: Vec<(TopicPartition, OffsetCommitValue)>,
-}
-
-impl Commit {
-    pub(crate) fn names_member(&self) -> bool {
-        self.generation >= 0 || !self.member_id.is_empty() || self.instance_id.is_some()
-    }
-}
-
-/// OffsetFetch of one group.
-#[derive(Clone, Debug)]
-pub struct Fetch {
-    pub group: Str,
-    /// The member id and epoch, if a member of a consumer group sends the request.
-    pub member: Option<(Str, i32)>,
-    /// None requests all committed offsets.
-    pub partitions: Option<Vec<TopicPartition>>,
-    pub require_stable: bool,
-}
 
 /// An operation with the ticket for its response. Lists of error codes have the order of the request's partitions.
 #[derive(Debug)]
@@ -135,7 +78,25 @@ pub struct FetchedOffset {
     pub committed: Result<Option<OffsetAndMetadata>, ErrorCode>,
 }
 
-/// Copies the bytes, so that the state does not keep the frame of a request in memory.
-pub(crate) fn detached(bytes: &Bytes) -> Bytes {
-    Bytes::copy_from_slice(bytes)
+/// The metric values of a group of any type.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GroupMeasure {
+    pub id: Str,
+    /// Kafka's names of the kind and of the state.
+    pub kind: &'static str,
+    pub state: &'static str,
+    pub members: usize,
+    /// The number of group epochs since the last measurement.
+    pub rebalances: u64,
+    pub offsets: Vec<(TopicPartition, i64)>,
+    /// The partitions whose offsets the share coordinator stores.
+    pub share_partitions: Vec<PartitionId>,
+}
+
+/// One page of the groups of a shard.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MeasuredPage {
+    pub groups: Vec<GroupMeasure>,
+    /// More groups follow this page.
+    pub has_more: bool,
 }

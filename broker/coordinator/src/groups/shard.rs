@@ -15,8 +15,6 @@ mod streams;
 #[cfg(test)]
 mod tests;
 
-pub use measure::{GroupMeasure, MeasuredPage};
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -34,10 +32,10 @@ use crate::groups::config::GroupConfig;
 use crate::groups::consumer::ConsumerGroup;
 use crate::groups::group::Group;
 use crate::groups::offsets::Offsets;
-use crate::groups::operation::{GroupOperation, Join, Presence};
+use crate::groups::operation::{GroupOperation, Presence};
 use crate::groups::records::{self, Change};
-use crate::groups::share::operation::ShareStateChange;
-use crate::groups::turn::{Deadline, Effects, Turn};
+use crate::groups::request::Join;
+use crate::groups::turn::{Deadline, Effects, ShareStateChange, Turn};
 use crate::machine::{Entry, Machine, Moment, Ticket};
 use crate::timers::Timers;
 

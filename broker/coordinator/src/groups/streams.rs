@@ -37,13 +37,11 @@ use std::sync::Arc;
 use protocol::Str;
 use protocol::messages::{GroupValue, StreamsGroupMetadataValue};
 
-pub use config::StreamsConfig;
 use config::StreamsSettings;
 use description::Description;
 pub use description::StreamsDescription;
 use endpoints::Endpoints;
 use layout::Layout;
-pub use leave::StreamsDeadline;
 use member::Member;
 pub use operation::{StreamsOperation, StreamsResponse};
 use records::Key;
@@ -54,7 +52,7 @@ use topology::Topology;
 
 use crate::groups::records::modern;
 use crate::groups::seen_topics::{SeenTopics, hash_of};
-use crate::groups::turn::Turn;
+use crate::groups::turn::{StreamsDeadline, Turn};
 
 /// Kafka's name of the group type and of the protocol type.
 pub(crate) const STREAMS: &str = "streams";

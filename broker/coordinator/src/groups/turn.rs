@@ -1,17 +1,36 @@
-//! The context in which a group handles one operation, and the deadlines that it can set.
+//! The context in which a group handles one operation, the action that it can request, and its deadlines.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use metadata::Image;
 use protocol::Str;
+use protocol::ids::PartitionId;
 
 use crate::groups::config::GroupConfig;
-use crate::groups::share::operation::ShareStateChange;
-use crate::groups::streams::StreamsDeadline;
 use crate::machine::{self, Moment};
 use crate::timers::Timers;
 
 pub(crate) type Effects = machine::Effects<ShareStateChange>;
+
+pub type StartOffsets = BTreeMap<PartitionId, i64>;
+
+/// The action of the group coordinator: requests to the share coordinator. A group has at most one at a time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareStateChange {
+    pub group_id: Str,
+    /// The group epoch. It fences the delayed requests of earlier changes and earlier coordinators.
+    pub state_epoch: i32,
+    pub initialize: StartOffsets,
+    pub delete: Vec<PartitionId>,
+    /// Whether an administrator waits for the outcome. Otherwise the group retries the partitions that fail.
+    pub has_caller: bool,
+}
+
+impl ShareStateChange {
+    /// The start offset that lets the partition's leader apply `share.auto.offset.reset`.
+    pub const NO_OFFSET: i64 = -1;
+}
 
 /// The time-outs of groups. The fields are the group id and the member id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +54,17 @@ pub enum Deadline {
     Streams(Str, StreamsDeadline),
     /// Offsets may have expired.
     Expiry,
+}
+
+/// The time-outs of a streams group. The field is a member id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StreamsDeadline {
+    /// The session may have expired.
+    Session(Str),
+    /// The member has not given up its tasks within its rebalance time-out.
+    Revocation(Str),
+    /// The first assignment is due.
+    InitialDelay,
 }
 
 /// The state outside its group that one operation may use.

@@ -5,7 +5,7 @@ use protocol::messages::join_group_response::JoinGroupResponseMember;
 use protocol::{ErrorCode, Str, Uuid};
 
 use super::{ClassicGroup, Member, PendingRequest, Protocol, State};
-use crate::groups::operation::Join;
+use crate::groups::request::Join;
 use crate::groups::turn::{Deadline, Turn};
 use crate::machine::Ticket;
 

@@ -7,7 +7,7 @@ use protocol::messages::group_metadata_value::MemberMetadata;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
 
 use super::PendingRequest;
-use crate::groups::operation::{Join, detached};
+use crate::groups::request::{Join, detached};
 use crate::machine::Ticket;
 
 /// An assignment protocol that a member supports, with its metadata for the leader.

@@ -4,7 +4,7 @@ use protocol::messages::JoinGroupResponse;
 use protocol::{ErrorCode, Str};
 
 use super::{ClassicGroup, PendingRequest, State};
-use crate::groups::operation::Join;
+use crate::groups::request::Join;
 use crate::groups::turn::Turn;
 use crate::machine::Ticket;
 

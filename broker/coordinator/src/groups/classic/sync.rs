@@ -7,7 +7,7 @@ use protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use protocol::{ErrorCode, Str};
 
 use super::{ClassicGroup, PendingRequest, State};
-use crate::groups::operation::detached;
+use crate::groups::request::detached;
 use crate::groups::turn::{Deadline, Turn};
 use crate::machine::Ticket;
 

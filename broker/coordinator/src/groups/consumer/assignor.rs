@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::{Str, Uuid};
 
 use super::member::Partitions;
+use crate::groups::config::Assignor;
 
 /// The assignor's view of a member.
 #[derive(Clone, Debug)]
@@ -20,26 +21,9 @@ pub(crate) struct Subscriber {
     pub(crate) has: Partitions,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Assignor {
-    Uniform,
-    Range,
-}
-
 pub(crate) type Assignment = BTreeMap<Str, Partitions>;
 
 impl Assignor {
-    pub fn named(name: &str) -> Option<Assignor> {
-        [Assignor::Uniform, Assignor::Range].into_iter().find(|assignor| assignor.name() == name)
-    }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Assignor::Uniform => "uniform",
-            Assignor::Range => "range",
-        }
-    }
-
     /// `count` returns the number of partitions of a topic. Each partition of a subscribed topic goes to one member.
     pub(crate) fn assign(
         self,

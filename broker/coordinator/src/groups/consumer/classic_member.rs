@@ -11,7 +11,7 @@
 
 use metadata::Topics;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use protocol::messages::consumer_group_member_metadata_value::{ClassicMemberMetadata, ClassicProtocol};
+use protocol::messages::consumer_group_member_metadata_value::ClassicProtocol;
 use protocol::messages::{
     ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
@@ -20,11 +20,11 @@ use protocol::{ErrorCode, Str};
 
 use super::heartbeat::check_room;
 use super::member::{MemberState, partitions_of};
-use super::migration::{Downgrade, write_assignment};
+use super::migration::{Downgrade, classic_metadata, write_assignment};
 use super::{ConsumerGroup, ConsumerState, Member};
 use crate::groups::classic::{CONSUMER, Protocol, rebalance_timeout_ms};
 use crate::groups::config::MigrationPolicy;
-use crate::groups::operation::Join;
+use crate::groups::request::Join;
 use crate::groups::turn::{Deadline, Turn};
 
 impl Member {
@@ -274,16 +274,6 @@ fn described_by(
     member.client_host = join.client_host.detached();
     member.classic = Some(classic_metadata(join.request.session_timeout_ms, protocols));
     member
-}
-
-pub(super) fn classic_metadata(session_timeout_ms: i32, protocols: &[Protocol]) -> ClassicMemberMetadata {
-    let one = |protocol: &Protocol| ClassicProtocol {
-        name: protocol.name.clone(),
-        metadata: protocol.metadata.clone(),
-        ..Default::default()
-    };
-    let supported_protocols = protocols.iter().map(one).collect();
-    ClassicMemberMetadata { session_timeout_ms, supported_protocols, ..Default::default() }
 }
 
 /// The partitions of existing topics that a member reports as owned.

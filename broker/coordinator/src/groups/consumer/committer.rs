@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use protocol::{ErrorCode, Str};
 
 use super::{ConsumerGroup, Member};
-use crate::groups::operation::Commit;
+use crate::groups::request::Commit;
 
 /// The first version of OffsetCommit with member epochs.
 const EPOCH_VERSION: i16 = 9;

@@ -8,9 +8,9 @@ use protocol::messages::consumer_group_describe_response::{
 };
 use protocol::{Str, Uuid};
 
-use super::assignor::Assignor;
 use super::member::{Partitions, partitions_of};
 use super::{ConsumerGroup, Member};
+use crate::groups::config::Assignor;
 
 /// Kafka's numbers of `MemberType`.
 const CLASSIC: i8 = 0;

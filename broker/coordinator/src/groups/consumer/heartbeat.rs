@@ -7,14 +7,12 @@ use protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPar
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use protocol::{ErrorCode, Str};
 
-use super::assignor::Assignor;
 use super::member::{EPOCH_AWAY, EPOCH_LEFT, Member};
 use super::subscription::compile;
 use super::target::{target_key, target_value};
-use super::{ClientRights, ConsumerGroup, Partitions, Refusal};
-use crate::groups::check::is_blank;
-use crate::groups::config::GroupConfig;
-use crate::groups::operation::ConsumerHeartbeat;
+use super::{ConsumerGroup, Partitions, Refusal};
+use crate::groups::config::{Assignor, GroupConfig};
+use crate::groups::request::{ClientRights, ConsumerHeartbeat, is_blank};
 use crate::groups::turn::Turn;
 
 /// Checks the fields of a request, independently of the group's state.

@@ -13,7 +13,7 @@ use protocol::messages::{
 };
 use protocol::{Str, Uuid};
 
-use crate::groups::operation::detached;
+use crate::groups::request::detached;
 
 /// Partitions by topic.
 pub(crate) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use metadata::Topics;
+use protocol::messages::consumer_group_member_metadata_value::{ClassicMemberMetadata, ClassicProtocol};
 use protocol::messages::consumer_protocol_assignment::TopicPartition;
 use protocol::messages::{
     ConsumerGroupMetadataValue, ConsumerGroupTargetAssignmentMetadataValue, ConsumerProtocolAssignment,
@@ -19,7 +20,6 @@ use protocol::messages::{
 use protocol::record_frame::{decode_versioned, encode_versioned};
 use protocol::{ErrorCode, Message as _, Str, Uuid};
 
-use super::classic_member::classic_metadata;
 use super::member::{MemberState, PartitionEpochs, Partitions};
 use super::target::{epoch_key, target_epoch_key, target_key, target_value};
 use super::{ConsumerGroup, Member, Refusal};
@@ -253,4 +253,14 @@ pub(super) fn write_assignment(partitions: &Partitions, topics: &Topics, metadat
     let assignment = ConsumerProtocolAssignment { assigned_partitions, ..Default::default() };
     encode_versioned(&assignment, said.clamp(*versions.start(), *versions.end()))
         .expect("names of topics fit an assignment")
+}
+
+pub(super) fn classic_metadata(session_timeout_ms: i32, protocols: &[Protocol]) -> ClassicMemberMetadata {
+    let one = |protocol: &Protocol| ClassicProtocol {
+        name: protocol.name.clone(),
+        metadata: protocol.metadata.clone(),
+        ..Default::default()
+    };
+    let supported_protocols = protocols.iter().map(one).collect();
+    ClassicMemberMetadata { session_timeout_ms, supported_protocols, ..Default::default() }
 }

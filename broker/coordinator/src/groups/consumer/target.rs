@@ -13,8 +13,9 @@ use protocol::messages::{
 };
 use protocol::{Str, Uuid};
 
-use super::assignor::{Assignor, Subscriber};
+use super::assignor::Subscriber;
 use super::{ConsumerGroup, Partitions};
+use crate::groups::config::Assignor;
 use crate::groups::timing::Timing;
 use crate::groups::turn::Turn;
 

@@ -5,31 +5,14 @@
 //! each heartbeat compares the current ACLs with those that the filter was built from.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use metadata::Acls;
-use metadata::acls::{Authorizer, Requester, authorize};
 use protocol::Str;
-use protocol::access::{Operation, Principal, Resource};
 
 use super::{ConsumerGroup, Member};
+use crate::groups::request::ClientRights;
 use crate::groups::turn::Turn;
-
-/// The sender of a request, for ACL checks.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ClientRights {
-    pub authorizer: Arc<Authorizer>,
-    pub principal: Arc<Principal>,
-    pub address: IpAddr,
-}
-
-impl ClientRights {
-    fn may_describe(&self, acls: &Acls, topic: &str) -> bool {
-        let requester = Requester { principal: &self.principal, address: self.address };
-        authorize(acls, &self.authorizer, requester, Operation::Describe, Resource::topic(topic))
-    }
-}
 
 /// The topics that an expression matches and a member may not describe.
 #[derive(Clone, Debug)]

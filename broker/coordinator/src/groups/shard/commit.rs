@@ -7,8 +7,8 @@ use super::GroupShard;
 use crate::groups::classic::{ClassicGroup, State};
 use crate::groups::group::Group;
 use crate::groups::offsets::TopicPartition;
-use crate::groups::operation::Commit;
 use crate::groups::records;
+use crate::groups::request::Commit;
 use crate::groups::turn::{Deadline, Effects};
 use crate::machine::{Entry, Moment};
 

@@ -8,8 +8,8 @@ use protocol::{ErrorCode, Str};
 use super::GroupShard;
 use crate::groups::consumer::{ConsumerGroup, EPOCH_AWAY};
 use crate::groups::group::Group;
-use crate::groups::operation::ConsumerHeartbeat;
 use crate::groups::refusal::Refusal;
+use crate::groups::request::ConsumerHeartbeat;
 use crate::groups::turn::{Effects, Turn};
 use crate::machine::Moment;
 

@@ -5,7 +5,8 @@ use protocol::ErrorCode;
 use super::GroupShard;
 use crate::groups::group::Group;
 use crate::groups::offsets::TopicPartition;
-use crate::groups::operation::{Fetch, FetchedOffset};
+use crate::groups::operation::FetchedOffset;
+use crate::groups::request::Fetch;
 
 impl GroupShard {
     /// A missing group has no offsets, which is not an error.

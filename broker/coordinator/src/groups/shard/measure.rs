@@ -3,34 +3,10 @@
 use std::ops::Bound;
 
 use protocol::Str;
-use protocol::ids::PartitionId;
 
 use super::GroupShard;
 use crate::groups::group::Group;
-use crate::groups::offsets::TopicPartition;
-
-/// The metric values of a group of any type.
-#[derive(Clone, Debug, PartialEq)]
-pub struct GroupMeasure {
-    pub id: Str,
-    /// Kafka's names of the kind and of the state.
-    pub kind: &'static str,
-    pub state: &'static str,
-    pub members: usize,
-    /// The number of group epochs since the last measurement.
-    pub rebalances: u64,
-    pub offsets: Vec<(TopicPartition, i64)>,
-    /// The partitions whose offsets the share coordinator stores.
-    pub share_partitions: Vec<PartitionId>,
-}
-
-/// One page of the groups of a shard.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct MeasuredPage {
-    pub groups: Vec<GroupMeasure>,
-    /// More groups follow this page.
-    pub has_more: bool,
-}
+use crate::groups::operation::{GroupMeasure, MeasuredPage};
 
 impl GroupShard {
     /// Returns the groups after `after`, until the page has `offsets_max` groups and offsets. It has at least one

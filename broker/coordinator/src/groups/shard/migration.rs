@@ -6,9 +6,9 @@ use protocol::{ErrorCode, Str};
 use super::GroupShard;
 use crate::groups::consumer::{self, ConsumerGroup, Downgrade};
 use crate::groups::group::Group;
-use crate::groups::operation::Join;
 use crate::groups::records;
 use crate::groups::refusal::Refusal;
+use crate::groups::request::Join;
 use crate::groups::turn::{Effects, Turn};
 use crate::machine::Moment;
 

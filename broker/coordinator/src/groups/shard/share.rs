@@ -6,9 +6,9 @@ use protocol::messages::{GroupKey, GroupValue};
 use super::GroupShard;
 use crate::groups::group::Group;
 use crate::groups::refusal::Refusal;
-use crate::groups::share::operation::{PartitionErrors, ShareOperation, ShareStateChange};
+use crate::groups::share::operation::{PartitionErrors, ShareOperation};
 use crate::groups::share::{AdminRequest, SHARE, ShareGroup};
-use crate::groups::turn::{Effects, Turn};
+use crate::groups::turn::{Effects, ShareStateChange, Turn};
 use crate::machine::Moment;
 
 impl GroupShard {

@@ -6,10 +6,8 @@ use protocol::messages::{GroupKey, GroupValue};
 use super::GroupShard;
 use crate::groups::group::Group;
 use crate::groups::refusal::Refusal;
-use crate::groups::streams::{
-    STREAMS, StreamsDeadline, StreamsGroup, StreamsHeartbeat, StreamsOperation, StreamsResponse,
-};
-use crate::groups::turn::{Effects, Turn};
+use crate::groups::streams::{STREAMS, StreamsGroup, StreamsHeartbeat, StreamsOperation, StreamsResponse};
+use crate::groups::turn::{Effects, StreamsDeadline, Turn};
 use crate::machine::Moment;
 
 impl GroupShard {

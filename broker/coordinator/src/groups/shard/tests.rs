@@ -32,9 +32,10 @@ use protocol::{ErrorCode, Str, Uuid};
 use super::GroupShard;
 use crate::groups::classic::State;
 use crate::groups::config::{GroupConfig, MigrationPolicy};
-use crate::groups::operation::{Commit, Fetch, FetchedOffset, GroupOperation, Join};
-use crate::groups::share::operation::ShareStateChange;
+use crate::groups::operation::{FetchedOffset, GroupOperation};
+use crate::groups::request::{Commit, Fetch, Join};
 use crate::groups::turn::Effects;
+use crate::groups::turn::ShareStateChange;
 use crate::machine::{Entry, Machine, Moment, Response, Ticket};
 
 const GROUP: &str = "g";

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use protocol::{ErrorCode, Uuid};
 
 use super::ShareGroup;
-use super::operation::{DeletedTopics, PartitionErrors, StartOffsets};
+use super::operation::{DeletedTopics, PartitionErrors};
 use super::state_change::Purpose;
 use crate::groups::refusal::Refusal;
-use crate::groups::turn::{Effects, Turn};
+use crate::groups::turn::{Effects, StartOffsets, Turn};
 use crate::machine::Ticket;
 
 /// The number of requests that may wait for the running change of a group.

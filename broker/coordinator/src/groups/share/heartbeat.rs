@@ -10,9 +10,9 @@ use protocol::{ErrorCode, Str, Uuid};
 use super::assignor::{self, Subscriber};
 use super::operation::ShareHeartbeat;
 use super::{Member, Purpose, SHARE, ShareGroup, Subscription, admin};
-use crate::groups::check::is_blank;
 use crate::groups::consumer::EPOCH_LEFT;
 use crate::groups::refusal::Refusal;
+use crate::groups::request::is_blank;
 use crate::groups::seen_topics::{SeenTopics, hash_of};
 use crate::groups::turn::{Deadline, Turn};
 

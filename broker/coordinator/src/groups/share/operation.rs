@@ -1,4 +1,4 @@
-//! The operations on share groups, and the work that these groups request from the share coordinator.
+//! The operations on share groups and the types of their responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +8,7 @@ use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
 use protocol::{ErrorCode, Str, Uuid};
 
 use crate::groups::refusal::Refusal;
+use crate::groups::turn::{ShareStateChange, StartOffsets};
 use crate::machine::Ticket;
 
 /// A ShareGroupHeartbeat request with its context.
@@ -19,7 +20,6 @@ pub struct ShareHeartbeat {
     pub client_host: Str,
 }
 
-pub type StartOffsets = BTreeMap<PartitionId, i64>;
 /// The partitions whose share state could not be changed.
 pub type PartitionErrors = BTreeMap<PartitionId, ErrorCode>;
 /// The result of a deletion for each topic that had share state.
@@ -37,21 +37,4 @@ pub enum ShareOperation {
     DeleteOffsets(Str, BTreeSet<Uuid>, Ticket<Result<DeletedTopics, Refusal>>),
     /// The outcome of an action.
     StateChanged(ShareStateChange, PartitionErrors, Ticket<()>),
-}
-
-/// The action of the group coordinator: requests to the share coordinator. A group has at most one at a time.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShareStateChange {
-    pub group_id: Str,
-    /// The group epoch. It fences the delayed requests of earlier changes and earlier coordinators.
-    pub state_epoch: i32,
-    pub initialize: StartOffsets,
-    pub delete: Vec<PartitionId>,
-    /// Whether an administrator waits for the outcome. Otherwise the group retries the partitions that fail.
-    pub has_caller: bool,
-}
-
-impl ShareStateChange {
-    /// The start offset that lets the partition's leader apply `share.auto.offset.reset`.
-    pub const NO_OFFSET: i64 = -1;
 }

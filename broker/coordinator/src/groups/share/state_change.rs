@@ -11,10 +11,10 @@ use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str, Uuid};
 
 use super::ShareGroup;
-use super::operation::{DeletedTopics, PartitionErrors, ShareStateChange, StartOffsets};
+use super::operation::{DeletedTopics, PartitionErrors};
 use crate::groups::refusal::Refusal;
 use crate::groups::seen_topics::SeenTopics;
-use crate::groups::turn::{Deadline, Turn};
+use crate::groups::turn::{Deadline, ShareStateChange, StartOffsets, Turn};
 use crate::machine::Ticket;
 
 const RETRY_WAIT_MS: i64 = 500;

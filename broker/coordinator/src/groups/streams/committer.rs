@@ -5,7 +5,7 @@ use protocol::{ErrorCode, Str};
 use super::member::Assignment;
 use super::{StreamsGroup, TaskId};
 use crate::groups::offsets::TopicPartition;
-use crate::groups::operation::Commit;
+use crate::groups::request::Commit;
 
 /// The first version of OffsetCommit with member epochs.
 const EPOCH_VERSION: i16 = 9;

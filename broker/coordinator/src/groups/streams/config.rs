@@ -1,35 +1,15 @@
-//! The settings of streams groups: server defaults and per-group overrides.
+//! The settings of one streams group: the server's defaults with the group's overrides.
 
 use std::sync::{Arc, Weak};
 
 use metadata::Image;
 use protocol::Str;
-use protocol::config::{Configs, Value};
+use protocol::config::Value;
 use protocol::messages::streams_group_metadata_value::LastAssignmentConfig;
 
-use super::STREAMS;
 use super::assignor::Replicas;
-use crate::groups::timing::{Timing, TimingConfig, group_setting};
-
-/// The server's `group.streams.*` settings.
-#[derive(Clone, Debug)]
-pub struct StreamsConfig {
-    timing: TimingConfig,
-    pub(super) size_max: usize,
-    initial_delay_ms: i32,
-    standbys: i32,
-    standbys_max: i32,
-    warmups: i32,
-    warmups_max: i32,
-    task_offset_interval_ms: i32,
-    task_offset_interval_ms_min: i32,
-    acceptable_lag: i64,
-    location_tags: Vec<String>,
-    /// A deliberate bug that the simulation must detect: a member gets a task that another one still runs.
-    pub activates_tasks_early: bool,
-    /// A deliberate bug that the simulation must detect: a restarted static member loses its tasks to others.
-    pub forgets_task_owners: bool,
-}
+use crate::groups::config::StreamsConfig;
+use crate::groups::timing::{Timing, group_setting};
 
 /// The settings of one group.
 #[derive(Debug)]
@@ -53,24 +33,6 @@ impl StreamsSettings {
 }
 
 impl StreamsConfig {
-    pub(crate) fn new(server: &Configs) -> StreamsConfig {
-        StreamsConfig {
-            timing: TimingConfig::new(server, STREAMS),
-            size_max: server.int("group.streams.max.size") as usize,
-            initial_delay_ms: server.int("group.streams.initial.rebalance.delay.ms"),
-            standbys: server.int("group.streams.num.standby.replicas"),
-            standbys_max: server.int("group.streams.max.standby.replicas"),
-            warmups: server.int("group.streams.num.warmup.replicas"),
-            warmups_max: server.int("group.streams.max.warmup.replicas"),
-            task_offset_interval_ms: server.int("group.streams.task.offset.interval.ms"),
-            task_offset_interval_ms_min: server.int("group.streams.min.task.offset.interval.ms"),
-            acceptable_lag: server.long("group.streams.acceptable.recovery.lag"),
-            location_tags: server.list("group.streams.rack.aware.assignment.tags"),
-            activates_tasks_early: false,
-            forgets_task_owners: false,
-        }
-    }
-
     /// The group's overrides, clamped to the server's ranges, or else the defaults.
     pub(super) fn of_group(&self, image: &Image, group: &str) -> StreamsSettings {
         let int = |name, default| match group_setting(image, group, name) {

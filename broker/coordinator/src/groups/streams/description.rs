@@ -15,8 +15,8 @@ use protocol::{ErrorCode, Str};
 
 use super::records::topology_value;
 use super::{Key, StreamsGroup};
-use crate::groups::check::is_blank;
 use crate::groups::refusal::Refusal;
+use crate::groups::request::is_blank;
 use crate::groups::turn::Turn;
 use crate::machine::Moment;
 

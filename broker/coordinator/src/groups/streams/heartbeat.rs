@@ -6,8 +6,8 @@ use protocol::Str;
 use protocol::messages::streams_group_heartbeat_response::{Status, TaskIds};
 use protocol::messages::{GroupValue, StreamsGroupHeartbeatResponse};
 
-use super::member::{Assignment, MemberMetadata, MemberState, initial_metadata};
-use super::records::{target_value, topology_value};
+use super::member::{Assignment, MemberState, initial_metadata};
+use super::records::{MemberMetadata, target_value, topology_value};
 use super::status::{StatusCode, summary};
 use super::tasks::{Role, to_lists, with_role};
 use super::{

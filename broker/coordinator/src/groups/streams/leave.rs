@@ -11,18 +11,7 @@ use crate::groups::consumer::EPOCH_AWAY;
 use crate::groups::records::modern;
 use crate::groups::refusal::Refusal;
 use crate::groups::seen_topics::SeenTopics;
-use crate::groups::turn::{Deadline, Turn};
-
-/// The time-outs of a streams group. The field is a member id.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum StreamsDeadline {
-    /// The session may have expired.
-    Session(Str),
-    /// The member has not given up its tasks within its rebalance time-out.
-    Revocation(Str),
-    /// The first assignment is due.
-    InitialDelay,
-}
+use crate::groups::turn::{Deadline, StreamsDeadline, Turn};
 
 impl StreamsGroup {
     pub(super) fn deadline(&self, deadline: StreamsDeadline) -> Deadline {

@@ -4,15 +4,12 @@ use std::collections::BTreeMap;
 
 use protocol::Str;
 use protocol::messages::streams_group_current_member_assignment_value::TaskIds;
-use protocol::messages::{
-    GroupValue, StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
-};
+use protocol::messages::{GroupValue, StreamsGroupCurrentMemberAssignmentValue};
 
 use super::progress::Progress;
+use super::records::MemberMetadata;
 use super::tasks::{Role, TaskId, Tasks, covers, from_lists, to_lists};
 use crate::groups::consumer::EPOCH_AWAY;
-
-pub(super) type MemberMetadata = StreamsGroupMemberMetadataValue;
 
 /// The metadata before the first heartbeat. The record's own default has empty strings instead of absent ids.
 pub(super) fn initial_metadata() -> MemberMetadata {

@@ -22,6 +22,8 @@ use super::tasks::{Tasks, to_lists};
 use super::topology::Topology;
 use crate::groups::records;
 
+pub(super) type MemberMetadata = protocol::messages::StreamsGroupMemberMetadataValue;
+
 /// The id of the group, if the key belongs to a streams group.
 pub(crate) fn group_of(key: &GroupKey) -> Option<&Str> {
     match key {

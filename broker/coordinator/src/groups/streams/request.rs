@@ -9,14 +9,13 @@ use protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue
 use protocol::messages::{GroupValue, StreamsGroupHeartbeatRequest};
 use protocol::{InternalTopic, Str};
 
-use super::member::MemberMetadata;
-use super::records::{Key, topology_value};
+use super::records::{Key, MemberMetadata, topology_value};
 use super::status::summary;
 use super::tasks::{TASKS_MAX, Tasks, from_lists};
 use super::topology::{self, Topology};
-use crate::groups::check::is_blank;
 use crate::groups::consumer::EPOCH_AWAY;
 use crate::groups::refusal::Refusal;
+use crate::groups::request::is_blank;
 
 /// The most uses of topics in one topology.
 const TOPIC_USES_MAX: usize = 100_000;

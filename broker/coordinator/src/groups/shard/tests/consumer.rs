@@ -11,8 +11,8 @@ use protocol::messages::{
 
 use super::*;
 use crate::groups::consumer::ConsumerState;
-use crate::groups::operation::ConsumerHeartbeat;
 use crate::groups::refusal::Refusal;
+use crate::groups::request::ConsumerHeartbeat;
 
 pub(super) type OwnedPartitions = BTreeSet<(Uuid, i32)>;
 

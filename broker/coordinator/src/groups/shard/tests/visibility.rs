@@ -7,8 +7,8 @@ use protocol::access::{Operation as Access, PatternType, Permission, Principal, 
 
 use super::consumer::{Client, topics};
 use super::*;
-use crate::groups::consumer::ClientRights;
-use crate::groups::operation::ConsumerHeartbeat;
+use crate::groups::request::ClientRights;
+use crate::groups::request::ConsumerHeartbeat;
 
 /// ACLs that allow users to read topics.
 fn acls(entries: &[(&str, &str)]) -> Arc<Acls> {

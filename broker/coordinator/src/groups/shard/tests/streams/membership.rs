@@ -4,7 +4,7 @@ use protocol::config::Configs;
 use protocol::messages::streams_group_heartbeat_request::{Endpoint, KeyValue};
 
 use super::*;
-use crate::groups::streams::StreamsConfig;
+use crate::groups::config::StreamsConfig;
 
 fn static_thread(id: &str) -> StreamThread {
     StreamThread { instance: Some(id.into()), ..StreamThread::new(id) }
