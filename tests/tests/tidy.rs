@@ -5,6 +5,8 @@
 //! `tests/tidy-exceptions.txt` lists the exceptions to the length limits. An entry may shrink, but never grow.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used)]
 
+#[path = "tidy/cycles.rs"]
+mod cycles;
 #[path = "tidy/deletions.rs"]
 mod deletions;
 #[path = "tidy/log_targets.rs"]
