@@ -2,14 +2,16 @@
 //!
 //! serde_json offers both only as features, which would change the output of every other crate.
 
-pub(crate) mod escape;
+pub mod escape;
 mod parser;
 mod plain_text;
+mod scanner;
 
 use std::fmt::{self, Display, Write};
 
 pub use parser::{Comments, SyntaxError, parse};
 pub use plain_text::plain_length;
+pub use scanner::{Dialect, Expected, Kind, Scanner};
 
 /// `Display` prints compact JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]

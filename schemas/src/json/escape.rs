@@ -1,9 +1,9 @@
-//! Reads the escapes of JSON strings, for the parsers of schemas and of payloads.
+//! Reads the escapes of JSON strings.
 
 /// Reads the escape at the start of `bytes`, which begin with its backslash. Returns its character and its length. The
 /// character is None for half of a surrogate pair. The error is the position of the first invalid or missing byte.
 #[inline]
-pub(crate) fn read(bytes: &[u8]) -> Result<(Option<char>, usize), usize> {
+pub fn read(bytes: &[u8]) -> Result<(Option<char>, usize), usize> {
     let character = match bytes.get(1) {
         Some(b'u') => return unicode(bytes),
         Some(byte @ (b'"' | b'\\' | b'/')) => char::from(*byte),

@@ -5,7 +5,7 @@
 use std::fmt::Write;
 
 use super::number::Number;
-use crate::json::{SyntaxError, escape, plain_length};
+use crate::json::{Dialect, Expected, Kind, Scanner, SyntaxError};
 use crate::limits::PAYLOAD_DEPTH_MAX;
 use crate::{PayloadError, PayloadProblem};
 
@@ -20,22 +20,6 @@ pub(super) enum Purpose {
     /// Rejects repeated names, because consumers differ in which of the values they use.
     Check,
     Display,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Null,
-    Boolean,
-    Number,
-    String,
-    Array,
-    Object,
-}
-
-impl Kind {
-    pub(super) fn description(self) -> &'static str {
-        ["null", "a boolean", "a number", "a string", "an array", "an object"][self as usize]
-    }
 }
 
 /// A scalar holds the range of its text. A container holds its length and the index after its last token.
@@ -66,13 +50,11 @@ impl<'a> Document<'a> {
         }
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let tokens = Vec::with_capacity((text.len() / 6 + 4).min(1024));
-        let mut parser =
-            Parser { document: Document { text, tokens, unescaped: String::new() }, offset: 0, purpose };
+        let document = Document { text, tokens, unescaped: String::new() };
+        let mut parser = Parser { document, scanner: Scanner::new(text, 0), purpose };
         parser.value(if purpose == Purpose::Check { PAYLOAD_DEPTH_MAX } else { DISPLAY_DEPTH_MAX })?;
-        match parser.after_space() {
-            None => Ok(parser.document),
-            Some(_) => Err(PayloadProblem::Trailing.into()),
-        }
+        parser.scanner.finish()?;
+        Ok(parser.document)
     }
 
     pub(super) fn size_bytes(&self) -> usize {
@@ -216,47 +198,32 @@ impl<'a> Item<'a> {
     }
 }
 
+struct Payload;
+
+impl Dialect for Payload {
+    /// Half of a surrogate pair is valid JSON, and JavaScript writes it.
+    const LONE_SURROGATE: Option<char> = Some(char::REPLACEMENT_CHARACTER);
+    type Error = PayloadError;
+
+    fn error(text: &str, mut offset: usize, expected: Expected) -> PayloadError {
+        if let Expected::Value { valid_bytes } | Expected::Escape { valid_bytes } = expected {
+            offset += valid_bytes;
+        }
+        match expected {
+            Expected::TextEnd => PayloadProblem::Trailing.into(),
+            _ if offset == text.len() => PayloadProblem::Truncated.into(),
+            _ => SyntaxError::expected(text, offset, expected).into(),
+        }
+    }
+}
+
 struct Parser<'a> {
     document: Document<'a>,
-    offset: usize,
+    scanner: Scanner<'a, Payload>,
     purpose: Purpose,
 }
 
-impl<'a> Parser<'a> {
-    #[cold]
-    fn error(&self, reason: &str) -> PayloadError {
-        match self.peek() {
-            None => PayloadProblem::Truncated.into(),
-            Some(_) => SyntaxError::at(self.document.text, self.offset, reason).into(),
-        }
-    }
-
-    fn rest(&self) -> &'a [u8] {
-        &self.document.text.as_bytes()[self.offset..]
-    }
-
-    fn peek(&self) -> Option<u8> {
-        self.document.text.as_bytes().get(self.offset).copied()
-    }
-
-    fn skip(&mut self, byte: u8) -> bool {
-        let is_next = self.peek() == Some(byte);
-        self.offset += usize::from(is_next);
-        is_next
-    }
-
-    fn after_space(&mut self) -> Option<u8> {
-        while matches!(self.peek(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.offset += 1;
-        }
-        self.peek()
-    }
-
-    fn skip_token(&mut self, byte: u8) -> bool {
-        self.after_space();
-        self.skip(byte)
-    }
-
+impl Parser<'_> {
     #[inline(always)]
     fn push(&mut self, kind: Kind, has_escapes: bool, start: usize, end: usize) {
         self.document.tokens.push(Token {
@@ -271,42 +238,32 @@ impl<'a> Parser<'a> {
         if self.document.tokens.len() >= TOKENS_MAX {
             return Err(PayloadProblem::TooLarge.into());
         }
-        match self.after_space() {
-            Some(b'"') => self.string(),
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            Some(b'{' | b'[') if levels_left == 0 => Err(PayloadProblem::TooDeep.into()),
-            Some(b'{') => self.container(Kind::Object, levels_left - 1),
-            Some(b'[') => self.container(Kind::Array, levels_left - 1),
-            Some(b't') => self.word("true", Kind::Boolean),
-            Some(b'f') => self.word("false", Kind::Boolean),
-            _ => self.word("null", Kind::Null),
+        let kind = self.scanner.next_kind()?;
+        let start = self.scanner.offset();
+        match kind {
+            Kind::Null => self.scanner.null()?,
+            Kind::Boolean => _ = self.scanner.boolean()?,
+            Kind::Number => _ = self.scanner.number()?,
+            Kind::String => return self.string(),
+            Kind::Array | Kind::Object if levels_left == 0 => return Err(PayloadProblem::TooDeep.into()),
+            Kind::Array | Kind::Object => return self.container(kind, levels_left - 1),
         }
-    }
-
-    fn word(&mut self, word: &str, kind: Kind) -> Result<(), PayloadError> {
-        let start = self.offset;
-        if !word.bytes().all(|byte| self.skip(byte)) {
-            return Err(self.error("expected a value"));
-        }
-        self.push(kind, false, start, self.offset);
+        self.push(kind, false, start, self.scanner.offset());
         Ok(())
     }
 
     fn container(&mut self, kind: Kind, levels_left: usize) -> Result<(), PayloadError> {
         let (index, mut length) = (self.document.tokens.len(), 0);
-        let (close, expected) =
-            if kind == Kind::Object { (b'}', "expected ',' or '}'") } else { (b']', "expected ',' or ']'") };
         self.push(kind, false, 0, 0);
-        self.offset += 1;
-        while !self.skip_token(close) {
-            if length > 0 && !self.skip(b',') {
-                return Err(self.error(expected));
-            }
-            if kind == Kind::Object {
-                self.member(levels_left)?;
-            } else {
-                self.value(levels_left).map_err(|error| error.in_item(length))?;
-            }
+        while kind == Kind::Array && self.scanner.next_item(length == 0)? {
+            self.value(levels_left).map_err(|error| error.in_item(length))?;
+            length += 1;
+        }
+        while kind == Kind::Object && self.scanner.next_member(length == 0)? {
+            let name = self.document.tokens.len();
+            self.string()?;
+            self.scanner.colon()?;
+            self.value(levels_left).map_err(|error| error.in_field(self.document.item(name).text()))?;
             length += 1;
         }
         let end = self.document.tokens.len() as u32;
@@ -320,89 +277,15 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn member(&mut self, levels_left: usize) -> Result<(), PayloadError> {
-        if self.after_space() != Some(b'"') {
-            return Err(self.error("expected a key in double quotes"));
-        }
-        let name = self.document.tokens.len();
-        self.string()?;
-        if !self.skip_token(b':') {
-            return Err(self.error("expected ':'"));
-        }
-        self.value(levels_left).map_err(|error| error.in_field(self.document.item(name).text()))
-    }
-
-    fn number(&mut self) -> Result<(), PayloadError> {
-        let start = self.offset;
-        self.skip(b'-');
-        if !self.skip(b'0') {
-            self.digits()?;
-        }
-        if self.skip(b'.') {
-            self.digits()?;
-        }
-        if self.skip(b'e') || self.skip(b'E') {
-            self.offset += usize::from(matches!(self.peek(), Some(b'+' | b'-')));
-            self.digits()?;
-        }
-        self.push(Kind::Number, false, start, self.offset);
-        Ok(())
-    }
-
-    #[inline(always)]
-    fn digits(&mut self) -> Result<(), PayloadError> {
-        let count = self.rest().iter().take_while(|byte| byte.is_ascii_digit()).count();
-        self.offset += count;
-        if count == 0 { Err(self.error("expected a digit")) } else { Ok(()) }
-    }
-
-    #[inline(always)]
-    fn skip_plain_characters(&mut self) {
-        self.offset += plain_length(self.rest());
-    }
-
     #[inline(always)]
     fn string(&mut self) -> Result<(), PayloadError> {
-        self.offset += 1;
-        let start = self.offset;
-        self.skip_plain_characters();
-        if self.skip(b'"') {
-            self.push(Kind::String, false, start, self.offset - 1);
-            return Ok(());
+        if let Some(range) = self.scanner.plain_string() {
+            self.push(Kind::String, false, range.start, range.end);
+        } else {
+            let start = self.document.unescaped.len();
+            self.scanner.append_string(&mut self.document.unescaped)?;
+            self.push(Kind::String, true, start, self.document.unescaped.len());
         }
-        self.escaped_string(start)
-    }
-
-    #[inline(never)]
-    fn escaped_string(&mut self, mut start: usize) -> Result<(), PayloadError> {
-        let first = self.document.unescaped.len();
-        loop {
-            self.document.unescaped.push_str(&self.document.text[start..self.offset]);
-            if self.skip(b'"') {
-                self.push(Kind::String, true, first, self.document.unescaped.len());
-                return Ok(());
-            }
-            if self.peek() != Some(b'\\') {
-                return Err(self.error("unescaped control character in a string"));
-            }
-            let character = self.escape()?;
-            self.document.unescaped.push(character);
-            start = self.offset;
-            self.skip_plain_characters();
-        }
-    }
-
-    /// Half of a surrogate pair is valid JSON, and JavaScript writes it. It counts as U+FFFD.
-    fn escape(&mut self) -> Result<char, PayloadError> {
-        match escape::read(self.rest()) {
-            Ok((character, length)) => {
-                self.offset += length;
-                Ok(character.unwrap_or(char::REPLACEMENT_CHARACTER))
-            }
-            Err(at) => {
-                self.offset += at;
-                Err(self.error("invalid escape"))
-            }
-        }
+        Ok(())
     }
 }

@@ -6,9 +6,10 @@
 mod containers;
 mod scalars;
 
-use super::document::{Document, Item, Kind, TOKENS_MAX};
+use super::document::{Document, Item, TOKENS_MAX};
 use super::model::{Counts, GeneralRules, Graph, NodeId, ROOT, excerpt};
 use super::resources::ResourceId;
+use crate::json::Kind;
 use crate::{PayloadError, PayloadProblem};
 
 /// A step is about the work of applying a simple subschema to one value. Usual schemas need less than one

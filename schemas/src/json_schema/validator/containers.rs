@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Outcome, Subject, Validator};
-use crate::json_schema::document::{Item, Kind};
+use crate::json::Kind;
+use crate::json_schema::document::Item;
 use crate::json_schema::model::{ArrayRules, Counts, NodeId, ObjectRules, Property, excerpt};
 
 impl Validator<'_> {

@@ -2,7 +2,8 @@
 
 use super::{Outcome, Validator};
 use crate::PayloadError;
-use crate::json_schema::document::{Item, Kind};
+use crate::json::Kind;
+use crate::json_schema::document::Item;
 use crate::json_schema::model::{NumberRules, StringRules, Type, Types, Values, excerpt};
 use crate::json_schema::number::Number;
 use crate::json_schema::pattern::{Pattern, PatternError};

@@ -1,7 +1,11 @@
 //! Reads JSON as a sequence of tokens. Numbers stay text, so they keep every digit, and no tree is built.
+//!
+//! This is not a parser: it also splits truncated values and the filters that users type, which `schemas::json::Scanner`
+//! rejects. serde_json checks the syntax.
 
 use std::borrow::Cow;
 
+use schemas::json::escape;
 use serde::de::IgnoredAny;
 
 /// The deepest nesting that is accepted.
@@ -49,16 +53,12 @@ impl<'a> Token<'a> {
         while let Some(at) = rest.find('\\') {
             readable.push_str(&rest[..at]);
             rest = &rest[at..];
-            let optional = if rest.starts_with("\\/") { Some(('/', 2)) } else { unicode_escape(rest) };
-            let optional = optional.filter(|(c, _)| !c.is_control() && !matches!(c, '"' | '\\'));
-            let (character, length) = optional.unwrap_or(('\\', 1));
-            readable.push(character);
-            rest = &rest[length..];
-            // An escaped backslash does not start another escape.
-            if let Some(after) = rest.strip_prefix('\\').filter(|_| optional.is_none()) {
-                readable.push('\\');
-                rest = after;
+            let (character, length) = escape::read(rest.as_bytes()).unwrap_or((None, 1));
+            match character.filter(|c| !c.is_control() && !matches!(c, '"' | '\\')) {
+                Some(character) => readable.push(character),
+                None => readable.push_str(&rest[..length]),
             }
+            rest = &rest[length..];
         }
         (readable + rest).into()
     }
@@ -133,13 +133,6 @@ pub(crate) fn is_value(text: &str) -> bool {
 pub(crate) fn is_same(one: &str, other: &str) -> bool {
     let plain = |text| tokens(text).map(|token| (token.kind, token.unquoted()));
     plain(one).eq(plain(other))
-}
-
-/// The character of the `\u` escape or surrogate pair at the start of `text`, and the length of its escapes.
-fn unicode_escape(text: &str) -> Option<(char, usize)> {
-    let unit = |at: usize| u16::from_str_radix(text.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
-    let character = char::decode_utf16([unit(0)?].into_iter().chain(unit(6))).next()?.ok()?;
-    Some((character, 6 * character.len_utf16()))
 }
 
 /// The values of some members of an object: strings without their quotes, others as compact JSON. Empty if absent.

@@ -51,6 +51,22 @@ fn invalid_json_is_rejected() {
 }
 
 #[test]
+fn an_invalid_escape_is_reported_with_its_position() {
+    let cases = [
+        (r"\x", 2),
+        (r"\u12", 2),
+        (r"\ud800", 6),
+        (r"\udc00\u0041", 6),
+        (r"\ud800\u1", 8),
+        (r"\ud800\u0041", 12),
+    ];
+    for (escape, at) in cases {
+        let error = parse_json(format!("\"{escape}\"").as_bytes()).unwrap_err().0;
+        assert!(error.starts_with(&format!("invalid JSON at byte {at}:")), "{escape}: {error}");
+    }
+}
+
+#[test]
 fn repeated_names_and_oversized_values_are_rejected() {
     let error = |text: &str| parse_json(text.as_bytes()).unwrap_err().0;
     assert_eq!(error(r#"{"x":[{"a":1,"\u0061":2}]}"#), "field x[0].a: the name occurs twice");
@@ -142,6 +158,7 @@ proptest! {
         text[at] = byte;
         if parse_json(&text).is_ok() {
             let text = str::from_utf8(&text).unwrap();
+            prop_assert!(serde_json::from_str::<&serde_json::value::RawValue>(text).is_ok());
             prop_assert!(schemas::json::parse(text, schemas::json::Comments::Rejected).is_ok());
         }
     }
