@@ -1,6 +1,10 @@
 //! Converts between decimal text and an unscaled big-endian two's complement integer with a scale.
 //! Avro, Debezium and `confluent.type.Decimal` all use this form. The value is `unscaled * 10^-scale`.
 
+mod number;
+
+pub(crate) use number::{DIVISOR_DIGITS_MAX, Number};
+
 use crate::limits::DECIMAL_BYTES_MAX;
 
 /// No value within `DECIMAL_BYTES_MAX` has more digits.

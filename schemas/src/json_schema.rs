@@ -8,7 +8,6 @@ mod compiler;
 mod document;
 mod keywords;
 mod model;
-mod number;
 mod pattern;
 mod resources;
 #[cfg(test)]

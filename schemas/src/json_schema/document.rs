@@ -4,7 +4,7 @@
 
 use std::fmt::Write;
 
-use super::number::Number;
+use crate::decimal::Number;
 use crate::json::{Dialect, Expected, Kind, Scanner, SyntaxError};
 use crate::limits::PAYLOAD_DEPTH_MAX;
 use crate::{PayloadError, PayloadProblem};

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use super::compiler::Compiler;
 use super::document::{Document, Purpose};
 use super::model::{ArrayRules, GeneralRules, Node, NodeId, NumberRules, ObjectRules, Type, Types, Values};
-use super::number::{DIVISOR_DIGITS_MAX, Number};
 use super::resources::Draft;
 use crate::SchemaError;
+use crate::decimal::{DIVISOR_DIGITS_MAX, Number};
 use crate::json::Value;
 
 /// Jackson's limit, and so that of Confluent's registry.

@@ -4,10 +4,10 @@ use std::cmp::Ordering;
 
 use super::shape::Facet;
 use super::{Pair, Progress, Rules};
+use crate::decimal::Number;
 use crate::json_schema::model::{
     Counts, GeneralRules, Node, NumberRules, StringRules, Type, Values, excerpt,
 };
-use crate::json_schema::number::Number;
 
 /// A keyword, and the error types for adding it and for tightening it.
 pub(super) type Limit = [&'static str; 3];

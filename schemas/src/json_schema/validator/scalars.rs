@@ -2,10 +2,10 @@
 
 use super::{Outcome, Validator};
 use crate::PayloadError;
+use crate::decimal::Number;
 use crate::json::Kind;
 use crate::json_schema::document::Item;
 use crate::json_schema::model::{NumberRules, StringRules, Type, Types, Values, excerpt};
-use crate::json_schema::number::Number;
 use crate::json_schema::pattern::{Pattern, PatternError};
 
 /// Whether some values of this kind have one of the types.

@@ -5,13 +5,13 @@ use std::cmp::Ordering;
 use std::fmt::{self, Write};
 
 /// The significant digits of a divisor. Ten times the remainder must fit into 128 bits.
-pub(super) const DIVISOR_DIGITS_MAX: usize = 37;
+pub(crate) const DIVISOR_DIGITS_MAX: usize = 37;
 /// Larger exponents count as this one.
 const EXPONENT_MAX: i64 = 1 << 50;
 
 /// The value is `sign * 0.DIGITS * 10^magnitude`. The digits have no leading or trailing zeros.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Number<'a> {
+pub(crate) struct Number<'a> {
     sign: i8,
     /// The digits before and after the dot in the text.
     digits: [&'a [u8]; 2],
@@ -20,7 +20,7 @@ pub(super) struct Number<'a> {
 
 impl<'a> Number<'a> {
     /// `text` is a valid JSON number.
-    pub(super) fn new(text: &'a str) -> Number<'a> {
+    pub(crate) fn new(text: &'a str) -> Number<'a> {
         let (sign, unsigned) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
         let (mantissa, exponent) = split(unsigned.as_bytes(), |byte| matches!(byte, b'e' | b'E'));
         let (whole, fraction) = split(mantissa, |byte| *byte == b'.');
@@ -52,28 +52,28 @@ impl<'a> Number<'a> {
         self.magnitude - self.digit_count() as i64
     }
 
-    pub(super) fn is_integer(self) -> bool {
+    pub(crate) fn is_integer(self) -> bool {
         self.last_place() >= 0
     }
 
-    pub(super) fn is_divisor(self) -> bool {
+    pub(crate) fn is_divisor(self) -> bool {
         self.sign != 0 && self.digit_count() <= DIVISOR_DIGITS_MAX
     }
 
     /// Returns None for negative numbers and fractions. Saturates.
-    pub(super) fn as_count(self) -> Option<u64> {
+    pub(crate) fn as_count(self) -> Option<u64> {
         let zeros = std::iter::repeat_n(0, self.last_place().clamp(0, 20) as usize);
         let append = |count: u64, digit: u8| count.saturating_mul(10).saturating_add(digit.into());
         (self.sign >= 0 && self.is_integer()).then(|| self.digits().chain(zeros).fold(0, append))
     }
 
-    pub(super) fn compare(self, other: Number<'_>) -> Ordering {
+    pub(crate) fn compare(self, other: Number<'_>) -> Ordering {
         let size = || self.magnitude.cmp(&other.magnitude).then_with(|| self.digits().cmp(other.digits()));
         self.sign.cmp(&other.sign).then_with(|| if self.sign < 0 { size().reverse() } else { size() })
     }
 
     /// `divisor.is_divisor()` must hold.
-    pub(super) fn is_multiple_of(self, divisor: Number<'_>) -> bool {
+    pub(crate) fn is_multiple_of(self, divisor: Number<'_>) -> bool {
         let zeros = self.last_place() - divisor.last_place();
         if self.sign == 0 || zeros < 0 {
             return self.sign == 0;
