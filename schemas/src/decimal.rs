@@ -3,7 +3,8 @@
 
 mod number;
 
-pub(crate) use number::{DIVISOR_DIGITS_MAX, Number};
+pub use number::Number;
+pub(crate) use number::{DIVISOR_DIGITS_MAX, Notation};
 
 use crate::limits::DECIMAL_BYTES_MAX;
 
@@ -51,19 +52,15 @@ pub fn format(unscaled: &[u8], scale: i32) -> Option<String> {
 
 /// Parses a number such as `-12.50` or `1e3`. It keeps its own scale if `scale` is None, and is never rounded.
 pub fn parse(text: &str, scale: Option<i32>) -> Result<Decimal, DecimalError> {
-    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let Notation { is_negative, whole, fraction, exponent, .. } =
+        Notation::split(text).ok_or(DecimalError::Syntax)?;
     let exponent: i64 = exponent.parse().map_err(|_| DecimalError::Syntax)?;
-    let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
-    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     let all = format!("{whole}{fraction}");
-    if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(DecimalError::Syntax);
-    }
     let own_scale = i32::try_from((fraction.len() as i64).saturating_sub(exponent));
     let own_scale = own_scale.map_err(|_| DecimalError::TooLarge)?;
     let scale = scale.unwrap_or(own_scale);
     let digits = rescale(all.trim_start_matches('0'), own_scale, scale)?;
-    let unscaled = twos_complement(&digits, mantissa.starts_with('-'));
+    let unscaled = twos_complement(&digits, is_negative);
     if unscaled.len() > DECIMAL_BYTES_MAX {
         return Err(DecimalError::TooLarge);
     }

@@ -1,5 +1,6 @@
 //! Prints a schema as Confluent's registry stores it. Ids and GUIDs depend on every byte.
 
+use crate::decimal::Notation;
 use crate::json::Value;
 
 pub(super) fn stored(mut schema: Value) -> String {
@@ -34,14 +35,12 @@ fn visit(value: &mut Value, change: fn(&mut Value)) {
 
 /// The result of Java's `new BigDecimal(text).toString()`, or None if the exponent is out of its range.
 fn as_big_decimal(text: &str) -> Option<String> {
-    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-    let unsigned = mantissa.trim_start_matches('-');
-    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let Notation { is_negative, whole, fraction, exponent, .. } = Notation::split(text)?;
     let scale = fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?);
     let all = format!("{whole}{fraction}");
     let (sign, digits) = match all.trim_start_matches('0') {
         "" => ("", "0"),
-        digits => (if mantissa.starts_with('-') { "-" } else { "" }, digits),
+        digits => (if is_negative { "-" } else { "" }, digits),
     };
     let exponent = digits.len() as i64 - 1 - scale;
     let (whole, fraction, suffix) = if scale < 0 || exponent < -6 {

@@ -69,10 +69,10 @@ impl Rules<'_, '_> {
             (EXCLUSIVE_MAXIMUM, &old.exclusive_maximum, &new.exclusive_maximum, Ordering::Less),
             (EXCLUSIVE_MINIMUM, &old.exclusive_minimum, &new.exclusive_minimum, Ordering::Greater),
         ] {
-            let is_tighter = |old, new| Number::new(new).compare(Number::new(old)) == tighter;
+            let is_tighter = |old, new| Number::new(new).compare(&Number::new(old)) == tighter;
             self.compare_limit(limit, (old.as_deref(), new.as_deref()), is_tighter);
         }
-        let divides = |divisor: &str, number: &str| Number::new(number).is_multiple_of(Number::new(divisor));
+        let divides = |divisor: &str, number: &str| Number::new(number).is_multiple_of(&Number::new(divisor));
         let (old, new) = (old.multiple_of.as_deref(), new.multiple_of.as_deref());
         let is_expanded = old.zip(new).is_some_and(|(old, new)| divides(old, new));
         let kind = if is_expanded { "MULTIPLE_OF_EXPANDED" } else { "MULTIPLE_OF_CHANGED" };

@@ -49,7 +49,7 @@ impl Validator<'_> {
             let Some(limit) = limit else { continue };
             let order = match integer.and_then(|integer| Some((integer, limit.parse::<i64>().ok()?))) {
                 Some((integer, limit)) => integer.cmp(&limit),
-                None => Number::new(text).compare(Number::new(limit)),
+                None => Number::new(text).compare(&Number::new(limit)),
             };
             let (is_valid, relation) = match (is_lower, is_exclusive) {
                 (true, false) => (order.is_ge(), "at least"),
@@ -63,7 +63,7 @@ impl Validator<'_> {
         }
         if let Some(divisor) = &rules.multiple_of {
             self.spend((text.len() + 4 * divisor.len()) as u64)?;
-            if !Number::new(text).is_multiple_of(Number::new(divisor)) {
+            if !Number::new(text).is_multiple_of(&Number::new(divisor)) {
                 return self.mismatch(|| format!("the number must be a multiple of {divisor}"));
             }
         }

@@ -2,12 +2,11 @@
 //!
 //! **Invariant:** syntax that this module does not know is an error. It never becomes part of a name or an operand.
 
-mod decimal;
-
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
+use schemas::decimal::Number;
+
 use super::decode::json::{self, Kind, Token, tokens};
-use decimal::Decimal;
 
 /// Each operator with the orderings that satisfy it. Longer operators come first.
 const OPERATORS: [(&str, &[Ordering]); 7] = [
@@ -51,7 +50,7 @@ struct Condition {
 #[derive(Clone, Debug)]
 struct Operand {
     text: String,
-    number: Option<Decimal>,
+    number: Option<Number<'static>>,
     /// Whether it stands for a number, and not for a text that looks like one.
     is_number: bool,
 }
@@ -234,15 +233,18 @@ fn parse_quoted(text: &str) -> Option<(String, &str)> {
 impl Operand {
     fn parse(text: &str) -> Option<(Operand, &str)> {
         if let Some((text, rest)) = parse_quoted(text) {
-            return Some((Operand { number: Decimal::parse(&text), text, is_number: false }, rest));
+            let number = Number::parse_lenient(&text).map(Number::into_owned);
+            return Some((Operand { number, text, is_number: false }, rest));
         }
         let ends = |(at, c): &(usize, char)| {
             RESERVED.contains(c) || c.is_whitespace() && connective(text[*at..].trim_start()).is_some()
         };
         let (bare, rest) = text.split_at(text.char_indices().find(ends).map_or(text.len(), |(at, _)| at));
-        let (bare, number) = (bare.trim_end(), Decimal::parse(bare.trim_end()));
+        let bare = bare.trim_end();
+        let number = Number::parse_lenient(bare).map(Number::into_owned);
         // A number followed by words is an unknown operator or unit.
-        let has_suffix = bare.split_once(' ').is_some_and(|(first, _)| Decimal::parse(first).is_some());
+        let has_suffix =
+            bare.split_once(' ').is_some_and(|(first, _)| Number::parse_lenient(first).is_some());
         let is_number = number.is_some() && json::is_value(bare);
         (!bare.is_empty() && !has_suffix)
             .then(|| (Operand { text: bare.to_owned(), number, is_number }, rest))
@@ -251,7 +253,7 @@ impl Operand {
     /// How a value relates to the operand. Strings that contain numbers, such as prices, are compared as numbers.
     fn compare(&self, value: Token<'_>, is_equality: bool) -> Option<Ordering> {
         let text = value.unquoted();
-        let as_numbers = || Some(Decimal::parse(&text)?.compare(self.number.as_ref()?));
+        let as_numbers = || Some(Number::parse_lenient(&text)?.compare(self.number.as_ref()?));
         match value.kind {
             Kind::String if self.is_number => as_numbers(),
             Kind::String => as_numbers().filter(|_| !is_equality).or_else(|| Some((*text).cmp(&self.text))),

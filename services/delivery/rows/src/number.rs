@@ -4,79 +4,27 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt::LowerExp;
 
+use schemas::decimal::Number;
+
 use crate::Value;
 
 /// Above it, a double has gaps between integers, and prints as another integer than it holds.
 pub(crate) const DOUBLE_INTEGER_MAX: u64 = 1 << 53;
 
-/// A decimal number without leading and trailing zeros: 0.DIGITS times ten to the power of `magnitude`.
-struct Digits<'a> {
-    is_negative: bool,
-    /// May contain the decimal point.
-    text: &'a str,
-    magnitude: i64,
-}
-
-impl<'a> Digits<'a> {
-    /// Returns None unless `text` is digits with an optional minus, fraction and exponent.
-    fn parse(text: &'a str) -> Option<Digits<'a>> {
-        let unsigned = text.strip_prefix('-').unwrap_or(text);
-        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        if whole.is_empty() || !whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit()) {
-            return None;
-        }
-        let zeros = whole.bytes().chain(fraction.bytes()).take_while(|digit| *digit == b'0').count();
-        Some(Digits {
-            is_negative: unsigned.len() < text.len(),
-            text: mantissa.trim_matches(['0', '.']),
-            magnitude: i64::from(exponent.parse::<i32>().ok()?) + whole.len() as i64 - zeros as i64,
-        })
-    }
-
-    fn digits(&self) -> impl Iterator<Item = u8> {
-        self.text.bytes().filter(|byte| *byte != b'.').map(|byte| byte - b'0')
-    }
-
-    fn sign(&self) -> i8 {
-        i8::from(!self.text.is_empty()) * if self.is_negative { -1 } else { 1 }
-    }
-
-    fn compare(&self, other: &Digits) -> Ordering {
-        let by_size = || self.magnitude.cmp(&other.magnitude).then_with(|| self.digits().cmp(other.digits()));
-        self.sign().cmp(&other.sign()).then_with(|| match self.sign() {
-            0 => Ordering::Equal,
-            1 => by_size(),
-            _ => by_size().reverse(),
-        })
-    }
-}
-
 pub(crate) fn compare_texts(left: &str, right: &str) -> Option<Ordering> {
-    Some(Digits::parse(left)?.compare(&Digits::parse(right)?))
+    Some(Number::parse(left)?.compare(&Number::parse(right)?))
 }
 
 /// The number times ten to the power of `scale`, if that is an integer.
 pub(crate) fn unscaled_of_text(text: &str, scale: u8) -> Option<i128> {
-    let number = Digits::parse(text)?;
-    if number.sign() == 0 {
-        return Some(0);
-    }
-    let zeros = u32::try_from(number.magnitude + i64::from(scale) - number.digits().count() as i64).ok()?;
-    let digits =
-        number.digits().try_fold(0_i128, |sum, digit| sum.checked_mul(10)?.checked_add(digit.into()))?;
-    digits.checked_mul(10_i128.checked_pow(zeros)?)?.checked_mul(number.sign().into())
+    Number::parse(text)?.unscaled(scale.into())
 }
 
 /// Whether `float` prints as `text` again, in its shortest form or with as many digits as `text` has.
 fn reads_back(float: impl LowerExp, text: &str) -> bool {
     /// Programs print a double with at most this many digits.
     const DIGITS_MAX: usize = 17;
-    let Some(number) = Digits::parse(text) else { return false };
-    let is_equal =
-        |printed: String| Digits::parse(&printed).is_some_and(|back| back.compare(&number).is_eq());
-    let places = number.digits().count().clamp(1, DIGITS_MAX) - 1;
-    is_equal(format!("{float:e}")) || is_equal(format!("{float:.places$e}"))
+    Number::parse(text).is_some_and(|number| number.is_printed_by(float, DIGITS_MAX))
 }
 
 /// Every decimal of at most 15 digits survives as a double.

@@ -1,69 +1,37 @@
 //! Decimal numbers of any size, to check that a column stores a number exactly.
 
 use std::fmt::LowerExp;
+use std::ops::Deref;
 use std::str::FromStr;
+
+use schemas::decimal::Number;
 
 /// Beyond every double. It limits what a short text such as `1e999999` becomes.
 const EXPONENT_MAX: i64 = 1000;
+/// No double has more significant digits.
+const FLOAT_DIGITS_MAX: usize = 800;
 
-/// `digits` times ten to the power of `exponent`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Digits {
-    is_negative: bool,
-    /// Without zeros at either end, so it is empty for zero.
-    digits: String,
-    exponent: i64,
-}
+/// A number within `EXPONENT_MAX`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Digits(Number<'static>);
 
 impl Digits {
     pub(crate) fn parse(text: &str) -> Option<Digits> {
-        let unsigned = text.strip_prefix('-').unwrap_or(text);
-        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let all = [whole, fraction].concat();
-        if whole.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
-            return None;
-        }
-        let zeros = all.len() - all.trim_end_matches('0').len();
-        let exponent = i64::from(exponent.parse::<i32>().ok()?) - fraction.len() as i64 + zeros as i64;
-        match all.trim_matches('0') {
-            "" => Some(Digits::default()),
-            _ if exponent.abs() > EXPONENT_MAX => None,
-            digits => Some(Digits { is_negative: text != unsigned, digits: digits.to_owned(), exponent }),
-        }
-    }
-
-    pub(crate) fn fits(&self, precision: i64, scale: i64) -> bool {
-        self.digits.is_empty()
-            || -self.exponent <= scale && self.digits.len() as i64 + self.exponent <= precision - scale
-    }
-
-    /// The number times ten to the power of `scale`, if that is a whole number.
-    pub(crate) fn unscaled(&self, scale: i64) -> Option<i128> {
-        if self.digits.is_empty() {
-            return Some(0);
-        }
-        let factor = 10_i128.checked_pow((self.exponent + scale).try_into().ok()?)?;
-        self.digits.parse::<i128>().ok()?.checked_mul(if self.is_negative { -factor } else { factor })
+        let number = Number::parse(text)?;
+        (number.last_place().abs() <= EXPONENT_MAX).then(|| Digits(number.into_owned()))
     }
 
     /// The nearest float, if it prints as the same digits.
     pub(crate) fn float<F: FromStr + LowerExp>(&self, text: &str) -> Option<F> {
-        let float: F = text.parse().ok()?;
-        let is_same = |printed: String| Digits::parse(&printed).as_ref() == Some(self);
-        let fraction = self.digits.len().clamp(1, 800) - 1;
-        (is_same(format!("{float:e}")) || is_same(format!("{float:.fraction$e}"))).then_some(float)
+        text.parse().ok().filter(|float| self.is_printed_by(float, FLOAT_DIGITS_MAX))
     }
+}
 
-    /// Without an exponent.
-    pub(crate) fn plain(&self) -> String {
-        let sign = if self.is_negative { "-" } else { "" };
-        let shift = self.exponent.unsigned_abs() as usize;
-        if self.exponent >= 0 {
-            return format!("{sign}{:0<1}{}", self.digits, "0".repeat(shift));
-        }
-        let (whole, fraction) = self.digits.split_at(self.digits.len().saturating_sub(shift));
-        format!("{sign}{whole:0<1}.{fraction:0>shift$}")
+impl Deref for Digits {
+    type Target = Number<'static>;
+
+    fn deref(&self) -> &Number<'static> {
+        &self.0
     }
 }
 
