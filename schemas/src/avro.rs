@@ -17,6 +17,7 @@ mod printer;
 #[cfg(test)]
 mod tests;
 
+pub use encode::{put_bytes, put_long};
 pub use input::{Block, Input};
 pub use logical::{Logical, TimeUnit};
 pub use model::{Enum, Field, Kind, Name, Named, Order, Record, Type, TypeId, Types};

@@ -7,7 +7,8 @@ use super::{Kind, Record, Schema, Type, TypeId};
 use crate::json::{self, Comments, Value};
 use crate::limits::{PAYLOAD_DEPTH_MAX, output_bytes_max};
 use crate::{PayloadError, PayloadProblem, Style};
-use scalars::{expected, put_bytes, put_long};
+use scalars::expected;
+pub use scalars::{put_bytes, put_long};
 
 /// A failed attempt allocates its error.
 const STEPS_PER_ATTEMPT: usize = 8;

@@ -14,8 +14,14 @@ pub struct Block {
 }
 
 impl<'a> Input<'a> {
+    pub const INTEGER_TOO_LARGE: &'static str = "an integer is too large for its type";
+
     pub fn new(bytes: &'a [u8]) -> Input<'a> {
         Input { rest: bytes }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.rest.is_empty()
     }
 
     pub fn finish(&self) -> Result<(), PayloadError> {
@@ -64,7 +70,7 @@ impl<'a> Input<'a> {
         let mut value = 0;
         for (at, byte) in self.rest.iter().enumerate() {
             if at == BITS / 7 && byte >> (BITS % 7) != 0 {
-                return Err(PayloadError::mismatch("an integer is too large for its type"));
+                return Err(PayloadError::mismatch(Self::INTEGER_TOO_LARGE));
             }
             value |= u64::from(byte & 0x7f) << (7 * at);
             if *byte < 0x80 {

@@ -36,7 +36,7 @@ pub(super) fn put(out: &mut Vec<u8>, of: &Type, json: &Value, style: Style) -> R
     Ok(())
 }
 
-pub(super) fn put_long(out: &mut Vec<u8>, value: i64) {
+pub fn put_long(out: &mut Vec<u8>, value: i64) {
     let mut rest = ((value << 1) ^ (value >> 63)) as u64;
     while rest >= 0x80 {
         out.push(rest as u8 | 0x80);
@@ -45,7 +45,7 @@ pub(super) fn put_long(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
-pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_long(out, bytes.len() as i64);
     out.extend(bytes);
 }

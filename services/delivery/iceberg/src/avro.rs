@@ -1,10 +1,12 @@
 //! Avro container files whose record fields have Iceberg's field ids. Fields are found by id, never by name.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::sync::Arc;
 
 use bytes::Bytes;
+use schemas::avro::{Field, Input, Kind, Schema, TypeId, Types, put_bytes, put_long};
+use schemas::{Origin, PayloadError, PayloadProblem};
 use serde_json::Value as Json;
 
 const MAGIC: &[u8] = b"Obj\x01";
@@ -14,7 +16,7 @@ const CONTENT_BYTES_MAX: usize = 256 << 20;
 const VALUES_PER_BYTE_MAX: usize = 4;
 const DEPTH_MAX: usize = 16;
 const BLOCK_BYTES: usize = 64 << 10;
-const TRUNCATED: &str = "it is truncated";
+const NO_SCHEMA: &str = "it has no valid schema";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Datum {
@@ -57,130 +59,74 @@ impl Datum {
     }
 }
 
-enum Shape {
-    Null,
-    Boolean,
-    Long,
-    Float,
-    Double,
-    Bytes,
-    Fixed { size: usize, is_decimal: bool },
-    Array(Arc<Shape>),
-    Union(Vec<Arc<Shape>>),
-    Record(Vec<(i32, Arc<Shape>)>),
+fn parse_schema(text: &str) -> Result<Schema, &'static str> {
+    Schema::parse(text, &[], Origin::Stored).map_err(|_| NO_SCHEMA)
 }
 
-/// serde_json limits the depth of `json`.
-fn shape(json: &Json, named: &mut BTreeMap<String, Arc<Shape>>) -> Result<Arc<Shape>, &'static str> {
-    const UNKNOWN: &str = "its schema has a type that manifests do not use";
-    if let Json::Array(branches) = json {
-        let branches: Result<_, _> = branches.iter().map(|it| shape(it, named)).collect();
-        return Ok(Arc::new(Shape::Union(branches?)));
-    }
-    let parsed = Arc::new(match json.as_str().or(json["type"].as_str()).ok_or(UNKNOWN)? {
-        "null" => Shape::Null,
-        "boolean" => Shape::Boolean,
-        "int" | "long" => Shape::Long,
-        "float" => Shape::Float,
-        "double" => Shape::Double,
-        "string" | "bytes" => Shape::Bytes,
-        "fixed" => Shape::Fixed {
-            size: json["size"].as_u64().ok_or(UNKNOWN)? as usize,
-            is_decimal: json["logicalType"] == "decimal",
-        },
-        "array" => Shape::Array(shape(&json["items"], named)?),
-        "record" => {
-            let mut fields = Vec::new();
-            for field in json["fields"].as_array().ok_or(UNKNOWN)? {
-                let id = field["field-id"].as_i64().and_then(|id| i32::try_from(id).ok());
-                fields.push((id.ok_or("a field of its schema has no id")?, shape(&field["type"], named)?));
-            }
-            Shape::Record(fields)
-        }
-        name => return named.get(name).cloned().ok_or(UNKNOWN),
-    });
-    if let Some(name) = json["name"].as_str() {
-        named.insert(name.to_owned(), Arc::clone(&parsed));
-    }
-    Ok(parsed)
+fn field_id(field: &Field) -> Result<i32, &'static str> {
+    let id = field.properties.iter().find(|(name, _)| name == "field-id");
+    id.and_then(|(_, id)| id.as_number()?.parse().ok()).ok_or("a field of its schema has no id")
 }
 
-struct Input<'a> {
-    bytes: &'a [u8],
+fn reason(error: &PayloadError) -> &'static str {
+    match error.problem() {
+        PayloadProblem::Mismatch(Cow::Borrowed(Input::INTEGER_TOO_LARGE)) => "a number is too long",
+        PayloadProblem::Mismatch(Cow::Borrowed(reason)) => reason,
+        _ => "it is truncated",
+    }
+}
+
+/// Reads the records of one block of a file.
+struct Decoder<'a> {
+    types: &'a Types,
+    input: Input<'a>,
     values_left: usize,
 }
 
-impl<'a> Input<'a> {
-    fn new(bytes: &'a [u8]) -> Input<'a> {
-        Input { bytes, values_left: (bytes.len() + 16) * VALUES_PER_BYTE_MAX }
+impl<'a> Decoder<'a> {
+    fn new(types: &'a Types, bytes: &'a [u8]) -> Decoder<'a> {
+        Decoder { types, input: Input::new(bytes), values_left: (bytes.len() + 16) * VALUES_PER_BYTE_MAX }
     }
 
-    fn take(&mut self, count: usize) -> Result<&'a [u8], &'static str> {
-        self.bytes.split_off(..count).ok_or(TRUNCATED)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
-        self.take(N)?.try_into().map_err(|_| TRUNCATED)
-    }
-
-    fn long(&mut self) -> Result<i64, &'static str> {
-        let mut bits = 0u64;
-        for shift in (0..70).step_by(7) {
-            let [byte] = self.array()?;
-            bits |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok((bits >> 1) as i64 ^ -((bits & 1) as i64));
-            }
-        }
-        Err("a number is too long")
-    }
-
-    fn sized(&mut self) -> Result<&'a [u8], &'static str> {
-        let size = usize::try_from(self.long()?).map_err(|_| "a length is negative")?;
-        self.take(size)
-    }
-
-    /// The number of items in the next block of an array or a map.
-    fn count(&mut self) -> Result<u64, &'static str> {
-        let count = self.long()?;
-        if count < 0 {
-            self.long()?;
-        }
-        Ok(count.unsigned_abs())
-    }
-
-    fn datum(&mut self, shape: &Shape, depth: usize) -> Result<Datum, &'static str> {
+    fn datum(&mut self, id: TypeId, depth: usize) -> Result<Datum, PayloadError> {
+        let invalid = PayloadError::mismatch;
         let left = self.values_left.checked_sub(1).filter(|_| depth <= DEPTH_MAX);
-        self.values_left = left.ok_or("it has too many values or levels")?;
-        Ok(match shape {
-            Shape::Null => Datum::Null,
-            Shape::Boolean => Datum::Boolean(self.array()? != [0]),
-            Shape::Long => Datum::Long(self.long()?),
-            Shape::Float => Datum::Double(f64::from(f32::from_le_bytes(self.array()?)).to_bits()),
-            Shape::Double => Datum::Double(u64::from_le_bytes(self.array()?)),
-            Shape::Bytes => Datum::Bytes(self.sized()?.to_vec()),
-            Shape::Fixed { size: size @ 1..=16, is_decimal: true } => {
-                let bytes = self.take(*size)?;
-                let sign = i128::from(bytes[0] as i8 >> 7);
-                Datum::Decimal(bytes.iter().fold(sign, |sum, byte| sum << 8 | i128::from(*byte)))
+        self.values_left = left.ok_or_else(|| invalid("it has too many values or levels"))?;
+        let of = &self.types[id];
+        let is_decimal = || of.property("logicalType").and_then(|it| it.as_str()) == Some("decimal");
+        Ok(match &of.kind {
+            Kind::Null => Datum::Null,
+            Kind::Boolean => Datum::Boolean(self.input.array()? != [0]),
+            Kind::Int | Kind::Long => Datum::Long(self.input.long()?),
+            Kind::Float => Datum::Double(f64::from(f32::from_le_bytes(self.input.array()?)).to_bits()),
+            Kind::Double => Datum::Double(u64::from_le_bytes(self.input.array()?)),
+            Kind::Bytes | Kind::String => Datum::Bytes(self.input.bytes()?.to_vec()),
+            Kind::Fixed { size: size @ 1..=16 } if is_decimal() => {
+                Datum::Decimal(rows::from_big_endian(self.input.take(*size)?).expect("16 bytes fit"))
             }
-            Shape::Fixed { size, .. } => Datum::Bytes(self.take(*size)?.to_vec()),
-            Shape::Array(item) => {
+            Kind::Fixed { size } => Datum::Bytes(self.input.take(*size)?.to_vec()),
+            Kind::Array(item) => {
                 let mut items = Vec::new();
-                while let count @ 1.. = self.count()? {
-                    for _ in 0..count {
-                        items.push(self.datum(item, depth + 1)?);
+                while let Some(block) = self.input.start_block()? {
+                    for _ in 0..block.count {
+                        items.push(self.datum(*item, depth + 1)?);
                     }
                 }
                 Datum::Array(items)
             }
-            Shape::Union(branches) => {
-                let branch = usize::try_from(self.long()?).ok().and_then(|at| branches.get(at));
-                self.datum(branch.ok_or("a union has no such branch")?, depth + 1)?
+            Kind::Union(branches) => {
+                let branch = usize::try_from(self.input.long()?).ok().and_then(|at| branches.get(at));
+                self.datum(*branch.ok_or_else(|| invalid("a union has no such branch"))?, depth + 1)?
             }
-            Shape::Record(fields) => {
-                let values = fields.iter().map(|(id, shape)| Ok((*id, self.datum(shape, depth + 1)?)));
-                Datum::Record(values.collect::<Result<_, &'static str>>()?)
+            Kind::Record(record) => {
+                let mut values = Vec::with_capacity(record.fields.len());
+                for field in &record.fields {
+                    values.push((field_id(field).map_err(invalid)?, self.datum(field.type_id, depth + 1)?));
+                }
+                Datum::Record(values)
+            }
+            Kind::Enum(_) | Kind::Map(_) => {
+                return Err(invalid("its schema has a type that manifests do not use"));
             }
         })
     }
@@ -212,73 +158,67 @@ pub(crate) type Header<'a> = BTreeMap<&'a [u8], &'a [u8]>;
 /// Passes each record to `each`, and returns the header.
 pub(crate) fn read(
     file: &[u8],
-    mut each: impl FnMut(Datum) -> Result<(), &'static str>,
+    each: impl FnMut(Datum) -> Result<(), &'static str>,
 ) -> Result<Header<'_>, &'static str> {
-    let mut input = Input::new(file.strip_prefix(MAGIC).ok_or("it is not an Avro file")?);
+    let input = Input::new(file.strip_prefix(MAGIC).ok_or("it is not an Avro file")?);
+    read_content(input, each).map_err(|error| reason(&error))
+}
+
+fn read_content(
+    mut input: Input<'_>,
+    mut each: impl FnMut(Datum) -> Result<(), &'static str>,
+) -> Result<Header<'_>, PayloadError> {
+    let invalid = PayloadError::mismatch;
     let mut header = Header::new();
-    while let count @ 1.. = input.count()? {
-        for _ in 0..count {
-            header.insert(input.sized()?, input.sized()?);
+    while let Some(block) = input.start_block()? {
+        for _ in 0..block.count {
+            header.insert(input.bytes()?, input.bytes()?);
         }
     }
-    let schema = header.get(&b"avro.schema"[..]).and_then(|text| serde_json::from_slice(text).ok());
-    let shape = shape(&schema.ok_or("it has no valid schema")?, &mut BTreeMap::new())?;
+    let schema = header.get(&b"avro.schema"[..]).and_then(|text| str::from_utf8(text).ok());
+    let schema = schema.ok_or(NO_SCHEMA).and_then(parse_schema).map_err(invalid)?;
     let codec = header.get(&b"avro.codec"[..]).copied().unwrap_or(b"null");
     let (marker, mut bytes_left) = (input.take(16)?, CONTENT_BYTES_MAX);
-    while !input.bytes.is_empty() {
+    while !input.is_empty() {
         let count = input.long()?;
-        let content = decompress(codec, input.sized()?, bytes_left)?;
+        let content = decompress(codec, input.bytes()?, bytes_left).map_err(invalid)?;
         bytes_left -= content.len();
-        let mut block = Input::new(&content);
+        let mut block = Decoder::new(schema.types(), &content);
         for _ in 0..count {
-            each(block.datum(&shape, 0)?)?;
+            each(block.datum(schema.root(), 0)?).map_err(invalid)?;
         }
-        if !block.bytes.is_empty() || input.take(16)? != marker {
-            return Err("a block does not end where it should");
+        if !block.input.is_empty() || input.take(16)? != marker {
+            return Err(invalid("a block does not end where it should"));
         }
     }
     Ok(header)
 }
 
-fn put_long(number: i64, out: &mut Vec<u8>) {
-    let mut bits = (number << 1 ^ number >> 63) as u64;
-    while bits >= 0x80 {
-        out.push(bits as u8 | 0x80);
-        bits >>= 7;
-    }
-    out.push(bits as u8);
-}
-
-fn put_sized(bytes: &[u8], out: &mut Vec<u8>) {
-    put_long(bytes.len() as i64, out);
-    out.extend(bytes);
-}
-
 /// Every union of a written schema is null and one other type.
-fn put(datum: &Datum, shape: &Shape, out: &mut Vec<u8>) -> Result<(), &'static str> {
-    match (shape, datum) {
+fn put(datum: &Datum, types: &Types, id: TypeId, out: &mut Vec<u8>) -> Result<(), &'static str> {
+    match (&types[id].kind, datum) {
         (_, Datum::Encoded(bytes)) => out.extend(bytes),
-        (Shape::Union(_), Datum::Null) => out.push(0),
-        (Shape::Union(branches), _) => {
-            put_long(1, out);
-            put(datum, &branches[1], out)?;
+        (Kind::Union(_), Datum::Null) => out.push(0),
+        (Kind::Union(branches), _) => {
+            put_long(out, 1);
+            put(datum, types, branches[1], out)?;
         }
-        (Shape::Boolean, Datum::Boolean(flag)) => out.push(u8::from(*flag)),
-        (Shape::Long, Datum::Long(number)) => put_long(*number, out),
-        (Shape::Float, Datum::Double(bits)) => out.extend((f64::from_bits(*bits) as f32).to_le_bytes()),
-        (Shape::Double, Datum::Double(bits)) => out.extend(bits.to_le_bytes()),
-        (Shape::Bytes, Datum::Bytes(bytes)) => put_sized(bytes, out),
-        (Shape::Fixed { size, .. }, Datum::Bytes(bytes)) if bytes.len() == *size => out.extend(bytes),
-        (Shape::Fixed { size, .. }, Datum::Decimal(number)) => out.extend(&number.to_be_bytes()[16 - size..]),
-        (Shape::Array(item), Datum::Array(items)) => {
+        (Kind::Boolean, Datum::Boolean(flag)) => out.push(u8::from(*flag)),
+        (Kind::Int | Kind::Long, Datum::Long(number)) => put_long(out, *number),
+        (Kind::Float, Datum::Double(bits)) => out.extend((f64::from_bits(*bits) as f32).to_le_bytes()),
+        (Kind::Double, Datum::Double(bits)) => out.extend(bits.to_le_bytes()),
+        (Kind::Bytes | Kind::String, Datum::Bytes(bytes)) => put_bytes(out, bytes),
+        (Kind::Fixed { size }, Datum::Bytes(bytes)) if bytes.len() == *size => out.extend(bytes),
+        (Kind::Fixed { size }, Datum::Decimal(number)) => out.extend(&number.to_be_bytes()[16 - size..]),
+        (Kind::Array(item), Datum::Array(items)) => {
             if !items.is_empty() {
-                put_long(items.len() as i64, out);
+                put_long(out, items.len() as i64);
             }
-            items.iter().try_for_each(|it| put(it, item, out))?;
+            items.iter().try_for_each(|it| put(it, types, *item, out))?;
             out.push(0);
         }
-        (Shape::Record(fields), Datum::Record(_)) => {
-            fields.iter().try_for_each(|(id, shape)| put(datum.get(*id), shape, out))?;
+        (Kind::Record(record), Datum::Record(_)) => {
+            record.fields.iter().try_for_each(|it| put(datum.get(field_id(it)?), types, it.type_id, out))?;
         }
         _ => return Err("a value is missing or has the wrong type"),
     }
@@ -286,21 +226,21 @@ fn put(datum: &Datum, shape: &Shape, out: &mut Vec<u8>) -> Result<(), &'static s
 }
 
 /// Encodes some fields of a record in advance, which takes a twentieth of their memory.
-pub(crate) struct Encoder(Vec<(i32, Arc<Shape>)>);
+pub(crate) struct Encoder(Vec<(i32, Schema)>);
 
 impl Encoder {
     pub(crate) fn new(fields: &[Json]) -> Encoder {
-        let field = |it: &Json| {
-            Some((it["field-id"].as_i64()? as i32, shape(&it["type"], &mut BTreeMap::new()).ok()?))
-        };
+        let field =
+            |it: &Json| Some((it["field-id"].as_i64()? as i32, parse_schema(&it["type"].to_string()).ok()?));
         Encoder(fields.iter().map(|it| field(it).expect("the caller's own schema is valid")).collect())
     }
 
     /// Leaves out nulls and other fields.
     pub(crate) fn encode(&self, record: &Datum) -> Result<Vec<(i32, Datum)>, &'static str> {
-        let encode = |(id, shape): &(i32, Arc<Shape>)| {
+        let encode = |(id, schema): &(i32, Schema)| {
             let mut bytes = Vec::new();
-            put(record.get(*id), shape, &mut bytes).map(|()| (*id, Datum::Encoded(bytes)))
+            put(record.get(*id), schema.types(), schema.root(), &mut bytes)
+                .map(|()| (*id, Datum::Encoded(bytes)))
         };
         self.0.iter().filter(|(id, _)| *record.get(*id) != Datum::Null).map(encode).collect()
     }
@@ -312,25 +252,26 @@ pub(crate) fn write(
     marker: u128,
     records: impl Iterator<Item = Datum>,
 ) -> Result<Bytes, &'static str> {
-    let shape = shape(schema, &mut BTreeMap::new())?;
-    let own = [("avro.schema", schema.to_string()), ("avro.codec", "deflate".to_owned())];
+    let text = schema.to_string();
+    let schema = parse_schema(&text)?;
+    let own = [("avro.schema", text), ("avro.codec", "deflate".to_owned())];
     let mut file = MAGIC.to_vec();
-    put_long((own.len() + header.len()) as i64, &mut file);
+    put_long(&mut file, (own.len() + header.len()) as i64);
     for (name, value) in own.iter().chain(header) {
-        put_sized(name.as_bytes(), &mut file);
-        put_sized(value.as_bytes(), &mut file);
+        put_bytes(&mut file, name.as_bytes());
+        put_bytes(&mut file, value.as_bytes());
     }
     file.push(0);
     file.extend(marker.to_le_bytes());
     let (mut records, mut block, mut count) = (records.peekable(), Vec::new(), 0);
     while let Some(record) = records.next() {
-        put(&record, &shape, &mut block)?;
+        put(&record, schema.types(), schema.root(), &mut block)?;
         count += 1;
         if block.len() >= BLOCK_BYTES || records.peek().is_none() {
             let mut encoder = flate2::write::DeflateEncoder::new(Vec::new(), flate2::Compression::fast());
             let compressed = encoder.write_all(&block).and_then(|()| encoder.finish());
-            put_long(std::mem::take(&mut count), &mut file);
-            put_sized(&compressed.expect("a vector accepts every write"), &mut file);
+            put_long(&mut file, std::mem::take(&mut count));
+            put_bytes(&mut file, &compressed.expect("a vector accepts every write"));
             file.extend(marker.to_le_bytes());
             block.clear();
         }
@@ -358,9 +299,9 @@ mod tests {
     fn records_survive_and_damage_causes_no_panic() {
         let decimal = json!({"type": "fixed", "name": "d", "size": 3, "logicalType": "decimal"});
         let schema = json!({"type": "record", "name": "r", "fields": [
-            {"field-id": 1, "type": ["null", {"type": "array", "items": "long"}]},
-            {"field-id": 2, "type": decimal},
-            {"field-id": 3, "type": "d"},
+            {"field-id": 1, "name": "f1", "type": ["null", {"type": "array", "items": "long"}]},
+            {"field-id": 2, "name": "f2", "type": decimal},
+            {"field-id": 3, "name": "f3", "type": "d"},
         ]});
         let longs = Datum::Array([i64::MIN, -1, 0, i64::MAX].map(Datum::Long).into());
         let record =
@@ -379,8 +320,9 @@ mod tests {
     #[test]
     fn an_endless_array_of_nulls_is_rejected() {
         let mut bytes = Vec::new();
-        put_long(i64::MAX, &mut bytes);
-        let result = Input::new(&bytes).datum(&Shape::Array(Arc::new(Shape::Null)), 0);
-        assert_eq!(result, Err("it has too many values or levels"));
+        put_long(&mut bytes, i64::MAX);
+        let schema = parse_schema(r#"{"type": "array", "items": "null"}"#).unwrap();
+        let result = Decoder::new(schema.types(), &bytes).datum(schema.root(), 0);
+        assert_eq!(result.map_err(|error| reason(&error)), Err("it has too many values or levels"));
     }
 }

@@ -21,6 +21,7 @@ pub use fit::fit_row;
 pub use jq::Expression;
 pub use json_parser::parse_json;
 pub use json_writer::{write_row, write_string};
+pub use number::from_big_endian;
 pub use parquet_file::{Compression, ParquetError, ParquetFile, ParquetReader, ParquetWriter, Statistics};
 pub use path::Path;
 pub use typed::SchemaDecoder;

@@ -43,7 +43,7 @@ pub(crate) fn format_decimal(unscaled: i128, scale: u8) -> String {
 }
 
 /// Reads a big-endian two's complement integer.
-pub(crate) fn from_big_endian(bytes: &[u8]) -> Option<i128> {
+pub fn from_big_endian(bytes: &[u8]) -> Option<i128> {
     let start = if *bytes.first()? >= 0x80 { -1 } else { 0 };
     bytes.iter().try_fold(start, |sum: i128, byte| sum.checked_mul(256)?.checked_add((*byte).into()))
 }
