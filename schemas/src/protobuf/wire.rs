@@ -72,7 +72,7 @@ pub struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
     #[inline(always)]
-    pub(super) fn varint(&mut self) -> Result<u64, PayloadError> {
+    pub fn varint(&mut self) -> Result<u64, PayloadError> {
         if let [first @ 0..0x80, rest @ ..] = self.0 {
             self.0 = rest;
             return Ok((*first).into());

@@ -9,6 +9,9 @@
 //! The decoder reads only the fields needed for series and skips unknown ones, as protobuf requires. Values borrow from
 //! the payload. The schema, not the payload, determines the nesting depth.
 
+use schemas::protobuf::{Raw, Reader};
+use schemas::{PayloadError, PayloadProblem};
+
 /// Why a payload cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum OtlpError {
@@ -26,18 +29,19 @@ pub(crate) enum OtlpError {
     TooMany(usize),
 }
 
-/// A protobuf value, by wire type.
-#[derive(Clone, Copy, Debug)]
-enum Wire<'a> {
-    Varint(u64),
-    Fixed64(u64),
-    Bytes(&'a [u8]),
-    Fixed32,
+impl From<PayloadError> for OtlpError {
+    fn from(error: PayloadError) -> OtlpError {
+        if *error.problem() == PayloadProblem::Truncated { OtlpError::Truncated } else { OtlpError::Varint }
+    }
 }
+
+/// A protobuf value whose methods check its wire type.
+#[derive(Clone, Copy, Debug)]
+struct Wire<'a>(Raw<'a>);
 
 impl<'a> Wire<'a> {
     fn bytes(self, field: u64) -> Result<&'a [u8], OtlpError> {
-        if let Wire::Bytes(bytes) = self { Ok(bytes) } else { Err(OtlpError::Type(field)) }
+        if let Raw::Delimited(bytes) = self.0 { Ok(bytes) } else { Err(OtlpError::Type(field)) }
     }
 
     fn text(self, field: u64) -> Result<&'a str, OtlpError> {
@@ -45,11 +49,11 @@ impl<'a> Wire<'a> {
     }
 
     fn varint(self, field: u64) -> Result<u64, OtlpError> {
-        if let Wire::Varint(value) = self { Ok(value) } else { Err(OtlpError::Type(field)) }
+        if let Raw::Varint(value) = self.0 { Ok(value) } else { Err(OtlpError::Type(field)) }
     }
 
     fn fixed64(self, field: u64) -> Result<u64, OtlpError> {
-        if let Wire::Fixed64(value) = self { Ok(value) } else { Err(OtlpError::Type(field)) }
+        if let Raw::Fixed64(value) = self.0 { Ok(value) } else { Err(OtlpError::Type(field)) }
     }
 
     fn double(self, field: u64) -> Result<f64, OtlpError> {
@@ -61,48 +65,18 @@ impl<'a> Wire<'a> {
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
-    fn varint(&mut self) -> Result<u64, OtlpError> {
-        let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let (first, rest) = self.0.split_first().ok_or(OtlpError::Truncated)?;
-            self.0 = rest;
-            value |= u64::from(first & 0x7f) << shift;
-            if first & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(OtlpError::Varint)
-    }
-
-    fn take(&mut self, count: u64) -> Result<&'a [u8], OtlpError> {
-        let count = usize::try_from(count).map_err(|_| OtlpError::Truncated)?;
-        let (taken, rest) = self.0.split_at_checked(count).ok_or(OtlpError::Truncated)?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
     fn next(&mut self) -> Result<Option<(u64, Wire<'a>)>, OtlpError> {
         if self.0.is_empty() {
             return Ok(None);
         }
-        let tag = self.varint()?;
-        let value = match tag & 7 {
-            0 => Wire::Varint(self.varint()?),
-            1 => {
-                let bytes = self.take(8)?;
-                Wire::Fixed64(u64::from_le_bytes(bytes.try_into().expect("eight were taken")))
-            }
-            2 => {
-                let length = self.varint()?;
-                Wire::Bytes(self.take(length)?)
-            }
-            5 => {
-                self.take(4)?;
-                Wire::Fixed32
-            }
-            other => return Err(OtlpError::WireType(other as u8)),
+        let mut reader = Reader(self.0);
+        let tag = reader.varint()?;
+        let value = match tag as u8 & 7 {
+            wire_type @ (0 | 1 | 2 | 5) => reader.plain_value(wire_type.into())?,
+            other => return Err(OtlpError::WireType(other)),
         };
-        Ok(Some((tag >> 3, value)))
+        self.0 = reader.0;
+        Ok(Some((tag >> 3, Wire(value))))
     }
 }
 

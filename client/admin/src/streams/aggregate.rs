@@ -1,7 +1,8 @@
 //! Unpacks the aggregates of the Kinesis Producer Library (KPL): four magic bytes, a Protobuf message, and its MD5.
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use md5::{Digest, Md5};
+use schemas::protobuf::{Raw, Reader};
 
 const MAGIC: [u8; 4] = [0xf3, 0x89, 0x9a, 0xc2];
 const DIGEST_BYTES: usize = 16;
@@ -15,34 +16,13 @@ pub struct UserRecord {
     pub data: Bytes,
 }
 
-enum Field {
-    Number(u64),
-    Bytes(Bytes),
-}
-
-fn varint(input: &mut Bytes) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = input.try_get_u8().ok()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
-}
-
-/// With their numbers.
-fn fields(mut input: Bytes) -> Option<Vec<(u64, Field)>> {
+/// With their numbers. An aggregate has only integers and bytes.
+fn fields(message: &[u8]) -> Option<Vec<(u64, Raw<'_>)>> {
+    let mut reader = Reader(message);
     let mut found = Vec::new();
-    while !input.is_empty() {
-        let (tag, value) = (varint(&mut input)?, varint(&mut input)?);
-        found.push(match tag & 7 {
-            _ if found.len() == FIELDS_MAX => return None,
-            0 => (tag >> 3, Field::Number(value)),
-            2 if value <= input.len() as u64 => (tag >> 3, Field::Bytes(input.split_to(value as usize))),
-            _ => return None,
-        });
+    while !reader.0.is_empty() {
+        let tag = reader.varint().ok().filter(|tag| matches!(tag & 7, 0 | 2) && found.len() < FIELDS_MAX)?;
+        found.push((tag >> 3, reader.plain_value(tag as u32 & 7).ok()?));
     }
     Some(found)
 }
@@ -52,10 +32,10 @@ pub fn unpack(value: &Bytes) -> Option<Vec<UserRecord>> {
     let (message, digest) = value.strip_prefix(&MAGIC)?.split_last_chunk::<DIGEST_BYTES>()?;
     (Md5::digest(message)[..] == digest[..]).then_some(())?;
     let (mut keys, mut records) = (Vec::new(), Vec::new());
-    for field in fields(value.slice_ref(message))? {
+    for field in fields(message)? {
         match field {
-            (1, Field::Bytes(key)) => keys.push(key),
-            (3, Field::Bytes(record)) => records.push(record),
+            (1, Raw::Delimited(key)) => keys.push(value.slice_ref(key)),
+            (3, Raw::Delimited(record)) => records.push(record),
             _ => {}
         }
     }
@@ -63,8 +43,8 @@ pub fn unpack(value: &Bytes) -> Option<Vec<UserRecord>> {
         let (mut key, mut data) = (None, None);
         for field in fields(record)? {
             match field {
-                (1, Field::Number(index)) => key = keys.get(usize::try_from(index).ok()?).cloned(),
-                (3, Field::Bytes(bytes)) => data = Some(bytes),
+                (1, Raw::Varint(index)) => key = keys.get(usize::try_from(index).ok()?).cloned(),
+                (3, Raw::Delimited(bytes)) => data = Some(value.slice_ref(bytes)),
                 _ => {}
             }
         }
