@@ -1,9 +1,10 @@
 //! Formats timestamps (milliseconds since 1970) as dates in UTC.
 //!
 //! **Invariant:** every `i64` has a date. Clients choose the timestamps of records, and a client that sends
-//! microseconds by mistake is far beyond the year 9999, where the `time` crate ends.
+//! microseconds by mistake is far beyond the year 9999, where jiff ends.
 
-use time::{Duration, UtcDateTime};
+use jiff::SignedDuration;
+use jiff::civil::datetime;
 
 /// The Gregorian calendar repeats every 400 years.
 const CYCLE_YEARS: i64 = 400;
@@ -21,9 +22,9 @@ pub fn minute_in_utc(time_ms: i64) -> String {
 }
 
 fn date_and_minute(time_ms: i64) -> String {
-    let time = UtcDateTime::UNIX_EPOCH + Duration::milliseconds(time_ms.rem_euclid(CYCLE_MS));
+    let time = datetime(1970, 1, 1, 0, 0, 0, 0) + SignedDuration::from_millis(time_ms.rem_euclid(CYCLE_MS));
     let year = i64::from(time.year()) + time_ms.div_euclid(CYCLE_MS) * CYCLE_YEARS;
-    let month = u8::from(time.month());
+    let month = time.month();
     let day = time.day();
     let hour = time.hour();
     let minute = time.minute();

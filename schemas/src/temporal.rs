@@ -8,7 +8,7 @@ use jiff::civil::{Date, DateTime, Time};
 
 pub const NANOS_PER_SECOND: i128 = 1_000_000_000;
 const NANOS_PER_DAY: i128 = 86_400 * NANOS_PER_SECOND;
-const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+pub const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// Such as `2027-01-04`.
 pub fn format_date(days: i64) -> Option<String> {

@@ -5,7 +5,8 @@
 
 use std::str::FromStr;
 
-use time::{Date, Month, Time};
+use jiff::civil::{Date, Time};
+use schemas::temporal::EPOCH;
 
 use crate::{AdminError, ErrorKind};
 
@@ -30,19 +31,18 @@ pub fn time_ms(text: &str) -> Result<i64, AdminError> {
 
 fn parse_time(text: &str) -> Option<i64> {
     let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00:00Z"));
-    let [year, month, day] = numbers::<u16>(date, '-')?;
-    let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
-    let date = Date::from_calendar_date(year.into(), month, day.try_into().ok()?).ok()?;
+    let [year, month, day] = numbers::<i16>(date, '-')?;
+    let date = Date::new(year, month.try_into().ok()?, day.try_into().ok()?).ok()?;
     let (clock, zone_ms) = split_zone(time)?;
     let (clock, fraction) = clock.split_once('.').unwrap_or((clock, "0"));
     let [hour, minute, second] = match clock.matches(':').count() {
         1 => numbers(&format!("{clock}:00"), ':')?,
         _ => numbers(clock, ':')?,
     };
-    let clock = Time::from_hms(hour, minute, second).ok()?;
+    let clock = Time::new(hour, minute, second, 0).ok()?;
     let is_fraction = (1..=9).contains(&fraction.len()) && fraction.bytes().all(|b| b.is_ascii_digit());
     let ms: i64 = if is_fraction { format!("{fraction:0<3}")[..3].parse().ok()? } else { return None };
-    Some(date.with_time(clock).as_utc().unix_timestamp() * 1000 + ms - zone_ms)
+    Some(date.to_datetime(clock).duration_since(EPOCH).as_secs() * 1000 + ms - zone_ms)
 }
 
 /// Splits a time of day from its UTC offset in milliseconds.

@@ -7,9 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use async_trait::async_trait;
+use jiff::Timestamp;
 use object_store::CredentialProvider;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::failure::Failure;
 use crate::responses::element;
@@ -35,10 +34,10 @@ impl Expiry {
         let seconds = |name: &str| {
             json[name].as_u64().or_else(|| json[name].as_str()?.parse().ok()).map(Duration::from_secs)
         };
-        let expiry =
-            (date.and_then(|it| OffsetDateTime::parse(it.trim(), &Rfc3339).ok()).map(SystemTime::from))
-                .or_else(|| SystemTime::UNIX_EPOCH.checked_add(seconds("expires_on")?))
-                .or_else(|| SystemTime::now().checked_add(seconds("expires_in")?));
+        let expiry = date
+            .and_then(|it| SystemTime::try_from(it.trim().parse::<Timestamp>().ok()?).ok())
+            .or_else(|| SystemTime::UNIX_EPOCH.checked_add(seconds("expires_on")?))
+            .or_else(|| SystemTime::now().checked_add(seconds("expires_in")?));
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = expiry;
     }
 

@@ -10,9 +10,8 @@ use http_body_util::BodyExt;
 use hyper::Method;
 use hyper::header::{CONTENT_TYPE, RETRY_AFTER};
 use hyper::http::response::Parts;
+use jiff::fmt::rfc2822::DateTimeParser;
 use object_store::client::HttpRequest;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
 
 use crate::failure::{Cause, Rejection};
 use crate::location::is_name;
@@ -109,7 +108,8 @@ pub(crate) fn rejection(head: &Parts, body: &str) -> Rejection {
 
 /// The header has seconds or a date.
 fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
-    let until = || SystemTime::from(OffsetDateTime::parse(text, &Rfc2822).ok()?).duration_since(now).ok();
+    let parser = DateTimeParser::new().relaxed_weekday(true);
+    let until = || SystemTime::try_from(parser.parse_timestamp(text).ok()?).ok()?.duration_since(now).ok();
     text.parse().ok().map(Duration::from_secs).or_else(until)
 }
 

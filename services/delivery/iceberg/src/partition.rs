@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use jiff::SignedDuration;
 use rows::{Column, Row, RowError, Type, Value};
+use schemas::temporal::EPOCH;
 use serde_json::{Value as Json, json};
 
 use crate::Error;
@@ -136,12 +138,11 @@ pub(crate) fn single_value(datum: &Datum, kind: &Type) -> Vec<u8> {
     }
 }
 
-/// The months from January 1970 to a day. The calculation uses years that start in March, in cycles of 400.
+/// The months from January 1970 to a day. jiff ends in the year 9999, but the calendar repeats every 400 years.
 fn months(days: i64) -> i64 {
-    let (cycle, day) = ((days + 719_468).div_euclid(146_097), (days + 719_468).rem_euclid(146_097));
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let month = (5 * (day - (365 * year + year / 4 - year / 100)) + 2) / 153;
-    (cycle * 400 + year - 1970) * 12 + month + 2
+    const CYCLE_DAYS: i64 = 146_097;
+    let date = EPOCH.date() + SignedDuration::from_hours(24 * days.rem_euclid(CYCLE_DAYS));
+    (days.div_euclid(CYCLE_DAYS) * 400 + i64::from(date.year()) - 1970) * 12 + i64::from(date.month()) - 1
 }
 
 /// MurmurHash3 for x86 with 32 bits. Its state starts at 0.
@@ -431,6 +432,7 @@ mod tests {
             assert_eq!(transform.apply(&before_1970), Some(Datum::Long(-1)));
         }
         // 2024-02-29 and 2024-03-01.
+        assert_eq!([-719_162, -1, 2_932_897].map(months), [-1969 * 12, -1, 8030 * 12]);
         assert_eq!([months(19_782), months(19_783)], [54 * 12 + 1, 54 * 12 + 2]);
         assert_eq!(Transform::Truncate(10).apply(&Value::Long(-1)), Some(Datum::Long(-10)));
         assert_eq!(Transform::Truncate(10).apply(&Value::Long(i64::MIN)), None);

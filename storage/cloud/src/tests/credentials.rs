@@ -174,8 +174,8 @@ async fn credentials_stay_in_use_until_they_expire_while_their_service_fails() {
             ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token),
         ];
         let issue = |token: &str| {
-            let expiry = time::OffsetDateTime::now_utc() + time::Duration::seconds(seconds_left);
-            let expiry = expiry.format(&time::format_description::well_known::Rfc3339).unwrap();
+            let expiry = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(seconds_left);
+            let expiry = expiry.to_string();
             let issued = format!(
                 r#"{{"AccessKeyId":"a","SecretAccessKey":"s","Token":"{token}","Expiration":"{expiry}"}}"#
             );
