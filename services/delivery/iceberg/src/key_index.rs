@@ -72,15 +72,16 @@ impl KeyIndex {
         }
     }
 
-    async fn add(&mut self, file: &DataFile, bytes: bytes::Bytes, columns: &[Column]) -> Result<(), String> {
+    async fn add(&mut self, file: &DataFile, bytes: bytes::Bytes, columns: &[Column]) -> Result<(), Error> {
         let mut keys = Vec::new();
-        let mut reader = ParquetReader::new(bytes, columns).map_err(|error| error.0)?;
-        while let Some(row) = reader.next_row().map_err(|error| error.0)? {
-            keys.push(Key::new(&row, columns).map_err(|error| error.0)?);
+        let mut reader = ParquetReader::new(bytes, columns).map_err(|error| unreadable(&file.path, error))?;
+        while let Some(row) = reader.next_row().map_err(|error| unreadable(&file.path, error))? {
+            keys.push(Key::new(&row, columns).map_err(|error| unreadable(&file.path, error))?);
             share_thread(keys.len() as i64).await;
         }
         let count = u32::try_from(keys.len()).ok().filter(|count| i64::from(*count) == file.rows);
-        let count = count.ok_or("it has another number of rows than its manifest says")?;
+        let count = count
+            .ok_or_else(|| unreadable(&file.path, "it has another number of rows than its manifest says"))?;
         let number = self.files.last_key_value().map_or(0, |(number, _)| number + 1);
         self.rows.extend(keys.into_iter().zip(0..count).map(|(key, position)| (key, number, position)));
         self.numbers.insert(file.path.clone(), number);
@@ -119,7 +120,7 @@ impl Table {
         for file in &live {
             if file.content == Content::Data && !self.key_index.numbers.contains_key(&file.path) {
                 let bytes = self.read_parquet(file).await?;
-                self.key_index.add(file, bytes, columns).await.map_err(|why| unreadable(&file.path, why))?;
+                self.key_index.add(file, bytes, columns).await?;
             }
         }
         // Equality deletes need no attention: deleting a row twice does no harm.

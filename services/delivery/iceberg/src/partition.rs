@@ -255,7 +255,7 @@ pub type TimeTypes = BTreeMap<String, Type>;
 pub struct PartitionBy(Vec<(String, Transform, String)>);
 
 impl PartitionBy {
-    pub fn parse(mut text: &str) -> Result<PartitionBy, String> {
+    pub fn parse(mut text: &str) -> Result<PartitionBy, Error> {
         let mut fields: Vec<(String, Transform, String)> = Vec::new();
         while !text.trim().is_empty() {
             let end = match text.find([',', '(']) {
@@ -264,18 +264,21 @@ impl PartitionBy {
             };
             let (term, rest) = text.split_at(end.unwrap_or(text.len()));
             let field = Self::term(term.trim()).ok_or_else(|| {
-                format!(
+                Error::Refused(format!(
                     "{:?} is not a column, year(COLUMN), month(COLUMN), day(COLUMN), hour(COLUMN), \
                      bucket(N, COLUMN) or truncate(N, COLUMN)",
                     term.trim()
-                )
+                ))
             })?;
             let is_same = |it: Transform| {
                 std::mem::discriminant(&it) == std::mem::discriminant(&field.1)
                     || it.is_temporal() && field.1.is_temporal()
             };
             if fields.len() == FIELDS_MAX || fields.iter().any(|it| it.2 == field.2 && is_same(it.1)) {
-                return Err(format!("it has more than {FIELDS_MAX} fields, or repeats {:?}", field.2));
+                return Err(Error::Refused(format!(
+                    "it has more than {FIELDS_MAX} fields, or repeats {:?}",
+                    field.2
+                )));
             }
             fields.push(field);
             text = rest.trim_start().strip_prefix(',').unwrap_or(rest);

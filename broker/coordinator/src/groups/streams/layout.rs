@@ -39,7 +39,8 @@ impl Layout {
             );
         }
         let required = topology.repartition_counts(|name| partition_count(topics, name).unwrap_or(0));
-        let mut counts = Counts { topics, required: required.map_err(mismatch)? };
+        let required = required.map_err(|refusal| mismatch(refusal.message))?;
+        let mut counts = Counts { topics, required };
         counts.keep_existing(topology);
         for subtopology in &topology.subtopologies {
             subtopology.copartition_groups.iter().try_for_each(|group| counts.align(subtopology, group))?;

@@ -60,7 +60,7 @@ impl Topology {
                 )));
             }
         }
-        topology.repartition_counts(|_| 1).map_err(invalid)?;
+        topology.repartition_counts(|_| 1)?;
         Ok(topology)
     }
 
@@ -101,11 +101,11 @@ impl Topology {
     /// The largest numbers spread first, so each subtopology is visited once, even in a cycle.
     ///
     /// # Errors
-    /// A message that names the topics that no number reaches.
+    /// `STREAMS_INVALID_TOPOLOGY` with the topics that no number reaches.
     pub(super) fn repartition_counts(
         &self,
         count_of_source: impl Fn(&Str) -> i32,
-    ) -> Result<PartitionCounts<'_>, String> {
+    ) -> Result<PartitionCounts<'_>, Refusal> {
         let fixed = self.repartition_topics().filter(|topic| topic.partitions > 0);
         let mut counts: PartitionCounts<'_> = fixed.map(|topic| (&topic.name, topic.partitions)).collect();
         let mut pending: BTreeSet<(i32, &Str)> = counts.iter().map(|(name, count)| (*count, *name)).collect();
@@ -123,9 +123,9 @@ impl Topology {
         let names = self.repartition_topics().map(|topic| &topic.name);
         match summary(names.filter(|name| !counts.contains_key(name))) {
             None => Ok(counts),
-            Some(names) => Err(format!(
+            Some(names) => Err(invalid(format!(
                 "No source topic leads to these repartition topics, so their number of partitions is unknown: {names}."
-            )),
+            ))),
         }
     }
 }

@@ -98,8 +98,36 @@ pub(super) enum Operation {
     Call(Function),
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CompileError {
+    #[error("it has more than {TEXT_BYTES_MAX} bytes")]
+    TooLong,
+    #[error("it has more than {RECURSING_MAX} brackets, pipes, conditions and signs - and =")]
+    Recursing,
+    #[error("it is too long or too deeply nested")]
+    TooComplex,
+    #[error("expected {0} at the end")]
+    Incomplete(String),
+    #[error("expected {expected} at '{found}'")]
+    Syntax { expected: String, found: String },
+    #[error("{0} is not a JSON number")]
+    Number(String),
+    #[error("the variable {0} is not defined")]
+    Variable(String),
+    #[error("the function {0}/{1} is not available")]
+    Function(String, usize),
+    #[error("{0} is not allowed")]
+    NotAllowed(String),
+    #[error("label and break are not allowed")]
+    Label,
+    #[error("`as` only takes a single variable")]
+    Pattern,
+    #[error("only fields, items and select() can be assigned or deleted")]
+    Assignment,
+}
+
 type Syntax<'t> = Term<&'t str>;
-type Compiled = Result<Node, String>;
+type Compiled = Result<Node, CompileError>;
 
 /// The arguments of the definition that is being expanded.
 struct Scope<'t> {
@@ -109,20 +137,18 @@ struct Scope<'t> {
 
 pub(super) fn compile(text: &str) -> Compiled {
     if text.len() > TEXT_BYTES_MAX {
-        return Err(format!("it has more than {TEXT_BYTES_MAX} bytes"));
+        return Err(CompileError::TooLong);
     }
     if RECURSING.iter().map(|sign| text.matches(sign).count()).sum::<usize>() > RECURSING_MAX {
-        return Err(format!(
-            "it has more than {RECURSING_MAX} brackets, pipes, conditions and signs - and ="
-        ));
+        return Err(CompileError::Recursing);
     }
     Compiler::default().node(&parse(text)?, &Scope { arguments: &[], outer: None })
 }
 
-fn parse(text: &str) -> Result<Syntax<'_>, String> {
+fn parse(text: &str) -> Result<Syntax<'_>, CompileError> {
     let expected = |what: &str, found: &str| match found {
-        "" => format!("expected {what} at the end"),
-        _ => format!("expected {what} at '{}'", shown(found)),
+        "" => CompileError::Incomplete(what.to_owned()),
+        _ => CompileError::Syntax { expected: what.to_owned(), found: shown(found) },
     };
     let tokens = Lexer::new(text).lex().map_err(|errors| expected(errors[0].0.as_str(), errors[0].1))?;
     let term = Parser::new(&tokens).parse(|parser| parser.term());
@@ -162,7 +188,7 @@ impl Compiler {
         self.depth += levels;
         self.nodes += 1;
         if self.depth > DEPTH_MAX || self.nodes > NODES_MAX {
-            return Err("it is too long or too deeply nested".into());
+            return Err(CompileError::TooComplex);
         }
         let node = compile(self);
         self.depth -= levels;
@@ -198,14 +224,14 @@ impl Compiler {
             Term::Var(name) if compiler.variables.iter().any(|known| known == name) => {
                 Ok(Node::Variable((*name).into()))
             }
-            Term::Var(name) => Err(format!("the variable {} is not defined", shown(name))),
+            Term::Var(name) => Err(CompileError::Variable(shown(name))),
             Term::Path(target, path) => {
                 compiler.deeper(path.0.len(), |compiler| compiler.path(target, &path.0, scope))
             }
-            Term::Recurse => Err("recursion (..) is not allowed".into()),
-            Term::Fold(keyword, ..) => Err(format!("{keyword} is not allowed")),
-            Term::Def(..) => Err("def is not allowed".into()),
-            Term::Label(..) | Term::Break(_) => Err("label and break are not allowed".into()),
+            Term::Recurse => Err(CompileError::NotAllowed("recursion (..)".into())),
+            Term::Fold(keyword, ..) => Err(CompileError::NotAllowed((*keyword).into())),
+            Term::Def(..) => Err(CompileError::NotAllowed("def".into())),
+            Term::Label(..) | Term::Break(_) => Err(CompileError::Label),
         })
     }
 
@@ -284,7 +310,7 @@ impl Compiler {
     ) -> Compiled {
         let left = self.node(left, scope)?;
         if let BinaryOp::Pipe(Some(pattern)) = operator {
-            let Pattern::Var(name) = pattern else { return Err("`as` only takes a single variable".into()) };
+            let Pattern::Var(name) = pattern else { return Err(CompileError::Pattern) };
             self.variables.push((*name).into());
             let body = self.node(right, scope)?;
             self.variables.pop();
@@ -311,7 +337,7 @@ impl Compiler {
             ("first", [term]) => Node::First(Box::new(self.node(term, scope)?)),
             ("del", [term]) => update(self.node(term, scope)?, Node::All(Vec::new()))?,
             _ => {
-                let unknown = || format!("the function {}/{} is not available", shown(name), arguments.len());
+                let unknown = || CompileError::Function(shown(name), arguments.len());
                 let function = functions::find(name, arguments.len()).ok_or_else(unknown)?;
                 let arguments = arguments.iter().map(|term| self.node(term, scope));
                 Node::Apply(Operation::Call(function), arguments.collect::<Result<_, _>>()?)
@@ -321,7 +347,7 @@ impl Compiler {
 }
 
 fn number(text: &str) -> Compiled {
-    let value = parse_json(text.as_bytes()).map_err(|_| format!("{} is not a JSON number", shown(text)))?;
+    let value = parse_json(text.as_bytes()).map_err(|_| CompileError::Number(shown(text)))?;
     Ok(Node::Constant(value.into_owned()))
 }
 
@@ -347,7 +373,7 @@ fn combine(left: Node, operator: &BinaryOp<&str>, right: Node) -> Compiled {
 
 fn update(paths: Node, filter: Node) -> Compiled {
     if !is_path(&paths) {
-        return Err("only fields, items and select() can be assigned or deleted".into());
+        return Err(CompileError::Assignment);
     }
     Ok(Node::Update(Box::new([paths, filter])))
 }
