@@ -155,3 +155,6 @@ async fn restore(
     }
     Ok(true)
 }
+
+#[cfg(test)]
+mod tests;

@@ -150,3 +150,6 @@ impl Needs {
         own
     }
 }
+
+#[cfg(test)]
+mod tests;
