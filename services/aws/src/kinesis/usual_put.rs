@@ -14,7 +14,6 @@ use crate::streams::NewRecord;
 
 /// It bounds the memory for a list of very many tiny records.
 const BODY_BYTES_MAX: usize = 2 << 20;
-const LARGE_BODY_BYTES: usize = 64 << 10;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
@@ -38,10 +37,6 @@ pub(crate) fn read(body: &Bytes) -> Option<Arguments> {
     let has_key = |entry: &Entry<'_>| (1..=KEY_CHARS_MAX).contains(&entry.partition_key.len());
     if !(1..=RECORDS_MAX).contains(&put.records.len()) || !put.records.iter().all(has_key) {
         return None;
-    }
-    if body.len() > LARGE_BODY_BYTES {
-        // glibc keeps twice the largest block that it has unmapped. With less, each request pays page faults for all its buffers.
-        drop(std::hint::black_box(Vec::<u8>::with_capacity(2 * BODY_BYTES_MAX)));
     }
     let (mut decoded, mut lengths) =
         (Vec::with_capacity(body.len() / 4 * 3), Vec::with_capacity(put.records.len()));
