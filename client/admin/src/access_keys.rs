@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::service::Call;
+use crate::service::{self, CreateKey, DeleteKey, ListKeys};
 use crate::{AdminError, Client};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,7 +13,7 @@ pub struct AccessKey {
 }
 
 pub async fn list(client: &Client) -> Result<Vec<AccessKey>, AdminError> {
-    Call::ListKeys.send(client).await
+    service::send(client, &ListKeys).await
 }
 
 /// Returns the id and the secret, which the cluster generates unless they are `given`.
@@ -22,9 +22,9 @@ pub async fn create(
     user: &str,
     given: Option<(String, String)>,
 ) -> Result<(String, String), AdminError> {
-    Call::CreateKey { user: user.to_owned(), given }.send(client).await
+    service::send(client, &CreateKey { user: user.to_owned(), given }).await
 }
 
 pub async fn delete(client: &Client, id: &str) -> Result<(), AdminError> {
-    Call::DeleteKey { id: id.to_owned() }.send(client).await
+    service::send(client, &DeleteKey { id: id.to_owned() }).await
 }

@@ -6,7 +6,9 @@ use protocol::text_file;
 use serde::{Deserialize, Serialize};
 
 use crate::configs::{DELETE, Entity, EntityKind, SET, alterable, effects};
-use crate::service::Call;
+use crate::service::{
+    self, ApplyRevision, DeleteConfiguration, ListConfigurations, ReadRevision, StoreRevision,
+};
 use crate::{AdminError, Client, ErrorKind};
 
 pub const FILE_BYTES_MAX: usize = 24_000;
@@ -100,11 +102,11 @@ impl Catalog {
 }
 
 pub async fn catalog(client: &Client) -> Result<Catalog, AdminError> {
-    Call::ListConfigurations.send(client).await
+    service::send(client, &ListConfigurations).await
 }
 
 pub async fn file(client: &Client, id: &RevisionId) -> Result<Vec<u8>, AdminError> {
-    Call::ReadRevision(id.clone()).send(client).await
+    service::send(client, &ReadRevision(id.clone())).await
 }
 
 pub fn text_of(file: &[u8]) -> String {
@@ -125,13 +127,12 @@ pub async fn store(
     file: Vec<u8>,
 ) -> Result<(i64, Vec<String>), AdminError> {
     check_size(&file)?;
-    Call::StoreRevision { name: name.to_owned(), description: description.to_owned(), file }
-        .send(client)
+    service::send(client, &StoreRevision { name: name.to_owned(), description: description.to_owned(), file })
         .await
 }
 
 pub async fn delete(client: &Client, name: &str) -> Result<(), AdminError> {
-    Call::DeleteConfiguration { name: name.to_owned() }.send(client).await
+    service::send(client, &DeleteConfiguration { name: name.to_owned() }).await
 }
 
 pub async fn compare(
@@ -155,8 +156,7 @@ pub async fn compare(
 
 /// Changes nothing. The notes include the records that would be deleted. None plans the removal of the applied revision.
 pub async fn plan(client: &Client, revision: Option<&RevisionId>) -> Result<Plan, AdminError> {
-    let mut plan: Plan =
-        Call::ApplyRevision { revision: revision.cloned(), token: None }.send(client).await?;
+    let mut plan = service::send(client, &ApplyRevision { revision: revision.cloned(), token: None }).await?;
     let change = |it: &SettingChange| {
         alterable(&it.name, if it.after.is_some() { SET } else { DELETE }, it.after.as_deref())
     };
@@ -183,5 +183,5 @@ pub async fn plan(client: &Client, revision: Option<&RevisionId>) -> Result<Plan
 
 /// Fails if the plan with this token is no longer current.
 pub async fn apply(client: &Client, revision: Option<&RevisionId>, token: &str) -> Result<Plan, AdminError> {
-    Call::ApplyRevision { revision: revision.cloned(), token: Some(token.to_owned()) }.send(client).await
+    service::send(client, &ApplyRevision { revision: revision.cloned(), token: Some(token.to_owned()) }).await
 }

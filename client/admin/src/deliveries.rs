@@ -11,16 +11,15 @@ use metadata::deliveries::PREVIOUS_VERSION;
 use protocol::Str;
 use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::{DescribeClusterRequest, IncrementalAlterConfigsRequest};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use self::messages::{
-    Call, Changes, Counts, Description, Gap, LastError, Outcome, Preview, Refusal, State, TaskDescription,
-    Trial,
+    Changes, Counts, Describe, Description, Gap, LastError, Outcome, Preview, Refusal, State,
+    TaskDescription, Trial, Try, reply,
 };
 use crate::configs::{DELETE, SET, alterable};
 use crate::error::check_about;
-use crate::{AdminError, Client, ErrorKind};
+use crate::{AdminError, Call, Client, ErrorKind};
 
 /// How long a worker may test a destination and read the first records.
 pub const TRIAL_TIME_MAX: Duration = Duration::from_secs(25);
@@ -29,12 +28,12 @@ const RETRY_WAIT: Duration = Duration::from_millis(100);
 
 /// The deliveries that the user may describe, by name.
 pub async fn list(client: &Client) -> Result<Vec<Description>, AdminError> {
-    call(client, &Call::Describe { name: None }).await
+    call(client, &Describe { name: None }).await
 }
 
 /// Fails with `NotFound` or `Forbidden`.
 pub async fn describe(client: &Client, name: &str) -> Result<Description, AdminError> {
-    let found: Vec<Description> = call(client, &Call::Describe { name: Some(name.to_owned()) }).await?;
+    let found = call(client, &Describe { name: Some(name.to_owned()) }).await?;
     let missing = || AdminError::new(ErrorKind::NotFound, format!("the delivery {name} does not exist"));
     found.into_iter().next().ok_or_else(missing)
 }
@@ -51,7 +50,7 @@ pub async fn try_out(
     let mut changes = changes.clone();
     changes.insert(PREVIOUS_VERSION.to_owned(), Some(version.to_string()));
     let patient = client.with_timeout(client.timeout.max(TRIAL_TIME_MAX * 2));
-    call(&patient, &Call::Try { name: name.to_owned(), changes, rows }).await
+    call(&patient, &Try { name: name.to_owned(), changes, rows }).await
 }
 
 /// Changes the definition if it still has this version, which is 0 for a new delivery.
@@ -73,14 +72,10 @@ pub async fn store(client: &Client, name: &str, version: u64, changes: &Changes)
 }
 
 /// Sends a call that may be repeated to the dispatcher. It is the live broker with the lowest id.
-pub async fn call<T: DeserializeOwned>(
-    client: &Client,
-    call: &(impl Serialize + Sync),
-) -> Result<T, AdminError> {
+pub async fn call<C: Call<Refusal = Refusal>>(client: &Client, call: &C) -> Result<C::Reply, AdminError> {
     let clock = client.host.clock();
     let deadline = clock.now() + client.timeout;
-    let delivery_call = serde_json::to_vec(call).expect("a call has only JSON's types").into();
-    let request = DescribeClusterRequest { delivery_call, ..Default::default() };
+    let request = DescribeClusterRequest { delivery_call: call.encode(), ..Default::default() };
     loop {
         if client.cluster.view().brokers.is_empty() {
             client.metadata(Some(&[])).await?;

@@ -6,6 +6,7 @@ pub mod acls;
 pub mod advice;
 pub mod balance;
 mod broadcast;
+mod call;
 pub mod client;
 pub mod cluster_state;
 pub mod configs;
@@ -36,6 +37,7 @@ pub mod words;
 
 pub use ::client::ErrorKind;
 pub use broadcast::{Responses, each_broker};
+pub use call::Call;
 pub use client::Client;
 pub use error::AdminError;
 pub use remarks::Remarks;

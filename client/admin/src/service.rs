@@ -1,67 +1,41 @@
-//! Calls about access keys, streams and configurations. They travel as JSON in DescribeCluster, to any broker.
-//!
-//! Releases exchange these messages, so a field is never renamed, and a new one has a default.
+//! Calls about access keys, streams and configurations. Any broker serves them.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use metadata::documents::DocumentKind;
 use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::configurations::RevisionId;
-use crate::{AdminError, Client, ErrorKind};
+use crate::access_keys::AccessKey;
+use crate::configurations::{Catalog, Plan, RevisionId};
+use crate::streams::StoredShards;
+use crate::{AdminError, Call, Client, ErrorKind};
 
-/// The reply is a `Result` with a `Refusal` as its error. Not `Debug`, because it contains secrets.
-#[derive(Serialize, Deserialize)]
-pub enum Call {
-    /// Returns a list of `AccessKey`.
-    ListKeys,
+crate::calls! {
+    pub ListKeys -> Result<Vec<AccessKey>, Refusal>;
     /// Returns the id and the secret. `given` has those of an existing key.
-    CreateKey {
-        user: String,
-        given: Option<(String, String)>,
-    },
-    DeleteKey {
-        id: String,
-    },
-    /// Returns `StoredShards`.
-    Shards {
-        topic: String,
-        known_version: i64,
-    },
-    /// Returns a `Catalog`.
-    ListConfigurations,
-    /// Returns the bytes of the file.
-    ReadRevision(RevisionId),
+    pub CreateKey { user: String, given: Option<(String, String)> } -> Result<(String, String), Refusal>;
+    pub DeleteKey { id: String } -> Result<(), Refusal>;
+    pub Shards { topic: String, known_version: i64 } -> Result<StoredShards, Refusal>;
+    pub ListConfigurations -> Result<Catalog, Refusal>;
+    /// Returns the file.
+    pub ReadRevision(RevisionId) -> Result<Vec<u8>, Refusal>;
     /// Returns the number of the revision, and notes.
-    StoreRevision {
-        name: String,
-        description: String,
-        file: Vec<u8>,
-    },
-    DeleteConfiguration {
-        name: String,
-    },
-    /// Returns a `Plan`. With the `token` of an earlier one, it also applies it.
-    ApplyRevision {
-        revision: Option<RevisionId>,
-        token: Option<String>,
-    },
+    pub StoreRevision { name: String, description: String, file: Vec<u8> } -> Result<(i64, Vec<String>), Refusal>;
+    pub DeleteConfiguration { name: String } -> Result<(), Refusal>;
+    /// It only plans, unless it has the `token` of an earlier plan.
+    pub ApplyRevision { revision: Option<RevisionId>, token: Option<String> } -> Result<Plan, Refusal>;
     /// Returns false if the document exists, and then keeps it.
-    Restore {
-        kind: DocumentKind,
-        name: String,
-        fields: BTreeMap<String, String>,
-    },
+    pub Restore { kind: DocumentKind, name: String, fields: BTreeMap<String, String> } -> Result<bool, Refusal>;
     /// Sets a default of all brokers that only a configuration can set.
-    RestoreDefault {
-        name: String,
-        value: String,
-    },
+    pub RestoreDefault { name: String, value: String } -> Result<(), Refusal>;
     /// Stops the broker with an error, so that its supervisor starts it again.
-    Reboot,
+    pub Reboot -> Result<(), Refusal>;
 }
+
+/// Only these calls are repeated after a lost response.
+const READS: [&str; 4] = [ListKeys::NAME, Shards::NAME, ListConfigurations::NAME, ReadRevision::NAME];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
@@ -71,30 +45,37 @@ pub enum Refusal {
     Invalid(String),
 }
 
-impl Call {
-    pub fn request(&self) -> DescribeClusterRequest {
-        let service_call = serde_json::to_vec(self).expect("a call has only JSON's types").into();
-        DescribeClusterRequest { service_call, ..Default::default() }
-    }
-
-    /// A change is not repeated after a lost response.
-    pub async fn send<T: DeserializeOwned>(&self, client: &Client) -> Result<T, AdminError> {
-        let is_read = matches!(
-            self,
-            Call::ListKeys | Call::Shards { .. } | Call::ListConfigurations | Call::ReadRevision(_)
-        );
-        reply_in(&client.cluster.call_any(&self.request(), is_read).await?)
+impl Refusal {
+    pub fn encode(self) -> Bytes {
+        serde_json::json!(Err::<(), _>(self)).to_string().into()
     }
 }
 
-pub fn reply_in<T: DeserializeOwned>(response: &DescribeClusterResponse) -> Result<T, AdminError> {
+/// Encodes the broker's reply to a call.
+pub fn reply<C: Call<Refusal = Refusal>>(_: &C, reply: C::Reply) -> Bytes {
+    serde_json::json!(Ok::<_, Refusal>(reply)).to_string().into()
+}
+
+pub async fn send<C: Call<Refusal = Refusal>>(client: &Client, call: &C) -> Result<C::Reply, AdminError> {
+    reply_in(call, &client.cluster.call_any(&request(call), READS.contains(&C::NAME)).await?)
+}
+
+/// For a caller that selects the broker. [`reply_in`] reads the response.
+pub fn request(call: &impl Call<Refusal = Refusal>) -> DescribeClusterRequest {
+    DescribeClusterRequest { service_call: call.encode(), ..Default::default() }
+}
+
+pub fn reply_in<C: Call<Refusal = Refusal>>(
+    _: &C,
+    response: &DescribeClusterResponse,
+) -> Result<C::Reply, AdminError> {
     let unsupported = |_| {
         AdminError::new(
             ErrorKind::Unsupported,
             "the broker does not support this: it is not Weir, or an earlier release",
         )
     };
-    let result: Result<T, Refusal> = serde_json::from_slice(&response.service_reply).map_err(unsupported)?;
+    let result: Result<_, Refusal> = serde_json::from_slice(&response.service_reply).map_err(unsupported)?;
     result.map_err(|refusal| match refusal {
         Refusal::Unavailable(message) => AdminError::new(ErrorKind::Unavailable, message),
         Refusal::Forbidden(message) => AdminError::new(ErrorKind::Forbidden, message),

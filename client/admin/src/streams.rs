@@ -19,7 +19,7 @@ use wire::client::Cluster;
 
 use self::reshard::Planned;
 pub use self::sequence::Position;
-use crate::service::{Call, reply_in};
+use crate::service::{self, Shards, reply_in};
 use crate::{AdminError, ErrorKind};
 
 pub const KEY_CHARS_MAX: usize = 256;
@@ -164,12 +164,18 @@ impl ShardMap {
         partition: i32,
         known: &ShardMap,
     ) -> Result<Option<ShardMap>, AdminError> {
-        let call = Call::Shards { topic: topic.to_owned(), known_version: known.version };
+        let call = Shards { topic: topic.to_owned(), known_version: known.version };
         let mut stored = None;
         for is_retry in [false, true] {
-            match cluster.leader(&topic.into(), partition, is_retry).await?.node.call(&call.request()).await {
+            match cluster
+                .leader(&topic.into(), partition, is_retry)
+                .await?
+                .node
+                .call(&service::request(&call))
+                .await
+            {
                 Err(_) if !is_retry => continue,
-                response => stored = Some(reply_in(&response?)?),
+                response => stored = Some(reply_in(&call, &response?)?),
             }
             break;
         }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin::service::{Call, Refusal};
+use admin::service::{self, Refusal, reply};
 use admin::streams::{ShardMap, StoredShards, is_of_map, values_of};
 use bytes::Bytes;
 use metadata::Image;
 use metadata::documents::{DocumentKind, RUN_TIME_SETTINGS, Transaction};
-use serde_json::{Value, json};
+use serde_json::json;
 use wire::{BoxFuture, Context, Operation, Principal, Resource};
 
 use crate::error::{Kind, Result};
@@ -21,6 +21,22 @@ const CALL_BYTES_MAX: usize = 256 << 10;
 const ADMINISTRATOR_CALL_BYTES_MAX: usize = 16 << 20;
 /// A larger document is restored in several transactions.
 const FIELDS_PER_TRANSACTION: usize = 100;
+
+#[derive(serde::Deserialize)]
+enum Received {
+    ListKeys,
+    CreateKey(service::CreateKey),
+    DeleteKey(service::DeleteKey),
+    Shards(service::Shards),
+    ListConfigurations,
+    ReadRevision(service::ReadRevision),
+    StoreRevision(service::StoreRevision),
+    DeleteConfiguration(service::DeleteConfiguration),
+    ApplyRevision(service::ApplyRevision),
+    Restore(service::Restore),
+    RestoreDefault(service::RestoreDefault),
+    Reboot,
+}
 
 impl Store {
     pub fn call(self: Arc<Self>, cx: Context, call: Bytes) -> BoxFuture<'static, Bytes> {
@@ -35,7 +51,7 @@ impl Store {
             || call.len() <= ADMINISTRATOR_CALL_BYTES_MAX && user.may(Operation::Alter, Resource::CLUSTER);
         let result = match fits.then(|| serde_json::from_slice(&call).ok()).flatten() {
             None => Kind::Invalid.fail("the call is too large, or this release does not know it"),
-            Some(Call::CreateKey { .. } | Call::Restore { .. })
+            Some(Received::CreateKey(_) | Received::Restore(_))
                 if security::delivery_author(&cx, false, 0).is_by_token =>
             {
                 Kind::Denied.fail("a delegation token cannot create a key, because the key would outlast it")
@@ -45,62 +61,66 @@ impl Store {
                 Box::pin(serve(&user, call)).await
             }
         };
-        json!(result.map_err(Refusal::from)).to_string().into()
+        result.unwrap_or_else(|error| Refusal::from(error).encode())
     }
 }
 
-fn name_of(call: &Call) -> &'static str {
+fn name_of(call: &Received) -> &'static str {
     match call {
-        Call::ListKeys => "ListAccessKeys",
-        Call::CreateKey { .. } => "CreateAccessKey",
-        Call::DeleteKey { .. } => "DeleteAccessKey",
-        Call::Shards { .. } => "ListShards",
-        Call::ListConfigurations | Call::ReadRevision(_) => "DescribeConfiguration",
-        Call::StoreRevision { .. } => "UpdateConfiguration",
-        Call::DeleteConfiguration { .. } => "DeleteConfiguration",
-        Call::ApplyRevision { .. } => "UpdateClusterConfiguration",
-        Call::Restore { .. } | Call::RestoreDefault { .. } => "RestoreServiceState",
-        Call::Reboot => "RebootBroker",
+        Received::ListKeys => "ListAccessKeys",
+        Received::CreateKey(_) => "CreateAccessKey",
+        Received::DeleteKey(_) => "DeleteAccessKey",
+        Received::Shards(_) => "ListShards",
+        Received::ListConfigurations | Received::ReadRevision(_) => "DescribeConfiguration",
+        Received::StoreRevision(_) => "UpdateConfiguration",
+        Received::DeleteConfiguration(_) => "DeleteConfiguration",
+        Received::ApplyRevision(_) => "UpdateClusterConfiguration",
+        Received::Restore(_) | Received::RestoreDefault(_) => "RestoreServiceState",
+        Received::Reboot => "RebootBroker",
     }
 }
 
-async fn serve(user: &User, call: Call) -> Result<Value> {
-    if matches!(call, Call::ListKeys | Call::ListConfigurations | Call::ReadRevision(_)) {
+async fn serve(user: &User, call: Received) -> Result<Bytes> {
+    if matches!(call, Received::ListKeys | Received::ListConfigurations | Received::ReadRevision(_)) {
         // The user's last change may have passed another broker. Without a controller, the known state is the best one.
         let _ = user.store.catch_up().await;
     }
-    Ok(match call {
-        Call::ListKeys => json!(keys::list(user)?),
-        Call::CreateKey { user: owner, given } => json!(keys::create(user, &owner, given).await?),
-        Call::DeleteKey { id } => json!(keys::delete(user, &id).await?),
-        Call::Shards { topic, known_version } => json!(shards(user, &topic, known_version)?),
-        Call::ListConfigurations => json!(configurations::catalog(user)?),
-        Call::ReadRevision(id) => {
+    Ok(match &call {
+        Received::ListKeys => reply(&service::ListKeys, keys::list(user)?),
+        Received::CreateKey(call) => reply(call, keys::create(user, &call.user, call.given.clone()).await?),
+        Received::DeleteKey(call) => keys::delete(user, &call.id).await.map(|()| reply(call, ()))?,
+        Received::Shards(call) => reply(call, shards(user, &call.topic, call.known_version)?),
+        Received::ListConfigurations => reply(&service::ListConfigurations, configurations::catalog(user)?),
+        Received::ReadRevision(call) => {
             user.check_cluster(Operation::DescribeConfigs)?;
-            json!(configurations::file_of(&user.store.image(), &id)?)
+            reply(call, configurations::file_of(&user.store.image(), &call.0)?)
         }
-        Call::StoreRevision { name, description, file } => {
-            json!(configurations::store(user, &name, &description, &file, None).await?)
+        Received::StoreRevision(call) => {
+            reply(call, configurations::store(user, &call.name, &call.description, &call.file, None).await?)
         }
-        Call::DeleteConfiguration { name } => json!(configurations::delete(user, &name).await?),
-        Call::ApplyRevision { revision, token } => {
-            let consent = token.as_deref().map(configurations::Consent::Plan);
-            json!(configurations::apply(user, revision.as_ref(), consent, &user.store.new_uuid()).await?)
+        Received::DeleteConfiguration(call) => {
+            configurations::delete(user, &call.name).await.map(|()| reply(call, ()))?
         }
-        Call::Restore { kind, name, fields } => json!(restore(user, kind, &name, &fields).await?),
-        Call::RestoreDefault { name, value } => {
+        Received::ApplyRevision(call) => {
+            let consent = call.token.as_deref().map(configurations::Consent::Plan);
+            let id = user.store.new_uuid();
+            reply(call, configurations::apply(user, call.revision.as_ref(), consent, &id).await?)
+        }
+        Received::Restore(call) => reply(call, restore(user, call.kind, &call.name, &call.fields).await?),
+        Received::RestoreDefault(call @ service::RestoreDefault { name, value }) => {
             user.check_cluster(Operation::AlterConfigs)?;
             if !RUN_TIME_SETTINGS.contains(&name.as_str()) {
                 return Kind::Invalid.fail("use IncrementalAlterConfigs for this setting");
             }
-            let transaction = Transaction { defaults: [set(&name, &value)].into(), ..Transaction::default() };
-            json!(user.update(json!({name: value}), &mut |_| Ok(transaction.clone())).await?)
+            let transaction = Transaction { defaults: [set(name, value)].into(), ..Transaction::default() };
+            user.update(json!({name: value}), &mut |_| Ok(transaction.clone())).await?;
+            reply(call, ())
         }
-        Call::Reboot => {
+        Received::Reboot => {
             user.check_cluster(Operation::Alter)?;
             user.audit(json!({"broker": user.store.node_id}));
             user.store.broker.reboot();
-            Value::Null
+            reply(&service::Reboot, ())
         }
     })
 }

@@ -1,21 +1,18 @@
-//! What users ask the dispatcher of deliveries, and its replies. They travel as JSON in DescribeCluster.
-//!
-//! Releases exchange these messages, so a field is never renamed, and a new one has a default.
+//! What users ask the dispatcher of deliveries, and its replies.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+
+use crate::Call;
 
 /// New values by name. None deletes a setting.
 pub type Changes = BTreeMap<String, Option<String>>;
 
-/// The reply is a `Result` with a `Refusal` as its error. Not `Debug`, because it contains secrets.
-#[derive(Serialize, Deserialize)]
-pub enum Call {
-    /// Returns a list of `Description`.
-    Describe { name: Option<String> },
-    /// Returns a `Trial`.
-    Try { name: String, changes: Changes, rows: usize },
+crate::calls! {
+    pub Describe { name: Option<String> } -> Result<Vec<Description>, Refusal>;
+    pub Try { name: String, changes: Changes, rows: usize } -> Result<Trial, Refusal>;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +21,17 @@ pub enum Refusal {
     Unavailable(String),
     Forbidden(String),
     Invalid(String),
+}
+
+impl Refusal {
+    pub fn encode(self) -> Bytes {
+        serde_json::json!(Err::<(), _>(self)).to_string().into()
+    }
+}
+
+/// Encodes the dispatcher's reply to a call.
+pub fn reply<C: Call<Refusal = Refusal>>(_: &C, reply: C::Reply) -> Bytes {
+    serde_json::to_vec(&Ok::<_, Refusal>(reply)).expect("a reply has only JSON's types").into()
 }
 
 /// From the best to the worst. A delivery has the worst state of its tasks.

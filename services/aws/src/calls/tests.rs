@@ -1,7 +1,8 @@
 //! The JSON of release 0.2.0. Commands and brokers of different releases exchange it, so these texts never change.
 
-use admin::ErrorKind;
 use admin::configurations::RevisionId;
+use admin::service::*;
+use admin::{Call, ErrorKind};
 use protocol::messages::DescribeClusterResponse;
 
 use super::*;
@@ -10,26 +11,21 @@ fn response(reply: &str) -> DescribeClusterResponse {
     DescribeClusterResponse { service_reply: reply.to_owned().into(), ..Default::default() }
 }
 
-fn pin<R: serde::Serialize + serde::de::DeserializeOwned>(call: Call, json: &str, reply: &str) {
-    assert_eq!(call.request().service_call, json);
-    assert!(serde_json::from_str::<Call>(json).is_ok(), "{json}");
-    let read: R = admin::service::reply_in(&response(reply)).unwrap();
-    assert_eq!(json!(Ok::<_, Refusal>(read)).to_string(), reply);
+fn pin(call: impl Call<Refusal = Refusal>, json: &str, result: &str) {
+    assert_eq!(request(&call).service_call, json);
+    assert!(serde_json::from_str::<Received>(json).is_ok(), "{json}");
+    assert_eq!(reply(&call, reply_in(&call, &response(result)).unwrap()), result);
 }
 
 #[test]
 fn calls_about_keys_keep_their_json() {
-    pin::<Vec<admin::access_keys::AccessKey>>(
-        Call::ListKeys,
-        r#""ListKeys""#,
-        r#"{"Ok":[{"created_ms":1,"id":"K","user":"u"}]}"#,
-    );
-    pin::<(String, String)>(
-        Call::CreateKey { user: "u".into(), given: Some(("K".into(), "s".into())) },
+    pin(ListKeys, r#""ListKeys""#, r#"{"Ok":[{"created_ms":1,"id":"K","user":"u"}]}"#);
+    pin(
+        CreateKey { user: "u".into(), given: Some(("K".into(), "s".into())) },
         r#"{"CreateKey":{"user":"u","given":["K","s"]}}"#,
         r#"{"Ok":["K","s"]}"#,
     );
-    pin::<()>(Call::DeleteKey { id: "K".into() }, r#"{"DeleteKey":{"id":"K"}}"#, r#"{"Ok":null}"#);
+    pin(DeleteKey { id: "K".into() }, r#"{"DeleteKey":{"id":"K"}}"#, r#"{"Ok":null}"#);
 }
 
 #[test]
@@ -39,19 +35,15 @@ fn calls_about_configurations_keep_their_json() {
         r#"{"Ok":{"history":[{"after":{"name":"c","number":2},"before":null,"changes":[],"time_ms":3,"user":"u"}],"#,
         r#""revisions":[{"created_ms":1,"description":"d","id":{"name":"c","number":2},"user":"u"}]}}"#
     );
-    pin::<admin::configurations::Catalog>(Call::ListConfigurations, r#""ListConfigurations""#, catalog);
-    pin::<Vec<u8>>(
-        Call::ReadRevision(id.clone()),
-        r#"{"ReadRevision":{"name":"c","number":2}}"#,
-        r#"{"Ok":[97]}"#,
-    );
-    pin::<(i64, Vec<String>)>(
-        Call::StoreRevision { name: "c".into(), description: "d".into(), file: vec![97] },
+    pin(ListConfigurations, r#""ListConfigurations""#, catalog);
+    pin(ReadRevision(id.clone()), r#"{"ReadRevision":{"name":"c","number":2}}"#, r#"{"Ok":[97]}"#);
+    pin(
+        StoreRevision { name: "c".into(), description: "d".into(), file: vec![97] },
         r#"{"StoreRevision":{"name":"c","description":"d","file":[97]}}"#,
         r#"{"Ok":[2,["n"]]}"#,
     );
-    pin::<()>(
-        Call::DeleteConfiguration { name: "c".into() },
+    pin(
+        DeleteConfiguration { name: "c".into() },
         r#"{"DeleteConfiguration":{"name":"c"}}"#,
         r#"{"Ok":null}"#,
     );
@@ -59,8 +51,8 @@ fn calls_about_configurations_keep_their_json() {
         r#"{"Ok":{"changes":[{"after":"1","before":null,"name":"a"}],"notes":["n"],"token":"x","#,
         r#""topic_count":1,"topics":{"t":{"a":"1"}}}}"#
     );
-    pin::<admin::configurations::Plan>(
-        Call::ApplyRevision { revision: Some(id), token: None },
+    pin(
+        ApplyRevision { revision: Some(id), token: None },
         r#"{"ApplyRevision":{"revision":{"name":"c","number":2},"token":null}}"#,
         plan,
     );
@@ -68,8 +60,8 @@ fn calls_about_configurations_keep_their_json() {
 
 #[test]
 fn calls_about_shards_restores_and_reboots_keep_their_json() {
-    pin::<StoredShards>(
-        Call::Shards { topic: "t".into(), known_version: 1 },
+    pin(
+        Shards { topic: "t".into(), known_version: 1 },
         r#"{"Shards":{"topic":"t","known_version":1}}"#,
         r#"{"Ok":{"fields":{"a":"1"},"partitions":3,"version":2}}"#,
     );
@@ -78,18 +70,18 @@ fn calls_about_shards_restores_and_reboots_keep_their_json() {
         (DocumentKind::Stream, "Stream"),
         (DocumentKind::Other, "Other"),
     ] {
-        pin::<bool>(
-            Call::Restore { kind, name: "n".into(), fields: [("a".into(), "1".into())].into() },
+        pin(
+            Restore { kind, name: "n".into(), fields: [("a".into(), "1".into())].into() },
             &r#"{"Restore":{"kind":"KIND","name":"n","fields":{"a":"1"}}}"#.replace("KIND", name),
             r#"{"Ok":true}"#,
         );
     }
-    pin::<()>(
-        Call::RestoreDefault { name: "a".into(), value: "1".into() },
+    pin(
+        RestoreDefault { name: "a".into(), value: "1".into() },
         r#"{"RestoreDefault":{"name":"a","value":"1"}}"#,
         r#"{"Ok":null}"#,
     );
-    pin::<()>(Call::Reboot, r#""Reboot""#, r#"{"Ok":null}"#);
+    pin(Reboot, r#""Reboot""#, r#"{"Ok":null}"#);
 }
 
 #[test]
@@ -100,8 +92,8 @@ fn refusals_keep_their_json() {
         (Kind::NotFound, r#"{"Err":{"NotFound":"why"}}"#, ErrorKind::NotFound),
         (Kind::Invalid, r#"{"Err":{"Invalid":"why"}}"#, ErrorKind::Invalid),
     ] {
-        assert_eq!(json!(Err::<(), Refusal>(sent.error("why").into())).to_string(), json);
-        let error = admin::service::reply_in::<()>(&response(json)).unwrap_err();
+        assert_eq!(Refusal::from(sent.error("why")).encode(), json);
+        let error = reply_in(&Reboot, &response(json)).unwrap_err();
         assert_eq!((error.kind(), error.to_string().as_str()), (received, "why"));
     }
 }

@@ -3,7 +3,7 @@
 
 use admin::cluster_state::{self, ClusterState, PartitionState};
 use admin::restarts;
-use admin::service::{Call, reply_in};
+use admin::service::{self, Reboot, reply_in};
 use futures_util::future::join_all;
 use metadata::Image;
 use metadata::config_layers::TopicConfigs;
@@ -303,7 +303,7 @@ pub(super) async fn reboot(request: &Request) -> Result<Value> {
     let work = Work::Reboot { broker: broker.id, epoch: broker.epoch };
     let id = start(request, &OperationLog::read(&image).version(), work, Fields::new()).await?;
     if let Err(error) =
-        client.call_broker(broker.id, &Call::Reboot.request()).await.and_then(|it| reply_in::<()>(&it))
+        client.call_broker(broker.id, &service::request(&Reboot)).await.and_then(|it| reply_in(&Reboot, &it))
     {
         store_end(request, &id, Some(&error.to_string())).await?;
     }

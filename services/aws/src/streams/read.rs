@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use admin::service::{Call, reply_in};
-use admin::streams::{Shard, StoredShards};
+use admin::service::{self, Shards, reply_in};
+use admin::streams::Shard;
 use client::consumer::data_batches;
 use metadata::documents::DocumentKind;
 use protocol::batch::{BatchError, Record};
@@ -271,15 +271,12 @@ impl Streams {
     }
 
     async fn catch_up_with(&self, user: &User, stream: &Stream, leader: i32) -> Result<()> {
-        let (lease, call) = (
-            self.leaders.lease(user, leader)?,
-            Call::Shards { topic: stream.name().to_owned(), known_version: i64::MAX },
-        );
-        let response = lease.node.call(&call.request()).await?;
+        let lease = self.leaders.lease(user, leader)?;
+        let call = Shards { topic: stream.name().to_owned(), known_version: i64::MAX };
+        let response = lease.node.call(&service::request(&call)).await?;
         self.leaders.release(lease);
         // An earlier release has no shard maps.
-        let version =
-            if response.service_reply.is_empty() { 0 } else { reply_in::<StoredShards>(&response)?.version };
+        let version = if response.service_reply.is_empty() { 0 } else { reply_in(&call, &response)?.version };
         let is_as_new =
             |image: &metadata::Image| DocumentKind::Stream.version(&image.configs, stream.name()) >= version;
         match version <= stream.map.version || self.store.wait_for(METADATA_WAIT, &is_as_new).await.is_some()

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use admin::deliveries::{Call, Changes, Description, Refusal, TRIAL_ROWS_MAX, TRIAL_TIME_MAX, Trial};
+use admin::deliveries::{Description, Refusal, TRIAL_ROWS_MAX, TRIAL_TIME_MAX, Trial, Try, reply};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use host::Host;
@@ -14,12 +14,11 @@ use hyper::{Request, Response};
 use metadata::Image;
 use metadata::deliveries::{self, Delivery, OWNER, group_of};
 use protocol::Str;
-use serde::Serialize;
 use tokio::sync::{oneshot, watch};
 use wire::{Context, Operation, Principal, Resource};
 
 use super::board::{Board, Facts, NO_WORKER};
-use super::messages::{Job, Orders, Poll, Role, Stored, TrialOrder, WorkerCall};
+use super::messages::{Job, Orders, Poll, Received, Role, Stored, TrialOrder};
 use super::{metrics, permissions};
 
 /// A poll returns after this time if nothing has changed, so that the worker reports again.
@@ -53,17 +52,13 @@ pub struct DispatcherContext {
 struct OpenTrial {
     /// None after a worker has taken it.
     order: Option<TrialOrder>,
-    result: oneshot::Sender<Result<Trial, String>>,
+    result: oneshot::Sender<Result<Trial, Refusal>>,
 }
 
 pub struct Dispatcher {
     context: DispatcherContext,
     board: Mutex<Board>,
     trials: watch::Sender<BTreeMap<u64, OpenTrial>>,
-}
-
-fn encode<T: Serialize>(result: Result<T, Refusal>) -> Bytes {
-    serde_json::to_vec(&result).expect("a reply has only JSON's types").into()
 }
 
 fn has_untaken(trials: &BTreeMap<u64, OpenTrial>) -> bool {
@@ -119,36 +114,35 @@ impl Dispatcher {
 
     /// `is_inter_broker` describes the listener of the call.
     pub async fn call(&self, cx: &Context, is_inter_broker: bool, call: &[u8]) -> Bytes {
+        self.serve(cx, is_inter_broker, call).await.unwrap_or_else(Refusal::encode)
+    }
+
+    async fn serve(&self, cx: &Context, is_inter_broker: bool, call: &[u8]) -> Result<Bytes, Refusal> {
         if call.len() > USER_CALL_BYTES_MAX && check_worker(cx, is_inter_broker).is_err() {
-            return encode::<()>(Err(Refusal::Invalid(format!(
-                "a call has at most {USER_CALL_BYTES_MAX} bytes"
-            ))));
+            return Err(Refusal::Invalid(format!("a call has at most {USER_CALL_BYTES_MAX} bytes")));
         }
-        match serde_json::from_slice(call) {
-            Ok(Call::Describe { name }) => return encode(self.describe(cx, name.as_deref())),
-            Ok(Call::Try { name, changes, rows }) => {
-                return encode(self.try_out(cx, &name, changes, rows).await);
+        // The parser's error could repeat a secret.
+        let unknown = |_| Refusal::Invalid("this broker does not know the call".to_owned());
+        Ok(match &serde_json::from_slice(call).map_err(unknown)? {
+            Received::Describe(call) => reply(call, self.describe(cx, call.name.as_deref())?),
+            Received::Try(call) => reply(call, self.try_out(cx, call).await?),
+            Received::Poll(call) => {
+                check_worker(cx, is_inter_broker)?;
+                reply(call, self.poll(call.clone()).await?)
             }
-            Err(_) => {}
-        }
-        match serde_json::from_slice(call) {
-            Ok(WorkerCall::Poll(poll)) => match check_worker(cx, is_inter_broker) {
-                Ok(()) => encode(self.poll(poll).await),
-                refused => encode(refused),
-            },
-            Ok(WorkerCall::Tried { id, result }) => encode(check_worker(cx, is_inter_broker).map(|()| {
-                if let Some(trial) = self.remove_trial(id) {
-                    let _ = trial.result.send(result);
+            Received::Tried(call) => {
+                check_worker(cx, is_inter_broker)?;
+                if let Some(trial) = self.remove_trial(call.id) {
+                    let _ = trial.result.send(call.result.clone().map_err(|it| Refusal::Invalid(it.0)));
                 }
-            })),
-            Ok(WorkerCall::Check(needs)) => {
-                let exists = |name: &str| (self.context.image)().topics.by_name(name).is_some();
-                encode(Ok(permissions::missing(&needs, exists, |operation, it| cx.allowed(operation, it))))
+                reply(call, ())
             }
-            Ok(WorkerCall::Registry { path }) => encode(self.read_registry(cx, &path).await),
-            // The parser's error could repeat a secret.
-            Err(_) => encode::<()>(Err(Refusal::Invalid("this broker does not know the call".to_owned()))),
-        }
+            Received::Check(call) => {
+                let exists = |name: &str| (self.context.image)().topics.by_name(name).is_some();
+                reply(call, permissions::missing(&call.0, exists, |operation, it| cx.allowed(operation, it)))
+            }
+            Received::Registry(call) => reply(call, self.read_registry(cx, &call.path).await?),
+        })
     }
 
     /// Fails unless this dispatcher is active.
@@ -190,30 +184,26 @@ impl Dispatcher {
         Ok(wanted.into_iter().map(|it| board.describe(it, clock.now(), clock.wall_ms())).collect())
     }
 
-    async fn try_out(
-        &self,
-        cx: &Context,
-        name: &str,
-        changes: Changes,
-        rows: usize,
-    ) -> Result<Trial, Refusal> {
+    async fn try_out(&self, cx: &Context, Try { name, changes, rows }: &Try) -> Result<Trial, Refusal> {
         check(cx, Operation::AlterConfigs, name)?;
         let (facts, host) = (self.facts()?, &self.context.host);
         let present = facts.deliveries.get(name).map(|it| Arc::clone(&it.values)).unwrap_or_default();
         let author = security::delivery_author(cx, changes.contains_key(OWNER), host.clock().wall_ms());
-        let changes =
-            changes.into_iter().map(|(name, value)| (Str::from(name), value.map(Str::from))).collect();
+        let changes = changes
+            .iter()
+            .map(|(name, value)| (name.as_str().into(), value.as_deref().map(Str::from)))
+            .collect();
         let values =
             deliveries::decide_change(name, &present, &changes, &author).map_err(Refusal::Invalid)?;
         let stored = Stored::new(name, &values);
         // The owner may be another user, whose permissions must not show records to this one.
-        if rows > 0 && !cx.allowed(Operation::Read, Resource::topic(stored.value(deliveries::TOPIC))) {
+        if *rows > 0 && !cx.allowed(Operation::Read, Resource::topic(stored.value(deliveries::TOPIC))) {
             let topic = stored.value(deliveries::TOPIC);
             return Err(Refusal::Forbidden(format!("{} lacks Read on the topic {topic}", cx.principal)));
         }
         let (id, (result, received)) = (host.entropy().u128() as u64, oneshot::channel());
         let trial =
-            OpenTrial { order: Some(TrialOrder { id, stored, rows: rows.min(TRIAL_ROWS_MAX) }), result };
+            OpenTrial { order: Some(TrialOrder { id, stored, rows: TRIAL_ROWS_MAX.min(*rows) }), result };
         let is_added = self.trials.send_if_modified(|trials| {
             // A trial whose caller has gone is not removed otherwise.
             trials.retain(|_, trial| !trial.result.is_closed());
@@ -224,23 +214,24 @@ impl Dispatcher {
         }
         let result = self.await_trial(id, received).await;
         self.remove_trial(id);
-        result.map_err(Refusal::Invalid)
+        result
     }
 
     async fn await_trial(
         &self,
         id: u64,
-        mut received: oneshot::Receiver<Result<Trial, String>>,
-    ) -> Result<Trial, String> {
+        mut received: oneshot::Receiver<Result<Trial, Refusal>>,
+    ) -> Result<Trial, Refusal> {
         let clock = self.context.host.clock();
         let mut result = clock.timeout(TRIAL_WAIT, &mut received).await;
         if result.is_err() {
             if self.trials.borrow().get(&id).is_some_and(|trial| trial.order.is_some()) {
-                return Err(NO_WORKER.to_owned());
+                return Err(Refusal::Invalid(NO_WORKER.to_owned()));
             }
             result = clock.timeout(TRIAL_TIME_MAX + TRIAL_WAIT, received).await;
         }
-        result.ok().and_then(Result::ok).ok_or("the worker has not finished the test; try again")?
+        let unfinished = || Refusal::Invalid("the worker has not finished the test; try again".to_owned());
+        result.ok().and_then(Result::ok).ok_or_else(unfinished)?
     }
 
     fn remove_trial(&self, id: u64) -> Option<OpenTrial> {

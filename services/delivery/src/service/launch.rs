@@ -14,7 +14,7 @@ use metadata::deliveries::{OWNER, OWNER_ADDRESS, PENDING, RESEND, RESET, RESTORE
 use wire::Principal;
 
 use super::grant::Grant;
-use super::messages::{Needs, Stored, WorkerCall};
+use super::messages::{Check, Needs, Stored};
 use super::schema_sources;
 use crate::allowed::AllowedDestinations;
 use crate::decoding::SchemaSource;
@@ -200,8 +200,7 @@ impl Access {
     }
 
     pub(super) async fn check_permissions(&self) -> Result<(), TaskError> {
-        let call = WorkerCall::Check(self.needs.clone());
-        let missing: Vec<String> = admin::deliveries::call(&self.owner, &call).await?;
+        let missing = admin::deliveries::call(&self.owner, &Check(self.needs.clone())).await?;
         match missing.is_empty() {
             true => Ok(()),
             false => {

@@ -1,29 +1,53 @@
-//! What workers ask the dispatcher, and its replies. They travel as JSON, like the calls of users.
+//! What workers ask the dispatcher, and its replies. They follow the rules of [`admin::Call`].
 //!
-//! Releases exchange these messages, so a field is never renamed, and a new one has a default. Those with settings are
-//! not `Debug`, because they contain secrets.
+//! Messages with settings are not `Debug`, because they contain secrets.
 
 use std::collections::BTreeMap;
 
 use admin::deliveries::operations::transformed_topic;
-use admin::deliveries::{Counts, Gap, State, Trial};
+use admin::deliveries::{Counts, Describe, Gap, Refusal, State, Trial, Try};
 use metadata::configs::Values;
 use metadata::deliveries::{Delivery, PENDING, RESEND, RESET, VERSION};
 use serde::{Deserialize, Serialize};
 
 use crate::task::topics;
 
-#[derive(Serialize, Deserialize)]
-pub(super) enum WorkerCall {
-    /// Returns `Orders`. It needs ClusterAction.
-    Poll(Poll),
+admin::calls! {
+    /// It needs ClusterAction.
+    #[derive(Clone, Debug, Default)]
+    #[serde(default)]
+    pub(super) Poll {
+        /// Differs for each start of a process.
+        worker_id: u64,
+        name: String,
+        broker_id: Option<i32>,
+        memory_bytes: u64,
+        /// It takes no more jobs, and reports those that have not yet ended.
+        is_leaving: bool,
+        reports: Vec<(Job, Report)>,
+    } -> Result<Orders, Refusal>;
     /// Ends a trial. It needs ClusterAction.
-    Tried { id: u64, result: Result<Trial, String> },
+    pub(super) Tried { id: u64, result: Result<Trial, TrialFailure> } -> Result<(), Refusal>;
     /// Returns the permissions that the caller lacks.
-    Check(Needs),
+    pub(super) Check(Needs) -> Result<Vec<String>, Refusal>;
     /// Reads from the built-in schema registry as the caller. Returns the HTTP status and the body.
-    Registry { path: String },
+    pub(super) Registry { path: String } -> Result<(u16, String), Refusal>;
 }
+
+/// All calls that the dispatcher serves.
+#[derive(Deserialize)]
+pub(super) enum Received {
+    Describe(Describe),
+    Try(Try),
+    Poll(Poll),
+    Tried(Tried),
+    Check(Check),
+    Registry(Registry),
+}
+
+/// The text of a worker's error, which the dispatcher passes to the user.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct TrialFailure(pub(super) String);
 
 /// A part of a delivery that one worker runs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -83,19 +107,6 @@ impl Stored {
     pub(super) fn version(&self) -> u64 {
         self.value(VERSION).parse().unwrap_or(0)
     }
-}
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct Poll {
-    /// Differs for each start of a process.
-    pub(super) worker_id: u64,
-    pub(super) name: String,
-    pub(super) broker_id: Option<i32>,
-    pub(super) memory_bytes: u64,
-    /// It takes no more jobs, and reports those that have not yet ended.
-    pub(super) is_leaving: bool,
-    pub(super) reports: Vec<(Job, Report)>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

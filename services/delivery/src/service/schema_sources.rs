@@ -7,7 +7,7 @@ use admin::{Client, ErrorKind};
 use bytes::Bytes;
 use hyper::{Response, StatusCode};
 
-use super::messages::WorkerCall;
+use super::messages::Registry;
 use crate::allowed::AllowedDestinations;
 use crate::decoding::SchemaSource;
 use crate::options::Options;
@@ -32,7 +32,7 @@ pub(super) fn open(
 
 fn built_in(owner: Client) -> RegistryClient {
     RegistryClient::local(move |request| {
-        let (owner, call) = (owner.clone(), WorkerCall::Registry { path: request.uri().to_string() });
+        let (owner, call) = (owner.clone(), Registry { path: request.uri().to_string() });
         async move {
             let (status, body) =
                 admin::deliveries::call(&owner, &call).await.map(hidden_as_unknown).unwrap_or_else(|error| {

@@ -13,7 +13,7 @@ use host::Instant;
 
 use super::job::{Assignment, RunningJob};
 use super::launch::{Equipment, Launch};
-use super::messages::{Job, Orders, Poll, TrialOrder, WorkerCall};
+use super::messages::{Job, Orders, Poll, TrialFailure, TrialOrder, Tried};
 
 /// Without a dispatcher, the jobs run this long. They may have been paused or deleted meanwhile.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(60);
@@ -114,7 +114,7 @@ impl Worker {
             is_leaving,
             reports: self.jobs.iter().map(|(job, running)| (job.clone(), running.report())).collect(),
         };
-        call(client, &WorkerCall::Poll(poll)).await
+        call(client, &poll).await
     }
 
     fn remove_ended(&mut self) {
@@ -177,7 +177,7 @@ impl Worker {
             let result =
                 trial.await.unwrap_or(Err("an internal error occurred; see the worker's log".to_owned()));
             // The dispatcher reports a missing result to the user.
-            let _ = call::<()>(&client, &WorkerCall::Tried { id, result }).await;
+            let _ = call(&client, &Tried { id, result: result.map_err(TrialFailure) }).await;
         });
     }
 }

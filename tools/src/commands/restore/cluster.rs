@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin::Remarks;
 use admin::client::Client;
 use admin::configs::{self, Entity, EntityKind};
-use admin::service::Call;
+use admin::service::{self, RestoreDefault};
 use admin::wait_limit::WaitLimit;
 use metadata::documents::RUN_TIME_SETTINGS;
 use protocol::calendar::in_utc;
@@ -350,8 +350,8 @@ async fn add_settings(
     for (name, value) in settings.iter().filter(|(name, _)| is_restored(name)) {
         match present.iter().find(|config| config.name == *name.as_str()) {
             None if RUN_TIME_SETTINGS.contains(&name.as_str()) => {
-                let call = Call::RestoreDefault { name: name.clone(), value: value.clone() };
-                call.send(client)
+                let call = RestoreDefault { name: name.clone(), value: value.clone() };
+                service::send(client, &call)
                     .await
                     .unwrap_or_else(|why| remarks.failure(format!("{name} was not restored: {why}")));
             }

@@ -1,6 +1,6 @@
 //! Restores the state of services: access keys, the shards of streams, and configurations. Existing ones are kept.
 
-use admin::service::Call;
+use admin::service::{self, Restore};
 use admin::streams::{ShardMap, is_of_map, values_of};
 use admin::{AdminError, Client, Remarks};
 use metadata::documents::DocumentKind;
@@ -62,7 +62,7 @@ pub(super) async fn restore(
     }
     for (kind, name, fields) in all {
         let sent =
-            async { Call::Restore { kind, name: name.clone(), fields: fields? }.send::<bool>(client).await };
+            async { service::send(client, &Restore { kind, name: name.clone(), fields: fields? }).await };
         match sent.await {
             Ok(true) => {}
             Ok(false) => remarks

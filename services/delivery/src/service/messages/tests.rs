@@ -1,6 +1,6 @@
 //! The JSON of release 0.2.0. Commands, workers and brokers of different releases exchange it, so these texts never change.
 
-use admin::deliveries::{Call, Description, Refusal};
+use admin::Call;
 use serde::de::DeserializeOwned;
 
 use super::*;
@@ -16,10 +16,12 @@ const TRIAL: &str = concat!(
 );
 
 /// Both texts must be the same after they are read and written again.
-fn pin<C: Serialize + DeserializeOwned, R: Serialize + DeserializeOwned>(json: &str, reply: &str) {
-    assert_eq!(serde_json::to_string(&serde_json::from_str::<C>(json).unwrap()).unwrap(), json);
-    let result: Result<R, Refusal> = serde_json::from_str(reply).unwrap();
-    assert_eq!(serde_json::to_string(&result).unwrap(), reply);
+fn pin<C: Call<Refusal = Refusal> + DeserializeOwned>(json: &str, reply: &str) {
+    assert!(serde_json::from_str::<Received>(json).is_ok(), "{json}");
+    let call = &serde_json::from_str::<BTreeMap<String, C>>(json).unwrap()[C::NAME];
+    assert_eq!(call.encode(), json);
+    let result: Result<C::Reply, Refusal> = serde_json::from_str(reply).unwrap();
+    assert_eq!(result.map_or_else(Refusal::encode, |it| admin::deliveries::reply(call, it)), reply);
 }
 
 #[test]
@@ -33,12 +35,9 @@ fn calls_of_users_keep_their_json() {
             COUNTS,
             r#","tasks":[{"name":"0","worker":"broker 1","state":"STATE","error":null}]}]}"#,
         ];
-        pin::<Call, Vec<Description>>(
-            r#"{"Describe":{"name":"d"}}"#,
-            &reply.concat().replace("STATE", state),
-        );
+        pin::<Describe>(r#"{"Describe":{"name":"d"}}"#, &reply.concat().replace("STATE", state));
     }
-    pin::<Call, Trial>(r#"{"Try":{"name":"d","changes":{"a":"1","b":null},"rows":4}}"#, TRIAL);
+    pin::<Try>(r#"{"Try":{"name":"d","changes":{"a":"1","b":null},"rows":4}}"#, TRIAL);
 }
 
 #[test]
@@ -55,28 +54,25 @@ fn a_poll_keeps_its_json() {
         r#""deliveries":[[{"name":"d","settings":{"a":"1"}},[{"Task":0},"Reset","Resend"]]],"#,
         r#""trials":[{"id":1,"stored":{"name":"e","settings":{}},"rows":2}]}}"#
     );
-    pin::<WorkerCall, Orders>(&poll.concat(), orders);
+    pin::<Poll>(&poll.concat(), orders);
 }
 
 #[test]
 fn the_other_calls_of_workers_keep_their_json() {
     for result in [TRIAL, r#"{"Err":"why"}"#] {
-        pin::<WorkerCall, ()>(&[r#"{"Tried":{"id":1,"result":"#, result, "}}"].concat(), r#"{"Ok":null}"#);
+        pin::<Tried>(&[r#"{"Tried":{"id":1,"result":"#, result, "}}"].concat(), r#"{"Ok":null}"#);
     }
     let check = concat!(
         r#"{"Check":{"name":"d","topic":"t","dead_letter_topic":"l","has_transform":true,"tasks":2,"#,
         r#""pending":"reset"}}"#
     );
-    pin::<WorkerCall, Vec<String>>(check, r#"{"Ok":["Read"]}"#);
-    pin::<WorkerCall, (u16, String)>(r#"{"Registry":{"path":"/a"}}"#, r#"{"Ok":[200,"{}"]}"#);
+    pin::<Check>(check, r#"{"Ok":["Read"]}"#);
+    pin::<Registry>(r#"{"Registry":{"path":"/a"}}"#, r#"{"Ok":[200,"{}"]}"#);
 }
 
 #[test]
 fn refusals_keep_their_json() {
     for kind in ["Unavailable", "Forbidden", "Invalid"] {
-        pin::<Call, Vec<Description>>(
-            r#"{"Describe":{"name":null}}"#,
-            &r#"{"Err":{"KIND":"why"}}"#.replace("KIND", kind),
-        );
+        pin::<Describe>(r#"{"Describe":{"name":null}}"#, &r#"{"Err":{"KIND":"why"}}"#.replace("KIND", kind));
     }
 }
