@@ -8,8 +8,8 @@ use bytes::Bytes;
 use cloud::AwsIdentity;
 use host::Host;
 use hyper::{Request, Uri};
+use sigv4::{AwsCredentials, Scope};
 use wire::client::{AwsCredentialSource, FoundCredentials, IamOptions, ServiceTrust, key_in_options};
-use wire::sigv4::{self, AwsCredentials, Scope};
 
 use crate::external;
 

@@ -37,7 +37,7 @@ pub use protocol::access::{Operation, Principal, Resource, ResourceType};
 pub use protocol::config::SecurityProtocol;
 pub use request_time::RequestTimeQuotas;
 pub use security::{
-    CertificateEnd, SecurityError, new_salt, read_small_file, salted_password, scram_credential, sigv4,
+    CertificateEnd, SecurityError, new_salt, read_small_file, salted_password, scram_credential,
     unsupported_setting,
 };
 #[cfg(fuzzing)]

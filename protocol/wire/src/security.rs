@@ -1,11 +1,11 @@
 //! Security code that client and server share: settings, key stores, login modules and SCRAM computations.
 
 pub(crate) mod certificate_end;
+pub(crate) mod iam;
 pub(crate) mod jaas;
 pub(crate) mod pem;
 pub(crate) mod scram;
 pub(crate) mod settings;
-pub mod sigv4;
 pub(crate) mod stores;
 pub(crate) mod trust;
 pub(crate) mod unsupported;

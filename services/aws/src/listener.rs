@@ -18,7 +18,7 @@ use prometheus::{IntCounterVec, IntGauge, Opts};
 use security::console::{Authenticator, User as Visitor};
 use serde_json::json;
 use web::{Budget, Listener, ListenerOptions, Peer, Tls};
-use wire::{LiveSecurity, Principal, sigv4};
+use wire::{LiveSecurity, Principal};
 
 use self::encoding::{Arguments, Encoding};
 use self::signature::Signature;

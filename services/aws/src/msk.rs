@@ -25,7 +25,7 @@ fn cluster_path(request: &Request) -> String {
     format!(
         "{}/{}-1",
         store.server.string("weir.aws.cluster.name"),
-        store::uuid(&wire::sigv4::sha256(store.cluster_id.as_bytes()))
+        store::uuid(&sigv4::sha256(store.cluster_id.as_bytes()))
     )
 }
 

@@ -2,7 +2,7 @@
 
 use object_store::aws::{AmazonS3Builder, AwsCredentialProvider};
 use protocol::text_file;
-use wire::sigv4::AwsCredentials;
+use sigv4::AwsCredentials;
 
 use crate::client::{AWS_CREDENTIALS, RETRY, configured, options};
 use crate::credentials::Lasting;

@@ -84,7 +84,7 @@ impl Login {
             Login::Plain { .. } => "PLAIN",
             Login::Scram { mechanism, .. } => mechanism.name(),
             Login::OAuthBearer(_) => "OAUTHBEARER",
-            Login::Iam(_) => crate::sigv4::IAM_MECHANISM,
+            Login::Iam(_) => crate::security::iam::IAM_MECHANISM,
         }
     }
 }

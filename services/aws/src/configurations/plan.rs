@@ -61,7 +61,7 @@ pub(super) fn decide(
     };
     let mut plan =
         Plan { changes: defaults.keys().map(change).collect(), notes: checked.notes, ..Plan::default() };
-    plan.token = wire::sigv4::sha256(format!("{:?}", plan.changes).as_bytes());
+    plan.token = sigv4::sha256(format!("{:?}", plan.changes).as_bytes());
     add_topics(&mut plan, server, [image, &after]);
     Ok(Decision { plan, defaults, owned })
 }

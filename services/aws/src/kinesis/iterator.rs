@@ -15,7 +15,7 @@ const CHECKSUM_BYTES: usize = 8;
 
 fn checksum(request: &Request, field: &str, content: &str) -> String {
     let text = [request.user.store.cluster_id.as_str(), field, content].concat();
-    wire::sigv4::sha256(text.as_bytes())[..CHECKSUM_BYTES].to_owned()
+    sigv4::sha256(text.as_bytes())[..CHECKSUM_BYTES].to_owned()
 }
 
 /// `field` is the argument in which the token comes back. No two tokens are the same.

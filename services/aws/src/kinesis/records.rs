@@ -112,7 +112,7 @@ pub(super) async fn seek(
     let start = match (kind, number.given()) {
         ("TRIM_HORIZON", None) => Start::Offset(0),
         ("LATEST", None) => Start::Latest,
-        ("AT_TIMESTAMP", None) if time.time_ms()? > request.now_ms() + wire::sigv4::SKEW_MS => {
+        ("AT_TIMESTAMP", None) if time.time_ms()? > request.now_ms() + sigv4::SKEW_MS => {
             return Kind::Invalid.fail("The Timestamp is in the future");
         }
         ("AT_TIMESTAMP", None) => Start::Time(time.time_ms()?),

@@ -2,8 +2,8 @@
 
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
+use sigv4::{ALGORITHM, SKEW_MS, Scope, escape, format_time, sha256};
 use wire::Principal;
-use wire::sigv4::{ALGORITHM, SKEW_MS, Scope, escape, format_time, sha256};
 
 use crate::error::{ApiError, Kind, Result};
 use crate::request::Api;

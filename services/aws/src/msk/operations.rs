@@ -129,9 +129,8 @@ impl Progress {
             for (at, growth) in
                 dir.growths.iter().enumerate().filter(|(_, it)| !it.reason.contains("minimum"))
             {
-                let id = wire::sigv4::sha256(
-                    format!("{broker} {} {at} {}", dir.log_dir, growth.to_bytes).as_bytes(),
-                );
+                let id =
+                    sigv4::sha256(format!("{broker} {} {at} {}", dir.log_dir, growth.to_bytes).as_bytes());
                 let (started_ms, error) = (
                     now_ms - growth.began_ms_ago,
                     (!growth.failure.is_empty()).then(|| growth.failure.to_string()),

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use host::Host;
+use sigv4::{ALGORITHM, AwsCredentials, Scope, format_time};
 
 use crate::BoxFuture;
-use crate::sigv4::{
-    ALGORITHM, AwsCredentials, IAM_ACTION, IAM_EXPIRY_SECONDS_MAX, IAM_MECHANISM, IAM_SERVICE, IAM_VERSION,
-    Scope, connect_request, format_time,
+use crate::security::iam::{
+    IAM_ACTION, IAM_EXPIRY_SECONDS_MAX, IAM_MECHANISM, IAM_SERVICE, IAM_VERSION, connect_request,
 };
 
 /// The options of the login module.

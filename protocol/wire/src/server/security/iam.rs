@@ -9,12 +9,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
+use sigv4::{ALGORITHM, SKEW_MS, Scope};
 
 use super::Credentials;
 use super::log_in::{Proof, Refusal};
-use crate::sigv4::{
-    ALGORITHM, IAM_ACTION, IAM_EXPIRY_SECONDS_MAX, IAM_MECHANISM, IAM_SERVICE, IAM_VERSION, SKEW_MS, Scope,
-    connect_request,
+use crate::security::iam::{
+    IAM_ACTION, IAM_EXPIRY_SECONDS_MAX, IAM_MECHANISM, IAM_SERVICE, IAM_VERSION, connect_request,
 };
 
 const MESSAGE_BYTES_MAX: usize = 32 << 10;
@@ -83,9 +83,10 @@ fn verify(keys: &dyn Credentials, now_ms: i64, fields: &Fields) -> Result<Proof,
 mod tests {
     use protocol::access::Principal;
 
+    use sigv4::AwsCredentials;
+
     use super::*;
     use crate::client::iam_message;
-    use crate::sigv4::AwsCredentials;
 
     struct OneKey;
 

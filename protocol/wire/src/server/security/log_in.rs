@@ -56,7 +56,7 @@ impl Mechanism {
             Mechanism::Plain => "PLAIN",
             Mechanism::Scram(mechanism) => mechanism.name(),
             Mechanism::OAuthBearer => "OAUTHBEARER",
-            Mechanism::AwsMskIam => crate::sigv4::IAM_MECHANISM,
+            Mechanism::AwsMskIam => crate::security::iam::IAM_MECHANISM,
         }
     }
 }

@@ -5,9 +5,9 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
+use sigv4::Scope;
 use tests::process::runtimes;
 use tests::wait::WAIT;
-use wire::sigv4::{self, Scope};
 
 use super::{Cluster, TIERED, USER};
 

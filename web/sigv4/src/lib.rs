@@ -1,18 +1,15 @@
-//! AWS Signature Version 4, and the signed request with which a client of Amazon MSK authenticates.
-
-use std::collections::BTreeMap;
+//! AWS Signature Version 4: signs requests and verifies signatures. It performs no I/O.
 
 use aws_lc_rs::{constant_time, digest, hmac};
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// How far the clock of a client may differ.
 pub const SKEW_MS: i64 = 300_000;
-pub const IAM_MECHANISM: &str = "AWS_MSK_IAM";
-pub(crate) const IAM_VERSION: &str = "2020_10_22";
-pub(crate) const IAM_SERVICE: &str = "kafka-cluster";
-pub(crate) const IAM_ACTION: &str = "kafka-cluster:Connect";
-pub(crate) const IAM_EXPIRY_SECONDS_MAX: i64 = 900;
+const EPOCH: DateTime = jiff::civil::datetime(1970, 1, 1, 0, 0, 0, 0);
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// Not `Debug`, because it contains secrets.
@@ -85,35 +82,13 @@ pub fn escape(text: impl AsRef<[u8]>) -> String {
 }
 
 pub fn format_time(time_ms: i64) -> String {
-    let text = protocol::calendar::in_utc(time_ms).replace(['-', ':'], "");
-    format!("{}Z", text.split('.').next().unwrap_or_default())
+    EPOCH.saturating_add(SignedDuration::from_millis(time_ms)).strftime(TIME_FORMAT).to_string()
 }
 
 fn parse_time(text: &str) -> Option<i64> {
-    let number = |at: usize| text.get(at..at + 2)?.parse::<u8>().ok();
-    let date =
-        time::Date::from_calendar_date(text.get(..4)?.parse().ok()?, number(4)?.try_into().ok()?, number(6)?);
-    let time_ms =
-        date.ok()?.with_hms(number(9)?, number(11)?, number(13)?).ok()?.assume_utc().unix_timestamp() * 1000;
+    let time = DateTime::strptime(TIME_FORMAT, text).ok()?;
+    let time_ms = time.duration_since(EPOCH).as_secs() * 1000;
     (format_time(time_ms) == text).then_some(time_ms)
-}
-
-/// The canonical form of a GET request for `/` that signs only the host. `query` is in its canonical form.
-pub fn presigned_request(host: &str, query: &str) -> String {
-    format!("GET\n/\n{query}\nhost:{host}\n\nhost\n{}", sha256(b""))
-}
-
-/// The canonical request of an IAM authentication. The names of `fields` are in lower case.
-pub(crate) fn connect_request(fields: &BTreeMap<String, String>) -> String {
-    let signed = "Action X-Amz-Algorithm X-Amz-Credential X-Amz-Date X-Amz-Expires X-Amz-Security-Token X-Amz-SignedHeaders";
-    let pair = |name: &str| {
-        fields
-            .get(&name.to_ascii_lowercase())
-            .filter(|it| !it.is_empty())
-            .map(|value| format!("{name}={}", escape(value)))
-    };
-    let query: Vec<String> = signed.split(' ').filter_map(pair).collect();
-    presigned_request(fields.get("host").map_or("", String::as_str), &query.join("&"))
 }
 
 #[cfg(test)]
