@@ -8,7 +8,7 @@ use bytes::Bytes;
 use cloud::AwsIdentity;
 use host::Host;
 use hyper::{Request, Uri};
-use sigv4::{AwsCredentials, Scope};
+use sigv4::{AwsCredentials, Signer};
 use wire::client::{AwsCredentialSource, FoundCredentials, IamOptions, ServiceTrust, key_in_options};
 
 use crate::external;
@@ -83,29 +83,13 @@ async fn assume_role(
         option("awsRoleSessionName").as_deref().unwrap_or("weir"),
         option("awsRoleExternalId").map(|id| format!("&ExternalId={id}")).unwrap_or_default(),
     );
-    let (url, time) = (sts_url(region)?, sigv4::format_time(host.clock().wall_ms()));
-    let scope = Scope { key_id: &keys.key_id, time: &time, region, service: "sts" };
-    let server = url.authority().map_or("", |it| it.as_str());
-    let mut headers =
-        vec![("content-type", "application/x-www-form-urlencoded"), ("host", server), ("x-amz-date", &time)];
-    headers.extend(keys.session_token.as_deref().map(|token| ("x-amz-security-token", token)));
-    let names = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
-    let lines: String = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-    let signature = scope.sign(
-        &keys.secret,
-        &format!("POST\n{}\n\n{lines}\n{names}\n{}", url.path(), sigv4::sha256(body.as_bytes())),
-    );
-    let authorization = format!(
-        "{} Credential={}, SignedHeaders={names}, Signature={signature}",
-        sigv4::ALGORITHM,
-        scope.credential()
-    );
+    let url = sts_url(region)?;
+    let signer = Signer { keys: keys.clone(), region: region.to_owned(), service: "sts" };
+    let headers = vec![("content-type", "application/x-www-form-urlencoded".to_owned())];
+    let headers = signer.sign("POST", &url, headers, body.as_bytes(), host.clock().wall_ms());
     let request =
         headers.into_iter().fold(Request::post(&url), |request, (name, value)| request.header(name, value));
-    let request = request
-        .header("authorization", authorization)
-        .body(Bytes::from(body))
-        .map_err(|_| "the credentials are not valid")?;
+    let request = request.body(Bytes::from(body)).map_err(|_| "the credentials are not valid")?;
     let bundle = std::env::var("AWS_CA_BUNDLE").ok();
     let tls =
         ServiceTrust { file: bundle.as_deref(), with_system: true, takes_weak: false }.client_config().ok();

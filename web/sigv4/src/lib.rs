@@ -20,6 +20,67 @@ pub struct AwsCredentials {
     pub session_token: Option<String>,
 }
 
+impl AwsCredentials {
+    /// The texts that no message may contain.
+    pub fn secrets(&self) -> impl Iterator<Item = &String> {
+        self.session_token.iter().chain([&self.secret])
+    }
+}
+
+/// Signs the requests to one service in one region.
+pub struct Signer {
+    pub keys: AwsCredentials,
+    pub region: String,
+    pub service: &'static str,
+}
+
+impl Signer {
+    /// Signs `headers`, and adds its own. The URL has at most one parameter, in its canonical encoding.
+    pub fn sign(
+        &self,
+        method: &str,
+        url: &http::Uri,
+        mut headers: Vec<(&'static str, String)>,
+        body: &[u8],
+        now_ms: i64,
+    ) -> Vec<(&'static str, String)> {
+        let Signer { keys, region, service } = self;
+        let time = format_time(now_ms);
+        let host = url.authority().map(ToString::to_string).unwrap_or_default();
+        headers.extend([("host", host), ("x-amz-date", time.clone())]);
+        headers.extend(keys.session_token.clone().map(|token| ("x-amz-security-token", token)));
+        headers.sort();
+        let request = canonical_request(method, url.path(), url.query().unwrap_or_default(), &headers, body);
+        let scope = Scope { key_id: &keys.key_id, time: &time, region, service };
+        let authorization = format!(
+            "{ALGORITHM} Credential={}, SignedHeaders={}, Signature={}",
+            scope.credential(),
+            names(&headers),
+            scope.sign(&keys.secret, &request)
+        );
+        headers.push(("authorization", authorization));
+        headers
+    }
+}
+
+/// The text that a signature covers. `query` and `headers` must be sorted and in their canonical form.
+pub fn canonical_request(
+    method: &str,
+    path: &str,
+    query: &str,
+    headers: &[(&str, String)],
+    body: &[u8],
+) -> String {
+    // Every service except S3 encodes the path a second time.
+    let path: Vec<String> = path.split('/').map(escape).collect();
+    let lines: String = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
+    [method, &path.join("/"), query, &lines, &names(headers), &sha256(body)].join("\n")
+}
+
+fn names(headers: &[(&str, String)]) -> String {
+    headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";")
+}
+
 /// What a signature is valid for.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope<'a> {
@@ -111,5 +172,25 @@ mod tests {
         let scope = Scope { key_id: "K", time: "20150830T123600Z", region: "r", service: "s" };
         assert!(scope.verify(Some(""), "x", &scope.sign("", "x")));
         assert!(!scope.verify(None, "x", &scope.sign("", "x")));
+    }
+
+    /// The plain GET among the examples of AWS, with their keys.
+    #[test]
+    fn a_signature_equals_the_published_one() {
+        let keys = AwsCredentials {
+            key_id: "AKIDEXAMPLE".to_owned(),
+            secret: "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".to_owned(),
+            session_token: None,
+        };
+        let signer = Signer { keys, region: "us-east-1".to_owned(), service: "service" };
+        let headers = signer.sign(
+            "GET",
+            &"https://example.amazonaws.com/".parse().unwrap(),
+            Vec::new(),
+            b"",
+            1_440_938_160_000,
+        );
+        assert_eq!(headers[1].1, "20150830T123600Z");
+        assert!(headers[2].1.ends_with("=5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31"));
     }
 }

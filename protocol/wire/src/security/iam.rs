@@ -2,18 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use sigv4::{escape, sha256};
+use sigv4::{canonical_request, escape};
 
 pub(crate) const IAM_MECHANISM: &str = "AWS_MSK_IAM";
 pub(crate) const IAM_VERSION: &str = "2020_10_22";
 pub(crate) const IAM_SERVICE: &str = "kafka-cluster";
 pub(crate) const IAM_ACTION: &str = "kafka-cluster:Connect";
 pub(crate) const IAM_EXPIRY_SECONDS_MAX: i64 = 900;
-
-/// The canonical form of a GET request for `/` that signs only the host. `query` is in its canonical form.
-fn presigned_request(host: &str, query: &str) -> String {
-    format!("GET\n/\n{query}\nhost:{host}\n\nhost\n{}", sha256(b""))
-}
 
 /// The canonical request of an IAM authentication. The names of `fields` are in lower case.
 pub(crate) fn connect_request(fields: &BTreeMap<String, String>) -> String {
@@ -25,5 +20,6 @@ pub(crate) fn connect_request(fields: &BTreeMap<String, String>) -> String {
             .map(|value| format!("{name}={}", escape(value)))
     };
     let query: Vec<String> = signed.split(' ').filter_map(pair).collect();
-    presigned_request(fields.get("host").map_or("", String::as_str), &query.join("&"))
+    let host = fields.get("host").cloned().unwrap_or_default();
+    canonical_request("GET", "/", &query.join("&"), &[("host", host)], b"")
 }

@@ -2,7 +2,7 @@
 
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
-use sigv4::{ALGORITHM, SKEW_MS, Scope, escape, format_time, sha256};
+use sigv4::{ALGORITHM, SKEW_MS, Scope, escape, format_time};
 use wire::Principal;
 
 use crate::error::{ApiError, Kind, Result};
@@ -49,8 +49,6 @@ impl<'a> Signature<'a> {
     }
 
     fn canonical_request(&self, head: &Parts, body: &[u8]) -> String {
-        // The path is encoded a second time.
-        let path: Vec<String> = head.uri.path().split('/').map(escape).collect();
         let pairs = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
         let mut pairs: Vec<_> = pairs.map(|(name, value)| [escape(&*name), escape(&*value)]).collect();
         pairs.sort();
@@ -58,14 +56,13 @@ impl<'a> Signature<'a> {
         let trim = |value: &HeaderValue| {
             String::from_utf8_lossy(value.as_bytes()).split_ascii_whitespace().collect::<Vec<_>>().join(" ")
         };
-        let line = |name: &str| {
+        let header = |name: &'a str| {
             // The SDK for JavaScript signs the name that HTTP/2 has for the host.
             let values = head.headers.get_all(if name == ":authority" { "host" } else { name });
-            format!("{name}:{}\n", values.iter().map(trim).collect::<Vec<_>>().join(","))
+            (name, values.iter().map(trim).collect::<Vec<_>>().join(","))
         };
-        let lines: String = self.headers.split(';').map(line).collect();
-        [head.method.as_str(), &path.join("/"), &query.join("&"), &lines, self.headers, &sha256(body)]
-            .join("\n")
+        let headers: Vec<_> = self.headers.split(';').map(header).collect();
+        sigv4::canonical_request(head.method.as_str(), head.uri.path(), &query.join("&"), &headers, body)
     }
 }
 

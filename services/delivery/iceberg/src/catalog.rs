@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use crate::Error;
 use crate::metadata::Metadata;
 use crate::storage::Storage;
-pub use authentication::{Authentication, AwsKeys};
+pub use authentication::Authentication;
 pub(crate) use rest::Rest;
 pub use rest::RestSettings;
 

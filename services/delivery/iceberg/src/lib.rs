@@ -23,7 +23,7 @@ use std::sync::Arc;
 use bucket::{Bucket, StoreError};
 use host::Host;
 
-pub use catalog::{Authentication, AwsKeys, RestSettings};
+pub use catalog::{Authentication, RestSettings};
 pub use commit::Commit;
 pub use key_index::Key;
 pub use maintenance::Maintenance;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use host::Clock;
 use hyper::{Method, Response, Uri};
-use iceberg::AwsKeys;
+use sigv4::{AwsCredentials, Signer};
 
 use super::event::RESPONSE_BYTES_MAX;
 use super::mapping::{CALL_TIMEOUT_MAX, call_timeout};
@@ -28,7 +28,7 @@ pub(super) struct Remote {
     is_lambda: bool,
     /// The statuses with which the function itself fails.
     reject_statuses: Vec<u16>,
-    keys: Option<AwsKeys>,
+    signer: Option<Signer>,
     timeout: Duration,
 }
 
@@ -38,7 +38,7 @@ fn region_of(url: &Uri) -> Option<String> {
     url.host()?.split('.').skip_while(|label| !is_service(label)).nth(1).map(str::to_owned)
 }
 
-fn take_keys(url: &Uri, options: &mut Options) -> Result<Option<AwsKeys>, String> {
+fn take_signer(url: &Uri, options: &mut Options) -> Result<Option<Signer>, String> {
     let Some(id) = options.text("aws.access.key.id") else { return Ok(None) };
     let has_others = ["user", "secret.token", "secret.query"].iter().any(|name| options.text(name).is_some());
     if url.query().is_some() || has_others {
@@ -47,12 +47,14 @@ fn take_keys(url: &Uri, options: &mut Options) -> Result<Option<AwsKeys>, String
                 .to_owned(),
         );
     }
-    Ok(Some(AwsKeys {
-        id,
-        secret: options.required("secret.aws.secret.access.key")?,
-        session_token: options.text("secret.aws.session.token"),
+    Ok(Some(Signer {
+        keys: AwsCredentials {
+            key_id: id,
+            secret: options.required("secret.aws.secret.access.key")?,
+            session_token: options.text("secret.aws.session.token"),
+        },
         region: options.required("aws.region").or_else(|why| region_of(url).ok_or(why))?,
-        service: "lambda".to_owned(),
+        service: "lambda",
     }))
 }
 
@@ -74,23 +76,21 @@ impl Remote {
             return Err("a function has call.timeout instead of request.timeout.ms".to_owned());
         }
         let default = if is_lambda { CALL_TIMEOUT_MAX + LAMBDA_MARGIN } else { Duration::from_secs(60) };
-        let (timeout, keys) = (call_timeout(options, default)?, take_keys(&url, options)?);
+        let (timeout, signer) = (call_timeout(options, default)?, take_signer(&url, options)?);
         let statuses = options.text("reject.statuses");
         let reject_statuses =
             parse_statuses(statuses.as_deref().unwrap_or(if is_lambda { "413" } else { "400,413,422,500" }))?;
         let mut endpoint = Endpoint::open(to, options, context)?;
         endpoint.take_headers(options)?;
         (endpoint.timeout, endpoint.response_bytes_max) = (2 * timeout, Some(RESPONSE_BYTES_MAX));
-        endpoint
-            .secrets
-            .extend(keys.iter().flat_map(|it| it.session_token.iter().chain([&it.secret])).cloned());
+        endpoint.secrets.extend(signer.iter().flat_map(|it| it.keys.secrets()).cloned());
         Ok(Remote {
             endpoint,
             clock: context.host.clock().clone(),
             url,
             is_lambda,
             reject_statuses,
-            keys,
+            signer,
             timeout,
         })
     }
@@ -102,8 +102,8 @@ impl Remote {
 
     async fn post(&self, header: (&'static str, &str), body: Bytes) -> Result<Response<Bytes>, Failure> {
         let own = vec![("content-type", "application/json".to_owned()), (header.0, header.1.to_owned())];
-        let headers = match &self.keys {
-            Some(keys) => keys.sign("POST", &self.url, own, &body, self.clock.wall_ms()),
+        let headers = match &self.signer {
+            Some(signer) => signer.sign("POST", &self.url, own, &body, self.clock.wall_ms()),
             None => own,
         };
         let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
@@ -138,7 +138,7 @@ impl Handler for Remote {
     fn test(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
             // The emulator would run the handler for any request with the path of the function.
-            if !self.is_lambda || self.keys.is_none() || self.is_emulator() {
+            if !self.is_lambda || self.signer.is_none() || self.is_emulator() {
                 return self.endpoint.test_server(if self.is_lambda { "/test" } else { "" }).await;
             }
             let response = self.post(("x-amz-invocation-type", "DryRun"), Bytes::from_static(b"{}")).await?;

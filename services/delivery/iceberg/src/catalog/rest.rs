@@ -7,10 +7,10 @@ use bytes::Bytes;
 use host::Instant;
 use http_body_util::Full;
 use hyper::{Method, Request, Uri};
-use percent_encoding::utf8_percent_encode;
 use serde_json::{Value as Json, json};
+use sigv4::escape;
 
-use super::authentication::{Authentication, ESCAPED};
+use super::authentication::Authentication;
 use crate::metadata::Metadata;
 use crate::storage::{Storage, url};
 use crate::{Environment, Error};
@@ -53,10 +53,6 @@ pub(crate) struct Rest {
 struct Response {
     status: u16,
     body: Json,
-}
-
-fn escape(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 impl Rest {
@@ -152,7 +148,7 @@ impl Rest {
             None | Some("") => format!("{root}/namespaces"),
             Some(prefix) => format!("{root}/{prefix}/namespaces"),
         };
-        let namespace: Vec<_> = self.settings.namespace.iter().map(|it| escape(it)).collect();
+        let namespace: Vec<_> = self.settings.namespace.iter().map(escape).collect();
         let tables = format!("{namespaces}/{}/tables", namespace.join(separator));
         Ok((namespaces, tables))
     }
@@ -179,8 +175,8 @@ impl Rest {
             (Authentication::Token(token), _) | (_, Some((token, _))) => {
                 vec![("authorization", format!("Bearer {token}"))]
             }
-            (Authentication::Aws(keys), _) => {
-                keys.sign(method.as_str(), &url, Vec::new(), &body, self.environment.host.clock().wall_ms())
+            (Authentication::Aws(signer), _) => {
+                signer.sign(method.as_str(), &url, Vec::new(), &body, self.environment.host.clock().wall_ms())
             }
             _ => Vec::new(),
         };

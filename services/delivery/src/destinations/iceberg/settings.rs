@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use iceberg::{Authentication, AwsKeys, Environment, Maintenance, PartitionBy, RestSettings, Schema, Table};
+use iceberg::{Authentication, Environment, Maintenance, PartitionBy, RestSettings, Schema, Table};
 use rows::{Column, Growth, Type};
+use sigv4::{AwsCredentials, Signer};
 
 use crate::changes::{Changes, Mode};
 use crate::destination::{Context, Failure};
@@ -148,14 +149,14 @@ fn authentication(options: &mut Options, context: &Context) -> Result<Authentica
                 url,
             }
         }
-        [None, None, Some(id)] => Authentication::Aws(AwsKeys {
-            id,
-            secret: options.required("secret.catalog.aws.access.key")?,
-            session_token: options.text("secret.catalog.aws.session.token"),
+        [None, None, Some(id)] => Authentication::Aws(Signer {
+            keys: AwsCredentials {
+                key_id: id,
+                secret: options.required("secret.catalog.aws.access.key")?,
+                session_token: options.text("secret.catalog.aws.session.token"),
+            },
             region: options.required("catalog.aws.region")?,
-            service: options
-                .choice("catalog.aws.service", &[("glue", "glue"), ("s3tables", "s3tables")])?
-                .to_owned(),
+            service: options.choice("catalog.aws.service", &[("glue", "glue"), ("s3tables", "s3tables")])?,
         }),
         _ => return Err(format!("set only one of {}", names.join(", "))),
     })
