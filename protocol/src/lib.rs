@@ -19,6 +19,7 @@ pub mod ids;
 mod internal_topics;
 pub mod messages;
 pub mod pattern;
+mod produce;
 pub mod properties;
 pub mod record_frame;
 pub mod schema;

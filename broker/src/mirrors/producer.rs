@@ -17,9 +17,9 @@ use bytes::Bytes;
 use metadata::Mirror;
 use protocol::ids::Offset;
 use protocol::messages::ProduceRequest;
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::produce_response::PartitionProduceResponse;
-use protocol::{ErrorCode, Records, Str, batch, bounds};
+use protocol::{ErrorCode, Str, batch, bounds};
 use wire::BoxFuture;
 use wire::client::{Cluster, SecurityError};
 
@@ -55,29 +55,15 @@ impl SourceProducer {
         let last = count.map_or(0, |batch| i64::from(batch.header.last_offset_delta));
         let (topic, index) = (partition.topic.clone(), partition.id.partition);
         let leader = self.source.leader(&topic, index, false).await.map_err(|_| NotForwarded)?;
-        let request = ProduceRequest {
-            acks: -1,
-            timeout_ms,
-            topic_data: vec![TopicProduceData {
-                name: topic.clone(),
-                topic_id: leader.topic_id,
-                partition_data: vec![PartitionProduceData {
-                    index,
-                    records: Some(Records::from(records)),
-                    ..Default::default()
-                }],
-            }],
-            ..Default::default()
-        };
+        let partitions = vec![PartitionProduceData::new(index, records)];
+        let request = ProduceRequest::new(-1, timeout_ms, [(topic.clone(), leader.topic_id, partitions)]);
         let limit =
             Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)) + bounds::CLIENT_REQUEST_TIMEOUT;
         let session = leader.node.session().await.map_err(|_| NotForwarded)?;
         let response = session.begin(limit, &request).await.map_err(|_| NotForwarded)?;
         let (partition, source) = (Arc::clone(partition), self.source.clone());
         Ok(Box::pin(async move {
-            let reported = response.await.ok().and_then(|response| {
-                response.responses.into_iter().flat_map(|topic| topic.partition_responses).next()
-            });
+            let reported = response.await.ok().and_then(|response| response.into_partitions().next());
             let reported = reported.unwrap_or_else(|| PartitionProduceResponse {
                 index,
                 // The outcome is unknown, as after a broker failure.

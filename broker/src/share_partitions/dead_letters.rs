@@ -14,9 +14,9 @@ use metadata::config_layers::TopicConfigs;
 use protocol::batch::{Batch, BatchError, NO_TIMESTAMP};
 use protocol::config::Value;
 use protocol::messages::create_topics_request::CreatableTopicConfig;
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, ProduceRequest};
-use protocol::{ErrorCode, Records, Str, bounds};
+use protocol::{ErrorCode, Str, bounds};
 use tokio::sync::Semaphore;
 use wire::client::ClientSecurity;
 
@@ -188,17 +188,10 @@ impl DeadLetterWriter {
 
     async fn produce(&self, topic: &Topic, index: i32, batch: Batch) -> Result<(), WriteError> {
         let leader = topic.partition(index).ok_or(WriteError::Missing)?.leader;
-        let records = Some(Records::from(batch.to_bytes()));
-        let topic_data = vec![TopicProduceData {
-            name: topic.name.clone(),
-            topic_id: topic.id,
-            partition_data: vec![PartitionProduceData { index, records, ..Default::default() }],
-            ..Default::default()
-        }];
+        let partitions = vec![PartitionProduceData::new(index, &batch)];
         let request =
-            ProduceRequest { acks: -1, timeout_ms: PRODUCE_TIMEOUT_MS, topic_data, ..Default::default() };
-        let response = self.peers.call(leader, &request).await?;
-        let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
+            ProduceRequest::new(-1, PRODUCE_TIMEOUT_MS, [(topic.name.clone(), topic.id, partitions)]);
+        let result = self.peers.call(leader, &request).await?.into_partitions().next();
         match result.map_or(ErrorCode::UnknownServerError, |result| ErrorCode::from_code(result.error_code)) {
             ErrorCode::None => Ok(()),
             error => Err(WriteError::Rejected(error)),

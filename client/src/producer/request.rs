@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use protocol::batch::{Batch, NO_SEQUENCE, TimestampType};
 use protocol::ids::{Offset, ProducerId};
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{ApiVersionsRequest, ProduceRequest, ProduceResponse};
-use protocol::{ApiKey, Chunk, Records, Str, Uuid};
+use protocol::{ApiKey, Str, Uuid};
 use wire::client::{CallError, ClusterError, Leader, Node};
 
 use super::partition::{Attempt, AttemptId, Content, Identity};
@@ -49,24 +48,19 @@ impl Request {
 
     pub(super) async fn send(self, shared: &Shared) -> Response {
         let transactional_id = shared.options.transaction.as_ref().map(|it| it.transactional_id.clone());
-        let mut topics: BTreeMap<Str, TopicProduceData> = BTreeMap::new();
+        let mut topics = BTreeMap::new();
         let mut sent = Vec::with_capacity(self.entries.len());
         for Entry { id, topic, topic_id, index, attempt } in self.entries {
             let batch = finish(attempt.content, attempt.identity, transactional_id.is_some());
-            let data =
-                PartitionProduceData { index, records: Some(without_copy(&batch)), ..Default::default() };
-            let empty = || TopicProduceData { name: topic.clone(), topic_id, partition_data: Vec::new() };
-            topics.entry(topic.clone()).or_insert_with(empty).partition_data.push(data);
+            let (_, _, partitions) =
+                topics.entry(topic.clone()).or_insert_with(|| (topic.clone(), topic_id, Vec::new()));
+            partitions.push(PartitionProduceData::new(index, &batch));
             sent.push((id, attempt.id, batch, (topic, index)));
         }
         let timeout = shared.cluster.options().node.request_timeout;
-        let request = ProduceRequest {
-            transactional_id,
-            acks: shared.options.acks as i16,
-            timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
-            topic_data: topics.into_values().collect(),
-            ..ProduceRequest::default()
-        };
+        let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+        let mut request = ProduceRequest::new(shared.options.acks as i16, timeout_ms, topics.into_values());
+        request.transactional_id = transactional_id;
         let response = call(&self.node, &request).await;
         let received = response.as_ref().ok().and_then(Option::as_ref);
         let by_partition = received.map(|response| by_partition(&request, response)).unwrap_or_default();
@@ -135,9 +129,4 @@ fn finish(content: Content, identity: Option<(Identity, i32)>, is_transactional:
     header.base_sequence = base_sequence;
     header.set_payload(&batch.payload);
     batch
-}
-
-fn without_copy(batch: &Batch) -> Records {
-    let header = Bytes::copy_from_slice(&batch.header.to_bytes());
-    Records::from(vec![Chunk::Bytes(header), Chunk::Bytes(batch.payload.clone())])
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::{FetchRequest, InitProducerIdRequest, ListOffsetsRequest, ProduceRequest};
 use protocol::{ErrorCode, Records, Request, Str, Uuid};
 
@@ -112,11 +112,7 @@ impl Cluster {
     ) -> Result<Option<Produced>, ClusterError> {
         let mut retry = self.retry();
         loop {
-            let data = PartitionProduceData {
-                index: partition,
-                records: Some(records.clone()),
-                ..Default::default()
-            };
+            let data = PartitionProduceData::new(partition, records.clone());
             match self.produce_once(topic, data, acks, retry.is_again()).await {
                 Err(error) if retry.wait(&error).await => {}
                 result => return result,
@@ -133,12 +129,8 @@ impl Cluster {
         records: Records,
         fresh: bool,
     ) -> Result<(), ClusterError> {
-        let data = PartitionProduceData {
-            index,
-            records: Some(records),
-            expected_offset: offset,
-            ..Default::default()
-        };
+        let data =
+            PartitionProduceData { expected_offset: offset, ..PartitionProduceData::new(index, records) };
         self.produce_once(topic, data, -1, fresh).await.map(drop)
     }
 
@@ -151,24 +143,15 @@ impl Cluster {
     ) -> Result<Option<Produced>, ClusterError> {
         let partition = data.index;
         let leader = self.leader(topic, partition, fresh).await?;
-        let request = ProduceRequest {
-            acks,
-            timeout_ms: millis(self.options().node.request_timeout),
-            topic_data: vec![TopicProduceData {
-                name: topic.clone(),
-                topic_id: leader.topic_id,
-                partition_data: vec![data],
-            }],
-            ..ProduceRequest::default()
-        };
+        let timeout_ms = millis(self.options().node.request_timeout);
+        let request = ProduceRequest::new(acks, timeout_ms, [(topic.clone(), leader.topic_id, vec![data])]);
         let session = leader.node.session().await?;
         if acks == 0 {
             session.connection().send_one_way(session.version(ProduceRequest::KEY)?, &request)?;
             return Ok(None);
         }
         let response = session.call(&request).await?;
-        let written =
-            response.responses.into_iter().flat_map(|t| t.partition_responses).find(|p| p.index == partition);
+        let written = response.into_partitions().find(|p| p.index == partition);
         let written = written.ok_or_else(|| leader.incomplete())?;
         ClusterError::check(
             || format!("{topic}-{partition}"),

@@ -12,9 +12,9 @@ use futures_util::future::join_all;
 use host::Backoff;
 use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::messages::ProduceRequest;
-use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::produce_request::PartitionProduceData;
 use protocol::messages::produce_response::PartitionProduceResponse;
-use protocol::{ApiKey, Chunk, ErrorCode};
+use protocol::{ApiKey, ErrorCode};
 use wire::client::ClusterError;
 
 use super::leaders::leader_of;
@@ -92,15 +92,9 @@ impl Streams {
         let (mut by_leader, mut sent) = (BTreeMap::<i32, Vec<_>>::new(), BTreeMap::<i32, Vec<_>>::new());
         for (stream_shard, Draft { builder, indexes, .. }) in self.drafts(stream, records, receipts) {
             let (shard, batch) = (&stream.map.shards[&stream_shard], builder.finish());
-            let chunks =
-                vec![Chunk::Bytes(batch.header.to_bytes().to_vec().into()), Chunk::Bytes(batch.payload)];
-            let (leader, records) = (leader_of(stream, shard.partition), Some(chunks.into()));
-            by_leader.entry(leader).or_default().push(PartitionProduceData {
-                index: shard.partition,
-                records,
-                stream_shard,
-                ..Default::default()
-            });
+            let leader = leader_of(stream, shard.partition);
+            let data = PartitionProduceData::new(shard.partition, &batch);
+            by_leader.entry(leader).or_default().push(PartitionProduceData { stream_shard, ..data });
             sent.entry(leader).or_default().push((shard, indexes));
         }
         let results =
@@ -153,19 +147,12 @@ impl Streams {
         leader: i32,
         partition_data: Vec<PartitionProduceData>,
     ) -> Result<Vec<PartitionProduceResponse>> {
-        let topic_data = vec![TopicProduceData {
-            name: stream.topic.name.clone(),
-            topic_id: stream.topic.id,
-            partition_data,
-        }];
+        let topic = (stream.topic.name.clone(), stream.topic.id, partition_data);
         let _turn = self.leaders.wait_for_turn(leader, ApiKey::Produce).await?;
         let lease = self.leaders.lease(user, leader)?;
-        let response = lease
-            .node
-            .call(&ProduceRequest { acks: -1, timeout_ms: COMMIT_WAIT_MS, topic_data, ..Default::default() })
-            .await?;
+        let response = lease.node.call(&ProduceRequest::new(-1, COMMIT_WAIT_MS, [topic])).await?;
         self.leaders.finish(lease, stream, ApiKey::Produce, response.throttle_time_ms);
-        Ok(response.responses.into_iter().flat_map(|topic| topic.partition_responses).collect())
+        Ok(response.into_partitions().collect())
     }
 }
 
