@@ -6,6 +6,8 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Method};
 
+use crate::UrlParts;
+
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or("?"))
 }
@@ -14,7 +16,7 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 pub fn is_from_foreign_page(head: &Parts) -> bool {
     let get = |name| header(&head.headers, name);
     let is_own_origin = get("origin")
-        .is_none_or(|origin| origin.split_once("://").is_some_and(|(_, rest)| Some(rest) == get("host")));
+        .is_none_or(|origin| UrlParts::of(origin).is_some_and(|url| Some(url.rest) == get("host")));
     let is_own_site = matches!(get("sec-fetch-site"), None | Some("same-origin" | "none"));
     let is_link = head.method == Method::GET && get("sec-fetch-dest") == Some("document");
     !(is_link || is_own_origin && is_own_site)

@@ -6,6 +6,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use percent_encoding::percent_decode;
+use web::UrlParts;
 
 const SETTING: &str = "weir.delivery.allowed.destinations";
 /// The entry that allows every server on a loopback address, on any port.
@@ -125,7 +126,8 @@ impl Url {
         if text.contains(|c: char| c.is_control() || c == '\\' || c == '#') || text.trim() != text {
             return Err("contains a backslash, a #, a control character or a space at its start or end");
         }
-        let (scheme, rest) = text.split_once("://").ok_or("does not start with a scheme such as s3://")?;
+        let UrlParts { scheme, rest, authority, path, query } =
+            UrlParts::of(text).ok_or("does not start with a scheme such as s3://")?;
         let (names, default_port) = SCHEMES
             .into_iter()
             .find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(scheme)))
@@ -133,8 +135,6 @@ impl Url {
                 "must start with s3://, gs://, az://, file://, http://, https://, postgres:// or redshift://",
             )?;
         let scheme = names[0];
-        let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query)));
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         if authority.contains('@') {
             return Err("must not contain a user or a password: use the settings of the delivery");
         }

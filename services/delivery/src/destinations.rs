@@ -1,5 +1,7 @@
 //! The destinations, one module for each, and their choice by URL.
 
+use web::UrlParts;
+
 pub mod clickhouse;
 pub mod endpoint;
 mod error_output;
@@ -20,7 +22,7 @@ use crate::destination::{Context, Destination};
 
 /// Checks the settings of the destination, and does no I/O. Errors do not repeat the URL, which may contain a password.
 pub fn open(definition: &Definition, context: &Context) -> Result<Box<dyn Destination>, String> {
-    let scheme = definition.to.split_once("://").map_or("", |(scheme, _)| scheme);
+    let scheme = UrlParts::of(&definition.to).map_or("", |url| url.scheme);
     let open = match scheme.split_once('+').unwrap_or(("", scheme)) {
         ("", "s3" | "gs" | "az" | "file") => objects::open,
         ("", "http" | "https") => http::open,

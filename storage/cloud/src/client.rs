@@ -15,7 +15,7 @@ use protocol::text_file;
 
 use crate::credentials::Lasting;
 use crate::failure::{Explainer, Failure};
-use crate::location::{BucketLocation, Endpoint, Service, is_name};
+use crate::location::{BucketLocation, Endpoint, Service, is_name, with_bucket_in_host};
 use crate::transport::Transport;
 use crate::variables::Variables;
 use crate::{Caller, StoreSettings};
@@ -209,8 +209,7 @@ impl Inputs {
             // Amazon's certificates do not match a bucket name with dots.
             None => (format!("https://s3.{region}.amazonaws.com"), !bucket.contains(['.', '_'])),
         };
-        let server =
-            if has_bucket_in_host { server.replacen("://", &format!("://{bucket}."), 1) } else { server };
+        let server = if has_bucket_in_host { with_bucket_in_host(&server, bucket) } else { server };
         let endpoint = Endpoint::parse(&server, ENDPOINT)?;
         let transport = self.transport(&endpoint, environment.get("AWS_CA_BUNDLE"))?;
         let mut builder = AmazonS3Builder::new()

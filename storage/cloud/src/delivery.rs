@@ -13,10 +13,11 @@ use std::time::Duration;
 use bucket::{Bucket, Condition, Listed, Object, ObjectStore, Parts, StoreError, StoreFuture, Version};
 use bytes::Bytes;
 use host::{Clock, Host};
+use web::UrlParts;
 
 use crate::budget::Budget;
 use crate::directory::Directory;
-use crate::location::{BucketLocation, Endpoint, Location, Service, is_name};
+use crate::location::{BucketLocation, Endpoint, Location, Service, is_name, with_bucket_in_host};
 use crate::variables::Variables;
 use crate::{Caller, StoreSettings};
 
@@ -74,12 +75,12 @@ pub fn open_for_delivery(
     if let Some(name) = credentials.keys().find(|name| VARIABLES.iter().all(|(known, _)| known != name)) {
         return Err(format!("a delivery cannot use {name:?} for an object store"));
     }
-    let url = match url.split_once("://").map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest)) {
+    let url = match UrlParts::of(url).map(|url| (url.scheme.to_ascii_lowercase(), url.rest)) {
         Some((scheme, rest)) if ["s3a", "s3n"].contains(&scheme.as_str()) => format!("s3://{rest}"),
         Some((scheme, rest)) => format!("{scheme}://{rest}"),
         None => url.to_owned(),
     };
-    let endpoint_variable = match url.split(':').next() {
+    let endpoint_variable = match UrlParts::of(&url).map(|url| url.scheme) {
         Some("gs") => "GOOGLE_BASE_URL",
         Some("az") => "AZURE_STORAGE_ENDPOINT",
         _ => "AWS_ENDPOINT_URL",
@@ -133,7 +134,7 @@ fn check_servers(
         let has_bucket_in_host = location.service == Service::S3
             && variables.get("AWS_VIRTUAL_HOSTED_STYLE_REQUEST") == Some("true");
         if has_bucket_in_host {
-            server = server.replacen("://", &format!("://{}.", location.bucket), 1);
+            server = with_bucket_in_host(&server, &location.bucket);
         }
         let names_no_other_bucket = has_bucket_in_host && parsed.path().is_empty()
             || location.service == Service::Azure && is_account_of_emulator(&parsed);

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use hyper::Uri;
 use object_store::path::Path;
+use web::UrlParts;
 
 const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY";
 
@@ -33,7 +34,8 @@ pub(crate) struct BucketLocation {
 impl Location {
     pub(crate) fn parse(url: &str) -> Result<Location, String> {
         let invalid = |why: &str| format!("weir.remote.storage.url {why}: use {FORMS}");
-        let (scheme, rest) = url.trim().split_once("://").ok_or_else(|| invalid("is not a URL"))?;
+        let UrlParts { scheme, rest, authority: bucket, path, .. } =
+            UrlParts::of(url.trim()).ok_or_else(|| invalid("is not a URL"))?;
         let service = match scheme {
             "s3" => Service::S3,
             "gs" => Service::Google,
@@ -52,12 +54,10 @@ impl Location {
                     .to_owned(),
             );
         }
-        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if !is_name(bucket) {
             return Err(invalid("has no valid bucket name"));
         }
-        let prefix =
-            Path::parse(prefix).map_err(|_| invalid("has an empty or relative part in its prefix"))?;
+        let prefix = Path::parse(path).map_err(|_| invalid("has an empty or relative part in its prefix"))?;
         let prefix = if prefix.as_ref().is_empty() { String::new() } else { format!("{prefix}/") };
         Ok(Location::Bucket(BucketLocation { service, bucket: bucket.to_owned(), prefix }))
     }
@@ -76,6 +76,12 @@ pub(crate) fn is_name(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.len() <= 255
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+/// The address of a bucket in S3's virtual-hosted style.
+pub(crate) fn with_bucket_in_host(server: &str, bucket: &str) -> String {
+    let url = UrlParts::of(server).expect("an endpoint has a scheme");
+    format!("{}://{bucket}.{}", url.scheme, url.rest)
 }
 
 /// The address of a store's server, without a trailing `/`.

@@ -10,6 +10,7 @@ use hyper::Uri;
 use hyper::header::HeaderValue;
 
 use super::is_tls;
+use crate::{UrlParts, split_user};
 
 /// Their addresses are link-local, except for Amazon's in IPv6.
 const LOCAL_NAMES: [&str; 3] = ["localhost", "metadata", "metadata.google.internal"];
@@ -35,11 +36,11 @@ pub struct Proxies {
 
 impl Proxy {
     fn parse(text: &str, variable: &'static str) -> Option<Proxy> {
-        let rest = match text.split_once("://") {
-            Some((scheme, rest)) => scheme.eq_ignore_ascii_case("http").then_some(rest)?,
+        let rest = match UrlParts::of(text) {
+            Some(url) => url.scheme.eq_ignore_ascii_case("http").then_some(url.rest)?,
             None => text,
         };
-        let (user, address) = rest.rsplit_once('@').map_or((None, rest), |(user, it)| (Some(user), it));
+        let (user, address) = split_user(rest);
         let uri = parse_address(address)?;
         let authorization = user.and_then(|user| {
             let pair = if user.contains(':') { user.to_owned() } else { format!("{user}:") };

@@ -17,6 +17,7 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, Uri};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
+use web::UrlParts;
 use wire::client::{ClientSecurity, ServiceTrust};
 
 use super::{RegistryClient, RegistryError};
@@ -69,8 +70,8 @@ impl RegistryUrl {
             let expected = "expected http://HOST:PORT or https://HOST:PORT, with an optional path";
             RegistryError::InvalidRequest(format!("invalid URL of a schema registry; {expected}"))
         };
-        let (scheme, rest) = text.trim().split_once("://").ok_or_else(invalid)?;
-        let (user_info, rest) = rest.rsplit_once('@').map_or((None, rest), |(user, rest)| (Some(user), rest));
+        let UrlParts { scheme, rest, .. } = UrlParts::of(text.trim()).ok_or_else(invalid)?;
+        let (user_info, rest) = web::split_user(rest);
         let scheme = scheme.to_ascii_lowercase();
         let base = format!("{scheme}://{}", rest.trim_end_matches('/'));
         let uri: Uri = base.parse().map_err(|_| invalid())?;

@@ -81,14 +81,14 @@ impl Endpoint {
             idle_timeout: IDLE_TIMEOUT,
             ..Default::default()
         };
-        let (url, query) = url.split_once('?').map_or((url, None), |(url, query)| (url, Some(query.into())));
+        let (url, query) = web::split_query(url);
         let agent = HeaderValue::from_static(concat!("weir/", env!("CARGO_PKG_VERSION")));
         let mut endpoint = Endpoint {
             client: Client::new(&context.host, pool),
             clock: context.host.clock().clone(),
             allowed: Arc::clone(&context.allowed),
             url: url.to_owned(),
-            query,
+            query: query.map(str::to_owned),
             server: format!("{scheme}://{authority}"),
             headers: HeaderMap::from_iter([(USER_AGENT, agent)]),
             secrets: Vec::new(),
@@ -233,8 +233,7 @@ impl Endpoint {
     }
 
     fn url_of(&self, target: &str) -> String {
-        let (path, query) =
-            target.split_once('?').map_or((target, None), |(path, query)| (path, Some(query)));
+        let (path, query) = web::split_query(target);
         let base = if path.is_empty() { &self.url } else { self.url.trim_end_matches('/') };
         let queries: Vec<_> = self.query.as_deref().into_iter().chain(query).collect();
         let separator = if queries.is_empty() { "" } else { "?" };

@@ -5,6 +5,7 @@ use bucket::Bucket;
 use host::Host;
 use protocol::InternalTopic;
 use serde_json::json;
+use web::UrlParts;
 
 use super::Function;
 use super::event::function_arn;
@@ -50,7 +51,7 @@ impl FailureStore {
             return Ok(FailureStore::DeadLetters(Writer::new(connections(client), &of.dead_letter_topic)));
         };
         let url = url.strip_prefix("arn:aws:s3:::").map_or(url.clone(), |bucket| format!("s3://{bucket}"));
-        match url.split_once("://") {
+        match UrlParts::of(&url).map(|url| (url.scheme, url.rest)) {
             Some(("kafka", topic)) if topic == of.topic || InternalTopic::of(topic).is_some() => {
                 Err(format!("{SETTING} must differ from topic, and from the cluster's own topics"))
             }

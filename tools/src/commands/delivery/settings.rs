@@ -12,6 +12,7 @@ use admin::pasted;
 use encoding_rs::{Encoding, UTF_8};
 use metadata::deliveries::{OWNER, SECRET_PREFIX, STATE, TO, TOPIC};
 use node::settings;
+use web::UrlParts;
 
 use crate::cli::DeliveryDefinitionArgs;
 
@@ -60,8 +61,8 @@ pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String]) -> Result<Ch
 /// Accepts `postgres://USER@HOST/DATABASE`, as PostgreSQL's own tools do. The cluster rejects a URL that keeps an `@`,
 /// such as one with a password.
 fn move_user_out_of_url(values: &mut BTreeMap<String, String>) -> Result<(), String> {
-    if let Some((scheme @ ("postgres" | "postgresql" | "redshift"), rest)) =
-        values.get(TO).and_then(|url| url.split_once("://"))
+    if let Some(UrlParts { scheme: scheme @ ("postgres" | "postgresql" | "redshift"), rest, .. }) =
+        values.get(TO).and_then(|url| UrlParts::of(url))
         && let Some((user, address)) = rest.split_once('@').filter(|(user, _)| is_name(user))
     {
         if values.get("user").is_some_and(|set| set != user) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use iceberg::{Authentication, Environment, Maintenance, PartitionBy, RestSettings, Schema, Table};
 use rows::{Column, Growth, Type};
 use sigv4::{AwsCredentials, Signer};
+use web::UrlParts;
 
 use crate::changes::{Changes, Mode};
 use crate::destination::{Context, Failure};
@@ -102,9 +103,9 @@ pub(super) fn table(url: &str, options: &mut Options, context: &Context) -> Resu
         check: Arc::new(move |url| allowed.check(url)),
         open_bucket: Arc::new(move |url, vended| open_bucket(url, &store_credentials(&own, vended))),
     };
-    match url.split_once("://") {
+    match UrlParts::of(url).map(|url| (url.scheme, url.query)) {
         Some(("s3" | "gs" | "az" | "file", _)) => return Ok(Table::at(environment, url)),
-        Some(("http" | "https", rest)) if !rest.contains('?') => {}
+        Some(("http" | "https", None)) => {}
         _ => {
             return Err(
                 "iceberg+ must be followed by an http, https, s3, gs, az or file URL without parameters"
