@@ -44,9 +44,9 @@ pub(super) fn check(server: &Configs) -> Result<(), Failure> {
     let entries = server.list(ALLOWED);
     match entries.is_empty() {
         true => Ok(()),
-        false => {
-            AllowedDestinations::parse(&entries.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
-        }
+        false => AllowedDestinations::parse(&entries.iter().map(String::as_str).collect::<Vec<_>>())
+            .map(drop)
+            .map_err(|why| why.to_string()),
     }
 }
 

@@ -26,6 +26,55 @@ const SCHEMES: [(&[&str], Option<u16>); 8] = [
     (&["redshift"], Some(5439)),
 ];
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AllowError {
+    #[error("entry {number} of {SETTING} {why}")]
+    Entry { number: usize, why: UrlError },
+    #[error("the URL {0}")]
+    Url(#[from] UrlError),
+    #[error("the destination {0} is not allowed: an operator must add it to {SETTING}")]
+    NotListed(String),
+    #[error(
+        "the endpoint {0} is not allowed, because it has a path, which can select another bucket: remove \
+         the path, or an operator must add exactly this URL to {SETTING} and to the granted destinations"
+    )]
+    EndpointWithPath(String),
+    #[error(
+        "the endpoint {url} is not allowed, because its host can select the bucket {bucket}: remove the \
+         bucket from the host, or an operator must set the endpoint in the file of the credentials"
+    )]
+    EndpointWithBucket { url: String, bucket: String },
+}
+
+/// Each text continues "the URL".
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UrlError {
+    #[error("is longer than 8192 bytes")]
+    TooLong,
+    #[error("contains a backslash, a #, a control character or a space at its start or end")]
+    Character,
+    #[error("does not start with a scheme such as s3://")]
+    NoScheme,
+    #[error("must start with s3://, gs://, az://, file://, http://, https://, postgres:// or redshift://")]
+    UnknownScheme,
+    #[error("must not contain a user or a password: use the settings of the delivery")]
+    Credentials,
+    #[error("must not contain parameters: use the settings of the delivery")]
+    Parameters,
+    #[error("must be a URL prefix without ? and *")]
+    Wildcard,
+    #[error("has no valid host name")]
+    Host,
+    #[error("has no valid port")]
+    Port,
+    #[error("has no valid bucket name")]
+    Bucket,
+    #[error("has no absolute path: use file:///DIRECTORY")]
+    RelativeDirectory,
+    #[error("has an empty or relative part in its path")]
+    Path,
+}
+
 /// The value of `weir.delivery.allowed.destinations`. The default allows nothing.
 #[derive(Clone, Debug, Default)]
 pub struct AllowedDestinations {
@@ -37,14 +86,14 @@ pub struct AllowedDestinations {
 
 impl AllowedDestinations {
     /// Each entry is a URL prefix or [`LOOPBACK`].
-    pub fn parse(entries: &[&str]) -> Result<AllowedDestinations, String> {
+    pub fn parse(entries: &[&str]) -> Result<AllowedDestinations, AllowError> {
         let mut allowed = AllowedDestinations::default();
         for (at, entry) in entries.iter().map(|entry| entry.trim()).enumerate() {
-            let invalid = |why: &str| format!("entry {} of {SETTING} {why}", at + 1);
+            let invalid = |why| AllowError::Entry { number: at + 1, why };
             if entry == LOOPBACK {
                 allowed.allows_loopback = true;
             } else if entry.contains(['?', '*']) {
-                return Err(invalid("must be a URL prefix without ? and *"));
+                return Err(invalid(UrlError::Wildcard));
             } else if !entry.is_empty() {
                 allowed.prefixes.push(Url::parse(entry).map_err(invalid)?);
             }
@@ -54,12 +103,12 @@ impl AllowedDestinations {
 
     /// A destination calls this for every URL that it did not get from the operator, before it connects. The kind of
     /// the destination, as in `iceberg+s3://`, is ignored.
-    pub fn check(&self, url: &str) -> Result<(), String> {
-        let url = Url::parse(without_kind(url)).map_err(|why| format!("the URL {why}"))?;
+    pub fn check(&self, url: &str) -> Result<(), AllowError> {
+        let url = Url::parse(without_kind(url))?;
         if self.allows_loopback && url.is_loopback() || self.prefixes.iter().any(|it| it.contains(&url)) {
             Ok(())
         } else {
-            Err(format!("the destination {url} is not allowed: an operator must add it to {SETTING}"))
+            Err(AllowError::NotListed(url.to_string()))
         }
     }
 
@@ -71,24 +120,20 @@ impl AllowedDestinations {
 
     /// Like `check`, for the endpoint of an object store. The client appends the bucket and the key to it. If the
     /// endpoint names a bucket itself, they become a key in that bucket.
-    pub fn check_endpoint(&self, url: &str) -> Result<(), String> {
+    pub fn check_endpoint(&self, url: &str) -> Result<(), AllowError> {
         self.check(url)?;
-        let url = Url::parse(url).map_err(|why| format!("the URL {why}"))?;
+        let url = Url::parse(url)?;
         if self.granted_endpoints.as_ref().is_some_and(|endpoints| endpoints.contains(&url)) {
             return Ok(());
         }
         if !url.segments.is_empty() && !self.prefixes.contains(&url) {
-            return Err(format!(
-                "the endpoint {url} is not allowed, because it has a path, which can select another bucket: remove \
-                 the path, or an operator must add exactly this URL to {SETTING} and to the granted destinations"
-            ));
+            return Err(AllowError::EndpointWithPath(url.to_string()));
         }
         match self.partly_allowed_bucket(&url.host).filter(|_| self.granted_endpoints.is_some()) {
             None => Ok(()),
-            Some(bucket) => Err(format!(
-                "the endpoint {url} is not allowed, because its host can select the bucket {bucket}: remove the \
-                 bucket from the host, or an operator must set the endpoint in the file of the credentials"
-            )),
+            Some(bucket) => {
+                Err(AllowError::EndpointWithBucket { url: url.to_string(), bucket: bucket.to_owned() })
+            }
         }
     }
 
@@ -119,39 +164,37 @@ struct Url {
 }
 
 impl Url {
-    fn parse(text: &str) -> Result<Url, &'static str> {
+    fn parse(text: &str) -> Result<Url, UrlError> {
         if text.len() > URL_BYTES_MAX {
-            return Err("is longer than 8192 bytes");
+            return Err(UrlError::TooLong);
         }
         if text.contains(|c: char| c.is_control() || c == '\\' || c == '#') || text.trim() != text {
-            return Err("contains a backslash, a #, a control character or a space at its start or end");
+            return Err(UrlError::Character);
         }
         let UrlParts { scheme, rest, authority, path, query } =
-            UrlParts::of(text).ok_or("does not start with a scheme such as s3://")?;
+            UrlParts::of(text).ok_or(UrlError::NoScheme)?;
         let (names, default_port) = SCHEMES
             .into_iter()
             .find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(scheme)))
-            .ok_or(
-                "must start with s3://, gs://, az://, file://, http://, https://, postgres:// or redshift://",
-            )?;
+            .ok_or(UrlError::UnknownScheme)?;
         let scheme = names[0];
         if authority.contains('@') {
-            return Err("must not contain a user or a password: use the settings of the delivery");
+            return Err(UrlError::Credentials);
         }
         // The parameters of a database's URL can name another host.
         if query.is_some() && !scheme.starts_with("http") {
-            return Err("must not contain parameters: use the settings of the delivery");
+            return Err(UrlError::Parameters);
         }
         let (host, port) = match default_port {
             Some(default) => server(authority, default).map(|(host, port)| (host, Some(port)))?,
             None if scheme == "file" && rest.starts_with('/') => (String::new(), None),
-            None if scheme == "file" => return Err("has no absolute path: use file:///DIRECTORY"),
+            None if scheme == "file" => return Err(UrlError::RelativeDirectory),
             None if is_name(authority) => (authority.to_owned(), None),
-            None => return Err("has no valid bucket name"),
+            None => return Err(UrlError::Bucket),
         };
         let segments: Vec<_> = path.split_terminator('/').map(str::to_owned).collect();
         if segments.iter().any(|segment| segment.is_empty() || is_relative(segment, port.is_some())) {
-            return Err("has an empty or relative part in its path");
+            return Err(UrlError::Path);
         }
         Ok(Url { scheme, host, port, segments })
     }
@@ -182,11 +225,11 @@ fn is_name(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
-fn server(authority: &str, default_port: u16) -> Result<(String, u16), &'static str> {
+fn server(authority: &str, default_port: u16) -> Result<(String, u16), UrlError> {
     let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
         Some((host, digits)) => {
             let port = digits.parse().ok().filter(|_| !digits.starts_with('+'));
-            (host, port.ok_or("has no valid port")?)
+            (host, port.ok_or(UrlError::Port)?)
         }
         None => (authority, default_port),
     };
@@ -194,7 +237,7 @@ fn server(authority: &str, default_port: u16) -> Result<(String, u16), &'static 
     match address {
         Some(address) => Ok((format!("[{address}]"), port)),
         None if is_name(host) => Ok((host.to_ascii_lowercase(), port)),
-        None => Err("has no valid host name"),
+        None => Err(UrlError::Host),
     }
 }
 
@@ -291,8 +334,11 @@ mod tests {
             "https://other.example/?key=hunter2",
             "s3://key:hunter2@lake",
         ] {
-            assert!(!list.check(url).unwrap_err().contains("hunter2"), "{url}");
-            assert!(!AllowedDestinations::parse(&[url]).unwrap_err().contains("hunter2"), "{url}");
+            assert!(!list.check(url).unwrap_err().to_string().contains("hunter2"), "{url}");
+            assert!(
+                !AllowedDestinations::parse(&[url]).unwrap_err().to_string().contains("hunter2"),
+                "{url}"
+            );
         }
     }
 
@@ -315,7 +361,7 @@ mod tests {
     fn an_entry_that_could_never_match_is_an_error() {
         for entry in ["lake", "https://", "https://*.example", "s3://lake/*", "iceberg+s3://lake", "ftp://a"]
         {
-            let why = AllowedDestinations::parse(&["s3://a", entry]).unwrap_err();
+            let why = AllowedDestinations::parse(&["s3://a", entry]).unwrap_err().to_string();
             assert!(why.starts_with("entry 2 of weir.delivery.allowed.destinations "), "{why}");
         }
     }

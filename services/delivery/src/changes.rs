@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use rows::{Column, Row, RowError, Value};
 
 use crate::batch::{Decoded, Decoder, Record};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 pub use latest::Latest;
 
 /// PostgreSQL's limit for an index.
@@ -63,7 +63,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    pub fn new(options: &mut Options) -> Result<Changes, String> {
+    pub fn new(options: &mut Options) -> Result<Changes, SettingError> {
         let modes = [("append", Mode::Append), ("upsert", Mode::Upsert), ("debezium", Mode::Debezium)];
         let mode = options.choice("mode", &modes)?;
         let choices =
@@ -72,11 +72,14 @@ impl Changes {
         let mut key_fields: Vec<String> = Vec::new();
         for name in options.text("key.fields").iter().flat_map(|list| list.split(',')).map(str::trim) {
             if mode == Mode::Append {
-                return Err("key.fields needs mode=upsert or mode=debezium".to_owned());
+                return Err(SettingError::conflict("key.fields needs mode=upsert or mode=debezium"));
             }
             if name.is_empty() || key_fields.len() == KEY_FIELDS_MAX || key_fields.iter().any(|it| it == name)
             {
-                return Err(format!("key.fields must list 1 to {KEY_FIELDS_MAX} different names"));
+                return Err(SettingError::invalid(
+                    "key.fields",
+                    format!("must list 1 to {KEY_FIELDS_MAX} different names"),
+                ));
             }
             key_fields.push(name.to_owned());
         }

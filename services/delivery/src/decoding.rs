@@ -103,7 +103,7 @@ struct Loaded {
 pub struct RecordDecoder {
     framing: Framing,
     expression: Option<Arc<Expression>>,
-    schemas: BTreeMap<(Part, SchemaId), Result<Arc<Loaded>, Arc<str>>>,
+    schemas: BTreeMap<(Part, SchemaId), Result<Arc<Loaded>, RowError>>,
 }
 
 impl RecordDecoder {
@@ -125,7 +125,7 @@ impl RecordDecoder {
         let loaded = match self.schemas.get(&(part, framed.id)) {
             Some(Ok(loaded)) => loaded,
             unusable => {
-                let reason = unusable.and_then(|it| it.as_ref().err()).map_or("it is not loaded", |it| it);
+                let reason = unusable.and_then(|it| it.as_ref().err()).map_or("it is not loaded", |it| &it.0);
                 let name = if part == Part::Key { "key" } else { "value" };
                 return Err(RowError(format!(
                     "cannot use schema {} of the {name}: {reason}; if the {name} has no schema, change the \
@@ -223,7 +223,7 @@ impl Decoding {
                 usable += usize::from(loaded.is_ok());
                 let schema = match loaded {
                     Ok(loaded) => Ok(loaded),
-                    Err(LoadError::Unusable(reason)) => Err(reason.into()),
+                    Err(LoadError::Unusable(reason)) => Err(RowError(reason)),
                     Err(LoadError::Failed(failure)) => return Err(failure),
                 };
                 schemas.insert((part, id), schema);

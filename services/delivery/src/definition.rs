@@ -11,7 +11,7 @@ use rows::Expression;
 use wire::client::{EARLIEST, LATEST};
 
 use crate::decoding::Framing;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 /// These settings, and those that start with one and a dot, do not change what a batch becomes. Correcting a credential
 /// during an outage therefore repeats no record.
@@ -47,24 +47,26 @@ pub struct Definition {
 }
 
 impl Definition {
-    pub fn parse(name: &str, settings: &BTreeMap<String, String>) -> Result<Definition, String> {
-        deliveries::check_name(name)?;
+    pub fn parse(name: &str, settings: &BTreeMap<String, String>) -> Result<Definition, SettingError> {
+        deliveries::check_name(name).map_err(SettingError::Name)?;
         let mut options = Options::new(settings.clone());
         let topic = options.required("topic")?;
         let dead_letter_topic = options.text("dead.letter.topic").unwrap_or(format!("{name}.dead-letters"));
-        metadata::topic_name::check(&dead_letter_topic).map_err(|why| format!("dead.letter.topic: {why}"))?;
+        metadata::topic_name::check(&dead_letter_topic)
+            .map_err(|why| SettingError::Name(why).within("dead.letter.topic"))?;
         if dead_letter_topic == topic || InternalTopic::of(&dead_letter_topic).is_some() {
-            return Err(
-                "dead.letter.topic must differ from topic, and from the cluster's own topics".to_owned()
-            );
+            return Err(SettingError::invalid(
+                "dead.letter.topic",
+                "must differ from topic, and from the cluster's own topics",
+            ));
         }
         let (to, from) = (options.required("to")?, options.text("from"));
         let is_function = crate::function::is_url(&to);
         if let Some(name) = NOT_FOR_FUNCTIONS.into_iter().find(|it| is_function && options.text(it).is_some())
         {
-            return Err(format!(
+            return Err(SettingError::conflict(format!(
                 "{name} has no effect on a function, which has the settings window and filter"
-            ));
+            )));
         }
         let from_group = from.as_deref().and_then(group_in).map(str::to_owned);
         let from = match from.as_deref() {
@@ -72,11 +74,13 @@ impl Definition {
             None | Some("latest") => LATEST,
             Some("earliest") => EARLIEST,
             Some(time) => admin::moment::time_ms(time).ok().filter(|ms| *ms >= 0).ok_or_else(|| {
-                format!("from is {time:?}, but must be earliest, latest, a time or group:NAME")
+                SettingError::value("from", time, "be earliest, latest, a time or group:NAME")
             })?,
         };
-        let compile =
-            |text: String| Expression::compile(&text).map_err(|error| format!("jq is invalid: {error}"));
+        let compile = |text: String| {
+            Expression::compile(&text)
+                .map_err(|error| SettingError::invalid("jq", format!("is invalid: {error}")))
+        };
         // The id of a key that nothing reads must not cost a request, or count as a change of the batch.
         let all = if reads_keys(options.clone()) { Framing::KeysAndValues } else { Framing::Values };
         let framings = [("all", all), ("values", Framing::Values), ("none", Framing::None)];
@@ -85,7 +89,7 @@ impl Definition {
         let is_table =
             ["iceberg", "postgres", "redshift", "clickhouse"].iter().any(|kind| to.starts_with(kind));
         if unpacks_aggregates && (is_table || options.clone().choice("mode", &[("append", ())]).is_err()) {
-            return Err("kpl.unpack is not possible for tables and upserts".to_owned());
+            return Err(SettingError::conflict("kpl.unpack is not possible for tables and upserts"));
         }
         let mut output = settings.clone();
         output.retain(|name, _| has_effect_on_output(name));
@@ -125,11 +129,11 @@ fn has_effect_on_output(name: &str) -> bool {
 }
 
 /// Reads the setting `interval`. Empty gives the default.
-pub(crate) fn interval_of(text: &str) -> Result<Duration, String> {
+pub(crate) fn interval_of(text: &str) -> Result<Duration, SettingError> {
     let ms = if text.is_empty() { Ok(60_000) } else { admin::moment::duration_ms(text) };
     let ms = ms.ok().filter(|ms| (1000..=3_600_000).contains(ms));
     Ok(Duration::from_millis(
-        ms.ok_or(format!("interval is {text:?}, but must have a unit and be from 1s to 1h"))?.unsigned_abs(),
+        ms.ok_or(SettingError::value("interval", text, "have a unit and be from 1s to 1h"))?.unsigned_abs(),
     ))
 }
 
@@ -137,7 +141,7 @@ pub(crate) fn interval_of(text: &str) -> Result<Duration, String> {
 mod tests {
     use super::*;
 
-    fn with(name: &str, value: &str) -> Result<Definition, String> {
+    fn with(name: &str, value: &str) -> Result<Definition, SettingError> {
         let settings = [("topic", "t"), ("to", "s3://b"), (name, value)];
         Definition::parse("d", &settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into())
     }
@@ -153,7 +157,7 @@ mod tests {
             ("dead.letter.topic", "a/b"),
             ("dead.letter.topic", "__consumer_offsets"),
         ] {
-            assert!(with(name, value).err().unwrap().starts_with(name));
+            assert!(with(name, value).err().unwrap().to_string().starts_with(name));
         }
     }
 

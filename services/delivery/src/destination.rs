@@ -7,7 +7,7 @@ use bucket::Bucket;
 use futures_util::future::BoxFuture;
 use host::Host;
 
-use crate::allowed::AllowedDestinations;
+use crate::allowed::{AllowError, AllowedDestinations};
 use crate::batch::{Batch, Plan, Record};
 use crate::function::Function;
 
@@ -60,9 +60,26 @@ pub enum Failure {
     Refused(String),
 }
 
+/// Why an object store cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    #[error(transparent)]
+    NotAllowed(#[from] AllowError),
+    #[error(
+        "with node.credentials, a delivery cannot select the encryption; make it the default of the bucket"
+    )]
+    Encryption,
+    #[error("aws.region is not valid: use only letters, digits and hyphens")]
+    Region,
+    /// The client of the store rejects the URL or the credentials.
+    #[error("{0}")]
+    Open(String),
+}
+
 /// Opens the object store at a URL with the given credentials, which have the names of the cloud's environment
 /// variables. Without any, it uses those of the delivery.
-pub type OpenBucket = Arc<dyn Fn(&str, &BTreeMap<String, String>) -> Result<Bucket, String> + Send + Sync>;
+pub type OpenBucket =
+    Arc<dyn Fn(&str, &BTreeMap<String, String>) -> Result<Bucket, StoreError> + Send + Sync>;
 
 /// Each destination has a function `open(url: &str, options: &mut Options, context: &Context)`, which does no I/O.
 #[derive(Clone)]

@@ -17,11 +17,14 @@ mod tables;
 mod template;
 
 pub(crate) use self::payload::guid;
+pub use self::tables::NameError;
+pub use self::template::TemplateError;
 use crate::definition::Definition;
 use crate::destination::{Context, Destination};
+use crate::options::SettingError;
 
 /// Checks the settings of the destination, and does no I/O. Errors do not repeat the URL, which may contain a password.
-pub fn open(definition: &Definition, context: &Context) -> Result<Box<dyn Destination>, String> {
+pub fn open(definition: &Definition, context: &Context) -> Result<Box<dyn Destination>, SettingError> {
     let scheme = UrlParts::of(&definition.to).map_or("", |url| url.scheme);
     let open = match scheme.split_once('+').unwrap_or(("", scheme)) {
         ("", "s3" | "gs" | "az" | "file") => objects::open,
@@ -32,9 +35,10 @@ pub fn open(definition: &Definition, context: &Context) -> Result<Box<dyn Destin
         ("clickhouse", _) => clickhouse::open,
         ("splunk", _) => splunk::open,
         _ => {
-            return Err("to must start with s3://, gs://, az://, file://, http://, https://, postgres://, \
-                        redshift://, iceberg+, opensearch+, elasticsearch+, clickhouse+, splunk+, lambda+ or function+"
-                .to_owned());
+            return Err(SettingError::Url(
+                "to must start with s3://, gs://, az://, file://, http://, https://, postgres://, \
+                        redshift://, iceberg+, opensearch+, elasticsearch+, clickhouse+, splunk+, lambda+ or function+",
+            ));
         }
     };
     let mut options = definition.options.clone();

@@ -27,21 +27,23 @@ use admin::Client;
 use bytes::Bytes;
 use client::consumer::Connections;
 use futures_util::future::BoxFuture;
+use rows::RowError;
 use tokio::sync::Semaphore;
 
 use self::event::{Envelope, PAYLOAD_BYTES_MAX};
 use self::failures::FailureStore;
+pub use self::filter::FilterError;
 use self::kinesis::Stream;
 use self::mapping::EventSource;
 pub use self::mapping::Mapping;
 pub use self::processes::Processes;
 use self::remote::Remote;
-use self::reply::Reply;
+use self::reply::{Reply, ReplyError};
 use self::writer::Writer;
 use crate::batch::{Batch, Record};
 use crate::definition::Definition;
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 use crate::task::{Group, TaskError, connections};
 
 /// Each call may hold a response in the memory of a broker.
@@ -106,13 +108,14 @@ pub fn open(
     definition: &Definition,
     context: &Context,
     owner: &Client,
-) -> Result<Box<dyn Destination>, String> {
+) -> Result<Box<dyn Destination>, SettingError> {
     let mut options = definition.options.clone();
     let remote = Remote::open(&definition.to, &mut options, context)?;
     let mapping = Mapping::parse(&mut options, if remote.is_emulator() { 1 } else { 8 })?;
     if mapping.concurrency > CALLS_OF_TASK_MAX {
-        return Err(format!(
-            "concurrency must be at most {CALLS_OF_TASK_MAX} in the cluster; raise tasks instead"
+        return Err(SettingError::invalid(
+            "concurrency",
+            format!("must be at most {CALLS_OF_TASK_MAX} in the cluster; raise tasks instead"),
         ));
     }
     Ok(Function::new(owner, definition, mapping, Box::new(remote), options, context)?.into_destination())
@@ -127,7 +130,7 @@ impl Function {
         handler: Box<dyn Handler>,
         mut options: Options,
         context: &Context,
-    ) -> Result<Function, String> {
+    ) -> Result<Function, SettingError> {
         let failures = FailureStore::open(client, definition, &mut options, context)?;
         options.finish()?;
         let stream = (mapping.source == EventSource::Kinesis)
@@ -188,7 +191,12 @@ impl Function {
         self.stream.as_ref().map_or_else(|| self.envelope().encode(records), |stream| stream.event(records))
     }
 
-    fn read_reply(&self, body: &[u8], records: &[Record], partitions: Option<i32>) -> Result<Reply, String> {
+    fn read_reply(
+        &self,
+        body: &[u8],
+        records: &[Record],
+        partitions: Option<i32>,
+    ) -> Result<Reply, ReplyError> {
         let is_partial = self.mapping.has_partial_failures;
         let Some(stream) = self.stream.as_ref().filter(|_| is_partial) else {
             return Reply::read(body, &self.definition.topic, records, is_partial, partitions);
@@ -207,16 +215,19 @@ impl Function {
             Some(output) => Some(output.partitions().await?),
             None => None,
         };
-        let read = match self.handler.call(request_id, self.event(records).into()).await {
-            Ok(body) => self.read_reply(&body, records, partitions),
-            Err(CallError::Failed(reason)) => Err(reason),
+        let reason = match self.handler.call(request_id, self.event(records).into()).await {
+            Ok(body) => match self.read_reply(&body, records, partitions) {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error.to_string(),
+            },
+            Err(CallError::Failed(reason)) => reason,
             Err(CallError::Unreachable(failure)) => return Err(failure.into()),
         };
-        Ok(read.unwrap_or_else(|reason| Reply::all_failed(records, self.handler.excerpt(&reason))))
+        Ok(Reply::all_failed(records, self.handler.excerpt(&reason)))
     }
 
     /// The reason why no event can have this record.
-    pub(crate) fn check_size(&self, record: &Record) -> Result<(), String> {
+    pub(crate) fn check_size(&self, record: &Record) -> Result<(), RowError> {
         // The bound is at most six times too high. A record far above the limit must not be encoded.
         let bound = self.mapping.event_bytes_max(record);
         match bound <= event::RECORDS_BYTES_MAX
@@ -224,9 +235,9 @@ impl Function {
                 && self.event(std::slice::from_ref(record)).len() <= PAYLOAD_BYTES_MAX
         {
             true => Ok(()),
-            false => {
-                Err(format!("the record alone exceeds the limit of {PAYLOAD_BYTES_MAX} bytes for an event"))
-            }
+            false => Err(RowError(format!(
+                "the record alone exceeds the limit of {PAYLOAD_BYTES_MAX} bytes for an event"
+            ))),
         }
     }
 
@@ -236,7 +247,7 @@ impl Function {
         for (index, record) in batch.records.iter().enumerate() {
             let reason = match self.check_size(record) {
                 _ if !self.is_wanted(record) => None,
-                Err(reason) => Some(reason),
+                Err(RowError(reason)) => Some(reason),
                 Ok(()) => {
                     self.load_shards(record).await?;
                     let reply = self.attempt(&self.new_request_id(), std::slice::from_ref(record)).await?;

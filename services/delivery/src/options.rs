@@ -1,10 +1,14 @@
 //! The settings of a delivery as text. Each part takes those that it knows, and any other is an error.
 
+mod error;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use metadata::deliveries::SECRET_PREFIX;
+
+pub use self::error::SettingError;
 
 /// Not `Debug`, because it contains secrets.
 #[derive(Clone, Default)]
@@ -37,38 +41,51 @@ impl Options {
         self.values.remove(name).filter(|value| !value.is_empty())
     }
 
-    pub fn required(&mut self, name: &str) -> Result<String, String> {
-        self.text(name).ok_or_else(|| format!("the setting {name} is required"))
+    pub fn required(&mut self, name: &str) -> Result<String, SettingError> {
+        self.text(name).ok_or_else(|| SettingError::Missing(name.to_owned()))
     }
 
     /// The first choice is the default.
-    pub fn choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<T, String> {
+    pub fn choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<T, SettingError> {
         let Some(value) = self.text(name) else { return Ok(choices[0].1) };
         let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(value.trim()));
         found.map(|(_, choice)| *choice).ok_or_else(|| {
             let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
-            format!("{name} is {value:?}, but must be one of {}", words.join(", "))
+            SettingError::value(name, &value, format!("be one of {}", words.join(", ")))
         })
     }
 
-    pub fn number(&mut self, name: &str) -> Result<Option<u64>, String> {
+    pub fn number(&mut self, name: &str) -> Result<Option<u64>, SettingError> {
         let parse = |value: String| {
-            value.trim().parse().map_err(|_| format!("{name} is {value:?}, but must be a whole number"))
+            value.trim().parse().map_err(|_| SettingError::value(name, value, "be a whole number"))
         };
         self.text(name).map(parse).transpose()
     }
 
-    pub fn number_in(&mut self, name: &str, range: RangeInclusive<u64>) -> Result<Option<u64>, String> {
+    pub fn number_in(&mut self, name: &str, range: RangeInclusive<u64>) -> Result<Option<u64>, SettingError> {
         match self.number(name)? {
-            Some(value) if !range.contains(&value) => {
-                Err(format!("{name} is {value}, but must be from {} to {}", range.start(), range.end()))
+            Some(value) if !range.contains(&value) => Err(SettingError::OutOfRange {
+                name: name.to_owned(),
+                value,
+                min: *range.start(),
+                max: *range.end(),
+            }),
+            value => Ok(value),
+        }
+    }
+
+    /// Like `number_in`, with the error text that destinations use.
+    pub(crate) fn limit(&mut self, name: &str, min: u64, max: u64) -> Result<Option<u64>, SettingError> {
+        match self.number(name)? {
+            Some(value) if value < min || value > max => {
+                Err(SettingError::invalid(name, format!("must be between {min} and {max}")))
             }
             value => Ok(value),
         }
     }
 
     /// The default is false.
-    pub fn flag(&mut self, name: &str) -> Result<bool, String> {
+    pub fn flag(&mut self, name: &str) -> Result<bool, SettingError> {
         self.choice(name, &[("false", false), ("true", true)])
     }
 
@@ -77,7 +94,7 @@ impl Options {
         &mut self,
         name: &str,
         range: RangeInclusive<Duration>,
-    ) -> Result<Option<Duration>, String> {
+    ) -> Result<Option<Duration>, SettingError> {
         let Some(text) = self.text(name) else { return Ok(None) };
         let (text, with_unit) =
             (text.trim(), |text: &str| u64::try_from(admin::moment::duration_ms(text).ok()?).ok());
@@ -86,20 +103,17 @@ impl Options {
             None => with_unit(text).or_else(|| with_unit(&format!("{text}s"))),
         };
         let invalid = || {
-            format!(
-                "{name} is {text:?}, but must be from {}s to {}s",
-                range.start().as_secs(),
-                range.end().as_secs()
-            )
+            let rule = format!("be from {}s to {}s", range.start().as_secs(), range.end().as_secs());
+            SettingError::value(name, text, rule)
         };
         ms.map(Duration::from_millis).filter(|it| range.contains(it)).map(Some).ok_or_else(invalid)
     }
 
     /// A setting whose value is a JSON object of texts.
-    pub fn pairs(&mut self, name: &str) -> Result<BTreeMap<String, String>, String> {
+    pub fn pairs(&mut self, name: &str) -> Result<BTreeMap<String, String>, SettingError> {
         let text = self.text(name).unwrap_or_else(|| "{}".to_owned());
         serde_json::from_str(&text)
-            .map_err(|_| format!("{name} must be a JSON object whose values are strings"))
+            .map_err(|_| SettingError::invalid(name, "must be a JSON object whose values are strings"))
     }
 
     /// For a value that means "not set".
@@ -118,10 +132,10 @@ impl Options {
     }
 
     /// Fails if a setting was not taken, because it would have no effect.
-    pub fn finish(self) -> Result<(), String> {
+    pub fn finish(self) -> Result<(), SettingError> {
         self.values
             .keys()
             .find(|name| !self.optional.contains(*name))
-            .map_or(Ok(()), |name| Err(format!("this destination has no setting {name}")))
+            .map_or(Ok(()), |name| Err(SettingError::Unknown(name.clone())))
     }
 }

@@ -22,5 +22,5 @@ mod schema_sources;
 mod worker;
 
 pub use dispatcher::{Dispatcher, DispatcherContext};
-pub use launch::{Equipment, StoreRequest};
+pub use launch::{Equipment, EquipmentError, StoreRequest};
 pub use worker::{Worker, WorkerContext};

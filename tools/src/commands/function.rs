@@ -8,8 +8,9 @@ use admin::configs::{self, EntityKind};
 use admin::groups::share_offsets;
 use cloud::StoreSettings;
 use delivery::definition::Definition;
-use delivery::destination::{Context, Destination};
+use delivery::destination::{Context, Destination, StoreError};
 use delivery::function::{Function, Mapping, Output, Processes};
+use delivery::options::SettingError;
 use delivery::task::{Broken, Group, Task, connections};
 use host::real::until_stopped;
 use tokio::sync::watch;
@@ -109,7 +110,8 @@ fn settings(args: &FunctionRunArgs) -> Result<BTreeMap<String, String>, String> 
 }
 
 /// The error about a setting starts with its name.
-fn with_option(error: String) -> String {
+fn with_option(error: SettingError) -> String {
+    let error = error.to_string();
     match error.split_once(' ') {
         Some(("record.age.max", rest)) => format!("--max-record-age {rest}"),
         Some(("dead.letter.topic", _)) => {
@@ -122,7 +124,7 @@ fn with_option(error: String) -> String {
     }
 }
 
-fn open(client: &Client, args: &FunctionRunArgs, definition: &Definition) -> Result<Function, String> {
+fn open(client: &Client, args: &FunctionRunArgs, definition: &Definition) -> Result<Function, SettingError> {
     let (mut options, host) = (definition.options.clone(), client.host.clone());
     let mapping = Mapping::parse(&mut options, args.parallel.max(CONCURRENCY_DEFAULT))?;
     let processes = Processes::new(&host, &args.name, &args.command, &mut options)?;
@@ -134,6 +136,7 @@ fn open(client: &Client, args: &FunctionRunArgs, definition: &Definition) -> Res
         // The user's own credentials apply, as for other commands.
         open_bucket: Arc::new(move |url, _| {
             cloud::open(&StoreSettings { url: url.to_owned(), ..Default::default() }, false, &host)
+                .map_err(StoreError::Open)
         }),
     };
     Function::new(client, definition, mapping, Box::new(processes), options, &context)

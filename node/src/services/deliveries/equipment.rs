@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bucket::Bucket;
 use cloud::{DeliveryChecks, StoreSettings};
-use delivery::service::{Equipment, StoreRequest};
+use delivery::destination::StoreError;
+use delivery::service::{Equipment, EquipmentError, StoreRequest};
 use gateway::{Bootstrap, Links};
 use host::Host;
 use metadata::Image;
@@ -35,11 +36,11 @@ pub(super) struct Workplace {
 impl Workplace {
     /// Starts the threads. They end with the equipment.
     #[allow(clippy::disallowed_methods)] // Deliveries in a node are not simulated.
-    pub(super) fn equip(&self) -> Result<Equipment, String> {
+    pub(super) fn equip(&self) -> Result<Equipment, EquipmentError> {
         // After an error, the delivery reports the missing directory.
         let _ = self.created_dir.as_ref().map(std::fs::create_dir);
         let (threads, host) = Threads::start("weir-delivery", self.threads, self.has_low_priority)
-            .map_err(|e| format!("cannot start the threads of deliveries: {e}"))?;
+            .map_err(|e| EquipmentError::Threads(e.to_string()))?;
         let links =
             Arc::new(Links::new(&host, DELIVERY_CLIENT_ID, self.bootstrap.clone(), self.security.clone()));
         let (store_host, takes_weak) = (host.clone(), self.takes_weak);
@@ -49,7 +50,7 @@ impl Workplace {
                 let _kept = &threads;
                 links
                     .user_client((user, address), &Image::default(), BROKER_WAIT)
-                    .map_err(|it| it.to_string())
+                    .map_err(|it| EquipmentError::Connect(it.to_string()))
             }),
             open_store: Box::new(move |request| open_store(&request, takes_weak, &store_host)),
             tls: ServiceTrust { file: None, with_system: true, takes_weak }.client_config().ok(),
@@ -58,29 +59,33 @@ impl Workplace {
     }
 }
 
-fn open_store(request: &StoreRequest<'_>, takes_weak: bool, host: &Host) -> Result<Bucket, String> {
+fn open_store(request: &StoreRequest<'_>, takes_weak: bool, host: &Host) -> Result<Bucket, StoreError> {
     let StoreRequest { url, credentials, allowed, has_node_credentials } = *request;
-    let check = |url: &str| allowed.check(url);
     // A catalog may give a table credentials of its own.
     let is_encryption =
         |name: &String| ["AWS_SERVER_SIDE_ENCRYPTION", "AWS_SSE_KMS_KEY_ID"].contains(&name.as_str());
     let has_others = credentials.keys().any(|name| name != "AWS_REGION" && !is_encryption(name));
     if !has_node_credentials || has_others || url.get(..5).is_some_and(|it| it.eq_ignore_ascii_case("file:"))
     {
-        let checks = DeliveryChecks { url: &check, endpoint: &|url| allowed.check_endpoint(url) };
-        return cloud::open_for_delivery(url, credentials, checks, takes_weak, host);
+        let checks = DeliveryChecks {
+            url: &|url| allowed.check(url).map_err(|why| why.to_string()),
+            endpoint: &|url| allowed.check_endpoint(url).map_err(|why| why.to_string()),
+        };
+        return cloud::open_for_delivery(url, credentials, checks, takes_weak, host)
+            .map_err(StoreError::Open);
     }
-    check(url)?;
+    allowed.check(url)?;
     if credentials.keys().any(is_encryption) {
-        return Err("with node.credentials, a delivery cannot select the encryption; make it the default of the bucket".to_owned());
+        return Err(StoreError::Encryption);
     }
     let region = credentials.get("AWS_REGION").cloned().unwrap_or_default();
     if !region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
-        return Err("aws.region is not valid: use only letters, digits and hyphens".to_owned());
+        return Err(StoreError::Region);
     }
     let url = ["s3a://", "s3n://"]
         .iter()
         .find_map(|it| url.strip_prefix(it))
         .map_or(url.to_owned(), |it| format!("s3://{it}"));
     cloud::open(&StoreSettings { url, region, ..StoreSettings::default() }, takes_weak, host)
+        .map_err(StoreError::Open)
 }

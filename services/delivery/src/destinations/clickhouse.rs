@@ -22,7 +22,7 @@ use super::tables::{Dialect, Evolution, PLANS_MAX, Table, TableColumn};
 use crate::batch::{Batch, share_thread};
 use crate::changes::{Change, Changes, Mode};
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 use types::{DELETED, Types, VERSION, quoted};
 
 /// The least number of parts whose tokens a table must remember.
@@ -37,7 +37,11 @@ const GROWTH_BYTES_MAX: usize = 64 << 20;
 /// Unknown names, and errors of syntax, authentication and permissions.
 const REFUSALS: [u32; 9] = [16, 60, 62, 81, 115, 164, 452, 497, 516];
 
-pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<dyn Destination>, String> {
+pub fn open(
+    url: &str,
+    options: &mut Options,
+    context: &Context,
+) -> Result<Box<dyn Destination>, SettingError> {
     let endpoint = Endpoint::open(url, options, context)?;
     let (database, table) =
         (options.text("database").unwrap_or_else(|| "default".to_owned()), options.required("table")?);
@@ -103,7 +107,7 @@ impl ClickHouse {
         settings: &str,
         headers: &[(&'static str, &str)],
         body: Bytes,
-    ) -> Result<Result<Bytes, String>, Failure> {
+    ) -> Result<Result<Bytes, RowError>, Failure> {
         let response =
             self.endpoint.send(Method::POST, &format!("/?{SETTINGS}{settings}"), headers, body).await?;
         let text = String::from_utf8_lossy(response.body());
@@ -119,7 +123,7 @@ impl ClickHouse {
         match error {
             None if is_success => Ok(Ok(response.into_body())),
             None => Err(self.endpoint.failure(&response)),
-            Some((code, why)) if ROW_ERRORS.contains(&code) => Ok(Err(why)),
+            Some((code, why)) if ROW_ERRORS.contains(&code) => Ok(Err(RowError(why))),
             Some((code, why)) if REFUSALS.contains(&code) => {
                 Err(Failure::Refused(format!("{server} refused a request: {why}")))
             }
@@ -134,8 +138,10 @@ impl ClickHouse {
 
     async fn query<const N: usize>(&self, statement: &str) -> Result<Vec<[String; N]>, Failure> {
         let body = Bytes::copy_from_slice(statement.as_bytes());
-        let body =
-            self.send("&default_format=JSONCompactEachRow", &[], body).await?.map_err(Failure::Refused)?;
+        let body = self
+            .send("&default_format=JSONCompactEachRow", &[], body)
+            .await?
+            .map_err(|why| Failure::Refused(why.0))?;
         let rows = serde_json::Deserializer::from_slice(&body).into_iter::<Vec<String>>();
         rows.map(|row| row.ok().and_then(|row| row.try_into().ok()).ok_or_else(|| self.unexpected(&body)))
             .collect()
@@ -280,7 +286,7 @@ impl Insert<'_> {
             format!("&insert_deduplication_token={token}&max_partitions_per_insert_block={}", self.window);
         match self.server.send(&settings, &[("content-encoding", "gzip")], body.into()).await? {
             Ok(body) if !body.trim_ascii().is_empty() => Err(self.server.unexpected(&body)),
-            result => Ok(result.err().map(without_table)),
+            result => Ok(result.err().map(|why| without_table(why.0))),
         }
     }
 

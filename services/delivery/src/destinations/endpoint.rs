@@ -17,7 +17,7 @@ use web::{Client, ClientOptions, FetchError};
 
 use crate::allowed::{AllowedDestinations, without_kind};
 use crate::destination::{Context, Failure};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 /// As in Firehose.
 const TIMEOUT_MS: u64 = 180_000;
@@ -61,20 +61,17 @@ pub struct Endpoint {
 impl Endpoint {
     /// Takes the settings `request.timeout.ms`, `secret.query`, and `user` with `secret.password` (basic) or
     /// `secret.token` (bearer). The URL may start with the kind of the destination, as in `clickhouse+https://`.
-    pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Endpoint, String> {
+    pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Endpoint, SettingError> {
         let url = without_kind(url);
         context.allowed.check(url)?;
         let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
         let Some((Some(scheme), Some(authority))) = uri.as_ref().map(|it| (it.scheme(), it.authority()))
         else {
-            return Err(
-                "the URL is not valid: use https://HOST[:PORT][/PATH] or http://HOST[:PORT][/PATH]".into()
-            );
+            return Err(SettingError::Url(
+                "the URL is not valid: use https://HOST[:PORT][/PATH] or http://HOST[:PORT][/PATH]",
+            ));
         };
-        let timeout_ms = options.number("request.timeout.ms")?.unwrap_or(TIMEOUT_MS);
-        if !(1..=TIMEOUT_MS_MAX).contains(&timeout_ms) {
-            return Err(format!("request.timeout.ms must be between 1 and {TIMEOUT_MS_MAX}"));
-        }
+        let timeout_ms = options.limit("request.timeout.ms", 1, TIMEOUT_MS_MAX)?.unwrap_or(TIMEOUT_MS);
         let pool = ClientOptions {
             tls: context.tls.clone(),
             idle_connections_max: 32,
@@ -100,30 +97,35 @@ impl Endpoint {
         Ok(endpoint)
     }
 
-    fn take_credentials(&mut self, options: &mut Options) -> Result<(), String> {
+    fn take_credentials(&mut self, options: &mut Options) -> Result<(), SettingError> {
         match (options.text("user"), options.text("secret.password"), options.text("secret.token")) {
             (None, None, None) => Ok(()),
             (None, None, Some(token)) => self.set_secret(AUTHORIZATION, "Bearer ", &token, "secret.token"),
-            (Some(user), _, None) if user.contains(':') => Err("user must not contain a colon".to_owned()),
+            (Some(user), _, None) if user.contains(':') => {
+                Err(SettingError::invalid("user", "must not contain a colon"))
+            }
             (Some(user), password, None) => {
                 let pair = STANDARD.encode(format!("{user}:{}", password.as_deref().unwrap_or_default()));
                 self.set_secret(AUTHORIZATION, "Basic ", &pair, "user")?;
                 self.secrets.extend(password);
                 Ok(())
             }
-            (None, Some(_), None) => Err("secret.password needs the setting user".to_owned()),
-            (.., Some(_)) => Err("set either secret.token, or user and secret.password".to_owned()),
+            (None, Some(_), None) => Err(SettingError::conflict("secret.password needs the setting user")),
+            (.., Some(_)) => {
+                Err(SettingError::conflict("set either secret.token, or user and secret.password"))
+            }
         }
     }
 
     /// For servers that expect a token in the URL, which is not a secret setting.
-    fn take_secret_query(&mut self, options: &mut Options) -> Result<(), String> {
+    fn take_secret_query(&mut self, options: &mut Options) -> Result<(), SettingError> {
         let Some(secret) = options.text("secret.query") else { return Ok(()) };
         let secret = secret.trim().trim_start_matches('?');
         if secret.is_empty() || secret.contains('#') || format!("/?{secret}").parse::<Uri>().is_err() {
-            return Err(
-                "secret.query must have the form NAME=VALUE&NAME=VALUE, with percent-encoded values".into()
-            );
+            return Err(SettingError::invalid(
+                "secret.query",
+                "must have the form NAME=VALUE&NAME=VALUE, with percent-encoded values",
+            ));
         }
         let values = secret.split('&').map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
         self.secrets.extend(values.filter(|value| !value.is_empty()).map(str::to_owned));
@@ -132,15 +134,19 @@ impl Endpoint {
     }
 
     /// Takes the setting `secret.headers`.
-    pub(crate) fn take_headers(&mut self, options: &mut Options) -> Result<(), String> {
+    pub(crate) fn take_headers(&mut self, options: &mut Options) -> Result<(), SettingError> {
         let headers = options.pairs("secret.headers")?;
         if headers.len() > HEADERS_MAX {
-            return Err(format!("secret.headers has more than {HEADERS_MAX} headers"));
+            return Err(SettingError::invalid(
+                "secret.headers",
+                format!("has more than {HEADERS_MAX} headers"),
+            ));
         }
         for (name, value) in headers {
-            let name = HeaderName::try_from(name).map_err(|_| "secret.headers has an invalid name")?;
+            let name = HeaderName::try_from(name)
+                .map_err(|_| SettingError::invalid("secret.headers", "has an invalid name"))?;
             if RESERVED_HEADERS.iter().any(|reserved| name.as_str().starts_with(reserved)) {
-                return Err(format!("secret.headers must not set {name}"));
+                return Err(SettingError::invalid("secret.headers", format!("must not set {name}")));
             }
             self.set_secret(name, "", &value, "secret.headers")?;
         }
@@ -154,14 +160,17 @@ impl Endpoint {
         prefix: &str,
         secret: &str,
         setting: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), SettingError> {
         // A value from a file often ends with a line break.
         let secret = secret.trim();
-        let mut value = HeaderValue::try_from(format!("{prefix}{secret}"))
-            .map_err(|_| format!("{setting} contains a character that an HTTP header cannot have"))?;
+        let mut value = HeaderValue::try_from(format!("{prefix}{secret}")).map_err(|_| {
+            SettingError::invalid(setting, "contains a character that an HTTP header cannot have")
+        })?;
         value.set_sensitive(true);
         if self.headers.insert(&name, value).is_some() {
-            return Err(format!("{setting} cannot be combined with another setting for the header {name}"));
+            return Err(SettingError::conflict(format!(
+                "{setting} cannot be combined with another setting for the header {name}"
+            )));
         }
         self.secrets.extend(Some(secret.to_owned()).filter(|secret| !secret.is_empty()));
         Ok(())
@@ -182,7 +191,7 @@ impl Endpoint {
         body: Bytes,
     ) -> Result<Response<Bytes>, Failure> {
         let url = self.url_of(target);
-        self.allowed.check(&url).map_err(Failure::Refused)?;
+        self.allowed.check(&url).map_err(|why| Failure::Refused(why.to_string()))?;
         let server = &self.server;
         // An error may quote a record several times.
         let bytes_max = self.response_bytes_max.unwrap_or(RESPONSE_BYTES_MAX + 3 * body.len());

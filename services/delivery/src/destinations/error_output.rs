@@ -12,7 +12,7 @@ use super::payload::batch_id;
 use super::template::Template;
 use crate::batch::{Batch, Plan, Record};
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 const TYPE_EXPRESSION: &str = "!{error}";
 const DEFAULT_PREFIX: &str = "!{error}/!{timestamp:yyyy/MM/dd/HH}/";
@@ -34,14 +34,14 @@ impl ErrorOutput {
         options: &mut Options,
         mut all: Options,
         context: &Context,
-    ) -> Result<Box<dyn Destination>, String> {
+    ) -> Result<Box<dyn Destination>, SettingError> {
         let Some(url) = options.text("error.output") else { return Ok(destination) };
         objects::credentials(options);
         context.allowed.check(&url)?;
         let prefix = options.text("error.prefix").unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
         let parse = |kind: &str| {
             objects::parse_prefix(&prefix.replace(TYPE_EXPRESSION, kind), &mut all.clone())
-                .map_err(|why| format!("error.{why}"))
+                .map_err(|why| SettingError::ErrorPrefix(Box::new(why)))
         };
         let prefixes =
             [parse(OF_TRANSFORM)?, parse(options.text("error.type").as_deref().unwrap_or(OF_TRANSFORM))?];

@@ -16,7 +16,7 @@ use super::payload::{Payload, batch_id, derived_id, guid};
 use super::requests::Requests;
 use crate::batch::{Batch, Record};
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 const RECORDS_DEFAULT: u64 = 500;
 const BYTES_DEFAULT: u64 = 4 << 20;
@@ -42,7 +42,11 @@ struct Http {
     firehose_headers: Vec<(&'static str, String)>,
 }
 
-pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<dyn Destination>, String> {
+pub fn open(
+    url: &str,
+    options: &mut Options,
+    context: &Context,
+) -> Result<Box<dyn Destination>, SettingError> {
     use Protocol::{Array, Firehose, Lines, Single};
     let mut endpoint = Endpoint::open(url, options, context)?;
     let protocols = [("json", Array), ("lines", Lines), ("single", Single), ("firehose", Firehose)];
@@ -51,7 +55,7 @@ pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<d
     let formats = [("raw", true), ("json", false)];
     let is_raw = options.choice("format", &formats[usize::from(!is_firehose)..])?;
     if protocol == Single && options.number("request.records.max")?.is_some_and(|count| count != 1) {
-        return Err("request.records.max must be 1 with protocol=single".to_owned());
+        return Err(SettingError::conflict("request.records.max must be 1 with protocol=single"));
     }
     let records_max = if protocol == Single { 1 } else { RECORDS_DEFAULT };
     endpoint.take_headers(options)?;
@@ -69,22 +73,25 @@ pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<d
     }))
 }
 
-pub(crate) fn parse_statuses(list: &str) -> Result<Vec<u16>, String> {
+pub(crate) fn parse_statuses(list: &str) -> Result<Vec<u16>, SettingError> {
     let statuses = list.split(',').map(str::trim).filter(|_| list != "none");
     let statuses = statuses.map(|text| text.parse().ok().filter(|status| (400..600).contains(status)));
     statuses
         .collect::<Option<_>>()
-        .ok_or("reject.statuses must list statuses from 400 to 599, or be none".into())
+        .ok_or(SettingError::invalid("reject.statuses", "must list statuses from 400 to 599, or be none"))
 }
 
 fn firehose_headers(
     delivery: &str,
     options: &mut Options,
     endpoint: &mut Endpoint,
-) -> Result<Vec<(&'static str, String)>, String> {
+) -> Result<Vec<(&'static str, String)>, SettingError> {
     if let Some(key) = options.text("secret.access.key") {
         if key.len() > FIREHOSE_KEY_BYTES_MAX {
-            return Err(format!("secret.access.key is longer than {FIREHOSE_KEY_BYTES_MAX} bytes"));
+            return Err(SettingError::invalid(
+                "secret.access.key",
+                format!("is longer than {FIREHOSE_KEY_BYTES_MAX} bytes"),
+            ));
         }
         let name = HeaderName::from_static("x-amz-firehose-access-key");
         endpoint.set_secret(name, "", &key, "secret.access.key")?;
@@ -93,14 +100,17 @@ fn firehose_headers(
     let default = || format!("arn:aws:firehose:us-east-1:000000000000:deliverystream/{delivery}");
     let arn = options.text("source.arn").unwrap_or_else(default);
     if !arn.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err("source.arn must be ASCII without spaces".to_owned());
+        return Err(SettingError::invalid("source.arn", "must be ASCII without spaces"));
     }
     let mut headers =
         vec![("x-amz-firehose-protocol-version", "1.0".into()), ("x-amz-firehose-source-arn", arn)];
     let attributes = options.pairs("attributes")?;
     let fits = |(name, value): (&String, &String)| (1..=256).contains(&name.len()) && value.len() <= 1024;
     if attributes.len() > 50 || !attributes.iter().all(fits) {
-        return Err("attributes may have 50 names of 1 to 256 bytes, with values of 1024 bytes".to_owned());
+        return Err(SettingError::invalid(
+            "attributes",
+            "may have 50 names of 1 to 256 bytes, with values of 1024 bytes",
+        ));
     }
     if !attributes.is_empty() {
         let json = serde_json::json!({ "commonAttributes": attributes }).to_string();

@@ -17,7 +17,7 @@ use rows::{Column, ParquetFile, ParquetWriter};
 
 use crate::batch::{Batch, Plan, share_thread};
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 use appends::Appends;
 use selection::{Origin, Selection, Stored};
 use settings::Settings;
@@ -32,7 +32,11 @@ const REASON_BYTES_MAX: usize = 300;
 /// The other tasks maintain the table only in one of this many calls, in case the first task has stopped.
 const SPARE_MAINTENANCE_CALLS: u64 = 10;
 
-pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<dyn Destination>, String> {
+pub fn open(
+    url: &str,
+    options: &mut Options,
+    context: &Context,
+) -> Result<Box<dyn Destination>, SettingError> {
     let table = settings::table(url, options, context)?;
     let (settings, host) = (Settings::new(options)?, context.host.clone());
     Ok(Box::new(Iceberg { table, settings, host, task: 0, maintenance_calls: 0 }))

@@ -20,7 +20,7 @@ use super::payload::{Payload, batch_id, derived_id};
 use super::template::Template;
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 use file::{File, Format};
 
 const DEFAULT_PREFIX: &str = "!{timestamp:yyyy/MM/dd/HH}/";
@@ -72,19 +72,28 @@ pub fn credentials(options: &mut Options) -> BTreeMap<String, String> {
     STORE_SETTINGS.into_iter().filter_map(|name| Some((variable(name), options.text(name)?))).collect()
 }
 
-pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<dyn Destination>, String> {
+pub fn open(
+    url: &str,
+    options: &mut Options,
+    context: &Context,
+) -> Result<Box<dyn Destination>, SettingError> {
     context.allowed.check(url)?;
     let format = Format::new(options)?;
     let payload = Payload::new(format.is_raw(), options)?;
     let prefix = parse_prefix(options.text("prefix").as_deref().unwrap_or(DEFAULT_PREFIX), options)?;
-    let compile =
-        |text: String| Expression::compile(&text).map_err(|why| format!("prefix.jq is invalid: {why}"));
+    let compile = |text: String| {
+        Expression::compile(&text)
+            .map_err(|why| SettingError::invalid("prefix.jq", format!("is invalid: {why}")))
+    };
     let prefix_fields = options.text("prefix.jq").map(compile).transpose()?;
     let extension = options.text("file.extension").unwrap_or_else(|| format.extension().to_owned());
     if extension.len() > EXTENSION_BYTES_MAX
         || !extension.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
     {
-        return Err(format!("file.extension may have {EXTENSION_BYTES_MAX} letters, digits and -_."));
+        return Err(SettingError::invalid(
+            "file.extension",
+            format!("may have {EXTENSION_BYTES_MAX} letters, digits and -_."),
+        ));
     }
     let bucket = (context.open_bucket)(url, &credentials(options))?;
     let mut name = String::new();
@@ -100,25 +109,25 @@ pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<d
 }
 
 /// Takes the setting `time.zone`.
-pub(super) fn parse_prefix(text: &str, options: &mut Options) -> Result<Template, String> {
-    let mut template =
-        Template::parse(text.trim_start_matches('/'), escape).map_err(|why| format!("prefix {why}"))?;
+pub(super) fn parse_prefix(text: &str, options: &mut Options) -> Result<Template, SettingError> {
+    let mut template = Template::parse(text.trim_start_matches('/'), escape)
+        .map_err(|why| SettingError::Template("prefix", why))?;
     if let Some(name) = options.text("time.zone") {
         template.zone = jiff::tz::TimeZone::get(&name)
-            .map_err(|_| format!("time.zone is {name:?}, but must be a name such as Europe/Paris"))?;
+            .map_err(|_| SettingError::value("time.zone", name, "be a name such as Europe/Paris"))?;
     }
     let example = template.example() + "0";
     if !example.chars().all(|c| c.is_ascii_alphanumeric() || "-_.=/".contains(c))
         || example.split('/').any(|segment| segment.is_empty() || segment.starts_with('.'))
     {
-        return Err(
-            "prefix may contain only letters, digits and -_.=/, and no part of it may be empty or start \
-                    with a dot"
-                .to_owned(),
-        );
+        return Err(SettingError::invalid(
+            "prefix",
+            "may contain only letters, digits and -_.=/, and no part of it may be empty or start \
+                    with a dot",
+        ));
     }
     if is_too_long(&template.example()) {
-        return Err("prefix is too long for the key of an object".to_owned());
+        return Err(SettingError::invalid("prefix", "is too long for the key of an object"));
     }
     Ok(template)
 }

@@ -19,7 +19,7 @@ use super::template::{Template, time_ms};
 use crate::batch::{Batch, Record};
 use crate::changes::{Change, Changes, Mode};
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 const BULK: &str = "/_bulk?filter_path=items.*.status,items.*.error.type,items.*.error.reason";
 const RECORDS_DEFAULT: u64 = 2000;
@@ -64,7 +64,11 @@ struct Documents {
     timestamp_field: Option<String>,
 }
 
-pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<dyn Destination>, String> {
+pub fn open(
+    url: &str,
+    options: &mut Options,
+    context: &Context,
+) -> Result<Box<dyn Destination>, SettingError> {
     let mut endpoint = Endpoint::open(url, options, context)?;
     if let Some(key) = options.text("secret.api.key") {
         endpoint.set_secret(hyper::header::AUTHORIZATION, "ApiKey ", &key, "secret.api.key")?;
@@ -72,11 +76,10 @@ pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<d
     let changes = Changes::new(options)?;
     let index = parse_index(options.text("index").as_deref().unwrap_or("!{topic}"))?;
     if changes.mode() != Mode::Append && (index.has_time() || index.has_fields()) {
-        return Err(
+        return Err(SettingError::conflict(
             "index can contain a time or a field only with mode=append, because a later change of a key \
-                    must find its document"
-                .to_owned(),
-        );
+                    must find its document",
+        ));
     }
     Ok(Box::new(OpenSearch {
         endpoint,
@@ -86,18 +89,22 @@ pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<d
     }))
 }
 
-fn parse_index(text: &str) -> Result<Template, String> {
-    let template = Template::parse(text, escape).map_err(|why| format!("index {why}"))?;
+fn parse_index(text: &str) -> Result<Template, SettingError> {
+    let template = Template::parse(text, escape).map_err(|why| SettingError::Template("index", why))?;
     let example = template.example();
     if !example.starts_with(|c: char| c.is_ascii_alphanumeric())
         || !example.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_' | '.'))
     {
-        return Err("index must start with a letter or a digit, and contain only a-z, 0-9 and -_.".to_owned());
+        return Err(SettingError::invalid(
+            "index",
+            "must start with a letter or a digit, and contain only a-z, 0-9 and -_.",
+        ));
     }
     if text.starts_with("!{field") {
-        return Err(
-            "index must not start with a field, because a producer could then select any index".into()
-        );
+        return Err(SettingError::invalid(
+            "index",
+            "must not start with a field, because a producer could then select any index",
+        ));
     }
     Ok(template)
 }

@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use rows::{Column, Row, RowError, Value};
 
 use crate::batch::{Batch, Decoded, Plan, Record};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Tombstones {
@@ -26,16 +26,20 @@ pub(super) struct Payload {
 type Typed<'a> = (Row<'a>, Option<&'a [Column]>);
 
 impl Payload {
-    pub(super) fn new(is_raw: bool, options: &mut Options) -> Result<Payload, String> {
+    pub(super) fn new(is_raw: bool, options: &mut Options) -> Result<Payload, SettingError> {
         let choices =
             [("skip", Tombstones::Skip), ("store", Tombstones::Store), ("reject", Tombstones::Reject)];
         let tombstones = options.choice("tombstones", &choices)?;
         let metadata_field = options.text("metadata.field");
         if is_raw && (metadata_field.is_some() || tombstones == Tombstones::Store) {
-            return Err("format=raw cannot be combined with metadata.field or tombstones=store".to_owned());
+            return Err(SettingError::conflict(
+                "format=raw cannot be combined with metadata.field or tombstones=store",
+            ));
         }
         if tombstones == Tombstones::Store && metadata_field.is_none() {
-            return Err("tombstones=store needs metadata.field, which contains the key".to_owned());
+            return Err(SettingError::conflict(
+                "tombstones=store needs metadata.field, which contains the key",
+            ));
         }
         Ok(Payload { is_raw, tombstones, metadata_field })
     }

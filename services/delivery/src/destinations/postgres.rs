@@ -17,14 +17,18 @@ use super::tables::{Evolution, PLANS_MAX};
 use crate::batch::Batch;
 use crate::changes::{Changes, Mode};
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 use catalog::{Catalog, TableName};
 use connection::{Connection, QueryError, Server};
 use progress::Progress;
 use redshift::Staging;
 use types::Product;
 
-pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<dyn Destination>, String> {
+pub fn open(
+    url: &str,
+    options: &mut Options,
+    context: &Context,
+) -> Result<Box<dyn Destination>, SettingError> {
     context.allowed.check(url)?;
     let server = Server::new(url, options, context)?;
     let product = server.product;
@@ -33,11 +37,11 @@ pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<d
     let progress = options.text("progress.table").unwrap_or_else(|| "weir_deliveries".to_owned());
     let progress = TableName::new(product, &schema, &progress)?;
     if table == progress {
-        return Err("table and progress.table must differ".to_owned());
+        return Err(SettingError::conflict("table and progress.table must differ"));
     }
     let changes = Changes::new(options)?;
     if product == Product::Redshift && changes.mode() != Mode::Append {
-        return Err("Redshift supports only mode=append".to_owned());
+        return Err(SettingError::conflict("Redshift supports only mode=append"));
     }
     let writer = Writer {
         staging: (product == Product::Redshift).then(|| Staging::new(options, context)).transpose()?,

@@ -12,7 +12,7 @@ use rows::RowError;
 use super::payload::batch_id;
 use crate::batch::{Batch, Record, share_thread};
 use crate::destination::Rejection;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 /// As in Firehose.
 const RECORDS_MAX: u64 = 10_000;
@@ -49,16 +49,16 @@ struct Progress {
 
 impl Requests {
     /// The arguments are the defaults.
-    pub(super) fn new(records_max: u64, bytes_max: u64, options: &mut Options) -> Result<Requests, String> {
-        let mut limit = |name: &str, default: u64, min: u64, max: u64| match options.number(name)? {
-            Some(value) if value < min || value > max => {
-                Err(format!("{name} must be between {min} and {max}"))
-            }
-            value => Ok(value.unwrap_or(default) as usize),
-        };
+    pub(super) fn new(
+        records_max: u64,
+        bytes_max: u64,
+        options: &mut Options,
+    ) -> Result<Requests, SettingError> {
         Ok(Requests {
-            records_max: limit("request.records.max", records_max, 1, RECORDS_MAX)?,
-            bytes_max: limit("request.bytes.max", bytes_max, BYTES_MIN, BYTES_MAX)?,
+            records_max: options.limit("request.records.max", 1, RECORDS_MAX)?.unwrap_or(records_max)
+                as usize,
+            bytes_max: options.limit("request.bytes.max", BYTES_MIN, BYTES_MAX)?.unwrap_or(bytes_max)
+                as usize,
             is_compressed: options.choice("compression", &[("none", false), ("gzip", true)])?,
             progress: Progress::default(),
         })

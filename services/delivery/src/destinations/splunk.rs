@@ -20,7 +20,7 @@ use super::requests::Requests;
 use super::template::time_ms;
 use crate::batch::{Batch, Record};
 use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 const EVENTS: &str = "/services/collector/event";
 const ACKS: &str = "/services/collector/ack";
@@ -81,7 +81,11 @@ impl Status {
     }
 }
 
-pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<dyn Destination>, String> {
+pub fn open(
+    url: &str,
+    options: &mut Options,
+    context: &Context,
+) -> Result<Box<dyn Destination>, SettingError> {
     let token = options.required("secret.token")?;
     // Splunk's documentation gives the URL with these paths.
     let url = url.trim_end_matches('/').trim_end_matches(EVENTS).trim_end_matches("/services/collector");
@@ -97,10 +101,7 @@ pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Box<d
     }
     let mut ack_timeout = None;
     if options.choice("acks", &[("true", true), ("false", false)])? {
-        let millis = options.number("ack.timeout.ms")?.unwrap_or(ACK_TIMEOUT_MS);
-        if !(1..=ACK_TIMEOUT_MS_MAX).contains(&millis) {
-            return Err(format!("ack.timeout.ms must be between 1 and {ACK_TIMEOUT_MS_MAX}"));
-        }
+        let millis = options.limit("ack.timeout.ms", 1, ACK_TIMEOUT_MS_MAX)?.unwrap_or(ACK_TIMEOUT_MS);
         ack_timeout = Some(Duration::from_millis(millis));
     }
     Ok(Box::new(Splunk {

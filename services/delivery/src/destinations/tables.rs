@@ -14,7 +14,7 @@ use rows::{Column, Row, RowError, Type, Value};
 use crate::batch::{Batch, share_thread};
 use crate::changes::{Change, Changes};
 use crate::destination::Rejection;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 use cell::{Cell, Kind};
 
 /// A delivery adds no column beyond this number.
@@ -33,7 +33,7 @@ pub(super) enum Evolution {
 }
 
 impl Evolution {
-    pub(super) fn new(options: &mut Options) -> Result<Evolution, String> {
+    pub(super) fn new(options: &mut Options) -> Result<Evolution, SettingError> {
         let choices = [
             ("widen", Evolution::Widen),
             ("add", Evolution::Add),
@@ -44,6 +44,17 @@ impl Evolution {
     }
 }
 
+/// Why a database rejects a name.
+#[derive(Debug, thiserror::Error)]
+pub enum NameError {
+    #[error("a name has 1 to 64 bytes, no dot and no NUL, and is not reserved")]
+    ClickHouse,
+    #[error("a name has 1 to {bytes_max} bytes and no NUL")]
+    Postgres { bytes_max: usize },
+    #[error("a system column has this name")]
+    SystemColumn,
+}
+
 /// The names and types of one database.
 pub(super) trait Dialect: Sync {
     fn column_name<'a>(&self, field: &'a str) -> Cow<'a, str> {
@@ -51,7 +62,7 @@ pub(super) trait Dialect: Sync {
     }
 
     /// Whether a new column can have this name.
-    fn check_name(&self, name: &str) -> Result<(), String>;
+    fn check_name(&self, name: &str) -> Result<(), NameError>;
 
     /// The type of a new column. `kind` is None for a JSON number with a fraction.
     fn new_type(&self, kind: Option<&Type>, is_key: bool) -> String;

@@ -12,6 +12,7 @@ use rows::{Path, Row, RowError, Value};
 use crate::batch::{Plan, Record};
 
 const TEMPLATE_BYTES_MAX: usize = 512;
+const TIME_LETTERS: [&str; 12] = ["yyyy", "yy", "MM", "M", "dd", "d", "DDD", "HH", "H", "mm", "YYYY", "ww"];
 const VALUE_BYTES_MAX: usize = 255;
 
 /// Appends a value in a form that is plain text in a name. The value is empty if the field is missing or null.
@@ -35,19 +36,41 @@ enum Part {
     Partition,
 }
 
+/// Each text follows the name of the setting.
+#[derive(Debug, thiserror::Error)]
+pub enum TemplateError {
+    #[error("is longer than {TEMPLATE_BYTES_MAX} bytes")]
+    TooLong,
+    #[error("has a !{{ without }}")]
+    UnclosedExpression,
+    #[error("has an invalid field: {0}")]
+    Field(RowError),
+    #[error(
+        "has the unknown expression {0:?}: use timestamp:PATTERN, field:NAME, header:NAME, \
+         random, topic or partition"
+    )]
+    UnknownExpression(String),
+    #[error("must use YYYY and ww together: the year of a date is yyyy")]
+    WeekYear,
+    #[error("has an unclosed quote in a time pattern")]
+    UnclosedQuote,
+    #[error("has {0:?} in a time pattern: use {known}, or quote it", known = TIME_LETTERS.join(", "))]
+    TimeLetters(String),
+}
+
 impl Template {
-    pub(super) fn parse(text: &str, escape: Escape) -> Result<Template, String> {
+    pub(super) fn parse(text: &str, escape: Escape) -> Result<Template, TemplateError> {
         if text.len() > TEMPLATE_BYTES_MAX {
-            return Err(format!("is longer than {TEMPLATE_BYTES_MAX} bytes"));
+            return Err(TemplateError::TooLong);
         }
         let mut pieces = text.split("!{");
         let mut parts = vec![Part::Text(pieces.next().unwrap_or_default().to_owned())];
         for piece in pieces {
-            let (expression, after) = piece.split_once('}').ok_or("has a !{ without }")?;
+            let (expression, after) = piece.split_once('}').ok_or(TemplateError::UnclosedExpression)?;
             match expression.split_once(':').unwrap_or((expression, "")) {
                 ("timestamp", pattern) if !pattern.is_empty() => parse_time(pattern, &mut parts)?,
                 ("field", name) if !name.is_empty() => {
-                    let path = Path::parse(name).map_err(|why| format!("has an invalid field: {why}"))?;
+                    let path = Path::parse(name).map_err(TemplateError::Field)?;
                     parts.push(Part::Field(name.to_owned(), path));
                 }
                 ("header", name) if !name.is_empty() => parts.push(Part::Header(name.to_owned())),
@@ -55,17 +78,14 @@ impl Template {
                 ("topic", "") => parts.push(Part::Topic),
                 ("partition", "") => parts.push(Part::Partition),
                 _ => {
-                    return Err(format!(
-                        "has the unknown expression {expression:?}: use timestamp:PATTERN, field:NAME, header:NAME, \
-                         random, topic or partition"
-                    ));
+                    return Err(TemplateError::UnknownExpression(expression.to_owned()));
                 }
             }
             parts.push(Part::Text(after.to_owned()));
         }
         let has = |letters| parts.iter().any(|part| matches!(part, Part::Time(it) if *it == letters));
         if has("YYYY") != has("ww") {
-            return Err("must use YYYY and ww together: the year of a date is yyyy".to_owned());
+            return Err(TemplateError::WeekYear);
         }
         Ok(Template { parts, escape, zone: TimeZone::UTC })
     }
@@ -131,21 +151,19 @@ impl Template {
     }
 }
 
-fn parse_time(mut pattern: &str, parts: &mut Vec<Part>) -> Result<(), String> {
+fn parse_time(mut pattern: &str, parts: &mut Vec<Part>) -> Result<(), TemplateError> {
     while let Some(first) = pattern.chars().next() {
         if first == '\'' {
-            let (text, rest) =
-                pattern[1..].split_once('\'').ok_or("has an unclosed quote in a time pattern")?;
+            let (text, rest) = pattern[1..].split_once('\'').ok_or(TemplateError::UnclosedQuote)?;
             parts.push(Part::Text(text.to_owned()));
             pattern = rest;
             continue;
         }
         let (run, rest) = pattern.split_at(pattern.find(|c| c != first).unwrap_or(pattern.len()));
-        let known = ["yyyy", "yy", "MM", "M", "dd", "d", "DDD", "HH", "H", "mm", "YYYY", "ww"];
-        parts.push(match known.into_iter().find(|letters| *letters == run) {
+        parts.push(match TIME_LETTERS.into_iter().find(|letters| *letters == run) {
             Some(letters) => Part::Time(letters),
             None if first.is_alphabetic() => {
-                return Err(format!("has {run:?} in a time pattern: use {}, or quote it", known.join(", ")));
+                return Err(TemplateError::TimeLetters(run.to_owned()));
             }
             None => Part::Text(run.to_owned()),
         });

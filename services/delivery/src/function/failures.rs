@@ -14,7 +14,7 @@ use crate::batch::Record;
 use crate::definition::Definition;
 use crate::destination::{Context, Failure};
 use crate::destinations::objects;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 use crate::task::{TaskError, connections, letters};
 
 const SETTING: &str = "on.failure";
@@ -46,29 +46,30 @@ impl FailureStore {
         of: &Definition,
         options: &mut Options,
         context: &Context,
-    ) -> Result<FailureStore, String> {
+    ) -> Result<FailureStore, SettingError> {
         let Some(url) = options.text(SETTING) else {
             return Ok(FailureStore::DeadLetters(Writer::new(connections(client), &of.dead_letter_topic)));
         };
         let url = url.strip_prefix("arn:aws:s3:::").map_or(url.clone(), |bucket| format!("s3://{bucket}"));
         match UrlParts::of(&url).map(|url| (url.scheme, url.rest)) {
-            Some(("kafka", topic)) if topic == of.topic || InternalTopic::of(topic).is_some() => {
-                Err(format!("{SETTING} must differ from topic, and from the cluster's own topics"))
-            }
+            Some(("kafka", topic)) if topic == of.topic || InternalTopic::of(topic).is_some() => Err(
+                SettingError::invalid(SETTING, "must differ from topic, and from the cluster's own topics"),
+            ),
             Some(("kafka", topic)) => {
-                metadata::topic_name::check(topic).map_err(|why| format!("{SETTING}: {why}"))?;
+                metadata::topic_name::check(topic).map_err(|why| SettingError::Name(why).within(SETTING))?;
                 Ok(FailureStore::Topic(Writer::new(connections(client), topic)))
             }
             Some(("s3" | "gs" | "az" | "file", _)) => {
                 let mut own = options.part(SETTING);
                 let credentials = objects::credentials(&mut own);
-                own.finish().map_err(|why| format!("{SETTING}: {why}"))?;
+                own.finish().map_err(|why| why.within(SETTING))?;
                 (context.open_bucket)(&url, &credentials)
                     .map(FailureStore::Bucket)
-                    .map_err(|why| format!("{SETTING}: {why}"))
+                    .map_err(|why| SettingError::Store(why).within(SETTING))
             }
-            _ => Err(format!(
-                "{SETTING} must start with kafka://, s3://, gs://, az:// or file://; SQS and SNS are not supported"
+            _ => Err(SettingError::invalid(
+                SETTING,
+                "must start with kafka://, s3://, gs://, az:// or file://; SQS and SNS are not supported",
             )),
         }
     }

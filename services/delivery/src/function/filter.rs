@@ -39,28 +39,50 @@ enum Expectation {
 /// Only the fields that a pattern names are parsed further.
 type Object<'a> = BTreeMap<String, &'a RawValue>;
 
+/// Each text follows the name of the setting.
+#[derive(Debug, thiserror::Error)]
+pub enum FilterError {
+    #[error(
+        "has the invalid rule {0}; use a value, prefix, suffix, equals-ignore-case, anything-but, numeric \
+         or exists"
+    )]
+    Rule(Value),
+    #[error("is not JSON: {0}")]
+    NotJson(serde_json::Error),
+    #[error("may have {PATTERNS_MAX} patterns of {PATTERN_BYTES_MAX} bytes")]
+    TooLarge,
+    #[error("has {0} where it needs an object with fields")]
+    NotObject(Value),
+    #[error("names {name:?}, but a record has only {known}")]
+    UnknownField { name: String, known: String },
+    #[error("needs an object for \"data\"")]
+    DataNotObject,
+    #[error(r#"needs a list of values for {0:?}, such as ["a"]"#)]
+    NotList(String),
+}
+
 impl Filter {
     /// Reads a pattern, AWS's `FilterCriteria`, or a list of either.
-    pub(super) fn parse(text: &str) -> Result<Filter, String> {
+    pub(super) fn parse(text: &str) -> Result<Filter, FilterError> {
         let mut filter = Filter(Vec::new());
         filter.add(&text.into(), &FIELDS).map(|()| filter)
     }
 
-    pub(super) fn parse_for_stream(text: &str) -> Result<Filter, String> {
+    pub(super) fn parse_for_stream(text: &str) -> Result<Filter, FilterError> {
         let mut filter = Filter(Vec::new());
         filter.add(&text.into(), &STREAM_FIELDS).map(|()| filter)
     }
 
-    fn add(&mut self, json: &Value, known: &[&str]) -> Result<(), String> {
+    fn add(&mut self, json: &Value, known: &[&str]) -> Result<(), FilterError> {
         let is_alone = json.as_object().is_some_and(|fields| fields.len() == 1);
         match (json, json.get("Filters").or(json.get("Pattern")).filter(|_| is_alone)) {
             (_, Some(inner)) => self.add(inner, known),
             (Value::Array(items), _) => items.iter().try_for_each(|item| self.add(item, known)),
             (Value::String(text), _) => {
-                self.add(&serde_json::from_str(text).map_err(|why| format!("is not JSON: {why}"))?, known)
+                self.add(&serde_json::from_str(text).map_err(FilterError::NotJson)?, known)
             }
             _ if self.0.len() == PATTERNS_MAX || json.to_string().len() > PATTERN_BYTES_MAX => {
-                Err(format!("may have {PATTERNS_MAX} patterns of {PATTERN_BYTES_MAX} bytes"))
+                Err(FilterError::TooLarge)
             }
             _ => Pattern::parse(json, known).map(|pattern| self.0.push(pattern)),
         }
@@ -91,13 +113,11 @@ impl Filter {
 
 impl Pattern {
     /// `known` has the fields of a record, and is empty for a nested pattern.
-    fn parse(json: &Value, known: &[&str]) -> Result<Pattern, String> {
+    fn parse(json: &Value, known: &[&str]) -> Result<Pattern, FilterError> {
         let is_of_record = !known.is_empty();
         let fields = json.as_object().filter(|fields| !fields.is_empty());
         let mut pattern = Pattern::default();
-        for (name, value) in
-            fields.ok_or_else(|| format!("has {json} where it needs an object with fields"))?
-        {
+        for (name, value) in fields.ok_or_else(|| FilterError::NotObject(json.clone()))? {
             let expected = match value {
                 Value::Array(items) if name == "$or" && !items.is_empty() => {
                     pattern.alternatives =
@@ -105,10 +125,10 @@ impl Pattern {
                     continue;
                 }
                 _ if is_of_record && !known.contains(&name.as_str()) => {
-                    return Err(format!("names {name:?}, but a record has only {}", known.join(", ")));
+                    return Err(FilterError::UnknownField { name: name.clone(), known: known.join(", ") });
                 }
                 Value::Array(_) if is_of_record && name == "data" => {
-                    return Err("needs an object for \"data\"".to_owned());
+                    return Err(FilterError::DataNotObject);
                 }
                 Value::Array(items) if !items.is_empty() => {
                     Expectation::Rules(items.iter().map(Rule::parse).collect::<Result<_, _>>()?)
@@ -116,7 +136,7 @@ impl Pattern {
                 Value::Object(_) if !is_of_record || ["value", "key", "data"].contains(&name.as_str()) => {
                     Expectation::Object(Pattern::parse(value, &[])?)
                 }
-                _ => return Err(format!(r#"needs a list of values for {name:?}, such as ["a"]"#)),
+                _ => return Err(FilterError::NotList(name.clone())),
             };
             pattern.fields.push((name.clone(), expected));
         }

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use wire::client::Cluster;
 
 use super::event::{REGION, arn};
+use super::reply::ReplyError;
 use crate::batch::Record;
 use crate::task::TaskError;
 
@@ -149,14 +150,12 @@ impl Stream {
     }
 
     /// The index of the first record in `batchItemFailures`, or the number of records if there is none.
-    pub(super) fn first_failure(&self, body: &[u8], records: &[Record]) -> Result<usize, String> {
+    pub(super) fn first_failure(&self, body: &[u8], records: &[Record]) -> Result<usize, ReplyError> {
         let items = match body.trim_ascii() {
             b"" | b"null" | b"\"\"" | b"[]" => None,
             body => {
                 serde_json::from_slice::<Response>(body)
-                    .map_err(|why| {
-                        format!("the handler's response is not an object with batchItemFailures: {why}")
-                    })?
+                    .map_err(ReplyError::StreamResponse)?
                     .batch_item_failures
             }
         };
@@ -165,9 +164,7 @@ impl Stream {
         let places = self.places(records);
         let first = (0..places.len()).filter(|at| failed.remove(&places[*at].sequence_number)).min();
         match failed.first() {
-            Some(other) => {
-                Err(format!("batchItemFailures names {other:?}, which is no sequence number of the batch"))
-            }
+            Some(other) => Err(ReplyError::UnknownSequenceNumber(other.clone())),
             None => Ok(first.unwrap_or(records.len())),
         }
     }

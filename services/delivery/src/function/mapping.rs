@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::filter::Filter;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// As in Lambda.
@@ -36,7 +36,7 @@ pub struct Mapping {
 
 impl Mapping {
     /// Takes its settings. `concurrency` is the default of that setting.
-    pub fn parse(options: &mut Options, concurrency: u64) -> Result<Mapping, String> {
+    pub fn parse(options: &mut Options, concurrency: u64) -> Result<Mapping, SettingError> {
         // AWS writes "without a limit" as -1.
         options.remove_if("retries", "-1");
         options.remove_if("record.age.max", "-1");
@@ -53,8 +53,7 @@ impl Mapping {
             window: options.duration_in("window", Duration::ZERO..=300 * SECOND)?.unwrap_or(SECOND / 2),
             parallel: options.number_in("parallel", 1..=10)?.unwrap_or(1) as usize,
             concurrency: options.number_in("concurrency", 1..=200)?.unwrap_or(concurrency) as usize,
-            filter: parse_filter(options.text("filter").as_deref().unwrap_or("[]"))
-                .map_err(|why| format!("filter {why}"))?,
+            filter: parse_filter(options.text("filter").as_deref().unwrap_or("[]"))?,
             retries: options.number_in("retries", 0..=10_000)?,
             record_age_max: options.duration_in("record.age.max", 60 * SECOND..=604_800 * SECOND)?,
             bisects: options.flag("bisect")?,
@@ -64,18 +63,19 @@ impl Mapping {
         };
         match &mapping.source_arn {
             Some(_) if source == EventSource::SelfManaged => {
-                Err("source.arn has no effect with SelfManagedKafka".to_owned())
+                Err(SettingError::conflict("source.arn has no effect with SelfManagedKafka"))
             }
-            Some(arn) if arn.len() > ARN_BYTES_MAX || !arn.starts_with("arn:") => {
-                Err(format!("source.arn must start with arn: and have at most {ARN_BYTES_MAX} bytes"))
-            }
+            Some(arn) if arn.len() > ARN_BYTES_MAX || !arn.starts_with("arn:") => Err(SettingError::invalid(
+                "source.arn",
+                format!("must start with arn: and have at most {ARN_BYTES_MAX} bytes"),
+            )),
             _ => Ok(mapping),
         }
     }
 }
 
 /// Takes the setting `call.timeout`.
-pub(super) fn call_timeout(options: &mut Options, default: Duration) -> Result<Duration, String> {
+pub(super) fn call_timeout(options: &mut Options, default: Duration) -> Result<Duration, SettingError> {
     Ok(options.duration_in("call.timeout", SECOND..=CALL_TIMEOUT_MAX)?.unwrap_or(default))
 }
 
@@ -83,7 +83,7 @@ pub(super) fn call_timeout(options: &mut Options, default: Duration) -> Result<D
 mod tests {
     use super::*;
 
-    fn with(name: &str, value: &str) -> Result<Mapping, String> {
+    fn with(name: &str, value: &str) -> Result<Mapping, SettingError> {
         Mapping::parse(&mut Options::new([(name, value)]), 1)
     }
 
@@ -92,7 +92,7 @@ mod tests {
         let invalid = "batch.size=0 batch.size=10001 window=301s window=-1s window=9999999999999999999ms parallel=11 \
                        concurrency=0 retries=-2 record.age.max=59s bisect=yes event.source=x source.arn=x filter=x";
         for (name, value) in invalid.split(' ').filter_map(|setting| setting.split_once('=')) {
-            assert!(with(name, value).err().unwrap().starts_with(name), "{name}={value}");
+            assert!(with(name, value).err().unwrap().to_string().starts_with(name), "{name}={value}");
         }
     }
 

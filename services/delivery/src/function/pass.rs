@@ -269,7 +269,7 @@ impl Run {
     /// Gives up the records that are too old or too large. A large record is alone in its batch.
     async fn remove_unfit(&mut self, records: &mut Vec<Record>, calls: u64) -> Result<(), Stopped> {
         let (condition, reason, unfit) = if let Err(reason) = self.function.check_size(&records[0]) {
-            (Condition::MaximumPayloadSizeExceeded, reason, vec![records.remove(0)])
+            (Condition::MaximumPayloadSizeExceeded, reason.0, vec![records.remove(0)])
         } else if let Some(age) = self.function.mapping.record_age_max {
             let expired = 0..self.function.client.host.clock().wall_ms() - age.as_millis() as i64;
             let old = records.extract_if(.., |record| expired.contains(&record.timestamp_ms)).collect();

@@ -14,13 +14,14 @@ use host::Host;
 use super::event::function_arn;
 use super::mapping::call_timeout;
 use super::process::Process;
-use super::runtime_api::{Invocation, RuntimeApi};
+use super::runtime_api::{Invocation, RuntimeApi, RuntimeError};
 use super::{CallError, Handler};
 use crate::destination::Failure;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 /// The time for a start, unless calls may take longer.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+const ADVICE: &str = "the command must start a Lambda runtime, such as python -m awslambdaric";
 
 pub struct Processes {
     host: Host,
@@ -36,6 +37,20 @@ struct Runtime {
     api: RuntimeApi,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error("cannot open a port on loopback: {0}")]
+    Port(std::io::Error),
+    #[error("cannot run {0:?}: {1}")]
+    Program(OsString, std::io::Error),
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    #[error("it ended before it requested an event ({0}); {ADVICE}")]
+    Ended(String),
+    #[error("it has not requested an event within {0:?}; {ADVICE}")]
+    TimedOut(Duration),
+}
+
 impl Processes {
     /// Takes the setting `call.timeout`. The host must have one thread, which lasts as long as the processes.
     pub fn new(
@@ -43,8 +58,8 @@ impl Processes {
         name: &str,
         command: &[OsString],
         options: &mut Options,
-    ) -> Result<Processes, String> {
-        let (program, arguments) = command.split_first().ok_or("the handler's command is missing")?;
+    ) -> Result<Processes, SettingError> {
+        let (program, arguments) = command.split_first().ok_or(SettingError::NoCommand)?;
         Ok(Processes {
             host: host.clone(),
             name: name.to_owned(),
@@ -87,26 +102,19 @@ impl Processes {
         command
     }
 
-    async fn start(&self) -> Result<Runtime, String> {
-        let api = RuntimeApi::start(&self.host)
-            .await
-            .map_err(|why| format!("cannot open a port on loopback: {why}"))?;
+    async fn start(&self) -> Result<Runtime, StartError> {
+        let api = RuntimeApi::start(&self.host).await.map_err(StartError::Port)?;
         let process = Process::start(self.command(&api))
-            .map_err(|why| format!("cannot run {:?}: {why}", self.program))?;
+            .map_err(|why| StartError::Program(self.program.clone(), why))?;
         self.until_ready(Runtime { process, api }, self.timeout.max(START_TIMEOUT)).await
     }
 
-    async fn until_ready(&self, mut runtime: Runtime, timeout: Duration) -> Result<Runtime, String> {
-        const ADVICE: &str = "the command must start a Lambda runtime, such as python -m awslambdaric";
+    async fn until_ready(&self, mut runtime: Runtime, timeout: Duration) -> Result<Runtime, StartError> {
         tokio::select! {
             biased;
             ready = runtime.api.until_ready() => ready?,
-            status = runtime.process.until_ended() => {
-                return Err(format!("it ended before it requested an event ({status}); {ADVICE}"));
-            }
-            () = self.host.clock().sleep(timeout) => {
-                return Err(format!("it has not requested an event within {timeout:?}; {ADVICE}"));
-            }
+            status = runtime.process.until_ended() => return Err(StartError::Ended(status)),
+            () = self.host.clock().sleep(timeout) => return Err(StartError::TimedOut(timeout)),
         }
         Ok(runtime)
     }
@@ -146,7 +154,7 @@ impl Handler for Processes {
                 }
             };
             self.idle().push(runtime);
-            result.map_err(CallError::Failed)
+            result.map_err(|error| CallError::Failed(error.to_string()))
         })
     }
 }

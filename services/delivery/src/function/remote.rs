@@ -16,7 +16,7 @@ use crate::allowed::without_kind;
 use crate::destination::{Context, Failure};
 use crate::destinations::endpoint::Endpoint;
 use crate::destinations::http::parse_statuses;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 /// Lambda's own time-out must come first, and a cold start adds to it.
 const LAMBDA_MARGIN: Duration = Duration::from_secs(30);
@@ -38,14 +38,13 @@ fn region_of(url: &Uri) -> Option<String> {
     url.host()?.split('.').skip_while(|label| !is_service(label)).nth(1).map(str::to_owned)
 }
 
-fn take_signer(url: &Uri, options: &mut Options) -> Result<Option<Signer>, String> {
+fn take_signer(url: &Uri, options: &mut Options) -> Result<Option<Signer>, SettingError> {
     let Some(id) = options.text("aws.access.key.id") else { return Ok(None) };
     let has_others = ["user", "secret.token", "secret.query"].iter().any(|name| options.text(name).is_some());
     if url.query().is_some() || has_others {
-        return Err(
-            "a signed call can have no parameters and no other credentials; write a version as NAME:VERSION"
-                .to_owned(),
-        );
+        return Err(SettingError::conflict(
+            "a signed call can have no parameters and no other credentials; write a version as NAME:VERSION",
+        ));
     }
     Ok(Some(Signer {
         keys: AwsCredentials {
@@ -59,21 +58,23 @@ fn take_signer(url: &Uri, options: &mut Options) -> Result<Option<Signer>, Strin
 }
 
 impl Remote {
-    pub(super) fn open(to: &str, options: &mut Options, context: &Context) -> Result<Remote, String> {
-        let url: Uri = (without_kind(to).parse().ok().filter(|_| is_url(to))).ok_or(
+    pub(super) fn open(to: &str, options: &mut Options, context: &Context) -> Result<Remote, SettingError> {
+        let url: Uri = (without_kind(to).parse().ok().filter(|_| is_url(to))).ok_or(SettingError::Url(
             "the URL of a function must start with lambda+https:// or function+https://, or with http",
-        )?;
+        ))?;
         if url.host().is_some_and(|host| host.to_ascii_lowercase().contains(".lambda-url.")) {
-            return Err("a function URL wraps each event, so the handler would see no records; use lambda+ with the Invoke API".to_owned());
+            return Err(SettingError::Url(
+                "a function URL wraps each event, so the handler would see no records; use lambda+ with the Invoke API",
+            ));
         }
         let is_lambda = to.starts_with("lambda+");
         if is_lambda && !url.path().ends_with("/invocations") {
-            return Err(
-                "a URL with lambda+ must have the path /2015-03-31/functions/NAME/invocations".to_owned()
-            );
+            return Err(SettingError::Url(
+                "a URL with lambda+ must have the path /2015-03-31/functions/NAME/invocations",
+            ));
         }
         if options.text("request.timeout.ms").is_some() {
-            return Err("a function has call.timeout instead of request.timeout.ms".to_owned());
+            return Err(SettingError::conflict("a function has call.timeout instead of request.timeout.ms"));
         }
         let default = if is_lambda { CALL_TIMEOUT_MAX + LAMBDA_MARGIN } else { Duration::from_secs(60) };
         let (timeout, signer) = (call_timeout(options, default)?, take_signer(&url, options)?);

@@ -22,6 +22,41 @@ pub(super) struct Reply {
     pub(super) output: Vec<Outgoing>,
 }
 
+/// Why a response fails its whole batch.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReplyError {
+    #[error("the handler's response is not an object with batchItemFailures: {0}")]
+    StreamResponse(serde_json::Error),
+    #[error("batchItemFailures names {0:?}, which is no sequence number of the batch")]
+    UnknownSequenceNumber(String),
+    #[error("the handler's response is not a valid JSON object: {0}")]
+    NotObject(serde_json::Error),
+    #[error("the handler has returned batchItemFailures, which needs --partial-failures")]
+    UnexpectedFailures,
+    #[error(r#"batchItemFailures must list {{"itemIdentifier": {{"partition": "{name}", "offset": NUMBER}}}}: {why}"#)]
+    Failures { name: String, why: serde_json::Error },
+    #[error("batchItemFailures names offset {offset} of {partition:?}, which is not in the batch")]
+    UnknownOffset { partition: String, offset: i64 },
+    #[error(r#"the handler's response has no records; return {{"records": []}} if there is no output"#)]
+    NoRecords,
+    #[error("the handler has returned an invalid record: {0}")]
+    Output(#[from] OutputError),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OutputError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("the output topic has no partition {0}; leave out the field partition")]
+    Partition(i32),
+    #[error("the value of a header must be a list of bytes, a text or null")]
+    Header,
+    #[error("{0} is not base64; use {0}Text for text")]
+    NotBase64(&'static str),
+    #[error("it has both {0} and {0}Text")]
+    Base64AndText(&'static str),
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ItemFailure {
@@ -75,15 +110,14 @@ impl Reply {
         records: &[Record],
         has_partial_failures: bool,
         output_partitions: Option<i32>,
-    ) -> Result<Reply, String> {
+    ) -> Result<Reply, ReplyError> {
         let mut reply = Reply::default();
         if !has_partial_failures && output_partitions.is_none() {
             return Ok(reply);
         }
         let fields: BTreeMap<String, &RawValue> = match body.trim_ascii() {
             b"" | b"null" | b"\"\"" | b"[]" => BTreeMap::new(),
-            body => serde_json::from_slice(body)
-                .map_err(|why| format!("the handler's response is not a valid JSON object: {why}"))?,
+            body => serde_json::from_slice(body).map_err(ReplyError::NotObject)?,
         };
         let (partition, _) = records[0].position_in_topic();
         if let Some(list) = fields.get("batchItemFailures") {
@@ -91,16 +125,11 @@ impl Reply {
             reply.reason = "the handler has listed the record in batchItemFailures".to_owned();
         }
         if !has_partial_failures && !reply.failed.is_empty() {
-            return Err(
-                "the handler has returned batchItemFailures, which needs --partial-failures".to_owned()
-            );
+            return Err(ReplyError::UnexpectedFailures);
         }
         if let Some(partitions) = output_partitions.filter(|_| reply.failed.len() < records.len()) {
-            let missing =
-                r#"the handler's response has no records; return {"records": []} if there is no output"#;
-            reply.output =
-                read_output(fields.get("records").ok_or(missing)?, partition, partitions, &reply.failed)
-                    .map_err(|why| format!("the handler has returned an invalid record: {why}"))?;
+            let list = fields.get("records").ok_or(ReplyError::NoRecords)?;
+            reply.output = read_output(list, partition, partitions, &reply.failed)?;
         }
         Ok(reply)
     }
@@ -110,15 +139,12 @@ fn offsets(records: &[Record]) -> BTreeSet<i64> {
     records.iter().map(|record| record.position_in_topic().1).collect()
 }
 
-fn read_failures(list: &RawValue, name: &str, known: &BTreeSet<i64>) -> Result<BTreeSet<i64>, String> {
-    let items: Option<Vec<ItemFailure>> = serde_json::from_str(list.get()).map_err(|why| {
-        format!(r#"batchItemFailures must list {{"itemIdentifier": {{"partition": "{name}", "offset": NUMBER}}}}: {why}"#)
-    })?;
+fn read_failures(list: &RawValue, name: &str, known: &BTreeSet<i64>) -> Result<BTreeSet<i64>, ReplyError> {
+    let items: Option<Vec<ItemFailure>> = serde_json::from_str(list.get())
+        .map_err(|why| ReplyError::Failures { name: name.to_owned(), why })?;
     let check = |ItemIdentifier { partition, offset }| match partition == name && known.contains(&offset) {
         true => Ok(offset),
-        false => Err(format!(
-            "batchItemFailures names offset {offset} of {partition:?}, which is not in the batch"
-        )),
+        false => Err(ReplyError::UnknownOffset { partition, offset }),
     };
     items.into_iter().flatten().map(|item| check(item.item_identifier)).collect()
 }
@@ -129,13 +155,12 @@ fn read_output(
     source: i32,
     partitions: i32,
     failed: &BTreeSet<i64>,
-) -> Result<Vec<Outgoing>, String> {
+) -> Result<Vec<Outgoing>, OutputError> {
     let lists: Vec<&RawValue> = serde_json::from_str(json.get())
         .map_or(vec![json], |lists: BTreeMap<String, _>| lists.into_values().collect());
     let mut output = Vec::new();
     for list in lists {
-        let records: Option<Vec<Returned>> =
-            serde_json::from_str(list.get()).map_err(|why| why.to_string())?;
+        let records: Option<Vec<Returned>> = serde_json::from_str(list.get())?;
         for record in
             records.into_iter().flatten().filter(|it| it.offset.is_none_or(|it| !failed.contains(&it)))
         {
@@ -146,28 +171,32 @@ fn read_output(
 }
 
 impl Returned {
-    fn into_outgoing(self, source: i32, partitions: i32) -> Result<Outgoing, String> {
+    fn into_outgoing(self, source: i32, partitions: i32) -> Result<Outgoing, OutputError> {
         if let Some(index) = self.partition.filter(|index| !(0..partitions).contains(index)) {
-            return Err(format!("the output topic has no partition {index}; leave out the field partition"));
+            return Err(OutputError::Partition(index));
         }
         let (key, value) =
             (field("key", self.key, self.key_text)?, field("value", self.value, self.value_text)?);
         let headers = self.headers.into_iter().flatten().flatten().map(header).collect::<Option<_>>();
-        let headers = headers.ok_or("the value of a header must be a list of bytes, a text or null")?;
+        let headers = headers.ok_or(OutputError::Header)?;
         let placed = Outgoing::new(key, value, source, partitions);
         let partition = self.partition.unwrap_or(placed.partition);
         Ok(Outgoing { partition, timestamp_ms: self.timestamp.map(|ms| ms.max(-1)), headers, ..placed })
     }
 }
 
-fn field(name: &str, base64: Option<String>, text: Option<String>) -> Result<Option<Bytes>, String> {
+fn field(
+    name: &'static str,
+    base64: Option<String>,
+    text: Option<String>,
+) -> Result<Option<Bytes>, OutputError> {
     match (base64, text) {
         (None, text) => Ok(text.map(Bytes::from)),
         (Some(base64), None) => match STANDARD.decode(base64) {
             Ok(bytes) => Ok(Some(bytes.into())),
-            Err(_) => Err(format!("{name} is not base64; use {name}Text for text")),
+            Err(_) => Err(OutputError::NotBase64(name)),
         },
-        _ => Err(format!("it has both {name} and {name}Text")),
+        _ => Err(OutputError::Base64AndText(name)),
     }
 }
 
@@ -185,7 +214,7 @@ fn header((key, value): (String, Value)) -> Option<RecordHeader> {
 mod tests {
     use super::*;
 
-    fn read(body: &str, has_partial_failures: bool, partitions: Option<i32>) -> Result<Reply, String> {
+    fn read(body: &str, has_partial_failures: bool, partitions: Option<i32>) -> Result<Reply, ReplyError> {
         let records = [1, 2].map(|offset| Record { partition: 4, offset, ..Record::default() });
         Reply::read(body.as_bytes(), "t", &records, has_partial_failures, partitions)
     }
@@ -196,10 +225,10 @@ mod tests {
         for body in
             ["", "null", r#""""#, "[]", "{}", r#"{"batchItemFailures":[]}"#, r#"{"batchItemFailures":null}"#]
         {
-            assert_eq!(failed(body), Ok(vec![]), "{body}");
+            assert_eq!(failed(body).ok(), Some(vec![]), "{body}");
         }
         let listing = |id: &str| format!(r#"{{"batchItemFailures":[{{"itemIdentifier":{id}}}]}}"#);
-        assert_eq!(failed(&listing(r#"{"partition":"t-4","offset":2}"#)), Ok(vec![2]));
+        assert_eq!(failed(&listing(r#"{"partition":"t-4","offset":2}"#)).ok(), Some(vec![2]));
         let ids =
             ["null", r#""""#, "{}", r#"{"partition":"t-4","offset":3}"#, r#"{"partition":"t-0","offset":2}"#];
         for body in ids.map(listing).iter().map(String::as_str).chain([r#"{"batchItemFailures":[{}]}"#, "{"])

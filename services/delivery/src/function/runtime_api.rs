@@ -28,6 +28,19 @@ pub(super) struct Invocation<'a> {
     pub(super) event: Bytes,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RuntimeError {
+    /// The process has reported this error.
+    #[error("{0}")]
+    Reported(String),
+    #[error("the handler's response exceeds the limit of {RESPONSE_BYTES_MAX} bytes; lower --batch-size")]
+    TooLarge,
+    #[error("the handler's response is incomplete: {0}")]
+    Incomplete(axum::BoxError),
+    #[error("the handler has requested the next event without a response")]
+    NoResponse,
+}
+
 pub(super) struct RuntimeApi {
     shared: Arc<Shared>,
     _server: Background<()>,
@@ -45,8 +58,8 @@ struct State {
     waiting: Option<oneshot::Sender<Response>>,
     /// The request id of the call that has no result yet.
     running: Option<String>,
-    result: Option<Result<Bytes, String>>,
-    init_error: Option<String>,
+    result: Option<Result<Bytes, RuntimeError>>,
+    init_error: Option<RuntimeError>,
     has_warned: bool,
 }
 
@@ -70,7 +83,7 @@ impl RuntimeApi {
     }
 
     /// Waits until the process requests an event, or reports that it cannot start.
-    pub(super) async fn until_ready(&self) -> Result<(), String> {
+    pub(super) async fn until_ready(&self) -> Result<(), RuntimeError> {
         self.until(|state| match &state.waiting {
             Some(waiting) if !waiting.is_closed() => Some(Ok(())),
             _ => state.init_error.take().map(Err),
@@ -82,7 +95,7 @@ impl RuntimeApi {
     pub(super) async fn call(
         &self,
         Invocation { request_id, function_arn, deadline_ms, event }: Invocation<'_>,
-    ) -> Result<Bytes, String> {
+    ) -> Result<Bytes, RuntimeError> {
         let digits = request_id.replace('-', "");
         let trace_id =
             format!("Root=1-{:08x}-{};Parent={};Sampled=0", deadline_ms / 1000, &digits[8..], &digits[..16]);
@@ -125,16 +138,17 @@ fn refusal(status: StatusCode, kind: &str, message: &str) -> Response {
     json(status, serde_json::json!({"errorType": kind, "errorMessage": message}).to_string())
 }
 
-fn describe_error(headers: &HeaderMap, body: &[u8]) -> String {
+fn describe_error(headers: &HeaderMap, body: &[u8]) -> RuntimeError {
     let kind = headers
         .get(ERROR_TYPE)
         .and_then(|it| it.to_str().ok())
         .unwrap_or("the handler has reported an error");
-    one_line(&error_in(body).unwrap_or_else(|| format!("{kind} {}", String::from_utf8_lossy(body))))
+    let text = error_in(body).unwrap_or_else(|| format!("{kind} {}", String::from_utf8_lossy(body)));
+    RuntimeError::Reported(one_line(&text))
 }
 
 /// A runtime that streams its response reports a late error in the trailers.
-async fn read_body(body: Body) -> Result<Bytes, String> {
+async fn read_body(body: Body) -> Result<Bytes, RuntimeError> {
     use http_body_util::{BodyExt, LengthLimitError, Limited};
     match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
         Ok(body) => {
@@ -143,10 +157,8 @@ async fn read_body(body: Body) -> Result<Bytes, String> {
                 None => Ok(body.to_bytes()),
             }
         }
-        Err(error) if error.is::<LengthLimitError>() => Err(format!(
-            "the handler's response exceeds the limit of {RESPONSE_BYTES_MAX} bytes; lower --batch-size"
-        )),
-        Err(error) => Err(format!("the handler's response is incomplete: {error}")),
+        Err(error) if error.is::<LengthLimitError>() => Err(RuntimeError::TooLarge),
+        Err(error) => Err(RuntimeError::Incomplete(error)),
     }
 }
 
@@ -174,11 +186,11 @@ impl Shared {
             (&Method::GET, ["invocation", "next"]) => self.next().await,
             (&Method::POST, ["invocation", id, "response"]) => match read_body(body).await {
                 Ok(body) => self.finish(id, Ok(body), accepted()),
-                Err(why) => self.finish(
-                    id,
-                    Err(why.clone()),
-                    refusal(StatusCode::PAYLOAD_TOO_LARGE, "RequestEntityTooLarge", &why),
-                ),
+                Err(why) => {
+                    let response =
+                        refusal(StatusCode::PAYLOAD_TOO_LARGE, "RequestEntityTooLarge", &why.to_string());
+                    self.finish(id, Err(why), response)
+                }
             },
             (&Method::POST, ["invocation", id, "error"]) => {
                 let error = read_body(body).await.and_then(|body| Err(describe_error(&head.headers, &body)));
@@ -203,8 +215,7 @@ impl Shared {
         {
             let mut state = self.state();
             if state.running.take().is_some() {
-                state.result =
-                    Some(Err("the handler has requested the next event without a response".to_owned()));
+                state.result = Some(Err(RuntimeError::NoResponse));
             }
             state.waiting = Some(waiting);
         }
@@ -215,7 +226,7 @@ impl Shared {
         event.await.unwrap_or_else(replaced)
     }
 
-    fn finish(&self, request_id: &str, result: Result<Bytes, String>, response: Response) -> Response {
+    fn finish(&self, request_id: &str, result: Result<Bytes, RuntimeError>, response: Response) -> Response {
         let mut state = self.state();
         if state.running.take_if(|running| running == request_id).is_none() {
             if !std::mem::replace(&mut state.has_warned, true) {

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use client::consumer::Connections;
 use host::Backoff;
+use rows::RowError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -18,7 +19,7 @@ use super::{CallError, Handler};
 use crate::batch::Record;
 use crate::destination::{Context, Failure};
 use crate::destinations::guid;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 const SETTING: &str = "transform";
 /// The names, the id and the metadata of a record.
@@ -38,7 +39,7 @@ pub(crate) enum Verdict {
 
 impl Verdict {
     /// The record for the destination, None if it is dropped, or the reason for a dead letter.
-    pub(crate) fn apply(self, original: &Record) -> Result<Option<Record>, String> {
+    pub(crate) fn apply(self, original: &Record) -> Result<Option<Record>, RowError> {
         match self {
             Verdict::Value(value) if original.value.as_ref() != Some(&value) => {
                 let mut record = Record { value: Some(value), ..original.clone() };
@@ -54,7 +55,7 @@ impl Verdict {
                 record
             })),
             Verdict::Dropped => Ok(None),
-            Verdict::Failed(reason) => Err(reason),
+            Verdict::Failed(reason) => Err(RowError(reason)),
         }
     }
 }
@@ -143,19 +144,23 @@ fn read_verdicts(body: &[u8]) -> Result<BTreeMap<String, Verdict>, CallError> {
 
 impl Transform {
     /// Takes the setting `transform`, and those that start with it. It does no I/O.
-    pub fn open(options: &mut Options, context: &Context) -> Result<Option<Transform>, String> {
+    pub fn open(options: &mut Options, context: &Context) -> Result<Option<Transform>, SettingError> {
         let Some(url) = options.text(SETTING) else { return Ok(None) };
         let mut own = options.part(SETTING);
         let opened = Remote::open(&url, &mut own, context)
             .and_then(|it| Transform::new(&context.name, Box::new(it), own));
-        opened.map(Some).map_err(|why| format!("{SETTING}: {why}"))
+        opened.map(Some).map_err(|why| why.within(SETTING))
     }
 
     /// The names in `options` lack the prefix.
-    pub fn new(name: &str, handler: Box<dyn Handler>, mut options: Options) -> Result<Transform, String> {
+    pub fn new(
+        name: &str,
+        handler: Box<dyn Handler>,
+        mut options: Options,
+    ) -> Result<Transform, SettingError> {
         let stream = |arn: String| match arn.split_once(":stream/") {
             Some((_, topic)) => Ok(Stream::new(topic, Some(arn.clone()))),
-            None => Err("stream.arn must end with :stream/TOPIC"),
+            None => Err(SettingError::invalid("stream.arn", "must end with :stream/TOPIC")),
         };
         let transform = Transform {
             stream: options.text("stream.arn").map(stream).transpose()?,

@@ -7,7 +7,7 @@ use std::path::Path;
 use host::Host;
 use wire::Principal;
 
-use crate::allowed::{AllowedDestinations, LOOPBACK};
+use crate::allowed::{AllowError, AllowedDestinations, LOOPBACK};
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
 const ENDPOINTS: [&str; 4] =
@@ -24,6 +24,36 @@ pub(super) struct Grant {
     pub(super) settings: BTreeMap<String, String>,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum GrantError {
+    #[error("credentials must be a name of 1 to 100 letters, digits, '-' or '_'")]
+    Name,
+    #[error("no credentials are granted: an operator must set weir.delivery.credentials.dir")]
+    NoDirectory,
+    #[error("the credentials {name} are not granted to {owner}")]
+    NotGranted { name: String, owner: Principal },
+    #[error("the file of the credentials {name} is unusable: {why}")]
+    File { name: String, why: FileError },
+    #[error("the granted credentials are unusable: {0}")]
+    NotAllowed(AllowError),
+    #[error(transparent)]
+    List(#[from] AllowError),
+    #[error(transparent)]
+    Disk(#[from] host::DiskGone),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FileError {
+    #[error(transparent)]
+    Read(std::io::Error),
+    #[error("it is not a properties file in UTF-8")]
+    Syntax,
+    #[error("it lacks the setting {0}")]
+    Missing(&'static str),
+    #[error("node.credentials must be true or false")]
+    NodeCredentials,
+}
+
 impl Grant {
     /// A missing file and one for other users give the same error.
     pub(super) async fn read(
@@ -31,12 +61,10 @@ impl Grant {
         dir: Option<&Path>,
         name: &str,
         owner: &Principal,
-    ) -> Result<Grant, String> {
-        metadata::deliveries::check_name(name)
-            .map_err(|_| "credentials must be a name of 1 to 100 letters, digits, '-' or '_'")?;
-        let dir =
-            dir.ok_or("no credentials are granted: an operator must set weir.delivery.credentials.dir")?;
-        let not_granted = || format!("the credentials {name} are not granted to {owner}");
+    ) -> Result<Grant, GrantError> {
+        metadata::deliveries::check_name(name).map_err(|_| GrantError::Name)?;
+        let dir = dir.ok_or(GrantError::NoDirectory)?;
+        let not_granted = || GrantError::NotGranted { name: name.to_owned(), owner: owner.clone() };
         let path = dir.join(format!("{name}.properties"));
         let read = host
             .disk(dir)
@@ -49,29 +77,26 @@ impl Grant {
                 }
             })
             .await;
-        let grant = match read.map_err(|error| error.to_string())? {
+        let grant = match read? {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(FileError::Read(error)),
             Ok(bytes) => Grant::parse(&bytes, owner),
         };
-        grant
-            .map_err(|why| format!("the file of the credentials {name} is unusable: {why}"))?
-            .ok_or_else(not_granted)
+        grant.map_err(|why| GrantError::File { name: name.to_owned(), why })?.ok_or_else(not_granted)
     }
 
     /// None if it is not for this user.
-    fn parse(bytes: &[u8], owner: &Principal) -> Result<Option<Grant>, String> {
+    fn parse(bytes: &[u8], owner: &Principal) -> Result<Option<Grant>, FileError> {
         // The parser's error could repeat a secret.
-        let properties =
-            protocol::properties::read(bytes).map_err(|_| "it is not a properties file in UTF-8")?;
+        let properties = protocol::properties::read(bytes).map_err(|_| FileError::Syntax)?;
         let mut settings: BTreeMap<_, _> = properties.into_iter().map(|it| (it.name, it.value)).collect();
-        let mut take = |name: &str| settings.remove(name).ok_or(format!("it lacks the setting {name}"));
+        let mut take = |name: &'static str| settings.remove(name).ok_or(FileError::Missing(name));
         let (users, destinations) = (take("users")?, take("destinations")?);
         let has_node_credentials =
             match take("node.credentials").map(|it| it.trim().to_ascii_lowercase()).as_deref() {
                 Ok("true") => true,
                 Ok("false") | Err(_) => false,
-                Ok(_) => return Err("node.credentials must be true or false".to_owned()),
+                Ok(_) => return Err(FileError::NodeCredentials),
             };
         let destinations = destinations.split(',').map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
         let grant = Grant { destinations: destinations.collect(), has_node_credentials, settings };
@@ -83,12 +108,12 @@ impl Grant {
     }
 
     /// Fails if the grant reaches beyond the operator's list.
-    pub(super) fn allowed(&self, of_operator: &[&str]) -> Result<AllowedDestinations, String> {
+    pub(super) fn allowed(&self, of_operator: &[&str]) -> Result<AllowedDestinations, GrantError> {
         let outer = AllowedDestinations::parse(of_operator)?;
         for prefix in
             self.destinations.iter().filter(|it| **it != LOOPBACK || !of_operator.contains(&LOOPBACK))
         {
-            outer.check(prefix).map_err(|why| format!("the granted credentials are unusable: {why}"))?;
+            outer.check(prefix).map_err(GrantError::NotAllowed)?;
         }
         let own =
             AllowedDestinations::parse(&self.destinations.iter().map(String::as_str).collect::<Vec<_>>())?;
@@ -100,7 +125,7 @@ impl Grant {
 mod tests {
     use super::*;
 
-    fn parse(text: &str, user: &str) -> Result<Option<Grant>, String> {
+    fn parse(text: &str, user: &str) -> Result<Option<Grant>, FileError> {
         Grant::parse(text.as_bytes(), &Principal::parse(user).unwrap())
     }
 
@@ -115,13 +140,19 @@ mod tests {
         let allowed = grant.allowed(&["s3://lake", "s3://other", "loopback"]).unwrap();
         assert!(allowed.check("s3://lake/a/x").is_ok());
         assert!(allowed.check("s3://lake/b").is_err() && allowed.check("http://127.0.0.1:1").is_err());
-        assert!(grant.allowed(&["s3://lake"]).unwrap_err().contains("s3://other"));
+        assert!(grant.allowed(&["s3://lake"]).unwrap_err().to_string().contains("s3://other"));
     }
 
     #[test]
     fn a_file_without_users_or_destinations_grants_nothing() {
-        assert_eq!(parse("users=*", "User:a").err().unwrap(), "it lacks the setting destinations");
-        assert_eq!(parse("destinations=s3://a", "User:a").err().unwrap(), "it lacks the setting users");
+        assert_eq!(
+            parse("users=*", "User:a").err().unwrap().to_string(),
+            "it lacks the setting destinations"
+        );
+        assert_eq!(
+            parse("destinations=s3://a", "User:a").err().unwrap().to_string(),
+            "it lacks the setting users"
+        );
     }
 
     #[test]

@@ -10,7 +10,7 @@ use host::Backoff;
 use metadata::deliveries::{PENDING, RESTORED};
 use tokio::sync::watch;
 
-use super::launch::{Access, Equipment, Launch};
+use super::launch::{Access, Equipment, Launch, LaunchError};
 use super::messages::{Report, Role, Stored};
 use crate::task::{self, Broken, Status, Step, Task, TaskError};
 
@@ -142,8 +142,7 @@ impl Run {
         let mut backoff = Backoff::new(host.entropy(), RETRY_WAIT_MIN, RETRY_WAIT_MAX);
         loop {
             let result = AssertUnwindSafe(Box::pin(self.attempt())).catch_unwind().await;
-            let panicked =
-                |_| Err(TaskError::Stopped("an internal error occurred; see the worker's log".to_owned()));
+            let panicked = |_| Err(TaskError::Stopped(LaunchError::Panicked.to_string()));
             let error = result.unwrap_or_else(panicked).err();
             if let Some(error) = error.as_ref().filter(|it| self.status.borrow().error.as_ref() != Some(it)) {
                 tracing::warn!(delivery = name, task = self.role.name(), error = ?error.to_string(), "delivery is interrupted");
@@ -166,7 +165,9 @@ impl Run {
     async fn attempt(&self) -> Result<(), TaskError> {
         let Assignment { stored, allowed } = &*self.assignment;
         let Launch { access, definition, destination, transform, schemas } =
-            Launch::prepare(&self.equipment, stored, allowed).await.map_err(TaskError::Stopped)?;
+            Launch::prepare(&self.equipment, stored, allowed)
+                .await
+                .map_err(|why| TaskError::Stopped(why.to_string()))?;
         access.check_permissions().await?;
         access.create_topics().await?;
         self.status.send_modify(|status| status.error = None);

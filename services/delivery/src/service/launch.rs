@@ -13,14 +13,15 @@ use host::Host;
 use metadata::deliveries::{OWNER, OWNER_ADDRESS, PENDING, RESEND, RESET, RESTORED, STATE};
 use wire::Principal;
 
-use super::grant::Grant;
+use super::grant::{Grant, GrantError};
 use super::messages::{Check, Needs, Stored};
 use super::schema_sources;
-use crate::allowed::AllowedDestinations;
+use crate::allowed::{AllowError, AllowedDestinations};
 use crate::decoding::SchemaSource;
 use crate::definition::Definition;
-use crate::destination::{Context, Destination};
+use crate::destination::{Context, Destination, StoreError};
 use crate::function::{self, transform::Transform};
+use crate::options::SettingError;
 use crate::task::{self, TaskError, topics};
 
 const CREDENTIALS: &str = "credentials";
@@ -35,8 +36,8 @@ pub struct StoreRequest<'a> {
     pub has_node_credentials: bool,
 }
 
-type Connect = dyn Fn(Principal, IpAddr) -> Result<Client, String> + Send + Sync;
-type OpenStore = dyn Fn(StoreRequest<'_>) -> Result<Bucket, String> + Send + Sync;
+type Connect = dyn Fn(Principal, IpAddr) -> Result<Client, EquipmentError> + Send + Sync;
+type OpenStore = dyn Fn(StoreRequest<'_>) -> Result<Bucket, StoreError> + Send + Sync;
 
 /// What jobs need from their process.
 pub struct Equipment {
@@ -48,6 +49,39 @@ pub struct Equipment {
     /// The trusted certificates of the machine.
     pub tls: Option<Arc<rustls::ClientConfig>>,
     pub credentials_dir: Option<PathBuf>,
+}
+
+/// Why the process cannot provide what a job needs.
+#[derive(Debug, thiserror::Error)]
+pub enum EquipmentError {
+    #[error("cannot start the threads of deliveries: {0}")]
+    Threads(String),
+    /// It has no client for the owner.
+    #[error("{0}")]
+    Connect(String),
+}
+
+/// Why a delivery cannot start, or its trial has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LaunchError {
+    #[error("the delivery has no owner")]
+    NoOwner,
+    #[error("{why} (with the granted credentials {name}, which have their own destinations)")]
+    GrantedSetting { name: String, why: SettingError },
+    #[error("the topic cannot be read in time")]
+    ReadTimedOut,
+    #[error(transparent)]
+    Setting(#[from] SettingError),
+    #[error(transparent)]
+    Allow(#[from] AllowError),
+    #[error(transparent)]
+    Grant(#[from] GrantError),
+    #[error(transparent)]
+    Equipment(#[from] EquipmentError),
+    #[error(transparent)]
+    Task(#[from] TaskError),
+    #[error("an internal error occurred; see the worker's log")]
+    Panicked,
 }
 
 /// A delivery that can start. Preparing it contacts neither a broker nor the destination.
@@ -76,9 +110,9 @@ impl Launch {
         equipment: &Arc<Equipment>,
         stored: &Stored,
         allowed: &[String],
-    ) -> Result<Launch, String> {
+    ) -> Result<Launch, LaunchError> {
         let owner = Principal::parse(stored.value(OWNER)).zip(stored.value(OWNER_ADDRESS).parse().ok());
-        let (principal, address) = owner.ok_or("the delivery has no owner")?;
+        let (principal, address) = owner.ok_or(LaunchError::NoOwner)?;
         let mut settings = stored.settings.clone();
         settings.retain(|name, _| !STATE.contains(&name.as_str()));
         let mut definition = Definition::parse(&stored.name, &settings)?;
@@ -103,10 +137,8 @@ impl Launch {
             }
         });
         let (transform, destination) = opened.map_err(|why| match &grant {
-            Some((name, _)) => {
-                format!("{why} (with the granted credentials {name}, which have their own destinations)")
-            }
-            None => why,
+            Some((name, _)) => LaunchError::GrantedSetting { name: name.clone(), why },
+            None => why.into(),
         })?;
         let needs = Needs {
             name: stored.name.clone(),
@@ -123,7 +155,7 @@ impl Launch {
     }
 
     /// Changes nothing.
-    pub(super) async fn try_out(mut self, rows: usize) -> Result<Trial, String> {
+    pub(super) async fn try_out(mut self, rows: usize) -> Result<Trial, LaunchError> {
         let (kafka, clock) = (self.access.kafka(), self.access.owner.host.clock().clone());
         let deadline = clock.now() + TRIAL_TIME_MAX;
         let function = self.destination.function();
@@ -145,11 +177,8 @@ impl Launch {
                 }
             }
         };
-        let read = clock
-            .timeout_at(deadline, Box::pin(read))
-            .await
-            .map_err(|_| "the topic cannot be read in time")?;
-        let previews = read.map_err(|error| error.to_string())?.into_iter().map(preview).collect();
+        let read = clock.timeout_at(deadline, Box::pin(read)).await.map_err(|_| LaunchError::ReadTimedOut)?;
+        let previews = read?.into_iter().map(preview).collect();
         let tested = async {
             if let Some(transform) = &self.transform {
                 transform.test().await?;

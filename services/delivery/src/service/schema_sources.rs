@@ -10,24 +10,24 @@ use hyper::{Response, StatusCode};
 use super::messages::Registry;
 use crate::allowed::AllowedDestinations;
 use crate::decoding::SchemaSource;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 pub(super) fn open(
     options: &mut Options,
     allowed: &AllowedDestinations,
     owner: &Client,
-) -> Result<Arc<dyn SchemaSource>, String> {
+) -> Result<Arc<dyn SchemaSource>, SettingError> {
     let Some(urls) = options.text("schema.registry.url") else {
         return Ok(Arc::new(built_in(owner.clone())));
     };
     let credentials = options.text("secret.schema.registry.basic.auth.user.info").map(Credentials::Basic);
     let server = |url: &str| {
-        allowed.check(url.trim()).map_err(|why| format!("schema.registry.url: {why}"))?;
-        let url = RegistryUrl::parse(url).map_err(|error| error.to_string())?;
+        allowed.check(url.trim()).map_err(|why| SettingError::from(why).within("schema.registry.url"))?;
+        let url = RegistryUrl::parse(url)?;
         Ok((url, HttpOptions { credentials: credentials.clone(), ..HttpOptions::default() }))
     };
-    let servers = urls.split(',').map(server).collect::<Result<Vec<_>, String>>()?;
-    Ok(Arc::new(RegistryClient::http(&owner.host, &servers).map_err(|error| error.to_string())?))
+    let servers = urls.split(',').map(server).collect::<Result<Vec<_>, SettingError>>()?;
+    Ok(Arc::new(RegistryClient::http(&owner.host, &servers)?))
 }
 
 fn built_in(owner: Client) -> RegistryClient {

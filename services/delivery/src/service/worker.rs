@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use host::Instant;
 
 use super::job::{Assignment, RunningJob};
-use super::launch::{Equipment, Launch};
+use super::launch::{Equipment, EquipmentError, Launch, LaunchError};
 use super::messages::{Job, Orders, Poll, TrialFailure, TrialOrder, Tried};
 
 /// Without a dispatcher, the jobs run this long. They may have been paused or deleted meanwhile.
@@ -29,7 +29,7 @@ pub struct WorkerContext {
     pub broker_id: Option<i32>,
     pub memory_bytes: u64,
     /// Starts the threads of deliveries. The worker calls it for its first job.
-    pub equip: Box<dyn Fn() -> Result<Equipment, String> + Send + Sync>,
+    pub equip: Box<dyn Fn() -> Result<Equipment, EquipmentError> + Send + Sync>,
     /// A worker without jobs polls only after this has resolved.
     pub until_needed: Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>,
 }
@@ -68,7 +68,7 @@ impl Worker {
                 (self.context.until_needed)().await;
             }
             let error = match self.poll(false).await {
-                Ok(orders) => self.apply(orders).err(),
+                Ok(orders) => self.apply(orders).err().map(|error| error.to_string()),
                 Err(error) if matches!(error.kind(), ErrorKind::Forbidden | ErrorKind::Unauthenticated) => {
                     self.jobs.clear();
                     return error;
@@ -124,7 +124,7 @@ impl Worker {
     }
 
     /// Fails if the threads cannot start.
-    fn apply(&mut self, Orders { allowed, deliveries, trials }: Orders) -> Result<(), String> {
+    fn apply(&mut self, Orders { allowed, deliveries, trials }: Orders) -> Result<(), EquipmentError> {
         self.confirmed = self.context.client.host.clock().now();
         self.remove_ended();
         let mut wanted = BTreeMap::new();
@@ -155,7 +155,7 @@ impl Worker {
         Ok(())
     }
 
-    fn equipment(&mut self) -> Result<Arc<Equipment>, String> {
+    fn equipment(&mut self) -> Result<Arc<Equipment>, EquipmentError> {
         let equipment = self.equipment.take().map_or_else(|| (self.context.equip)().map(Arc::new), Ok)?;
         Ok(Arc::clone(self.equipment.insert(equipment)))
     }
@@ -175,9 +175,9 @@ impl Worker {
         let trial = host.spawn_isolated("delivery trial", Box::pin(trial));
         self.context.client.host.spawn_isolated("delivery trial result", async move {
             let result =
-                trial.await.unwrap_or(Err("an internal error occurred; see the worker's log".to_owned()));
+                trial.await.unwrap_or(Err(LaunchError::Panicked)).map_err(|it| TrialFailure(it.to_string()));
             // The dispatcher reports a missing result to the user.
-            let _ = call(&client, &Tried { id, result: result.map_err(TrialFailure) }).await;
+            let _ = call(&client, &Tried { id, result }).await;
         });
     }
 }

@@ -61,7 +61,7 @@ pub async fn dry_run(
             (Some(function), _) => as_event(function, original),
             (_, Ok(Some(record))) => as_row(&decoding.decoder(std::slice::from_ref(&record)).await?, &record),
             (_, Ok(None)) => Preview::Filtered,
-            (_, Err(reason)) => Preview::DeadLetter(reason),
+            (_, Err(reason)) => Preview::DeadLetter(reason.0),
         };
         previews.push((original.partition, original.offset, preview));
     }
@@ -72,7 +72,7 @@ fn as_event(function: &Function, record: &Record) -> Preview {
     match function.check_size(record) {
         _ if !function.is_wanted(record) => Preview::Filtered,
         Ok(()) => Preview::Row(function.event(std::slice::from_ref(record))),
-        Err(reason) => Preview::DeadLetter(reason),
+        Err(reason) => Preview::DeadLetter(reason.0),
     }
 }
 

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::Arc;
 
-use delivery::destination::{Context, Destination};
+use delivery::destination::{Context, Destination, StoreError};
 use tempfile::TempDir;
 
 const RUNTIMES: &str = "../../tests/runtimes.sh";
@@ -97,10 +97,10 @@ impl Lake {
         context.open_bucket = Arc::new(move |url, credentials| {
             assert!(credentials["AWS_ENDPOINT_URL"].starts_with("http://127.0.0.1:"));
             let checks = cloud::DeliveryChecks {
-                url: &|url| allowed.check(url),
-                endpoint: &|url| allowed.check_endpoint(url),
+                url: &|url| allowed.check(url).map_err(|why| why.to_string()),
+                endpoint: &|url| allowed.check_endpoint(url).map_err(|why| why.to_string()),
             };
-            cloud::open_for_delivery(url, credentials, checks, false, &host)
+            cloud::open_for_delivery(url, credentials, checks, false, &host).map_err(StoreError::Open)
         });
         Lake { catalog, endpoint, context, spark, results, _servers: [server, store], _directory: directory }
     }

@@ -67,7 +67,11 @@ fn indexes(rejections: &[Rejection]) -> Vec<usize> {
 
 fn environment(context: &Context) -> iceberg::Environment {
     let (host, open_bucket) = (context.host.clone(), Arc::clone(&context.open_bucket));
-    iceberg::Environment { host, check: Arc::new(|_| Ok(())), open_bucket }
+    iceberg::Environment {
+        host,
+        check: Arc::new(|_| Ok(())),
+        open_bucket: Arc::new(move |url, keys| open_bucket(url, keys).map_err(|why| why.to_string())),
+    }
 }
 
 /// These fields of each row as JSON, sorted.

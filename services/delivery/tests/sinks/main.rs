@@ -21,10 +21,10 @@ use axum::http::HeaderMap;
 use delivery::batch::{Batch, Decoded, Decoder, Record};
 use delivery::destination::{Context, Destination, Rejection};
 use delivery::destinations::endpoint::Endpoint;
-use delivery::options::Options;
+use delivery::options::{Options, SettingError};
 use rows::{Row, RowError};
 
-type Open = fn(&str, &mut Options, &Context) -> Result<Box<dyn Destination>, String>;
+type Open = fn(&str, &mut Options, &Context) -> Result<Box<dyn Destination>, SettingError>;
 
 fn open(open: Open, url: &str, settings: &[(&str, &str)], context: &Context) -> Box<dyn Destination> {
     let mut options = Options::new(settings.iter().copied());
@@ -102,7 +102,10 @@ async fn invalid_settings_are_rejected_by_name() {
     let check = |open: Open, url: &str, other: (&str, &str), name: &str, values: &[&str]| {
         for value in values {
             let why = open(url, &mut Options::new([other, (name, *value)]), &context).err();
-            assert!(why.as_ref().is_some_and(|why| why.contains(name)), "{name}={value}: {why:?}");
+            assert!(
+                why.as_ref().is_some_and(|why| why.to_string().contains(name)),
+                "{name}={value}: {why:?}"
+            );
         }
     };
     let (url, json) = ("http://127.0.0.1:1", ("format", "json"));

@@ -12,7 +12,7 @@ use bucket::{Condition, Operation};
 use bytes::Bytes;
 use delivery::batch::{Batch, Decoded, Decoder, Record};
 use delivery::decoding::{Decoding, Framing};
-use delivery::destination::Context;
+use delivery::destination::{Context, StoreError};
 use delivery::destinations::objects;
 use delivery::options::Options;
 use futures_util::FutureExt;
@@ -32,10 +32,10 @@ fn real(allowed: &[&str]) -> Context {
     let (allowed, host) = (Arc::clone(&context.allowed), context.host.clone());
     let open = move |url: &str, credentials: &BTreeMap<String, String>| {
         let checks = cloud::DeliveryChecks {
-            url: &|url| allowed.check(url),
-            endpoint: &|url| allowed.check_endpoint(url),
+            url: &|url| allowed.check(url).map_err(|why| why.to_string()),
+            endpoint: &|url| allowed.check_endpoint(url).map_err(|why| why.to_string()),
         };
-        cloud::open_for_delivery(url, credentials, checks, false, &host)
+        cloud::open_for_delivery(url, credentials, checks, false, &host).map_err(StoreError::Open)
     };
     Context { open_bucket: Arc::new(open), ..context }
 }
@@ -195,7 +195,9 @@ async fn a_store_needs_its_own_credentials_and_allowed_servers() {
         ("az://lake", "AZURE_AUTHORITY_HOST", other.as_str(), "is not allowed"),
         ("az://lake", "AZURE_STORAGE_ACCOUNT_NAME", "other", "is not allowed"),
     ] {
-        let why = (context.open_bucket)(url, &[(name.to_owned(), value.to_owned())].into()).unwrap_err();
+        let why = (context.open_bucket)(url, &[(name.to_owned(), value.to_owned())].into())
+            .unwrap_err()
+            .to_string();
         assert!(why.contains(expected), "{name}: {why}");
     }
 }
@@ -207,7 +209,7 @@ async fn the_path_of_an_endpoint_cannot_select_another_bucket() {
         real(&[&stores[..], &["http://store.test/", "http://lake.store.test/", "loopback"]].concat());
     let refusal = |url: &str, settings: &[(&str, &str)]| {
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        (context.open_bucket)(url, &settings.collect()).err().unwrap_or_default()
+        (context.open_bucket)(url, &settings.collect()).err().map(|why| why.to_string()).unwrap_or_default()
     };
     let other = "http://store.test/payroll";
     let key = format!(r#"{{"gcs_base_url":"{other}"}}"#);

@@ -336,7 +336,7 @@ async fn certificates_are_verified(server: &Server) {
 #[tokio::test]
 async fn a_remote_server_needs_trusted_certificates_by_default() {
     let (url, mut options) = ("postgres://db.example/a", Options::new([("user", "a"), ("table", "t")]));
-    let why = postgres::open(url, &mut options, &support::context(&[url])).err().unwrap();
+    let why = postgres::open(url, &mut options, &support::context(&[url])).err().unwrap().to_string();
     assert!(why.contains("no trusted certificates"), "{why}");
 }
 

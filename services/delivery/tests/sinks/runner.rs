@@ -226,7 +226,8 @@ async fn a_dry_run_shows_the_first_rows() {
 #[tokio::test]
 async fn an_unknown_scheme_or_setting_is_rejected() {
     let context = support::context(&["s3://lake", "loopback"]);
-    let error = |settings| delivery::destinations::open(&definition(settings), &context).err().unwrap();
+    let error =
+        |settings| delivery::destinations::open(&definition(settings), &context).err().unwrap().to_string();
     assert!(error(&[("to", "ftp://127.0.0.1")]).starts_with("to must start with"));
     assert_eq!(error(&[("to", "http://127.0.0.1")]), "this destination has no setting prefix");
     assert_eq!(

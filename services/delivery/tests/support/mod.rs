@@ -9,7 +9,7 @@ use bytes::Bytes;
 use delivery::allowed::AllowedDestinations;
 use delivery::batch::{Batch, Plan, Record};
 use delivery::decoding::RecordDecoder;
-use delivery::destination::Context;
+use delivery::destination::{Context, StoreError};
 use protocol::Uuid;
 
 /// 2024-05-06T07:08:09Z: the time of all plans and records.
@@ -28,7 +28,7 @@ pub(crate) fn context(allowed: &[&str]) -> Context {
         open_bucket: Arc::new(move |url, _| {
             assert!(url.starts_with("file://"), "{url} needs an endpoint on loopback");
             let settings = cloud::StoreSettings { url: url.to_owned(), ..Default::default() };
-            cloud::open(&settings, false, &of_buckets)
+            cloud::open(&settings, false, &of_buckets).map_err(StoreError::Open)
         }),
     }
 }

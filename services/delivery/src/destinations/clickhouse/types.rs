@@ -3,8 +3,8 @@
 use jiff::civil::Time;
 use rows::Type;
 
-use crate::destinations::tables::Dialect;
 use crate::destinations::tables::cell::{Cell, EPOCH, Kind};
+use crate::destinations::tables::{Dialect, NameError};
 
 /// The columns of a table for upserts: `Plan::version`, and 1 for a delete.
 pub(super) const VERSION: &str = "_version";
@@ -21,15 +21,13 @@ pub(super) fn quoted(text: &str, quote: char) -> String {
 }
 
 impl Dialect for Types {
-    fn check_name(&self, name: &str) -> Result<(), String> {
+    fn check_name(&self, name: &str) -> Result<(), NameError> {
         let is_reserved = name.starts_with("_block_")
             || name.starts_with("_part")
             || ["_row_exists", VERSION, DELETED].contains(&name);
         // The name of a column's file has up to three times as many bytes. A dot selects a part of another column.
         let is_valid = (1..=64).contains(&name.len()) && !name.contains(['\0', '.']) && !is_reserved;
-        is_valid
-            .then_some(())
-            .ok_or_else(|| "a name has 1 to 64 bytes, no dot and no NUL, and is not reserved".to_owned())
+        is_valid.then_some(()).ok_or(NameError::ClickHouse)
     }
 
     fn new_type(&self, kind: Option<&Type>, is_key: bool) -> String {

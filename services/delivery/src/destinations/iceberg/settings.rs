@@ -12,7 +12,7 @@ use web::UrlParts;
 use crate::changes::{Changes, Mode};
 use crate::destination::{Context, Failure};
 use crate::destinations::objects;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 const ON: [(&str, bool); 2] = [("true", true), ("false", false)];
 const SNAPSHOT_AGE_MS: u64 = 24 * 3_600_000;
@@ -27,21 +27,19 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn new(options: &mut Options) -> Result<Settings, String> {
+    pub(super) fn new(options: &mut Options) -> Result<Settings, SettingError> {
         let partition_by = PartitionBy::parse(&options.text("partition.by").unwrap_or_default());
         let mut maintenance = None;
         if options.choice("maintenance", &ON)? {
             let age_ms = options.number("snapshots.age.ms")?.unwrap_or(SNAPSHOT_AGE_MS);
-            let count = options.number("snapshots.max")?.unwrap_or(SNAPSHOTS);
-            if !(1..=10_000).contains(&count) {
-                return Err("snapshots.max must be between 1 and 10000".to_owned());
-            }
+            let count = options.limit("snapshots.max", 1, 10_000)?.unwrap_or(SNAPSHOTS);
             let snapshot_age_ms_max = i64::try_from(age_ms).unwrap_or(i64::MAX);
             maintenance = Some(Maintenance { snapshot_age_ms_max, snapshots_max: count as usize });
         }
         Ok(Settings {
             changes: Changes::new(options)?,
-            partition_by: partition_by.map_err(|why| format!("partition.by is not valid: {why}"))?,
+            partition_by: partition_by
+                .map_err(|why| SettingError::invalid("partition.by", format!("is not valid: {why}")))?,
             growth: options
                 .choice("schema.evolution", &[("true", Growth::AddAndWiden), ("false", Growth::None)])?,
             maintenance,
@@ -93,30 +91,34 @@ fn store_credentials(
     all
 }
 
-pub(super) fn table(url: &str, options: &mut Options, context: &Context) -> Result<Table, String> {
-    let url = url.strip_prefix("iceberg+").ok_or("the URL must start with iceberg+")?;
+pub(super) fn table(url: &str, options: &mut Options, context: &Context) -> Result<Table, SettingError> {
+    let url = url.strip_prefix("iceberg+").ok_or(SettingError::Url("the URL must start with iceberg+"))?;
     context.allowed.check(url)?;
     let allowed = Arc::clone(&context.allowed);
     let (own, open_bucket) = (objects::credentials(options), Arc::clone(&context.open_bucket));
     let environment = Environment {
         host: context.host.clone(),
-        check: Arc::new(move |url| allowed.check(url)),
-        open_bucket: Arc::new(move |url, vended| open_bucket(url, &store_credentials(&own, vended))),
+        check: Arc::new(move |url| allowed.check(url).map_err(|why| why.to_string())),
+        open_bucket: Arc::new(move |url, vended| {
+            open_bucket(url, &store_credentials(&own, vended)).map_err(|why| why.to_string())
+        }),
     };
     match UrlParts::of(url).map(|url| (url.scheme, url.query)) {
         Some(("s3" | "gs" | "az" | "file", _)) => return Ok(Table::at(environment, url)),
         Some(("http" | "https", None)) => {}
         _ => {
-            return Err(
-                "iceberg+ must be followed by an http, https, s3, gs, az or file URL without parameters"
-                    .to_owned(),
-            );
+            return Err(SettingError::Url(
+                "iceberg+ must be followed by an http, https, s3, gs, az or file URL without parameters",
+            ));
         }
     }
     let mut namespace: Vec<_> = options.required("table")?.split('.').map(str::to_owned).collect();
     let is_name = |it: &String| !it.is_empty() && !it.contains(|c: char| c.is_control() || c == '/');
     let is_valid = namespace.len() > 1 && namespace.iter().all(is_name);
-    let table = namespace.pop().filter(|_| is_valid).ok_or("table must have the form NAMESPACE.TABLE")?;
+    let table = namespace
+        .pop()
+        .filter(|_| is_valid)
+        .ok_or(SettingError::invalid("table", "must have the form NAMESPACE.TABLE"))?;
     let settings = RestSettings {
         url: url.to_owned(),
         warehouse: options.text("catalog.warehouse"),
@@ -134,7 +136,7 @@ pub(super) fn table(url: &str, options: &mut Options, context: &Context) -> Resu
     Ok(Table::in_catalog(environment, settings))
 }
 
-fn authentication(options: &mut Options, context: &Context) -> Result<Authentication, String> {
+fn authentication(options: &mut Options, context: &Context) -> Result<Authentication, SettingError> {
     let names = ["secret.catalog.token", "catalog.client.id", "catalog.aws.access.key.id"];
     Ok(match names.map(|name| options.text(name)) {
         [None, None, None] => Authentication::None,
@@ -159,6 +161,6 @@ fn authentication(options: &mut Options, context: &Context) -> Result<Authentica
             region: options.required("catalog.aws.region")?,
             service: options.choice("catalog.aws.service", &[("glue", "glue"), ("s3tables", "s3tables")])?,
         }),
-        _ => return Err(format!("set only one of {}", names.join(", "))),
+        _ => return Err(SettingError::conflict(format!("set only one of {}", names.join(", ")))),
     })
 }

@@ -9,7 +9,7 @@ use rows::{Columns, ParquetWriter, RowError};
 use crate::batch::{Batch, share_thread};
 use crate::destination::{Failure, Rejection};
 use crate::destinations::payload::Payload;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 /// The compressors are slow with small pieces.
 const PIECE_BYTES: usize = 64 << 10;
@@ -31,13 +31,13 @@ pub(super) enum Format {
 }
 
 impl Format {
-    pub(super) fn new(options: &mut Options) -> Result<Format, String> {
+    pub(super) fn new(options: &mut Options) -> Result<Format, SettingError> {
         use rows::Compression::{self, Snappy, Zstd};
         let codecs = [("none", Codec::None), ("gzip", Codec::Gzip), ("zstd", Codec::Zstd)];
         let of_parquet = [("zstd", Zstd), ("snappy", Snappy), ("none", Compression::None)];
         let format = options.choice("format", &["json", "raw", "parquet"].map(|name| (name, name)))?;
         if format != "raw" && options.text("delimiter").is_some() {
-            return Err(format!("delimiter needs the format raw, not {format}"));
+            return Err(SettingError::conflict(format!("delimiter needs the format raw, not {format}")));
         }
         Ok(match format {
             "json" => Format::Json(options.choice("compression", &codecs)?),

@@ -9,6 +9,7 @@ use crate::changes::{Changes, Mode};
 use crate::destination::Failure;
 use crate::destinations::tables::cell::Kind;
 use crate::destinations::tables::{Dialect, Table, TableColumn};
+use crate::options::SettingError;
 
 /// Only a column with this comment is widened. The types of other columns are the user's choice.
 const COMMENT: &str = "Added by Weir, which widens its type if a value needs it";
@@ -66,10 +67,10 @@ impl fmt::Display for TableName {
 }
 
 impl TableName {
-    pub(super) fn new(product: Product, schema: &str, table: &str) -> Result<TableName, String> {
+    pub(super) fn new(product: Product, schema: &str, table: &str) -> Result<TableName, SettingError> {
         let checked = |name: &str| match product.check_identifier(name) {
             Ok(()) => Ok(product.column_name(name).into_owned()),
-            Err(why) => Err(format!("{name:?} cannot be the name of a schema or a table: {why}")),
+            Err(why) => Err(SettingError::TableName(name.to_owned(), why)),
         };
         Ok(TableName { schema: checked(schema)?, table: checked(table)? })
     }

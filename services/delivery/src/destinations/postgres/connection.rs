@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use super::tls;
 use super::types::Product;
 use crate::destination::{Context, Failure};
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 const TIMEOUT_MS: u64 = 180_000;
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
@@ -82,25 +82,23 @@ pub(super) struct Connection {
 }
 
 impl Server {
-    pub(super) fn new(url: &str, options: &mut Options, context: &Context) -> Result<Server, String> {
-        let invalid =
+    pub(super) fn new(url: &str, options: &mut Options, context: &Context) -> Result<Server, SettingError> {
+        let rule =
             "the URL is not valid: use postgres://HOST[:PORT]/DATABASE or redshift://HOST[:PORT]/DATABASE";
-        let uri: Uri = url.parse().map_err(|_| invalid)?;
+        let invalid = || SettingError::Url(rule);
+        let uri: Uri = url.parse().map_err(|_| invalid())?;
         let (product, default_port) = match uri.scheme_str().map(str::to_ascii_lowercase).as_deref() {
             Some("postgres" | "postgresql") => (Product::Postgres, 5432),
             Some("redshift") => (Product::Redshift, 5439),
-            _ => return Err(invalid.to_owned()),
+            _ => return Err(invalid()),
         };
-        let (name, path) = (uri.host().ok_or(invalid)?, uri.path().trim_matches('/'));
-        let database = percent_encoding::percent_decode_str(path).decode_utf8().map_err(|_| invalid)?;
+        let (name, path) = (uri.host().ok_or_else(invalid)?, uri.path().trim_matches('/'));
+        let database = percent_encoding::percent_decode_str(path).decode_utf8().map_err(|_| invalid())?;
         // The server would shorten a long name, and connect to a database that may not be allowed.
         if database.is_empty() || database.len() > 63 || path.contains('/') || database.contains('\0') {
-            return Err(invalid.to_owned());
+            return Err(invalid());
         }
-        let timeout_ms = options.number("request.timeout.ms")?.unwrap_or(TIMEOUT_MS);
-        if !(1..=TIMEOUT_MS_MAX).contains(&timeout_ms) {
-            return Err(format!("request.timeout.ms must be between 1 and {TIMEOUT_MS_MAX}"));
-        }
+        let timeout_ms = options.limit("request.timeout.ms", 1, TIMEOUT_MS_MAX)?.unwrap_or(TIMEOUT_MS);
         let mut config = Config::new();
         // The library sees a stream that is already encrypted.
         config.ssl_mode(SslMode::Disable).application_name("weir");
@@ -113,7 +111,7 @@ impl Server {
         let is_loopback =
             bare.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok_and(|it| it.is_loopback());
         let tls = match tls::config(options, context, is_loopback)? {
-            Some(tls) => Some((tls.into(), ServerName::try_from(bare.to_owned()).map_err(|_| invalid)?)),
+            Some(tls) => Some((tls.into(), ServerName::try_from(bare.to_owned()).map_err(|_| invalid())?)),
             None => None,
         };
         let address = format!("{name}:{}", uri.port_u16().unwrap_or(default_port));

@@ -23,7 +23,7 @@ use crate::destinations::objects;
 use crate::destinations::tables::cell::{Cell, Kind};
 use crate::destinations::tables::field_error;
 use crate::destinations::tables::search::Search;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 /// Redshift's limit.
 const ROW_BYTES_MAX: usize = 4_000_000;
@@ -39,11 +39,11 @@ pub(super) struct Staging {
 }
 
 /// `COPY` takes no parameters, so its texts are limited to characters that need no escape.
-fn literal(setting: &str, text: &str) -> Result<String, String> {
+fn literal(setting: &str, text: &str) -> Result<String, SettingError> {
     let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/+=,@".contains(c));
     is_plain
         .then(|| format!("'{text}'"))
-        .ok_or_else(|| format!("{setting} may contain only letters, digits and -_.:/+=,@"))
+        .ok_or_else(|| SettingError::invalid(setting, "may contain only letters, digits and -_.:/+=,@"))
 }
 
 fn unavailable(error: StoreError) -> Failure {
@@ -51,12 +51,12 @@ fn unavailable(error: StoreError) -> Failure {
 }
 
 impl Staging {
-    pub(super) fn new(options: &mut Options, context: &Context) -> Result<Staging, String> {
+    pub(super) fn new(options: &mut Options, context: &Context) -> Result<Staging, SettingError> {
         let url = options.required("staging.url")?.trim_end_matches('/').to_owned();
         context.allowed.check(&url)?;
         literal("staging.url", &url)?;
         if !url.starts_with("s3://") {
-            return Err("staging.url must start with s3://".to_owned());
+            return Err(SettingError::invalid("staging.url", "must start with s3://"));
         }
         let role = options.text("iam.role").map(|role| literal("iam.role", &role)).transpose()?;
         let mut access = format!("IAM_ROLE {}", role.as_deref().unwrap_or("default"));

@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use crate::destination::Context;
-use crate::options::Options;
+use crate::options::{Options, SettingError};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SslMode {
@@ -25,7 +25,7 @@ pub(super) fn config(
     options: &mut Options,
     context: &Context,
     is_loopback: bool,
-) -> Result<Option<Arc<ClientConfig>>, String> {
+) -> Result<Option<Arc<ClientConfig>>, SettingError> {
     let authorities = options.text("ssl.ca.pem");
     let mut modes = [
         ("verify-full", SslMode::VerifyFull),
@@ -42,11 +42,15 @@ pub(super) fn config(
         (SslMode::Disable, None) => return Ok(None),
         (SslMode::Require, None) => None,
         (SslMode::Disable | SslMode::Require, Some(_)) => {
-            return Err("ssl.ca.pem needs ssl.mode=verify-full or ssl.mode=verify-ca".to_owned());
+            return Err(SettingError::conflict(
+                "ssl.ca.pem needs ssl.mode=verify-full or ssl.mode=verify-ca",
+            ));
         }
-        (SslMode::VerifyCa, None) => return Err("ssl.mode=verify-ca needs ssl.ca.pem".to_owned()),
+        (SslMode::VerifyCa, None) => {
+            return Err(SettingError::conflict("ssl.mode=verify-ca needs ssl.ca.pem"));
+        }
         (SslMode::VerifyFull, None) => {
-            let missing = "this machine has no trusted certificates: set ssl.ca.pem";
+            let missing = SettingError::NoTrustedCertificates;
             let mut config = ClientConfig::clone(context.tls.as_ref().ok_or(missing)?);
             config.alpn_protocols.clear();
             return Ok(Some(Arc::new(config)));
@@ -57,13 +61,17 @@ pub(super) fn config(
                 CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok),
             );
             let chain = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-            Some(chain.build().map_err(|_| "ssl.ca.pem contains no certificate in PEM format")?)
+            Some(
+                chain.build().map_err(|_| {
+                    SettingError::invalid("ssl.ca.pem", "contains no certificate in PEM format")
+                })?,
+            )
         }
     };
     let algorithms = provider.signature_verification_algorithms;
     let verifier = Arc::new(Verifier { chain, checks_name: mode == SslMode::VerifyFull, algorithms });
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| error.to_string())?.dangerous();
+    let builder = builder?.dangerous();
     Ok(Some(Arc::new(builder.with_custom_certificate_verifier(verifier).with_no_client_auth())))
 }
 

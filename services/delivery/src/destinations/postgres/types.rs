@@ -5,8 +5,8 @@ use std::fmt::Write;
 
 use rows::Type;
 
-use crate::destinations::tables::Dialect;
 use crate::destinations::tables::cell::{Cell, Kind};
+use crate::destinations::tables::{Dialect, NameError};
 
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 const REDSHIFT_SYSTEM_COLUMNS: [&str; 3] = ["oid", "insertxid", "deletexid"];
@@ -23,10 +23,10 @@ pub(super) fn quoted(name: &str) -> String {
 
 impl Product {
     /// The server would shorten a long name silently.
-    pub(super) fn check_identifier(self, name: &str) -> Result<(), String> {
+    pub(super) fn check_identifier(self, name: &str) -> Result<(), NameError> {
         let bytes_max = if self == Product::Postgres { 63 } else { 127 };
         let is_valid = (1..=bytes_max).contains(&name.len()) && !name.contains('\0');
-        is_valid.then_some(()).ok_or_else(|| format!("a name has 1 to {bytes_max} bytes and no NUL"))
+        is_valid.then_some(()).ok_or(NameError::Postgres { bytes_max })
     }
 
     fn scalar_kind(self, sql_type: &str) -> Kind {
@@ -71,11 +71,11 @@ impl Dialect for Product {
         }
     }
 
-    fn check_name(&self, name: &str) -> Result<(), String> {
+    fn check_name(&self, name: &str) -> Result<(), NameError> {
         if SYSTEM_COLUMNS.contains(&name)
             || *self == Product::Redshift && REDSHIFT_SYSTEM_COLUMNS.contains(&name)
         {
-            return Err("a system column has this name".to_owned());
+            return Err(NameError::SystemColumn);
         }
         self.check_identifier(name)
     }

@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 
 use serde_json::{Number, Value};
 
+use super::FilterError;
+
 type Comparison = (fn(Ordering) -> bool, Number);
 
 pub(super) enum Rule {
@@ -74,7 +76,7 @@ fn compare(left: &Number, right: &Number) -> Option<Ordering> {
 }
 
 impl Rule {
-    pub(super) fn parse(json: &Value) -> Result<Rule, String> {
+    pub(super) fn parse(json: &Value) -> Result<Rule, FilterError> {
         let rule = match operator(json) {
             None => literal(json),
             Some(("exists", operand)) => operand.as_bool().map(Rule::Exists),
@@ -90,12 +92,7 @@ impl Rule {
             }
             Some((name, operand)) => text(name, operand),
         };
-        rule.ok_or_else(|| {
-            format!(
-                "has the invalid rule {json}; use a value, prefix, suffix, equals-ignore-case, anything-but, numeric \
-                 or exists"
-            )
-        })
+        rule.ok_or_else(|| FilterError::Rule(json.clone()))
     }
 
     /// None stands for a missing field.

@@ -114,7 +114,7 @@ impl Runner {
                     transformed.originals.push(original);
                 }
                 Ok(None) => transformed.dropped += 1,
-                Err(reason) => transformed.failed.push((original, reason)),
+                Err(reason) => transformed.failed.push((original, reason.0)),
             }
         }
         Box::pin(self.write_batch(records, ends, transformed)).await
