@@ -2,6 +2,7 @@
 
 pub mod advertised;
 pub mod auto_creation;
+pub mod change_error;
 pub mod controller_link;
 pub mod deleted_topics;
 pub mod directory_assignments;

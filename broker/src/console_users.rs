@@ -19,6 +19,15 @@ const LOG_TARGET: &str = "broker::monitoring::console_users";
 const STORE_WAIT: Duration = Duration::from_secs(8);
 const LOCAL_SESSIONS_MAX: usize = 256;
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LogInError {
+    /// Only the logs get this reason.
+    #[error("{0}")]
+    Credentials(String),
+    #[error("The cluster did not accept these credentials.")]
+    Rejected,
+}
+
 pub struct ConsoleUsers {
     host: Host,
     pub(crate) authenticator: Authenticator,
@@ -57,43 +66,43 @@ impl ConsoleUsers {
         self.authenticator.identify(token.zip(session), certificates)
     }
 
-    pub(crate) async fn log_in(&self, request: &LogIn, address: IpAddr) -> Result<SessionToken, String> {
-        let opened = self.open_session(request).await;
+    pub(crate) async fn log_in(&self, request: &LogIn, address: IpAddr) -> Result<SessionToken, LogInError> {
+        let opened = self.open_session(request).await.map_err(|why| why.to_string());
         if let Some(audit_log) = &self.audit_log {
             let result = opened.as_ref().map(|(_, user)| user.as_str()).map_err(String::as_str);
             audit_log.console_log_in(address, result);
         }
         opened.map(|(token, _)| token).map_err(|why| {
             tracing::warn!(target: LOG_TARGET, %address, why, "failed log-in to the console");
-            "The cluster did not accept these credentials.".to_owned()
+            LogInError::Rejected
         })
     }
 
     /// Returns the token and the name of the user.
-    async fn open_session(&self, request: &LogIn) -> Result<(SessionToken, String), String> {
+    async fn open_session(&self, request: &LogIn) -> Result<(SessionToken, String), LogInError> {
         let token = SessionToken::new(&self.host);
-        let session = self.authenticator.log_in(request, &token).await?;
+        let session = self.authenticator.log_in(request, &token).await.map_err(LogInError::Credentials)?;
         let Err(error) = self.store(token.id(), Some(session.clone())).await else {
             return Ok((token, session.user));
         };
         tracing::warn!(target: LOG_TARGET, %error, "cannot store a console session; it is valid only on this node");
         // The controller may still store the first session. With the same token, a log-out would end only one copy.
         let token = SessionToken::new(&self.host);
-        let session = self.authenticator.log_in(request, &token).await?;
+        let session = self.authenticator.log_in(request, &token).await.map_err(LogInError::Credentials)?;
         let mut local = self.local();
         local.push_front((token.id(), session.clone()));
         local.truncate(LOCAL_SESSIONS_MAX);
         Ok((token, session.user))
     }
 
-    pub(crate) async fn log_out(&self, token: &SessionToken) -> Result<(), String> {
+    pub(crate) async fn log_out(&self, token: &SessionToken) -> Result<(), ForwardError> {
         let id = token.id();
         if self.local().iter().any(|(other, _)| *other == id) {
             self.local().retain(|(other, _)| *other != id);
             return Ok(());
         }
         // This broker's metadata may not have the session yet, so only the controller knows whether it exists.
-        self.store(id, None).await.map_err(|error| error.to_string())
+        self.store(id, None).await
     }
 
     /// Sends a change to the active controller, and waits until this broker has seen it.

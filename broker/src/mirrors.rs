@@ -17,6 +17,7 @@ mod access;
 mod context;
 mod copying;
 mod divergence;
+mod error;
 mod fetch;
 mod fetchers;
 mod groups;

@@ -71,7 +71,7 @@ pub(crate) struct Produced {
 struct CatchUps {
     next_start: Option<Instant>,
     /// When the latest finished catch-up started, and its result.
-    finished: Option<(Instant, Result<(), String>)>,
+    finished: Option<(Instant, Result<(), LoadError>)>,
 }
 
 pub struct Validator {
@@ -217,8 +217,10 @@ impl Validator {
         if findings.doubts.iter().any(is_unknown) {
             let result =
                 clock.timeout_at(received + CATCH_UP_TIME_MAX, self.catch_up(source, received)).await;
-            let result = result.unwrap_or_else(|_| Err("reading the topic _schemas timed out".to_owned()));
-            result.map_err(ValidationError::Unavailable)?;
+            let result = result.unwrap_or_else(|_| {
+                Err(LoadError::Temporary("reading the topic _schemas timed out".to_owned()))
+            });
+            result.map_err(|why| ValidationError::Unavailable(why.to_string()))?;
         }
         for doubt in findings.doubts.iter_mut().filter(|doubt| is_unknown(doubt)) {
             let place = doubt.subject.as_ref().map(|subject| format!(" under the subject {subject}"));
@@ -245,7 +247,7 @@ impl Validator {
     /// Returns the result of a catch-up that started after `received`. One serves all requests that waited for it.
     ///
     /// Cancellation is safe: the next waiting request starts another one.
-    async fn catch_up(&self, source: &dyn SchemaSource, received: Instant) -> Result<(), String> {
+    async fn catch_up(&self, source: &dyn SchemaSource, received: Instant) -> Result<(), LoadError> {
         let clock = self.host.clock();
         let mut catch_ups = self.catch_ups.lock().await;
         if let Some((started, result)) = &catch_ups.finished

@@ -7,6 +7,8 @@ use host::Host;
 use protocol::config::Configs;
 use security::{AuditLog, AuditedEvents};
 
+use crate::NodeError;
+
 /// The audit log settings of this node.
 pub(crate) struct AuditSettings {
     path: PathBuf,
@@ -18,14 +20,14 @@ pub(crate) struct AuditSettings {
 
 impl AuditSettings {
     /// Returns None if no audit file is configured.
-    pub(crate) fn of(server: &Configs) -> Result<Option<AuditSettings>, String> {
+    pub(crate) fn of(server: &Configs) -> Result<Option<AuditSettings>, NodeError> {
         let path = server.string("weir.audit.file");
         let publishes = !server.string("weir.audit.topic").is_empty();
         if path.is_empty() && publishes {
             return Err(
-                "weir.audit.topic needs weir.audit.file, which stores events until they are written to the topic"
+                NodeError::Setting("weir.audit.topic needs weir.audit.file, which stores events until they are written to the topic"
                     .to_owned(),
-            );
+            ));
         }
         let is_broker = server.list("process.roles").iter().any(|role| role == "broker");
         Ok((!path.is_empty()).then(|| AuditSettings {
@@ -37,7 +39,9 @@ impl AuditSettings {
         }))
     }
 
-    pub(crate) async fn open(self, host: &Host) -> Result<Arc<AuditLog>, String> {
-        AuditLog::open(host, &self.path, self.node_id, self.events, self.publishes).await
+    pub(crate) async fn open(self, host: &Host) -> Result<Arc<AuditLog>, NodeError> {
+        AuditLog::open(host, &self.path, self.node_id, self.events, self.publishes)
+            .await
+            .map_err(NodeError::AuditLog)
     }
 }

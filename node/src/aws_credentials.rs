@@ -17,6 +17,20 @@ use crate::external;
 const ROLE_REUSE_TIME: Duration = Duration::from_secs(1800);
 const STS_RETRY_WAITS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
 
+#[derive(Debug, thiserror::Error)]
+enum RoleError {
+    #[error(transparent)]
+    Request(#[from] external::ExternalError),
+    #[error("awsStsRegion must be a name such as eu-west-1")]
+    Region,
+    #[error("AWS_ENDPOINT_URL_STS is not a URL")]
+    Endpoint,
+    #[error("the credentials are not valid")]
+    Credentials,
+    #[error("STS has returned {status} {code}")]
+    Refused { status: hyper::StatusCode, code: String },
+}
+
 #[derive(Default)]
 struct Finder {
     identity: AwsIdentity,
@@ -35,9 +49,7 @@ async fn find(finder: Arc<Finder>, host: Host, options: IamOptions) -> FoundCred
     {
         Some(keys) => (keys, None),
         None if options.keys().any(|name| name.contains("AccessKey")) => {
-            return Err(
-                "a key in sasl.jaas.config needs both awsAccessKeyId and awsSecretAccessKey".to_owned()
-            );
+            return Err("a key in sasl.jaas.config needs both awsAccessKeyId and awsSecretAccessKey".into());
         }
         None => finder.identity.find(&host, options.get("awsProfileName").map(String::as_str)).await?,
     };
@@ -54,20 +66,20 @@ async fn find(finder: Arc<Finder>, host: Host, options: IamOptions) -> FoundCred
                 drop(roles.insert(options.clone(), (assumed, now_ms + ROLE_REUSE_TIME.as_millis() as i64)))
             }
             (Err(_), Some(wait)) => host.clock().sleep(wait).await,
-            (Err(why), None) => return Err(format!("cannot assume the role {role}: {why}")),
+            (Err(why), None) => return Err(format!("cannot assume the role {role}: {why}").into()),
         }
     }
     Ok((roles[&options].0.clone(), region))
 }
 
-fn sts_url(region: &str) -> Result<Uri, String> {
+fn sts_url(region: &str) -> Result<Uri, RoleError> {
     if !region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
-        return Err("awsStsRegion must be a name such as eu-west-1".to_owned());
+        return Err(RoleError::Region);
     }
     let given = ["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"].iter().find_map(|name| std::env::var(name).ok());
     let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
     let url = given.unwrap_or_else(|| format!("https://sts.{region}.amazonaws.com{suffix}"));
-    url.parse().map_err(|_| "AWS_ENDPOINT_URL_STS is not a URL".to_owned())
+    url.parse().map_err(|_| RoleError::Endpoint)
 }
 
 async fn assume_role(
@@ -75,7 +87,7 @@ async fn assume_role(
     keys: &AwsCredentials,
     region: &str,
     options: &IamOptions,
-) -> Result<AwsCredentials, String> {
+) -> Result<AwsCredentials, RoleError> {
     let option = |name: &str| options.get(name).map(sigv4::escape);
     let body = format!(
         "Action=AssumeRole&Version=2011-06-15&RoleArn={}&RoleSessionName={}{}",
@@ -89,7 +101,7 @@ async fn assume_role(
     let headers = signer.sign("POST", &url, headers, body.as_bytes(), host.clock().wall_ms());
     let request =
         headers.into_iter().fold(Request::post(&url), |request, (name, value)| request.header(name, value));
-    let request = request.body(Bytes::from(body)).map_err(|_| "the credentials are not valid")?;
+    let request = request.body(Bytes::from(body)).map_err(|_| RoleError::Credentials)?;
     let bundle = std::env::var("AWS_CA_BUNDLE").ok();
     let tls =
         ServiceTrust { file: bundle.as_deref(), with_system: true, takes_weak: false }.client_config().ok();
@@ -99,6 +111,6 @@ async fn assume_role(
         |name: &str| Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim().to_owned());
     let issued = element("AccessKeyId").zip(element("SecretAccessKey"));
     let (key_id, secret) =
-        issued.ok_or_else(|| format!("STS has returned {status} {}", element("Code").unwrap_or_default()))?;
+        issued.ok_or_else(|| RoleError::Refused { status, code: element("Code").unwrap_or_default() })?;
     Ok(AwsCredentials { key_id, secret, session_token: element("SessionToken") })
 }

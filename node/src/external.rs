@@ -17,19 +17,39 @@ use wire::client::ClientSecurity;
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExternalError {
+    #[error(transparent)]
+    Header(#[from] hyper::header::InvalidHeaderValue),
+    #[error("{server} does not answer: {error}")]
+    NoResponse { server: String, error: web::FetchError },
+    #[error("invalid URL: {0}")]
+    Url(hyper::http::Error),
+    #[error("the server returned {0}")]
+    Status(StatusCode),
+    #[error("the URL has no host")]
+    NoHost,
+    #[error("no trusted certificates are available for https")]
+    NoTrust,
+    #[error("the URL must begin with https://, http:// or file://")]
+    Scheme,
+    #[error("the request timed out")]
+    TimedOut,
+}
+
 /// Sends a request with an absolute URL. The caller must apply a time-out.
 pub(crate) async fn exchange(
     host: &Host,
     tls: Option<Arc<rustls::ClientConfig>>,
     request: Request<Bytes>,
-) -> Result<(StatusCode, Bytes), String> {
+) -> Result<(StatusCode, Bytes), ExternalError> {
     let url = request.uri();
     let port = url.port_u16().unwrap_or(if web::is_tls(url) { 443 } else { 80 });
     let server = format!("{}:{port}", url.host().unwrap_or_default().trim_matches(['[', ']']));
     let client = Client::new(host, ClientOptions { tls, ..ClientOptions::default() });
     // Boxed to keep the callers' futures small.
     let response = Box::pin(client.fetch(request.map(Full::new), RESPONSE_BYTES_MAX)).await;
-    let response = response.map_err(|e| format!("{server} does not answer: {e}"))?;
+    let response = response.map_err(|error| ExternalError::NoResponse { server, error })?;
     Ok((response.status(), response.into_body()))
 }
 
@@ -38,7 +58,7 @@ pub(crate) fn fetcher(host: &Host) -> TextFetcher {
     let host = host.clone();
     TextFetcher(Arc::new(move |url, security| {
         let host = host.clone();
-        Box::pin(async move { fetch(&host, &url, security.as_ref()).await })
+        Box::pin(async move { fetch(&host, &url, security.as_ref()).await.map_err(|why| why.to_string()) })
     }))
 }
 
@@ -46,15 +66,15 @@ pub(crate) fn console_client(host: &Host) -> console::HttpClient {
     let host = host.clone();
     Box::new(move |request, security| {
         let host = host.clone();
-        Box::pin(async move { send(&host, request, security.as_ref()).await })
+        Box::pin(async move { send(&host, request, security.as_ref()).await.map_err(|why| why.to_string()) })
     })
 }
 
-async fn fetch(host: &Host, url: &str, security: Option<&ClientSecurity>) -> Result<String, String> {
+async fn fetch(host: &Host, url: &str, security: Option<&ClientSecurity>) -> Result<String, ExternalError> {
     let request = Request::get(url).header(ACCEPT, "application/json").body(Bytes::new());
-    let (status, body) = send(host, request.map_err(|e| format!("invalid URL: {e}"))?, security).await?;
+    let (status, body) = send(host, request.map_err(ExternalError::Url)?, security).await?;
     if !status.is_success() {
-        return Err(format!("the server returned {status}"));
+        return Err(ExternalError::Status(status));
     }
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
@@ -64,21 +84,17 @@ async fn send(
     host: &Host,
     mut request: Request<Bytes>,
     security: Option<&ClientSecurity>,
-) -> Result<(StatusCode, Bytes), String> {
-    let authority = request.uri().authority().ok_or("the URL has no host")?;
-    let authority = HeaderValue::from_str(authority.as_str()).map_err(|e| e.to_string())?;
+) -> Result<(StatusCode, Bytes), ExternalError> {
+    let authority = request.uri().authority().ok_or(ExternalError::NoHost)?;
+    let authority = HeaderValue::from_str(authority.as_str())?;
     request.headers_mut().insert(HOST, authority);
     let tls = match request.uri().scheme_str() {
-        Some("https") => Some(
-            security
-                .and_then(ClientSecurity::tls)
-                .ok_or("no trusted certificates are available for https")?,
-        ),
+        Some("https") => Some(security.and_then(ClientSecurity::tls).ok_or(ExternalError::NoTrust)?),
         Some("http") => None,
-        _ => return Err("the URL must begin with https://, http:// or file://".to_owned()),
+        _ => return Err(ExternalError::Scheme),
     };
     let response = host.clock().timeout(FETCH_LIMIT, exchange(host, tls, request)).await;
-    response.unwrap_or_else(|_| Err("the request timed out".to_owned()))
+    response.unwrap_or_else(|_| Err(ExternalError::TimedOut))
 }
 
 #[cfg(test)]
@@ -154,8 +170,10 @@ mod tests {
             }
         });
         let url = format!("http://127.0.0.1:{port}/keys?a=b");
-        assert_eq!(fetch(&host::real::host(), &url, None).await.as_deref(), Ok("{}"));
-        assert!(fetch(&host::real::host(), &url, None).await.is_err_and(|why| why.contains("404")));
+        assert_eq!(fetch(&host::real::host(), &url, None).await.expect("found"), "{}");
+        assert!(
+            fetch(&host::real::host(), &url, None).await.is_err_and(|why| why.to_string().contains("404"))
+        );
         server.await.expect("it ended");
         assert!(fetch(&host::real::host(), "ftp://x/", None).await.is_err());
     }

@@ -17,9 +17,11 @@ use protocol::config::parse_directory_voters;
 use protocol::{ClusterId, Uuid};
 use storage::{LogDir, MetaProperties};
 
+pub use self::error::FormatError;
 use crate::Plan;
 use crate::settings::FirstStart;
 
+mod error;
 mod first_users;
 
 /// Which controllers are the initial voters.
@@ -41,7 +43,7 @@ pub(crate) async fn at_first_start(
     plan: &Plan,
     cluster_id: Option<ClusterId>,
     FirstStart { initial_controllers, scram_users, .. }: FirstStart,
-) -> Result<(), String> {
+) -> Result<(), FormatError> {
     if plan.controller().is_none() || initial_controllers.is_none() && scram_users.is_empty() {
         return Ok(());
     }
@@ -59,7 +61,7 @@ pub(crate) async fn at_first_start(
     let is_alone =
         plan.controller().is_some_and(|it| it.voters.len() <= 1 && it.joining.bootstrap_servers.is_empty());
     let random = || is_alone.then(|| ClusterId::from(random_id(host).to_string().as_str()));
-    let cluster_id = cluster_id.or_else(random).ok_or("set CLUSTER_ID to the same value on all nodes")?;
+    let cluster_id = cluster_id.or_else(random).ok_or(FormatError::NoClusterId)?;
     directories(host, plan, cluster_id, true, first).await.map(drop)
 }
 
@@ -74,10 +76,10 @@ pub fn random_id(host: &Host) -> Uuid {
 }
 
 /// None if the directory is not formatted.
-pub async fn read(host: &Host, dir: &Path) -> Result<Option<MetaProperties>, String> {
+pub async fn read(host: &Host, dir: &Path) -> Result<Option<MetaProperties>, FormatError> {
     let path = dir.to_owned();
     let read = host.disk(dir).run_slow(move |fs| MetaProperties::read(fs, &path)).await;
-    read.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
+    read?.map_err(FormatError::from)
 }
 
 /// The initial voters and the id of this node's metadata directory.
@@ -88,40 +90,32 @@ struct FirstQuorum {
 }
 
 impl FirstQuorum {
-    fn new(host: &Host, plan: &Plan, first: &FirstVoters) -> Result<Option<FirstQuorum>, String> {
+    fn new(host: &Host, plan: &Plan, first: &FirstVoters) -> Result<Option<FirstQuorum>, FormatError> {
         let has_quorum_option = *first != FirstVoters::Configured;
         let Some(controller) = plan.controller() else {
             let is_founder = matches!(first, FirstVoters::Standalone | FirstVoters::Listed(_));
-            let refused = "this node is not a controller: omit --standalone and --initial-controllers";
-            return if is_founder { Err(refused.to_owned()) } else { Ok(None) };
+            let refused = FormatError::NotController;
+            return if is_founder { Err(refused) } else { Ok(None) };
         };
         if !controller.voters.is_empty() && has_quorum_option {
-            return Err(
-                "controller.quorum.voters already defines the initial controllers: remove that setting, or \
-             omit --standalone, --initial-controllers and --no-initial-controllers"
-                    .to_owned(),
-            );
+            return Err(FormatError::StaticVoters);
         }
         let is_alone = controller.joining.bootstrap_servers.is_empty();
         if *first == FirstVoters::Others && is_alone {
-            return Err("--no-initial-controllers requires the setting controller.quorum.bootstrap.servers"
-                .to_owned());
+            return Err(FormatError::NoBootstrapServers);
         }
         if controller.voters.is_empty() && !has_quorum_option && !is_alone {
-            return Err("one of --standalone, --initial-controllers and --no-initial-controllers is required, because \
-             controller.quorum.voters is not set"
-                .to_owned());
+            return Err(FormatError::NoQuorumOption);
         }
         let voter = |node, address, directory| (RaftId { node, directory }, Voter { address });
         let voters: BTreeMap<RaftId, Voter> = match first {
             FirstVoters::Listed(text) => {
-                let voters =
-                    parse_directory_voters("--initial-controllers", text).map_err(|e| e.to_string())?;
+                let voters = parse_directory_voters("--initial-controllers", text)?;
                 voters.into_iter().map(|(node, address, directory)| voter(node, address, directory)).collect()
             }
             FirstVoters::Standalone => {
                 let address = controller.joining.advertised_address.clone();
-                let address = address.ok_or("controller.listener.names matches no listener of this node")?;
+                let address = address.ok_or(FormatError::NoListener)?;
                 BTreeMap::from([voter(plan.node_id(), address, random_id(host))])
             }
             FirstVoters::Configured | FirstVoters::Others => return Ok(None),
@@ -131,12 +125,9 @@ impl FirstQuorum {
         let nodes: BTreeSet<i32> = voters.keys().map(|id| id.node).collect();
         let metadata_dir = controller.metadata_dir.clone();
         match own[..] {
-            _ if nodes.len() < voters.len() => Err("--initial-controllers lists a node twice".to_owned()),
+            _ if nodes.len() < voters.len() => Err(FormatError::RepeatedVoter),
             [directory_id] => Ok(Some(FirstQuorum { metadata_dir, directory_id, voters })),
-            _ => Err(format!(
-                "--initial-controllers does not include node {}; use --no-initial-controllers to format it as an observer",
-                plan.node_id()
-            )),
+            _ => Err(FormatError::NotListed(plan.node_id())),
         }
     }
 }
@@ -154,14 +145,14 @@ impl First {
         plan: &Plan,
         voters: &FirstVoters,
         scram_users: &[String],
-    ) -> Result<First, String> {
+    ) -> Result<First, FormatError> {
         let quorum = FirstQuorum::new(host, plan, voters)?;
         Ok(First { quorum, records: scram_records(host, scram_users)? })
     }
 }
 
 /// The records for the values of `--add-scram`.
-pub(crate) fn scram_records(host: &Host, scram_users: &[String]) -> Result<Vec<Record>, String> {
+pub(crate) fn scram_records(host: &Host, scram_users: &[String]) -> Result<Vec<Record>, FormatError> {
     scram_users.iter().map(|text| first_users::record(host, text)).collect()
 }
 
@@ -172,7 +163,7 @@ pub async fn directories(
     cluster_id: ClusterId,
     ignore_formatted: bool,
     first: First,
-) -> Result<Vec<(PathBuf, Uuid)>, String> {
+) -> Result<Vec<(PathBuf, Uuid)>, FormatError> {
     let (cluster_id, node_id) = (cluster_id.to_string(), plan.node_id());
     let mut new = Vec::new();
     for dir in plan.directories() {
@@ -184,17 +175,14 @@ pub async fn directories(
                 MetaProperties::restore(fs, &path, node_id);
             }
         };
-        host.disk(&dir).run_slow(repair).await.map_err(|e| e.to_string())?;
+        host.disk(&dir).run_slow(repair).await?;
         let Some(found) = read(host, &dir).await? else {
             new.push(dir);
             continue;
         };
-        found.check(&dir, &cluster_id, node_id).map_err(|e| e.to_string())?;
+        found.check(&dir, &cluster_id, node_id)?;
         if !ignore_formatted {
-            let shown = dir.display();
-            return Err(format!(
-                "{shown} is already formatted; use --ignore-formatted to skip it and format the other directories"
-            ));
+            return Err(FormatError::Formatted(dir));
         }
     }
     let mut formatted = Vec::new();
@@ -205,19 +193,19 @@ pub async fn directories(
         let (voters, now_ms) = (founder.map(|founder| founder.voters.clone()), host.clock().wall_ms());
         let has_log = plan.controller().is_some_and(|controller| controller.metadata_dir == dir);
         let records = if has_log { first.records.clone() } else { Vec::new() };
-        let made = move |fs: &Fs| -> Result<(), String> {
+        let made = move |fs: &Fs| -> Result<(), FormatError> {
             // Write these before meta.properties, so that the directory never appears to be formatted as an observer.
             if let Some(voters) = voters {
                 let written = controller::format::write_first_voters(fs, &path, &voters, now_ms);
-                written.map_err(|e| format!("{}: {e}", path.display()))?;
+                written.map_err(|error| FormatError::Write { path: path.clone(), error })?;
             }
             if !records.is_empty() {
                 let written = controller::format::write_first_records(fs, &path, &records, now_ms);
-                written.map_err(|e| format!("{}: {e}", path.display()))?;
+                written.map_err(|error| FormatError::Write { path: path.clone(), error })?;
             }
-            LogDir::open(fs, &path, &cluster_id, node_id, directory_id).map(drop).map_err(|e| e.to_string())
+            LogDir::open(fs, &path, &cluster_id, node_id, directory_id).map(drop).map_err(FormatError::from)
         };
-        host.disk(&dir).run_slow(made).await.map_err(|e| e.to_string())??;
+        host.disk(&dir).run_slow(made).await??;
         formatted.push((dir, directory_id));
     }
     Ok(formatted)

@@ -16,18 +16,34 @@ use crate::external;
 /// The mount point of the pod's service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// A failed API request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    /// The error message. For a rejected request, this is the API's own message.
-    pub(crate) why: String,
-    /// The same request may succeed later: the API is busy, or cannot be reached.
-    pub(crate) is_temporary: bool,
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApiError {
+    #[error(transparent)]
+    Trust(#[from] wire::KeyError),
+    #[error("{why}")]
+    Refused { status: StatusCode, why: String },
+    #[error("the Kubernetes API did not answer within {seconds} s")]
+    TimedOut { seconds: u64 },
+    #[error("not running in a Kubernetes pod: {0} is not set")]
+    NoPod(String),
+    #[error("KUBERNETES_SERVICE_PORT is not a valid port: {0}")]
+    Port(String),
+    #[error("{path}: {error}; the pod needs a service account whose token is mounted")]
+    NoAccount { path: PathBuf, error: std::io::Error },
+    #[error("cannot build a request for {path}: {error}")]
+    Request { path: String, error: hyper::http::Error },
+    #[error("the Kubernetes API at {0}")]
+    Unreachable(external::ExternalError),
 }
 
-impl From<String> for Failure {
-    fn from(why: String) -> Failure {
-        Failure { why, is_temporary: false }
+impl ApiError {
+    /// The same request may succeed later: the API is busy, or cannot be reached.
+    pub(crate) fn is_temporary(&self) -> bool {
+        let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT, StatusCode::CONFLICT];
+        match self {
+            ApiError::Refused { status, .. } => status.is_server_error() || busy.contains(status),
+            other => matches!(other, ApiError::Unreachable(_) | ApiError::TimedOut { .. }),
+        }
     }
 }
 
@@ -45,13 +61,10 @@ pub(crate) struct Api {
 impl Api {
     /// # Errors
     /// Outside of a pod.
-    pub(crate) fn of_pod(host: &Host, takes_weak: bool) -> Result<Api, String> {
-        let variable = |name: &str| {
-            std::env::var(name).map_err(|_| format!("not running in a Kubernetes pod: {name} is not set"))
-        };
+    pub(crate) fn of_pod(host: &Host, takes_weak: bool) -> Result<Api, ApiError> {
+        let variable = |name: &str| std::env::var(name).map_err(|_| ApiError::NoPod(name.to_owned()));
         let port = variable("KUBERNETES_SERVICE_PORT")?;
-        let port =
-            port.parse().map_err(|_| format!("KUBERNETES_SERVICE_PORT is not a valid port: {port}"))?;
+        let port = port.parse().map_err(|_| ApiError::Port(port))?;
         Ok(Api {
             host: host.clone(),
             account: PathBuf::from(ACCOUNT),
@@ -62,29 +75,27 @@ impl Api {
     }
 
     /// The namespace of the pod.
-    pub(crate) fn namespace(&self) -> Result<String, String> {
+    pub(crate) fn namespace(&self) -> Result<String, ApiError> {
         self.read("namespace")
     }
 
     /// Reads the file each time, because tokens are rotated within an hour.
-    fn read(&self, file: &str) -> Result<String, String> {
+    fn read(&self, file: &str) -> Result<String, ApiError> {
         let path = self.account.join(file);
-        let text = std::fs::read_to_string(&path).map_err(|e| {
-            format!("{}: {e}; the pod needs a service account whose token is mounted", path.display())
-        })?;
+        let text = std::fs::read_to_string(&path).map_err(|error| ApiError::NoAccount { path, error })?;
         Ok(text.trim().to_owned())
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Result<Value, Failure> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, ApiError> {
         self.send(Method::GET, path, Bytes::new()).await
     }
 
     /// Applies a JSON merge patch (RFC 7386) and returns the object.
-    pub(crate) async fn merge(&self, path: &str, patch: &Value) -> Result<Value, Failure> {
+    pub(crate) async fn merge(&self, path: &str, patch: &Value) -> Result<Value, ApiError> {
         self.send(Method::PATCH, path, Bytes::from(patch.to_string())).await
     }
 
-    async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Value, Failure> {
+    async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Value, ApiError> {
         let server =
             if self.server.contains(':') { format!("[{}]", self.server) } else { self.server.clone() };
         let request = Request::builder()
@@ -95,25 +106,22 @@ impl Api {
             .header(CONTENT_TYPE, "application/merge-patch+json")
             .header(AUTHORIZATION, format!("Bearer {}", self.read("token")?))
             .body(body)
-            .map_err(|e| format!("cannot build a request for {path}: {e}"))?;
+            .map_err(|error| ApiError::Request { path: path.to_owned(), error })?;
         let response = external::exchange(&self.host, Some(self.trusted()?), request).await;
-        let (status, body) = response
-            .map_err(|why| Failure { why: format!("the Kubernetes API at {why}"), is_temporary: true })?;
+        let (status, body) = response.map_err(ApiError::Unreachable)?;
         let value: Value = serde_json::from_slice(&body).unwrap_or_default();
         if status.is_success() {
             return Ok(value);
         }
         let why = value["message"].as_str().map_or_else(|| format!("{path}: {status}"), str::to_owned);
-        let is_temporary = status.is_server_error()
-            || [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT, StatusCode::CONFLICT]
-                .contains(&status);
-        Err(Failure { why, is_temporary })
+        Err(ApiError::Refused { status, why })
     }
 
-    fn trusted(&self) -> Result<Arc<rustls::ClientConfig>, String> {
+    fn trusted(&self) -> Result<Arc<rustls::ClientConfig>, ApiError> {
         let path = self.account.join("ca.crt");
         ServiceTrust { file: Some(&path.to_string_lossy()), with_system: false, takes_weak: self.takes_weak }
             .client_config()
+            .map_err(ApiError::from)
     }
 }
 
@@ -188,21 +196,24 @@ pub(crate) mod tests {
     async fn objects_are_read_and_errors_keep_the_message_of_the_api() {
         let refusal = serde_json::json!({"message": "exceeded quota: q"});
         let fake = fake_api(vec![(200, serde_json::json!({"a": 1})), (403, refusal)]).await;
-        assert_eq!(fake.api.get("/x").await, Ok(serde_json::json!({"a": 1})));
+        assert_eq!(fake.api.get("/x").await.ok(), Some(serde_json::json!({"a": 1})));
         let refused = fake.api.merge("/y", &serde_json::json!({"b": 2})).await;
-        assert_eq!(refused, Err(Failure::from("exceeded quota: q".to_owned())));
+        assert_eq!(
+            refused.map_err(|why| (why.to_string(), why.is_temporary())),
+            Err(("exceeded quota: q".to_owned(), false))
+        );
         let requests = fake.requests.lock().expect("no panic");
         assert!(
             requests[0].starts_with("GET /x HTTP/1.1") && requests[0].contains("Bearer secret\r\n"),
             "{requests:?}"
         );
         assert!(requests[1].starts_with("PATCH /y") && requests[1].ends_with("{\"b\":2}"), "{requests:?}");
-        assert_eq!(fake.api.namespace().as_deref(), Ok("ns"));
+        assert_eq!(fake.api.namespace().expect("it is mounted"), "ns");
     }
 
     #[tokio::test]
     async fn a_missing_service_account_is_reported() {
-        let Failure { why, .. } = at(Path::new("/nowhere"), 1).get("/x").await.expect_err("no token");
+        let why = at(Path::new("/nowhere"), 1).get("/x").await.expect_err("no token").to_string();
         assert!(why.contains("/nowhere/token") && why.contains("service account"), "{why}");
     }
 }

@@ -4,6 +4,7 @@
 
 mod audit;
 pub mod aws_credentials;
+mod error;
 mod external;
 pub mod format;
 mod former_dirs;
@@ -19,11 +20,9 @@ pub mod state_topics;
 mod volume_claim;
 mod volume_command;
 
+pub use error::NodeError;
 pub use lifecycle::serve;
 pub use plan::Plan;
 pub use services::aws_apis;
 pub use services::deliveries::process::{WorkerOptions, run_delivery_worker};
 pub use services::schema_registry::registry_of;
-
-/// The error message of a failed start or run.
-pub type Failure = String;

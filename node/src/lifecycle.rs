@@ -8,8 +8,9 @@ use host::Host;
 use operations::{BrokerServer, QuorumSource};
 use tokio::sync::Notify;
 
+use crate::NodeError;
 use crate::plan::{Plan, properties_of};
-use crate::{Failure, aws_credentials, external, format, remote_storage, volume_claim, volume_command};
+use crate::{aws_credentials, external, format, remote_storage, volume_claim, volume_command};
 
 const LOG_TARGET: &str = "tools::server";
 /// The response to a reboot leaves first.
@@ -17,7 +18,7 @@ const REBOOT_DELAY: Duration = Duration::from_millis(500);
 
 /// Starts the node's roles, waits for a signal or a failure, and shuts down. The broker stops first, while the
 /// controller can still move its leaders.
-pub async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
+pub async fn serve(host: Host, mut plan: Plan) -> Result<(), NodeError> {
     if let Some(first) = plan.first_start.take() {
         format::at_first_start(&host, &plan, plan.cluster_id.clone(), first).await?;
     }
@@ -40,7 +41,7 @@ pub async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
     let alone = plan.controller.as_ref().filter(|_| plan.broker.is_none());
     let alone = alone.map(|config| (config.node_id, properties_of(config)));
     let controller = match plan.controller.take() {
-        Some(config) => Some(Arc::new(Controller::start(&host, config).await.map_err(|e| e.to_string())?)),
+        Some(config) => Some(Arc::new(Controller::start(&host, config).await?)),
         None => None,
     };
     if let (Some((node_id, properties)), Some(controller)) = (alone, &controller) {
@@ -48,7 +49,7 @@ pub async fn serve(host: Host, mut plan: Plan) -> Result<(), Failure> {
             Some(http) => {
                 let known = (controller.certificates(), quorum_source(controller));
                 let served = operations::serve_controller(&host, http, node_id, properties, known).await;
-                served.map_err(|e| e.to_string())?
+                served?
             }
             None => None,
         };
@@ -71,7 +72,11 @@ fn quorum_source(controller: &Arc<Controller>) -> QuorumSource {
 }
 
 /// Runs the broker, if there is one, until a signal or a failure of the node.
-async fn serve_broker(host: &Host, plan: Plan, controller: Option<&Arc<Controller>>) -> Result<(), Failure> {
+async fn serve_broker(
+    host: &Host,
+    plan: Plan,
+    controller: Option<&Arc<Controller>>,
+) -> Result<(), NodeError> {
     let reboots = Arc::<Notify>::default();
     let broker = match plan.broker {
         Some(mut config) => {
@@ -82,7 +87,7 @@ async fn serve_broker(host: &Host, plan: Plan, controller: Option<&Arc<Controlle
                 config.server.bool("weir.mirror.aws.credentials.enable").then(aws_credentials::of_process);
             config.volume_grower = by_claim.or_else(|| volume_command::grower(host, &config.server));
             let endpoints = plan.quorum.endpoints(controller);
-            let broker = BrokerServer::start(host, config, endpoints).await.map_err(|e| e.to_string())?;
+            let broker = BrokerServer::start(host, config, endpoints).await?;
             if let Some(controller) = controller {
                 broker.set_quorum_source(quorum_source(controller));
             }
@@ -100,7 +105,7 @@ async fn serve_broker(host: &Host, plan: Plan, controller: Option<&Arc<Controlle
         () = reboots.notified() => {
             tracing::info!(target: LOG_TARGET, "stopping for RebootBroker");
             host.clock().sleep(REBOOT_DELAY).await;
-            Err("stopped by RebootBroker; this exit code makes systemd or Kubernetes start the node again".to_owned())
+            Err(NodeError::Reboot)
         }
     };
     if let Some(broker) = &broker {
@@ -110,7 +115,7 @@ async fn serve_broker(host: &Host, plan: Plan, controller: Option<&Arc<Controlle
 }
 
 /// Waits for a shutdown signal or a failure of the controller or broker.
-async fn wait(controller: Option<&Controller>, broker: Option<&BrokerServer>) -> Result<(), Failure> {
+async fn wait(controller: Option<&Controller>, broker: Option<&BrokerServer>) -> Result<(), NodeError> {
     let controller_failed = async {
         match controller {
             Some(controller) => controller.failed().await,
@@ -127,11 +132,11 @@ async fn wait(controller: Option<&Controller>, broker: Option<&BrokerServer>) ->
     tokio::select! {
         biased;
         signal = host::real::until_stopped() => {
-            let signal = signal.map_err(|e| format!("cannot install signal handlers: {e}"))?;
+            let signal = signal.map_err(NodeError::Signals)?;
             tracing::info!(target: LOG_TARGET, signal, "stopping");
             Ok(())
         }
-        why = controller_failed => Err(why),
-        why = broker_failed => Err(why),
+        why = controller_failed => Err(NodeError::Failed(why)),
+        why = broker_failed => Err(NodeError::Failed(why)),
     }
 }

@@ -10,10 +10,11 @@ use protocol::config::{self, Configs, EndpointError, SecurityProtocol, SecurityP
 
 use self::controller_config::controller_config;
 use self::quorum::Quorum;
+use crate::NodeError;
 use crate::audit::AuditSettings;
 use crate::services::{Services, deliveries, http_port};
 use crate::settings::{FirstStart, Settings};
-use crate::{Failure, former_dirs, remote_storage, state_topics};
+use crate::{former_dirs, remote_storage, state_topics};
 
 mod check;
 mod controller_config;
@@ -52,7 +53,7 @@ const CLUSTER_ID: &str = "cluster.id";
 impl Plan {
     /// Validates the settings, and finds directories created by earlier releases. Adds notes for the operator, also if
     /// it fails.
-    pub fn prepare(settings: &Settings, notes: &mut Vec<String>) -> Result<Plan, Failure> {
+    pub fn prepare(settings: &Settings, notes: &mut Vec<String>) -> Result<Plan, NodeError> {
         notes.extend(settings.notes.iter().cloned());
         let mut plan = Plan::new(settings, notes)?;
         let mut about_dirs = BTreeSet::new();
@@ -67,46 +68,50 @@ impl Plan {
         Ok(plan)
     }
 
-    fn new(settings: &Settings, notes: &mut Vec<String>) -> Result<Plan, Failure> {
-        Plan::of(settings, notes).map_err(|why| settings.with_place(&why))
+    fn new(settings: &Settings, notes: &mut Vec<String>) -> Result<Plan, NodeError> {
+        Plan::of(settings, notes).map_err(|why| NodeError::Setting(settings.with_place(&why.to_string())))
     }
 
-    fn of(settings: &Settings, notes: &mut Vec<String>) -> Result<Plan, Failure> {
+    fn of(settings: &Settings, notes: &mut Vec<String>) -> Result<Plan, NodeError> {
         let values = with_defaults(settings, notes);
-        let configs = Configs::parse(config::server(), &values).map_err(|e| e.to_string())?;
+        let configs = Configs::parse(config::server(), &values)?;
         if let Some(why) = wire::unsupported_setting(&values) {
-            return Err(why);
+            return Err(NodeError::Setting(why));
         }
         if configs.bool("remote.log.storage.system.enable") {
             let properties = values.iter().map(|(name, value)| (name.as_str().into(), value.as_str().into()));
-            controller::decide::check_local_retention(&properties.collect())?;
+            controller::decide::check_local_retention(&properties.collect()).map_err(NodeError::Setting)?;
         }
         name_ignored(settings, &configs, notes);
         notes.extend(config::unread_settings(&values).iter().map(|note| settings.with_place(note)));
         let roles = items(&configs, "process.roles");
         if let Some(role) = roles.iter().find(|r| !["broker", "controller"].contains(&r.as_str())) {
-            return Err(format!("process.roles: unknown role {role:?}; expected broker, controller or both"));
+            return Err(NodeError::Setting(format!(
+                "process.roles: unknown role {role:?}; expected broker, controller or both"
+            )));
         }
         if roles.is_empty() {
-            return Err("process.roles must be broker, controller or both".to_owned());
+            return Err(NodeError::Setting("process.roles must be broker, controller or both".to_owned()));
         }
         if !configs.is_set("node.id") || configs.int("node.id") < 0 {
-            return Err("node.id must be set to a non-negative integer".to_owned());
+            return Err(NodeError::Setting("node.id must be set to a non-negative integer".to_owned()));
         }
         let dirs = log_dirs(&configs);
         if dirs.is_empty() {
-            return Err("log.dirs must list at least one directory".to_owned());
+            return Err(NodeError::Setting("log.dirs must list at least one directory".to_owned()));
         }
         let listeners = parse_listeners("listeners", &items(&configs, "listeners").join(","));
-        let listeners = listeners.map_err(|e| e.to_string())?;
+        let listeners = listeners?;
         if listeners.is_empty() {
-            return Err("listeners is empty; set it to e.g. PLAINTEXT://127.0.0.1:9092".to_owned());
+            return Err(NodeError::Setting(
+                "listeners is empty; set it to e.g. PLAINTEXT://127.0.0.1:9092".to_owned(),
+            ));
         }
         let controller_names: Vec<String> =
             items(&configs, "controller.listener.names").iter().map(|n| n.to_uppercase()).collect();
-        let map = protocol_map(&configs, &controller_names).map_err(|e| e.to_string())?;
+        let map = protocol_map(&configs, &controller_names)?;
         for listener in &listeners {
-            map.of(&listener.name).map_err(|e| e.to_string())?;
+            map.of(&listener.name)?;
         }
         let is_controller = roles.iter().any(|r| r == "controller");
         let quorum = Quorum::new(&configs, &listeners, &controller_names)?;
@@ -124,8 +129,7 @@ impl Plan {
         if is_broker {
             notes.extend(state_topics::advice(&configs).chain(remote_storage::advice(&configs)));
         }
-        let broker =
-            is_broker.then(|| BrokerConfig::from_server(configs)).transpose().map_err(|e| e.to_string())?;
+        let broker = is_broker.then(|| BrokerConfig::from_server(configs)).transpose()?;
         Ok(Plan {
             broker,
             cluster_id,

@@ -2,6 +2,7 @@
 //!
 //! **Invariant:** nothing is changed without `execute`, and no log is deleted.
 
+mod error;
 mod rebuild;
 mod topics;
 
@@ -16,9 +17,10 @@ use metadata::Image;
 use protocol::{ClusterId, Uuid};
 use storage::LogDir;
 
+pub use self::error::RecoveryError;
 pub use self::rebuild::{Rebuild, Rebuilt};
 pub use self::topics::FoundTopic;
-use crate::{Failure, Plan, format};
+use crate::{Plan, format};
 
 /// How long a connection to another voter may take before that voter counts as stopped.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -98,14 +100,14 @@ impl<'a> StoppedNode<'a> {
     ///
     /// # Errors
     /// The node is running, a directory belongs to another node or cluster, or reading fails.
-    pub async fn open(host: &'a Host, plan: &'a Plan) -> Result<StoppedNode<'a>, Failure> {
+    pub async fn open(host: &'a Host, plan: &'a Plan) -> Result<StoppedNode<'a>, RecoveryError> {
         let (node_id, cluster_id) = (plan.node_id(), plan.cluster_id.clone());
         let mut node = StoppedNode { host, plan, cluster_id, logs: Vec::new(), locks: Vec::new() };
         for dir in plan.directories() {
             if let Some(meta) = format::read(host, &dir).await? {
                 let expected =
                     node.cluster_id.get_or_insert_with(|| ClusterId::from(meta.cluster_id.as_str()));
-                meta.check(&dir, &expected.to_string(), node_id).map_err(|error| error.to_string())?;
+                meta.check(&dir, &expected.to_string(), node_id)?;
             }
             let (path, has_logs) =
                 (dir.clone(), plan.broker.as_ref().is_some_and(|it| it.log_dirs.contains(&dir)));
@@ -116,46 +118,44 @@ impl<'a> StoppedNode<'a> {
                 let lock = fs.lock(&path.join(".lock"))?;
                 Ok(Some((lock, if has_logs { list(fs, &path, node_id)? } else { Vec::new() })))
             };
-            match host.disk(&dir).run_slow(read).await.map_err(|gone| gone.to_string())? {
+            match host.disk(&dir).run_slow(read).await? {
                 Ok(None) => {}
                 Ok(Some((lock, logs))) => {
                     node.locks.push(lock);
                     node.logs.extend(logs);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Err(format!("{} is in use; stop the node first", dir.display()));
+                    return Err(RecoveryError::InUse(dir));
                 }
-                Err(error) => return Err(format!("cannot read {}: {error}", dir.display())),
+                Err(error) => return Err(RecoveryError::Read { dir, error }),
             }
         }
         Ok(node)
     }
 
     /// None if the node is no controller, or has no store.
-    async fn open_controller(&self) -> Result<Option<StoppedController>, Failure> {
+    async fn open_controller(&self) -> Result<Option<StoppedController>, RecoveryError> {
         let Some((config, cluster_id)) = self.plan.controller().zip(self.cluster_id.clone()) else {
             return Ok(None);
         };
-        if !forced_quorum::has_store(self.host, config).await.map_err(|error| error.to_string())? {
+        if !forced_quorum::has_store(self.host, config).await? {
             return Ok(None);
         }
-        StoppedController::open(self.host, config, cluster_id)
-            .await
-            .map(Some)
-            .map_err(|error| error.to_string())
+        StoppedController::open(self.host, config, cluster_id).await.map(Some).map_err(RecoveryError::from)
     }
 
     /// Makes this node the only voter of its quorum.
     ///
     /// # Errors
     /// The node has no intact metadata, another voter is running, or writing fails.
-    pub async fn force_quorum(&self, execute: bool) -> Result<ForcedQuorum, Failure> {
-        const NO_METADATA: &str = "this node has no metadata; run the command on a controller that has it, or \
-                                   `weir storage rebuild-metadata` if none has";
-        let mut controller = self.open_controller().await?.ok_or(NO_METADATA)?;
+    pub async fn force_quorum(&self, execute: bool) -> Result<ForcedQuorum, RecoveryError> {
+        let mut controller = self.open_controller().await?.ok_or(RecoveryError::NoMetadata)?;
         let is_empty = controller.image.features.iter().next().is_none();
-        let forced =
-            if is_empty { Err(NO_METADATA.to_owned()) } else { self.force(&mut controller, execute).await };
+        let forced = if is_empty {
+            Err(RecoveryError::NoMetadata)
+        } else {
+            self.force(&mut controller, execute).await
+        };
         controller.close().await;
         forced
     }
@@ -164,10 +164,10 @@ impl<'a> StoppedNode<'a> {
         &self,
         controller: &mut StoppedController,
         execute: bool,
-    ) -> Result<ForcedQuorum, Failure> {
-        let others = controller.other_voters().await.map_err(|error| error.to_string())?;
+    ) -> Result<ForcedQuorum, RecoveryError> {
+        let others = controller.other_voters().await?;
         if others.is_empty() {
-            return Err("this node is already the only voter; start it".to_owned());
+            return Err(RecoveryError::OnlyVoter);
         }
         let mut lost: BTreeSet<i32> = others.keys().copied().collect();
         lost.remove(&self.plan.node_id());
@@ -179,20 +179,18 @@ impl<'a> StoppedNode<'a> {
         };
         if execute {
             self.refuse_running(&others).await?;
-            controller.force(&lost).await.map_err(|error| format!("cannot write the metadata: {error}"))?;
+            controller.force(&lost).await.map_err(RecoveryError::Write)?;
         }
         Ok(forced)
     }
 
     /// The other voters may still be a majority, and would continue as a second cluster.
-    async fn refuse_running(&self, voters: &BTreeMap<i32, String>) -> Result<(), Failure> {
+    async fn refuse_running(&self, voters: &BTreeMap<i32, String>) -> Result<(), RecoveryError> {
         for (id, address) in voters {
             if let Ok(Ok(_)) =
                 self.host.clock().timeout(PROBE_TIMEOUT, self.host.net().connect(address)).await
             {
-                return Err(format!(
-                    "controller {id} accepts connections at {address}; stop all nodes first"
-                ));
+                return Err(RecoveryError::Running { id: *id, address: address.to_owned() });
             }
         }
         Ok(())

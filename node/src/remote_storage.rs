@@ -5,7 +5,7 @@ use cloud::StoreSettings;
 use host::Host;
 use protocol::config::Configs;
 
-use crate::Failure;
+use crate::NodeError;
 
 const LOG_TARGET: &str = "tools::server::remote_storage";
 const SWITCH: &str = "remote.log.storage.system.enable";
@@ -29,10 +29,11 @@ fn settings(configs: &Configs) -> Option<StoreSettings> {
     (configs.bool(SWITCH) && !settings.url.is_empty()).then_some(settings)
 }
 
-fn open_store(settings: &StoreSettings, configs: &Configs, host: &Host) -> Result<Bucket, String> {
+fn open_store(settings: &StoreSettings, configs: &Configs, host: &Host) -> Result<Bucket, NodeError> {
     let memory_bytes = configs.long("weir.remote.upload.memory.bytes");
     let takes_weak = configs.bool("weir.ssl.weak.certificates.enable");
     cloud::open_for_broker(settings, takes_weak, u64::try_from(memory_bytes).unwrap_or(0), host)
+        .map_err(NodeError::ObjectStore)
 }
 
 /// Notes about a broker's settings that are ignored.
@@ -55,11 +56,11 @@ pub(crate) fn check(
     host: &Host,
     configs: &Configs,
     may_lack_credentials: bool,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, NodeError> {
     let Some(settings) = settings(configs) else {
         return Ok(configs.bool(SWITCH).then(|| NO_URL.to_owned()));
     };
-    cloud::check_without_credentials(&settings)?;
+    cloud::check_without_credentials(&settings).map_err(NodeError::ObjectStore)?;
     match open_store(&settings, configs, host) {
         Ok(_) => Ok(None),
         Err(why) if may_lack_credentials => Ok(Some(format!("the object store was not checked: {why}"))),
@@ -68,7 +69,7 @@ pub(crate) fn check(
 }
 
 /// Also sends one request in the background, so that the log shows a mistake before a topic needs the store.
-pub(crate) fn open(host: &Host, configs: &Configs) -> Result<Option<Bucket>, Failure> {
+pub(crate) fn open(host: &Host, configs: &Configs) -> Result<Option<Bucket>, NodeError> {
     let Some(settings) = settings(configs) else {
         if configs.bool(SWITCH) {
             tracing::warn!(target: LOG_TARGET, "{NO_URL}");

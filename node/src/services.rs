@@ -10,7 +10,7 @@ use operations::{BrokerServer, HttpPort};
 use protocol::config::Configs;
 use tokio::sync::Notify;
 
-use crate::Failure;
+use crate::NodeError;
 use crate::settings::Settings;
 
 mod access;
@@ -36,12 +36,16 @@ impl Services {
         server: &Configs,
         properties: &BTreeMap<String, String>,
         settings: &Settings,
-    ) -> Result<Services, Failure> {
+    ) -> Result<Services, NodeError> {
         deliveries::check(server)?;
         aws_apis::check(server)?;
         let [has_dev_registry, has_dev_aws] =
             http_port::ALL.map(|port| settings.is_dev && !settings.values.contains_key(port.address));
-        Ok(Services { console: ConsoleConfig::of(server, properties)?, has_dev_registry, has_dev_aws })
+        Ok(Services {
+            console: ConsoleConfig::of(server, properties).map_err(NodeError::Setting)?,
+            has_dev_registry,
+            has_dev_aws,
+        })
     }
 
     /// The broker has started, but may not serve requests yet.
@@ -50,7 +54,7 @@ impl Services {
         host: &Host,
         broker: &BrokerServer,
         reboots: Arc<Notify>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), NodeError> {
         let store = aws_apis::attach(broker, reboots);
         let registry = schema_registry::registry_of(broker, registry::Threads::Separate);
         if let Some(registry) = &registry {

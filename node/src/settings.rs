@@ -45,7 +45,7 @@ pub enum Error {
     #[error("{0}")]
     NotProvided(String),
     #[error("{0}")]
-    Container(String),
+    Container(container::error::ContainerError),
 }
 
 /// The settings before validation, with variables resolved and white space trimmed as in Kafka.
@@ -126,7 +126,7 @@ impl Settings {
             settings.set(name, value, None);
         }
         let provided = providers::resolve(&mut settings.values);
-        provided.map_err(|why| Error::NotProvided(settings.with_place(&why)))?;
+        provided.map_err(|why| Error::NotProvided(settings.with_place(&why.to_string())))?;
         if is_container {
             let translated =
                 container::translate(&mut settings, &environment, root, log_dirs_of_kafka.as_deref());

@@ -17,7 +17,7 @@ use host::{Host, Instant};
 use protocol::config::Configs;
 use serde_json::{Value, json};
 
-use crate::kubernetes::{Api, Failure};
+use crate::kubernetes::{Api, ApiError};
 
 const LOG_TARGET: &str = "tools::server::volume_claim";
 const SETTING: &str = "weir.storage.autoscaling.claim";
@@ -29,25 +29,41 @@ const FILE_SYSTEM_GROWS_WITHIN: Duration = Duration::from_secs(120);
 /// The request time-out, so that a hanging request does not block the retry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
+#[derive(Debug, thiserror::Error)]
+enum ClaimError {
+    #[error(transparent)]
+    Api(#[from] ApiError),
+    #[error("claim {claim} already has {to_bytes} bytes; the file system uses some of them for itself")]
+    LargeEnough { claim: String, to_bytes: u64 },
+    #[error("cannot expand claim {claim}: {why}")]
+    Failed { claim: String, why: String },
+    #[error(
+        "the volume of claim {0} was expanded, but its file system is resized only \
+         when the pod starts: restart the pod (`weir cluster rolling-restart` or `kubectl \
+         delete pod`)"
+    )]
+    NeedsRestart(String),
+    #[error("claim {claim} was not expanded to {to_bytes} bytes within {seconds} s")]
+    TimedOut { claim: String, to_bytes: u64, seconds: u64 },
+}
+
 /// Returns None if no claim is configured.
 pub(crate) fn grower(host: &Host, server: &Configs) -> Option<VolumeGrower> {
     let claim = server.opt_string(SETTING).filter(|claim| !claim.trim().is_empty())?;
     let (host, takes_weak) = (host.clone(), server.bool("weir.ssl.weak.certificates.enable"));
     Some(VolumeGrower(Arc::new(move |request| {
         let (host, claim) = (host.clone(), claim.clone());
-        Box::pin(async move { grow(&host, &Api::of_pod(&host, takes_weak)?, &claim, &request).await })
+        Box::pin(async move { Ok(grow(&host, &Api::of_pod(&host, takes_weak)?, &claim, &request).await?) })
     })))
 }
 
-async fn grow(host: &Host, api: &Api, claim: &str, request: &GrowthRequest) -> Result<(), String> {
+async fn grow(host: &Host, api: &Api, claim: &str, request: &GrowthRequest) -> Result<(), ClaimError> {
     let path = format!("/api/v1/namespaces/{}/persistentvolumeclaims/{claim}", api.namespace()?);
     let (clock, to_bytes) = (host.clock(), request.to_bytes);
     let deadline = clock.now() + DONE_WITHIN;
     let now = with_retries(host, deadline, || api.get(&path)).await?;
     if bytes_of(&now["status"]["capacity"]["storage"]).is_some_and(|has| has >= to_bytes) {
-        return Err(format!(
-            "claim {claim} already has {to_bytes} bytes; the file system uses some of them for itself"
-        ));
+        return Err(ClaimError::LargeEnough { claim: claim.to_owned(), to_bytes });
     }
     if bytes_of(&now["spec"]["resources"]["requests"]["storage"]).is_none_or(|requested| requested < to_bytes)
     {
@@ -58,20 +74,16 @@ async fn grow(host: &Host, api: &Api, claim: &str, request: &GrowthRequest) -> R
     loop {
         match growth(&with_retries(host, deadline, || api.get(&path)).await?, to_bytes) {
             Growth::Done => return Ok(()),
-            Growth::Failed(why) => return Err(format!("cannot expand claim {claim}: {why}")),
+            Growth::Failed(why) => return Err(ClaimError::Failed { claim: claim.to_owned(), why }),
             Growth::FileSystemPending => {
                 let since = *pending_since.get_or_insert(clock.now());
                 if clock.now() - since >= FILE_SYSTEM_GROWS_WITHIN {
-                    return Err(format!(
-                        "the volume of claim {claim} was expanded, but its file system is resized only \
-                         when the pod starts: restart the pod (`weir cluster rolling-restart` or `kubectl \
-                         delete pod`)"
-                    ));
+                    return Err(ClaimError::NeedsRestart(claim.to_owned()));
                 }
             }
             Growth::UnderWay if clock.now() > deadline => {
                 let seconds = DONE_WITHIN.as_secs();
-                return Err(format!("claim {claim} was not expanded to {to_bytes} bytes within {seconds} s"));
+                return Err(ClaimError::TimedOut { claim: claim.to_owned(), to_bytes, seconds });
             }
             Growth::UnderWay => {}
         }
@@ -80,24 +92,20 @@ async fn grow(host: &Host, api: &Api, claim: &str, request: &GrowthRequest) -> R
 }
 
 /// Sends a request and retries temporary failures until the deadline.
-async fn with_retries<A: Future<Output = Result<Value, Failure>>>(
+async fn with_retries<A: Future<Output = Result<Value, ApiError>>>(
     host: &Host,
     deadline: Instant,
     send: impl Fn() -> A,
-) -> Result<Value, String> {
+) -> Result<Value, ApiError> {
     let clock = host.clock();
     loop {
         // Cancellation is safe: if the change took effect, the retry finds it.
-        let response = clock.timeout(REQUEST_TIMEOUT, send()).await.unwrap_or_else(|_| {
-            let why = format!("the Kubernetes API did not answer within {} s", REQUEST_TIMEOUT.as_secs());
-            Err(Failure { why, is_temporary: true })
-        });
-        match response {
-            Ok(value) => return Ok(value),
-            Err(Failure { why, is_temporary }) if !is_temporary || clock.now() > deadline => return Err(why),
-            Err(Failure { why, .. }) => {
-                tracing::info!(target: LOG_TARGET, why, "Kubernetes API request failed; retrying");
+        let timed_out = ApiError::TimedOut { seconds: REQUEST_TIMEOUT.as_secs() };
+        match clock.timeout(REQUEST_TIMEOUT, send()).await.unwrap_or(Err(timed_out)) {
+            Err(why) if why.is_temporary() && clock.now() <= deadline => {
+                tracing::info!(target: LOG_TARGET, why = why.to_string(), "Kubernetes API request failed; retrying");
             }
+            result => return result,
         }
         clock.sleep(POLL_INTERVAL).await;
     }
@@ -173,7 +181,7 @@ mod tests {
         let request = GrowthRequest { log_dir: "/data".into(), from_bytes: 99 << 30, to_bytes: 110 << 30 };
         let result = grow(&host::real::host(), &fake.api, "data-weir-broker-100", &request).await;
         let requests = fake.requests.lock().expect("no panic").clone();
-        (result, requests)
+        (result.map_err(|why| why.to_string()), requests)
     }
 
     #[tokio::test]

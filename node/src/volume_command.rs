@@ -20,17 +20,31 @@ const ENDS_WITHIN: Duration = Duration::from_secs(600);
 /// The most bytes of command output in an error message.
 const OUTPUT_BYTES_MAX: usize = 500;
 
+#[derive(Debug, thiserror::Error)]
+enum CommandError {
+    #[error("cannot run {SETTING}: {0}")]
+    Start(std::io::Error),
+    #[error("{SETTING} failed with {status}: {output}")]
+    Failed { status: std::process::ExitStatus, output: String },
+    #[error("{SETTING} did not finish within {0} s")]
+    TimedOut(u64),
+    #[error("cannot wait for {SETTING}: {0}")]
+    Wait(std::io::Error),
+}
+
 /// Returns None if no command is configured.
 pub(crate) fn grower(host: &Host, server: &Configs) -> Option<VolumeGrower> {
     let script = server.opt_string(SETTING).filter(|script| !script.trim().is_empty())?;
     let host = host.clone();
-    Some(VolumeGrower(Arc::new(move |request| Box::pin(run(host.clone(), script.clone(), request)))))
+    Some(VolumeGrower(Arc::new(move |request| {
+        let ran = run(host.clone(), script.clone(), request);
+        Box::pin(async { Ok(ran.await?) })
+    })))
 }
 
-async fn run(host: Host, script: String, request: GrowthRequest) -> Result<(), String> {
-    let output_file = tempfile::tempfile().map_err(|e| format!("cannot run {SETTING}: {e}"))?;
-    let output =
-        || output_file.try_clone().map(Stdio::from).map_err(|e| format!("cannot run {SETTING}: {e}"));
+async fn run(host: Host, script: String, request: GrowthRequest) -> Result<(), CommandError> {
+    let output_file = tempfile::tempfile().map_err(CommandError::Start)?;
+    let output = || output_file.try_clone().map(Stdio::from).map_err(CommandError::Start);
     let mut command = Command::new("sh");
     command.args(["-c", &script]).stdin(Stdio::null()).stdout(output()?).stderr(output()?);
     command.env("WEIR_LOG_DIR", &request.log_dir);
@@ -38,16 +52,16 @@ async fn run(host: Host, script: String, request: GrowthRequest) -> Result<(), S
     command.env("WEIR_TO_BYTES", request.to_bytes.to_string());
     // A separate process group allows killing the command together with its children.
     command.process_group(0);
-    let mut child = command.spawn().map_err(|e| format!("cannot run {SETTING}: {e}"))?;
+    let mut child = command.spawn().map_err(CommandError::Start)?;
     match until_ended(host.clock(), &mut child, ENDS_WITHIN).await {
         Ok(Some(status)) if status.success() => Ok(()),
-        Ok(Some(status)) => Err(format!("{SETTING} failed with {status}: {}", end_of_output(output_file))),
+        Ok(Some(status)) => Err(CommandError::Failed { status, output: end_of_output(output_file) }),
         Ok(None) => {
             let _ = Command::new("kill").args(["-KILL", "--", &format!("-{}", child.id())]).status();
             let _ = child.wait();
-            Err(format!("{SETTING} did not finish within {} s", ENDS_WITHIN.as_secs()))
+            Err(CommandError::TimedOut(ENDS_WITHIN.as_secs()))
         }
-        Err(e) => Err(format!("cannot wait for {SETTING}: {e}")),
+        Err(e) => Err(CommandError::Wait(e)),
     }
 }
 
@@ -70,7 +84,7 @@ mod tests {
     async fn run_script(script: &str) -> Result<(), String> {
         let log_dir = std::path::PathBuf::from("/data with $(blanks)");
         let request = GrowthRequest { log_dir, from_bytes: 10, to_bytes: 20 };
-        run(host::real::host(), script.to_owned(), request).await
+        run(host::real::host(), script.to_owned(), request).await.map_err(|why| why.to_string())
     }
 
     #[tokio::test]

@@ -70,7 +70,7 @@ impl KeyFetcher {
             Ok(access) => fetch(self.fetcher.as_ref(), url, access).await,
             Err(error) => Err(error.to_string()),
         };
-        match text.and_then(|text| self.keys.set(&text)) {
+        match text.and_then(|text| self.keys.set(&text).map_err(|why| why.to_string())) {
             Ok(()) => *fetched = Some((url.to_owned(), now)),
             Err(why) => {
                 self.keys.not_found();

@@ -110,7 +110,9 @@ impl SettingsTrial {
             }
             // An expired certificate must not block the change of another setting.
             if used.is_served && is_named("ssl.keystore.location") {
-                let usable = used.listener(&new).and_then(|listener| listener.check_certificates());
+                let usable = used
+                    .listener(&new)
+                    .and_then(|listener| listener.check_certificates().map_err(|why| why.to_string()));
                 usable.map_err(|why| refused(format!("clients could not connect: {why}")))?;
             }
         }
@@ -137,7 +139,9 @@ impl SettingsTrial {
         };
         let host =
             self.host_in("advertised.listeners", name).or_else(|| self.host_in("listeners", name)).flatten();
-        let connect = |client: &TlsEnds, server| client.connect_to(server, host.as_deref());
+        let connect = |client: &TlsEnds, server| {
+            client.connect_to(server, host.as_deref()).map_err(|why| why.to_string())
+        };
         let failed = |why| {
             format!(
                 "other nodes could not connect with the new certificates: {why}. To change the CA, first add it to the \

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use node::Plan;
 use node::settings::Settings;
-use node::{Failure, Plan};
 
 use crate::cli::ServerArgs;
 
@@ -15,7 +15,7 @@ use log::write_note;
 mod log;
 
 /// Runs the server until a signal or a failure.
-pub fn run(args: &ServerArgs) -> Result<(), Failure> {
+pub fn run(args: &ServerArgs) -> Result<(), String> {
     let settings = read_settings(args)?;
     if !args.check {
         log::select_format(&settings);
@@ -31,7 +31,7 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
     ended
 }
 
-fn read_settings(args: &ServerArgs) -> Result<Settings, Failure> {
+fn read_settings(args: &ServerArgs) -> Result<Settings, String> {
     let mut settings =
         Settings::read(args.config.as_deref(), std::env::vars(), &args.set).map_err(|e| e.to_string())?;
     settings.is_dev = args.dev;
@@ -39,19 +39,19 @@ fn read_settings(args: &ServerArgs) -> Result<Settings, Failure> {
 }
 
 /// Prints the notes about the settings, also those that precede an error.
-fn prepare(settings: &Settings) -> Result<Plan, Failure> {
+fn prepare(settings: &Settings) -> Result<Plan, String> {
     let mut notes = Vec::new();
     let plan = Plan::prepare(settings, &mut notes);
     notes.iter().for_each(|note| write_note(note));
-    plan
+    plan.map_err(|error| error.to_string())
 }
 
 /// Reads the command line, the environment and the file.
-pub(crate) fn read_plan(args: &ServerArgs) -> Result<Plan, Failure> {
+pub(crate) fn read_plan(args: &ServerArgs) -> Result<Plan, String> {
     prepare(&read_settings(args)?)
 }
 
-fn run_plan(args: &ServerArgs, plan: Plan) -> Result<(), Failure> {
+fn run_plan(args: &ServerArgs, plan: Plan) -> Result<(), String> {
     if let Some(why) = plan.obstacle() {
         return Err(why.to_owned());
     }
@@ -61,7 +61,9 @@ fn run_plan(args: &ServerArgs, plan: Plan) -> Result<(), Failure> {
         let checked = runtime
             .block_on(async { plan.check(&host::real::host(), args.files_may_be_missing, &mut notes).await });
         notes.iter().for_each(|note| write_note(note));
-        return checked.map(|()| write_note("a node can start with these settings"));
+        return checked
+            .map(|()| write_note("a node can start with these settings"))
+            .map_err(|error| error.to_string());
     }
     log_to_stderr();
     host::real::raise_open_files();
@@ -72,5 +74,5 @@ fn run_plan(args: &ServerArgs, plan: Plan) -> Result<(), Failure> {
         host.spawn("server", async move { node::serve(inner, plan).await }).await
     });
     runtime.shut_down(Duration::from_secs(2));
-    ended.unwrap_or_else(|_| Err("the server's task panicked".to_owned()))
+    ended.map_err(|_| "the server's task panicked")?.map_err(|error| error.to_string())
 }

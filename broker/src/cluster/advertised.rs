@@ -48,11 +48,10 @@ pub async fn check(host: &Host, advertised: &[Endpoint]) {
     }
 }
 
-async fn find(host: &Host, endpoint: &Endpoint) -> Result<(), String> {
+async fn find(host: &Host, endpoint: &Endpoint) -> std::io::Result<()> {
     let address = protocol::config::address_of(&endpoint.host, endpoint.port);
     match host.clock().timeout(CONNECT_TIMEOUT, host.net().connect(&address)).await {
-        Ok(Ok(_found)) => Ok(()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("no answer".to_owned()),
+        Ok(connected) => connected.map(drop),
+        Err(_) => Err(std::io::Error::other("no answer")),
     }
 }

@@ -20,6 +20,7 @@ use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::{ApiKey, Decoder, Encoder, ErrorCode, InternalTopic, Message, Str, bounds};
 use wire::Context;
 
+use crate::cluster::change_error::ChangeError;
 use crate::cluster::controller_link::ControllerLink;
 use crate::cluster::envelope::envelope;
 use crate::cluster::metadata_cache::MetadataCache;
@@ -123,11 +124,11 @@ impl AutoCreation {
         &self,
         client: Option<&Context>,
         request: &CreateTopicsRequest,
-    ) -> Result<CreateTopicsResponse, String> {
+    ) -> Result<CreateTopicsResponse, ChangeError> {
         let Some(cx) = client else {
             let code_of =
                 |response: &CreateTopicsResponse| response.topics.first().map_or(0, |t| t.error_code);
-            return self.link.call_once(request, code_of).await.map_err(|error| error.to_string());
+            return self.link.call_once(request, code_of).await.map_err(ChangeError::from);
         };
         let version = *ApiKey::CreateTopics.stable_versions().end();
         let mut body = Encoder::new();
@@ -135,11 +136,11 @@ impl AutoCreation {
         let body = body.into_bytes().expect("it has no file regions");
         let envelope = envelope(cx, ApiKey::CreateTopics, version, body).expect("a header can be encoded");
         let deadline = self.host.clock().now() + bounds::FORWARD_TIMEOUT;
-        let response = self.link.forward(&envelope, deadline).await.map_err(|error| error.to_string())?;
+        let response = self.link.forward(&envelope, deadline).await?;
         let mut input = Decoder::new(response);
         decode_response_header(&mut input, ApiKey::CreateTopics, version)
             .and_then(|_| CreateTopicsResponse::decode(&mut input, version))
-            .map_err(|error| error.to_string())
+            .map_err(ChangeError::from)
     }
 
     /// Marks topics as pending; returns those that were not.

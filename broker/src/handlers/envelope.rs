@@ -31,8 +31,12 @@ pub async fn handle(broker: Arc<Broker>, cx: Context, request: EnvelopeRequest) 
         Some(Call::Identify { session, certificates }) => {
             console::encode(&Ok::<_, String>(users.identify(session.as_ref(), &certificates)))
         }
-        Some(Call::LogIn(request)) => console::encode(&users.log_in(&request, address).await),
-        Some(Call::LogOut(token)) => console::encode(&users.log_out(&token).await),
+        Some(Call::LogIn(request)) => {
+            console::encode(&users.log_in(&request, address).await.map_err(|why| why.to_string()))
+        }
+        Some(Call::LogOut(token)) => {
+            console::encode(&users.log_out(&token).await.map_err(|why| why.to_string()))
+        }
         None => return Reply::Close("the envelope does not contain a request of the console"),
     };
     Reply::Now(EnvelopeResponse { response_data: Some(response), ..Default::default() })

@@ -19,7 +19,8 @@ use protocol::messages::{
 use protocol::{ErrorCode, Str, bounds};
 use wire::client::{CallError, ClusterError};
 
-use super::copying::{Copying, is_denied, to_message};
+use super::copying::{Copying, is_denied};
+use crate::mirrors::error::SyncError;
 
 /// The controller rejects very large requests.
 const ENTRIES_PER_REQUEST_MAX: usize = 1000;
@@ -47,15 +48,16 @@ impl AccessSync {
         // Try both, so that one failure does not hide the other.
         let acls = if mirror.syncs_acls { take_over_acls(copying, image).await } else { Ok(()) };
         let quotas = if mirror.syncs_quotas { self.take_over_quotas(copying, image).await } else { Ok(()) };
-        let obstacles: Vec<String> = [acls, quotas].into_iter().filter_map(Result::err).collect();
+        let obstacles: Vec<String> =
+            [acls, quotas].into_iter().filter_map(Result::err).map(|why| why.to_string()).collect();
         Some(obstacles.join("; "))
     }
 
-    async fn take_over_quotas(&mut self, copying: &Copying, image: &Image) -> Result<(), String> {
+    async fn take_over_quotas(&mut self, copying: &Copying, image: &Image) -> Result<(), SyncError> {
         let response = match copying.source.call_any(&DescribeClientQuotasRequest::default(), true).await {
             // Kafka before 2.6 cannot describe quotas.
             Err(ClusterError::Call(CallError::NoVersion { .. })) => return Ok(()),
-            response => response.map_err(|error| to_message(&error))?,
+            response => response?,
         };
         let what = "quotas: grant it DESCRIBE_CONFIGS on its cluster, or set sync.client.quotas=false";
         check_code(response.error_code, what)?;
@@ -74,7 +76,7 @@ impl AccessSync {
                 response.entries.first().map_or(0, |entry| entry.error_code)
             };
             let link = &copying.context.link;
-            let response = link.call_once(&request, code_of).await.map_err(|error| error.to_string())?;
+            let response = link.call_once(&request, code_of).await?;
             for entry in response.entries {
                 check_done(entry.error_code, entry.error_message.as_ref(), "a quota")?;
             }
@@ -84,8 +86,8 @@ impl AccessSync {
     }
 }
 
-async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), String> {
-    let response = copying.source.call_any(&all_entries(), true).await.map_err(|error| to_message(&error))?;
+async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), SyncError> {
+    let response = copying.source.call_any(&all_entries(), true).await?;
     let there: BTreeSet<Acl> = match ErrorCode::from_code(response.error_code) {
         // The source has no authorizer.
         ErrorCode::SecurityDisabled => BTreeSet::new(),
@@ -100,10 +102,7 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), String> 
     if !copying.context.config.has_authorizer() {
         return match there.len() {
             0 => Ok(()),
-            count => Err(format!(
-                "cannot copy {count} ACLs of the source: authorizer.class.name is not set on these \
-                 nodes"
-            )),
+            count => Err(SyncError::NoAuthorizer(count)),
         };
     }
     let (new, gone) = changes(&image.acls, &copying.mirror, &there);
@@ -115,7 +114,7 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), String> 
         let code_of = |response: &protocol::messages::CreateAclsResponse| {
             response.results.first().map_or(0, |result| result.error_code)
         };
-        let response = link.call_once(&request, code_of).await.map_err(|error| error.to_string())?;
+        let response = link.call_once(&request, code_of).await?;
         for result in response.results {
             check_done(result.error_code, result.error_message.as_ref(), "an ACL")?;
         }
@@ -126,7 +125,7 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), String> 
         let code_of = |response: &protocol::messages::DeleteAclsResponse| {
             response.filter_results.first().map_or(0, |result| result.error_code)
         };
-        let response = link.call_once(&request, code_of).await.map_err(|error| error.to_string())?;
+        let response = link.call_once(&request, code_of).await?;
         for result in response.filter_results {
             check_done(result.error_code, result.error_message.as_ref(), "an ACL")?;
         }
@@ -193,22 +192,22 @@ fn changed_quotas<'a>(changes: impl Iterator<Item = (&'a QuotaKey, Option<f64>)>
     by_entity.into_iter().map(entry).collect()
 }
 
-fn check_code(code: i16, what: &str) -> Result<(), String> {
+fn check_code(code: i16, what: &str) -> Result<(), SyncError> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
-        code if is_denied(code) => Err(format!("the source does not allow this user to describe {what}")),
-        code => Err(format!("the source failed to describe {what} ({code})")),
+        code if is_denied(code) => Err(SyncError::DescribeDenied(what.to_owned())),
+        code => Err(SyncError::DescribeFailed { what: what.to_owned(), code }),
     }
 }
 
 /// NOT_CONTROLLER is not a rejection: the next refresh tries another controller.
-fn check_done(code: i16, message: Option<&Str>, what: &str) -> Result<(), String> {
+fn check_done(code: i16, message: Option<&Str>, what: &str) -> Result<(), SyncError> {
     match ErrorCode::from_code(code) {
         ErrorCode::None | ErrorCode::NotController => Ok(()),
         code => {
             let why =
                 message.filter(|text| !text.is_empty()).map_or_else(|| code.to_string(), Str::to_string);
-            Err(format!("cannot copy {what}: {why}"))
+            Err(SyncError::NotStored { what: what.to_owned(), why })
         }
     }
 }

@@ -20,6 +20,7 @@ use super::groups::{Arrivals, GroupOffsets};
 use super::status::{CopyState, MirrorStatus};
 use super::topics::TopicSync;
 use super::{OwnedTask, groups};
+use crate::mirrors::error::SyncError;
 use crate::partition::Partition;
 use crate::replication::replication_quotas::Throttle;
 use crate::settings::topic_settings::CopyEnd;
@@ -29,7 +30,6 @@ const RATE_WINDOWS: usize = 5;
 /// Kept short: the next refresh retries anyway, and other work waits meanwhile.
 const REFRESH_RETRY_MAX: Duration = Duration::from_secs(3);
 
-const FORWARDING: &str = "records forwarded to the source have not been copied back yet";
 const STALLED: &str = "its log dir is stalled: the disk does not respond";
 
 /// A copy that this broker leads, and the leader epoch.
@@ -63,7 +63,7 @@ pub(super) fn prepare(
     match Copying::new(Arc::clone(context), mirror, Arc::clone(status)) {
         Ok(copying) => Some(Arc::new(copying)),
         Err(why) => {
-            tracing::warn!(mirror = %name, why, "cannot start mirror");
+            tracing::warn!(mirror = %name, why = why.to_string(), "cannot start mirror");
             status.record_refresh(now, Err(why));
             None
         }
@@ -116,8 +116,8 @@ impl Copying {
         context: Arc<MirrorContext>,
         mirror: Mirror,
         status: Arc<MirrorStatus>,
-    ) -> Result<Copying, String> {
-        let node_options = node_options(&context, &mirror).map_err(|error| error.to_string())?;
+    ) -> Result<Copying, SyncError> {
+        let node_options = node_options(&context, &mirror)?;
         let source = cluster(&context.host, &mirror, node_options.clone());
         let throttle = Throttle::new(context.host.clock(), Duration::from_secs(1), RATE_WINDOWS);
         let copying = Copying {
@@ -205,7 +205,7 @@ impl Copying {
                 Ok(()) if end.is_return() => rested(partition),
                 Ok(()) if partition.is_stalled() => CopyState::Waiting(STALLED.to_owned()),
                 Ok(()) => self.end_copy(partition, *epoch, end).await,
-                Err(why) => CopyState::Waiting(why),
+                Err(why) => CopyState::Waiting(why.to_string()),
             };
             is_ending |= !matches!(state, CopyState::Frozen | CopyState::Ended | CopyState::Returned);
             self.status.set(partition.id, state);
@@ -214,14 +214,14 @@ impl Copying {
     }
 
     /// Whether a copy has all records of the source and all records acknowledged to producers.
-    async fn is_copied(&self, partition: &Partition) -> Result<(), String> {
+    async fn is_copied(&self, partition: &Partition) -> Result<(), SyncError> {
         if partition.is_forwarding() {
-            return Err(FORWARDING.to_owned());
+            return Err(SyncError::Forwarding);
         }
         const LATEST: i64 = -1;
         let found = self.source.offset_for(&partition.topic, partition.id.partition, LATEST).await;
-        let (source_end, end) = (found.map_err(|error| to_message(&error))?, partition.offsets().log_end.0);
-        if end >= source_end { Ok(()) } else { Err(format!("copied up to {end} of {source_end}")) }
+        let (source_end, end) = (found?, partition.offsets().log_end.0);
+        if end >= source_end { Ok(()) } else { Err(SyncError::Behind { end, source_end }) }
     }
 
     async fn end_copy(&self, partition: &Arc<Partition>, epoch: i32, end: CopyEnd) -> CopyState {
@@ -243,10 +243,10 @@ impl Copying {
         let found = match self.source.refresh(if is_owner { None } else { Some(&names) }).await {
             Ok(response) if is_owner => topics.keep(self, image, &response).await.map(Some),
             Ok(_) => Ok(None),
-            Err(error) => Err(to_message(&error)),
+            Err(error) => Err(error.into()),
         };
         if let Err(why) = &found {
-            tracing::info!(mirror = %self.mirror.name, why, "cannot query the mirror source");
+            tracing::info!(mirror = %self.mirror.name, why = why.to_string(), "cannot query the mirror source");
         }
         let is_kept = is_owner && found.is_ok();
         self.status.record_refresh(self.context.host.clock().now(), found);
@@ -267,7 +267,11 @@ fn rested(partition: &Partition) -> CopyState {
 
 /// The state of a partition with paused producers. Forwarded records must arrive before the source denies writes.
 fn held(partition: &Partition) -> CopyState {
-    if partition.is_forwarding() { CopyState::Waiting(FORWARDING.to_owned()) } else { CopyState::Held }
+    if partition.is_forwarding() {
+        CopyState::Waiting(SyncError::Forwarding.to_string())
+    } else {
+        CopyState::Held
+    }
 }
 
 fn waiting_for_replicas() -> CopyState {

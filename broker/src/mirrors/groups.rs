@@ -26,6 +26,7 @@ use wire::client::{ClusterError, CommittedOffset};
 use super::MirrorContext;
 use super::copying::{Copying, is_denied, to_message};
 use crate::group_lag;
+use crate::mirrors::error::SyncError;
 use crate::settings::topic_settings::CopyEnd;
 
 /// The offsets of one group, by partition.
@@ -60,14 +61,14 @@ impl OffsetKind {
         context: &MirrorContext,
         group: &Str,
         requested: &Offsets,
-    ) -> Result<Offsets, String> {
+    ) -> Result<Offsets, SyncError> {
         match self {
             OffsetKind::Committed => committed::here(context, group, requested).await,
             OffsetKind::Share => share::here(context, group, requested).await,
         }
     }
 
-    async fn store(self, context: &MirrorContext, group: &Str, offsets: &Offsets) -> Result<bool, String> {
+    async fn store(self, context: &MirrorContext, group: &Str, offsets: &Offsets) -> Result<bool, SyncError> {
         match self {
             OffsetKind::Committed => committed::store(context, group, offsets).await,
             OffsetKind::Share => share::store(context, group, offsets).await,
@@ -89,7 +90,7 @@ pub(super) async fn run(copying: Arc<Copying>) {
         for (group, kind) in groups {
             // Boxed because the future holds a request and its response.
             if let Err(why) = Box::pin(copy_offsets(&copying, &group, kind)).await {
-                tracing::info!(mirror = %copying.mirror.name, %group, why, "failed to copy the offsets of a group");
+                tracing::info!(mirror = %copying.mirror.name, %group, why = why.to_string(), "failed to copy the offsets of a group");
             }
         }
     }
@@ -179,7 +180,7 @@ enum Coverage {
     Denied,
 }
 
-async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Result<Coverage, String> {
+async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Result<Coverage, SyncError> {
     let (context, mirror) = (&copying.context, &copying.mirror);
     let mut committed = match kind.at_source(copying, group).await {
         Ok(committed) => committed,
@@ -192,7 +193,7 @@ async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Resul
             );
             return Ok(Coverage::Denied);
         }
-        Err(error) => return Err(to_message(&error)),
+        Err(error) => return Err(error.into()),
     };
     let image = context.metadata.applied();
     let is_awaited = committed.keys().any(|partition| is_awaited(&image, mirror, partition));
@@ -209,8 +210,8 @@ async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Resul
     }
     let here = kind.here(context, group, &committed).await?;
     let mut seen = copying.groups.seen().get(group).cloned().unwrap_or_default();
-    let has_lived_here = here.keys().any(|p| !seen.contains_key(p))
-        && presence(context, group).await.map_err(|error| error.to_string())? != Presence::None;
+    let has_lived_here =
+        here.keys().any(|p| !seen.contains_key(p)) && presence(context, group).await? != Presence::None;
     let mut offsets = Offsets::new();
     for (partition, mut there) in committed {
         let Some(end) = ends.get(&partition) else { continue };
@@ -263,7 +264,7 @@ pub(super) async fn admit(copying: &Copying, group: &Str, kind: OffsetKind) -> R
             Ok(Coverage::UpTo(copied)) => {
                 (copied, "the records that the group has consumed are not copied yet".to_owned())
             }
-            Err(why) => (-1, why),
+            Err(why) => (-1, why.to_string()),
         };
         if copying.arrivals.is_given_up(group, copied, clock.now()) {
             tracing::warn!(

@@ -13,9 +13,10 @@ use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::{ErrorCode, Str, bounds};
 
-use super::copying::{Copying, to_message};
+use super::copying::Copying;
 use super::fetch::FetchItem;
 use super::topics::TOPIC;
+use crate::mirrors::error::SyncError;
 use crate::partition::{MirrorError, Partition};
 
 /// The tolerated clock skew between the two clusters.
@@ -92,7 +93,7 @@ impl LogStarts {
                     }
                 },
                 Err(why) => {
-                    tracing::info!(%topic, index, %start, why, "cannot determine why the source deleted records; keeping them and retrying");
+                    tracing::info!(%topic, index, %start, why = why.to_string(), "cannot determine why the source deleted records; keeping them and retrying");
                     self.open.insert(id, (start, now + bounds::MIRROR_CONFIGS_INTERVAL));
                     continue;
                 }
@@ -107,10 +108,10 @@ async fn is_by_retention(
     copying: &Copying,
     partition: &Arc<Partition>,
     start: Offset,
-) -> Result<bool, String> {
+) -> Result<bool, SyncError> {
     let time_ms = partition.batch_time_ms(Offset(start.0 - 1)).await;
     let age_ms = age_ms_max(copying.context.host.clock().bounds(), time_ms)?;
-    let size_bytes = partition.total_bytes().ok_or("the size in tiered storage is not known yet")?;
+    let size_bytes = partition.total_bytes().ok_or(SyncError::UnknownSize)?;
     let offsets = partition.offsets();
     let share =
         (offsets.log_end.0 - start.0) as f64 / (offsets.log_end.0 - offsets.log_start.0).max(1) as f64;
@@ -119,14 +120,14 @@ async fn is_by_retention(
 }
 
 /// The greatest possible age of a batch. An age that is too small would mistake retention for DeleteRecords.
-fn age_ms_max(now: TimeBounds, time_ms: Option<i64>) -> Result<i64, &'static str> {
+fn age_ms_max(now: TimeBounds, time_ms: Option<i64>) -> Result<i64, SyncError> {
     if !now.is_known() {
-        return Err("this broker's time is not confirmed yet");
+        return Err(SyncError::UnknownTime);
     }
-    Ok(now.latest_ms.saturating_sub(time_ms.ok_or("the age of the records cannot be read")?))
+    Ok(now.latest_ms.saturating_sub(time_ms.ok_or(SyncError::UnknownAge)?))
 }
 
-async fn source_retention(copying: &Copying, topic: &Str) -> Result<SourceRetention, String> {
+async fn source_retention(copying: &Copying, topic: &Str) -> Result<SourceRetention, SyncError> {
     let names = ["cleanup.policy", "retention.ms", "retention.bytes"];
     let resource = DescribeConfigsResource {
         resource_type: TOPIC,
@@ -135,11 +136,11 @@ async fn source_retention(copying: &Copying, topic: &Str) -> Result<SourceRetent
         ..Default::default()
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let response = copying.source.call_any(&request, true).await.map_err(|error| to_message(&error))?;
+    let response = copying.source.call_any(&request, true).await?;
     let reported = response.results.into_iter().next().unwrap_or_default();
     match ErrorCode::from_code(reported.error_code) {
         ErrorCode::None => {}
-        code => return Err(format!("{code}: grant DESCRIBE_CONFIGS there")),
+        code => return Err(SyncError::ConfigsDenied(code)),
     }
     let value = |name: &str| {
         let config = reported.configs.iter().find(|config| *config.name == *name);
@@ -172,7 +173,7 @@ mod tests {
     #[test]
     fn a_clock_that_jumped_back_does_not_make_records_younger() {
         let jumped = TimeBounds { earliest_ms: 1_800_000, latest_ms: 9_000_000 };
-        assert_eq!(age_ms_max(jumped, Some(8_000_000)), Ok(1_000_000));
+        assert_eq!(age_ms_max(jumped, Some(8_000_000)).ok(), Some(1_000_000));
         assert!(age_ms_max(jumped, None).is_err(), "the batch cannot be read");
         assert!(age_ms_max(TimeBounds { earliest_ms: 0, ..jumped }, Some(5)).is_err(), "the time is unknown");
     }

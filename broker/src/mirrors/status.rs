@@ -8,6 +8,8 @@ use protocol::Str;
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::describe_log_dirs_response::{RefusedTopic, SourceStatus};
 
+use crate::mirrors::error::SyncError;
+
 /// The state of a mirrored partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyState {
@@ -102,7 +104,11 @@ impl MirrorStatus {
     }
 
     /// Records the result of querying the source. Only the owner knows which topics are not copied.
-    pub(super) fn record_refresh(&self, at: Instant, found: Result<Option<BTreeMap<Str, String>>, String>) {
+    pub(super) fn record_refresh(
+        &self,
+        at: Instant,
+        found: Result<Option<BTreeMap<Str, String>>, SyncError>,
+    ) {
         let mut last_check = self.last_check.lock().expect("no code that holds this lock panics");
         last_check.at = Some(at);
         match found {
@@ -111,7 +117,7 @@ impl MirrorStatus {
                 last_check.is_owner = refused.is_some();
                 last_check.refused = refused.unwrap_or_default();
             }
-            Err(why) => last_check.failure = why,
+            Err(why) => last_check.failure = why.to_string(),
         }
     }
 

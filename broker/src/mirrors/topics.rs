@@ -22,9 +22,10 @@ use protocol::messages::{
 use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic, Str, Uuid, bounds};
 use tiered::backup::SCHEMAS_TOPIC;
 
-use super::copying::{Copying, to_message};
+use super::copying::Copying;
 use super::validation::ValidationFilter;
 use crate::cluster::auto_creation;
+use crate::mirrors::error::SyncError;
 
 /// `ConfigResource.Type` of a topic, and `ConfigSource` of a topic-level override.
 pub(super) const TOPIC: i8 = 2;
@@ -70,7 +71,7 @@ impl TopicSync {
         copying: &Copying,
         image: &Image,
         source: &MetadataResponse,
-    ) -> Result<Refused, String> {
+    ) -> Result<Refused, SyncError> {
         let (mut refused, mut missing, mut copies) = (Refused::new(), Vec::new(), Vec::new());
         for topic in &source.topics {
             let Some(name) = topic.name.as_ref().filter(|name| is_wanted(&copying.mirror, topic, name))
@@ -123,7 +124,11 @@ fn counterpart<'a>(mirror: &Mirror, image: &'a Image, name: &Str) -> Counterpart
 }
 
 /// Creates the offsets topic, because group offsets are copied before the first group connects.
-async fn create_offsets_topic(copying: &Copying, image: &Image, refused: &mut Refused) -> Result<(), String> {
+async fn create_offsets_topic(
+    copying: &Copying,
+    image: &Image,
+    refused: &mut Refused,
+) -> Result<(), SyncError> {
     let name = Str::from_static(InternalTopic::ConsumerOffsets.name());
     if image.topics.by_name(&name).is_some() {
         return Ok(());
@@ -139,11 +144,11 @@ async fn create_offsets_topic(copying: &Copying, image: &Image, refused: &mut Re
 async fn request_topics(
     copying: &Copying,
     topics: Vec<CreatableTopic>,
-) -> Result<CreateTopicsResponse, String> {
+) -> Result<CreateTopicsResponse, SyncError> {
     let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
     let request = CreateTopicsRequest { topics, timeout_ms, ..Default::default() };
     let code_of = |response: &CreateTopicsResponse| response.topics.first().map_or(0, |t| t.error_code);
-    copying.context.link.call_once(&request, code_of).await.map_err(|error| error.to_string())
+    copying.context.link.call_once(&request, code_of).await.map_err(SyncError::from)
 }
 
 /// Creates empty local topics for the missing copies.
@@ -153,7 +158,7 @@ async fn create(
     missing: &[(&Str, &MetadataResponseTopic)],
     validation: &mut ValidationFilter,
     refused: &mut Refused,
-) -> Result<(), String> {
+) -> Result<(), SyncError> {
     let mut rest = missing;
     while !rest.is_empty() {
         let (mut partitions, mut count) = (0, 0);
@@ -229,7 +234,7 @@ async fn extend(
     copying: &Copying,
     copies: &[(&MetadataResponseTopic, &Topic)],
     refused: &mut Refused,
-) -> Result<(), String> {
+) -> Result<(), SyncError> {
     let grown = copies.iter().filter_map(|(topic, own)| {
         let count = i32::try_from(topic.partitions.len()).ok()?;
         (count > own.partition_count()).then(|| more_partitions(&own.name, count))
@@ -243,8 +248,7 @@ async fn extend(
     let code_of = |response: &protocol::messages::CreatePartitionsResponse| {
         response.results.first().map_or(0, |t| t.error_code)
     };
-    let response =
-        copying.context.link.call_once(&request, code_of).await.map_err(|error| error.to_string())?;
+    let response = copying.context.link.call_once(&request, code_of).await?;
     for topic in response.results {
         let error = (topic.error_code, topic.error_message.as_ref());
         note_refusal(refused, &topic.name, "cannot add partitions in this cluster", error);
@@ -262,7 +266,7 @@ async fn delete_former(
     copying: &Copying,
     image: &Image,
     copies: &[(&MetadataResponseTopic, &Topic)],
-) -> Result<(), String> {
+) -> Result<(), SyncError> {
     let is_former = |(topic, own): &&(&MetadataResponseTopic, &Topic)| {
         let recorded = image.configs.value(&ConfigResource::topic(&own.name), TOPIC_SOURCE_ID);
         let recorded = recorded.and_then(|id| id.parse::<Uuid>().ok()).unwrap_or_default();
@@ -282,7 +286,7 @@ async fn delete_former(
     let code_of = |response: &protocol::messages::DeleteTopicsResponse| {
         response.responses.first().map_or(0, |t| t.error_code)
     };
-    copying.context.link.call_once(&request, code_of).await.map(drop).map_err(|error| error.to_string())
+    copying.context.link.call_once(&request, code_of).await.map(drop).map_err(SyncError::from)
 }
 
 /// The config overrides of source topics. A topic that cannot be described is marked as refused and omitted.
@@ -290,7 +294,7 @@ async fn configs_at_source(
     copying: &Copying,
     names: &[Str],
     refused: &mut Refused,
-) -> Result<BTreeMap<Str, TopicConfigs>, String> {
+) -> Result<BTreeMap<Str, TopicConfigs>, SyncError> {
     let resource = |name: &Str| DescribeConfigsResource {
         resource_type: TOPIC,
         resource_name: name.clone(),
@@ -299,7 +303,7 @@ async fn configs_at_source(
     };
     let request =
         DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..Default::default() };
-    let response = copying.source.call_any(&request, true).await.map_err(|error| to_message(&error))?;
+    let response = copying.source.call_any(&request, true).await?;
     let mut found = BTreeMap::new();
     for topic in response.results {
         match ErrorCode::from_code(topic.error_code) {
@@ -345,7 +349,7 @@ async fn compare_configs(
     copies: &[(&MetadataResponseTopic, &Topic)],
     validation: &mut ValidationFilter,
     refused: &mut Refused,
-) -> Result<(), String> {
+) -> Result<(), SyncError> {
     for some in copies.chunks(CONFIGS_PER_REQUEST_MAX) {
         let names: Vec<Str> = some.iter().map(|(_, own)| own.name.clone()).collect();
         let wanted = configs_at_source(copying, &names, refused).await?;
@@ -368,8 +372,7 @@ async fn compare_configs(
         let code_of = |response: &protocol::messages::IncrementalAlterConfigsResponse| {
             response.responses.first().map_or(0, |resource| resource.error_code)
         };
-        let response =
-            copying.context.link.call_once(&request, code_of).await.map_err(|error| error.to_string())?;
+        let response = copying.context.link.call_once(&request, code_of).await?;
         for resource in response.responses {
             let error = (resource.error_code, resource.error_message.as_ref());
             note_refusal(refused, &resource.resource_name, "cannot copy the topic's configs", error);

@@ -13,6 +13,7 @@ use protocol::{ApiKey, Request, Str, Uuid, bounds};
 use tokio::sync::Semaphore;
 use wire::client::{CallError, ClientSecurity, Node, NodeOptions, Target, TimeoutGrowth};
 
+pub use self::copy::CopyError;
 use crate::replication::local_logs::LocalLogs;
 
 /// A connection is opened only when the ones before it are busy.

@@ -13,9 +13,9 @@ pub struct GrowthRequest {
     pub to_bytes: u64,
 }
 
-type Grow = dyn Fn(GrowthRequest) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
+type Grow = dyn Fn(GrowthRequest) -> BoxFuture<'static, Result<(), wire::BoxError>> + Send + Sync;
 
-/// Enlarges a volume or returns an error message.
+/// Enlarges a volume.
 #[derive(Clone)]
 pub struct VolumeGrower(pub Arc<Grow>);
 

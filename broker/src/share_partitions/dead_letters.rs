@@ -22,6 +22,7 @@ use wire::client::ClientSecurity;
 
 use super::{Queue, lock};
 use crate::cluster::auto_creation;
+use crate::cluster::change_error::ChangeError;
 use crate::cluster::controller_link::ControllerLink;
 use crate::partition::ReplayError;
 use crate::replication::local_logs::LocalLogs;
@@ -40,7 +41,7 @@ pub(super) enum WriteError {
     #[error("the topic does not exist; create it or set errors.deadletterqueue.auto.create.topics.enable")]
     Missing,
     #[error("cannot create the topic: {0}")]
-    Creation(String),
+    Creation(ChangeError),
     #[error("the topic needs errors.deadletterqueue.group.enable=true")]
     NotEnabled,
     #[error("a topic with cleanup.policy=compact rejects letters without a key; set cleanup.policy=delete")]
@@ -164,7 +165,7 @@ impl DeadLetterWriter {
         Ok(())
     }
 
-    async fn create_topic(&self, name: &Str) -> Result<(), String> {
+    async fn create_topic(&self, name: &Str) -> Result<(), ChangeError> {
         let mut topic = auto_creation::shape(&self.logs.metadata.current(), &self.logs.config.server, name);
         topic.configs.push(CreatableTopicConfig {
             name: ENABLE.into(),
@@ -175,10 +176,10 @@ impl DeadLetterWriter {
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms, ..Default::default() };
         let code_of =
             |response: &CreateTopicsResponse| response.topics.first().map_or(0, |topic| topic.error_code);
-        let response = self.link.call_once(&request, code_of).await.map_err(|error| error.to_string())?;
+        let response = self.link.call_once(&request, code_of).await?;
         let error = ErrorCode::from_code(code_of(&response));
         if !matches!(error, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
-            return Err(error.to_string());
+            return Err(ChangeError::Refused { code: error, message: None });
         }
         let clock = self.logs.host.clock();
         let deadline = clock.now() + bounds::FORWARD_TIMEOUT;

@@ -19,6 +19,16 @@ const KNOWN_IDS_MAX: usize = 64;
 const BYTES_PER_CLOCK_READ: usize = 64 << 10;
 const PAYLOAD_BYTES_MIN: usize = 1 << 10;
 
+#[derive(Debug, thiserror::Error)]
+enum RecordFault {
+    #[error(transparent)]
+    Framing(#[from] schemas::framing::FramingError),
+    #[error("its subject name strategy needs the name of a record type, but schema {0} gives none")]
+    NoRecordName(SchemaId),
+    #[error("it does not match schema {id}: {error}")]
+    Payload { id: SchemaId, error: schemas::PayloadError },
+}
+
 /// A schema that was loaded for a batch. The registry's cache may drop it before the next pass.
 #[derive(Clone)]
 pub(super) struct Loaded {
@@ -132,7 +142,7 @@ impl Progress<'_> {
             && !self.findings.is_cut_short
             && let Err(why) = self.check(state, index, data, header)
         {
-            self.findings.add_fault(index, state.part.name, why);
+            self.findings.add_fault(index, state.part.name, why.to_string());
         }
     }
 
@@ -143,8 +153,8 @@ impl Progress<'_> {
         index: i32,
         data: &[u8],
         header: Option<&[u8]>,
-    ) -> Result<(), String> {
-        let framed = Framed::split(data, header).map_err(|error| error.to_string())?;
+    ) -> Result<(), RecordFault> {
+        let framed = Framed::split(data, header)?;
         let (part, id) = (state.part, framed.id);
         let Some(at) = self.find(state, index, id) else { return Ok(()) };
         let Known { schema: Some(schema), record_name, .. } = &mut state.known[at] else {
@@ -153,11 +163,7 @@ impl Progress<'_> {
         };
         let payload = framed.payload(schema.format());
         if let Subject::Prefix(prefix) = &part.subject {
-            let name = schema.record_name(&payload).ok_or_else(|| {
-                format!(
-                    "its subject name strategy needs the name of a record type, but schema {id} gives none"
-                )
-            })?;
+            let name = schema.record_name(&payload).ok_or(RecordFault::NoRecordName(id))?;
             if record_name.as_deref() != Some(name) {
                 let subject = format!("{prefix}{name}");
                 if !self.has(Some(&subject), id) {
@@ -175,7 +181,7 @@ impl Progress<'_> {
             self.findings.is_cut_short |= !schema.accepts_quickly(&payload);
         } else if part.checks_payload {
             self.count(payload.len());
-            schema.check(&payload).map_err(|error| format!("it does not match schema {id}: {error}"))?;
+            schema.check(&payload).map_err(|error| RecordFault::Payload { id, error })?;
         }
         Ok(())
     }

@@ -25,11 +25,12 @@ pub trait SchemaSource: Send + Sync {
     ) -> BoxFuture<'a, Result<Arc<Schema>, LoadError>>;
 
     /// Reads all changes that the registry has acknowledged before the call.
-    fn catch_up(&self) -> BoxFuture<'_, Result<(), String>>;
+    fn catch_up(&self) -> BoxFuture<'_, Result<(), LoadError>>;
 }
 
 /// Why a schema was not loaded.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
 pub enum LoadError {
     /// A later attempt can succeed.
     Temporary(String),

@@ -16,9 +16,11 @@ use protocol::Str;
 use protocol::scram::ScramMechanism;
 use wire::{new_salt, salted_password, scram_credential};
 
+use crate::format::FormatError;
+
 /// Parses one `--add-scram` value into a metadata record.
-pub(super) fn record(host: &Host, text: &str) -> Result<Record, String> {
-    let wrong = |why: &str| format!("--add-scram: {why}; example: SCRAM-SHA-512=[name=admin,password=...]");
+pub(super) fn record(host: &Host, text: &str) -> Result<Record, FormatError> {
+    let wrong = FormatError::ScramUser;
     let (mechanism, rest) = text.trim().split_once('=').ok_or_else(|| wrong("the mechanism is missing"))?;
     let mechanism = ScramMechanism::from_name(mechanism);
     let mechanism = mechanism.ok_or_else(|| wrong("the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512"))?;
@@ -79,7 +81,7 @@ mod tests {
             "SCRAM-SHA-256=[password=s3cret]",
         ] {
             let why = record(&host, bad).expect_err(bad);
-            assert!(!why.contains("s3cret"), "{why}");
+            assert!(!why.to_string().contains("s3cret"), "{why}");
         }
     }
 }

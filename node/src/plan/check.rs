@@ -9,8 +9,9 @@ use broker::cluster::metadata_cache::MetadataCache;
 use host::Host;
 
 use super::{Plan, properties_of};
+use crate::NodeError;
+use crate::remote_storage;
 use crate::services::http_port;
-use crate::{Failure, remote_storage};
 
 impl Plan {
     /// Loads the certificates and the settings of the object store as a start would, but changes nothing. Adds notes
@@ -20,7 +21,7 @@ impl Plan {
         host: &Host,
         files_may_be_missing: bool,
         notes: &mut Vec<String>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), NodeError> {
         match self.missing_file() {
             Some(path) if files_may_be_missing => {
                 notes.push(format!("{path} does not exist yet: certificates and keys were not checked"));
@@ -35,9 +36,9 @@ impl Plan {
     }
 
     /// Loads the security configuration as start-up would. Returns notices about certificates that expire soon.
-    fn check_security(&self, host: &Host) -> Result<BTreeSet<String>, Failure> {
+    fn check_security(&self, host: &Host) -> Result<BTreeSet<String>, NodeError> {
         let of_controller = self.controller.as_ref().map(|config| controller::check_security(host, config));
-        let of_controller = of_controller.transpose().map_err(|e| e.to_string())?.unwrap_or_default();
+        let of_controller = of_controller.transpose()?.unwrap_or_default();
         let checked = match (&self.broker, &self.controller, &self.http) {
             (Some(broker), ..) => operations::check_security(host, broker),
             (None, Some(controller), Some(http)) => {
@@ -50,7 +51,7 @@ impl Plan {
                 port.load_tls(host, broker, Arc::<MetadataCache>::default())?;
             }
         }
-        let certificates = [of_controller.now(), checked.map_err(|e| e.to_string())?.now()].concat();
+        let certificates = [of_controller.now(), checked?.now()].concat();
         Ok(certificates.iter().filter_map(|it| it.notice(host.clock().wall_ms())).collect())
     }
 

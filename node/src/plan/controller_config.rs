@@ -10,7 +10,7 @@ use protocol::config::{Configs, Endpoint, SecurityProtocols, parse_listeners};
 
 use super::quorum::Quorum;
 use super::{items, log_dirs};
-use crate::Failure;
+use crate::NodeError;
 
 /// The advertised address of this node's first controller listener, to which other controllers connect.
 fn advertised_address(
@@ -18,18 +18,18 @@ fn advertised_address(
     listeners: &[Endpoint],
     names: &[String],
     quorum: &Quorum,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, NodeError> {
     let advertised = items(configs, "advertised.listeners").join(",");
-    let advertised = parse_listeners("advertised.listeners", &advertised).map_err(|e| e.to_string())?;
+    let advertised = parse_listeners("advertised.listeners", &advertised)?;
     let own = listeners.iter().find(|listener| names.contains(&listener.name));
     let endpoint = own.map(|own| advertised.iter().find(|endpoint| endpoint.name == own.name).unwrap_or(own));
     match endpoint {
         // With 127.0.0.1, every other controller would connect to itself.
         Some(endpoint) if endpoint.is_everywhere() && !quorum.bootstrap.is_empty() => {
             let name = &endpoint.name;
-            Err(format!(
+            Err(NodeError::Setting(format!(
                 "advertised.listeners must contain a reachable address for this controller: {name}://host:port"
-            ))
+            )))
         }
         endpoint => Ok(endpoint.map(Endpoint::local_address)),
     }
@@ -42,10 +42,10 @@ pub(super) fn controller_config(
     names: &[String],
     map: &SecurityProtocols,
     quorum: &Quorum,
-) -> Result<ControllerConfig, Failure> {
+) -> Result<ControllerConfig, NodeError> {
     let mut listen = Vec::new();
     for listener in listeners.iter().filter(|l| names.contains(&l.name)) {
-        let protocol = map.of(&listener.name).map_err(|e| e.to_string())?;
+        let protocol = map.of(&listener.name)?;
         listen.push(Listen {
             name: Str::from(listener.name.as_str()),
             protocol,
@@ -53,7 +53,9 @@ pub(super) fn controller_config(
         });
     }
     if listen.is_empty() {
-        return Err("controller.listener.names must match an entry of listeners on a controller".to_owned());
+        return Err(NodeError::Setting(
+            "controller.listener.names must match an entry of listeners on a controller".to_owned(),
+        ));
     }
     let dir = configs.opt_string("metadata.log.dir").filter(|dir| !dir.is_empty());
     let dirs = log_dirs(configs);

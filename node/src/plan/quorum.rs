@@ -9,7 +9,7 @@ use wire::BoxFuture;
 use wire::client::Target;
 
 use super::items;
-use crate::Failure;
+use crate::NodeError;
 
 /// The configured controllers.
 pub(crate) struct Quorum {
@@ -27,21 +27,23 @@ impl Quorum {
         configs: &Configs,
         listeners: &[Endpoint],
         controller_names: &[String],
-    ) -> Result<Quorum, Failure> {
+    ) -> Result<Quorum, NodeError> {
         let named = items(configs, "controller.quorum.voters");
-        let voters = parse_voters(&named.join(",")).map_err(|e| e.to_string())?;
+        let voters = parse_voters(&named.join(","))?;
         if voters.is_empty() && !named.is_empty() {
-            return Err("controller.quorum.voters lists no voter; expected id@host:port".to_owned());
+            return Err(NodeError::Setting(
+                "controller.quorum.voters lists no voter; expected id@host:port".to_owned(),
+            ));
         }
         let servers = items(configs, BOOTSTRAP_SERVERS).join(",");
-        let bootstrap = config::parse_addresses(BOOTSTRAP_SERVERS, &servers).map_err(|e| e.to_string())?;
+        let bootstrap = config::parse_addresses(BOOTSTRAP_SERVERS, &servers)?;
         let own = listeners.iter().find(|l| controller_names.contains(&l.name));
         let own = own.map(|listener| (configs.int("node.id"), listener.local_address()));
         if voters.is_empty() && bootstrap.is_empty() && own.is_none() {
-            return Err(format!(
+            return Err(NodeError::Setting(format!(
                 "controller.quorum.voters (id@host:port,...) or {BOOTSTRAP_SERVERS} (host:port,...) must \
                  be set"
-            ));
+            )));
         }
         Ok(Quorum { voters, bootstrap, own })
     }

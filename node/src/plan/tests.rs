@@ -2,9 +2,10 @@
 
 use super::*;
 
-fn plan(sets: &[&str]) -> Result<Plan, Failure> {
+fn plan(sets: &[&str]) -> Result<Plan, String> {
     let sets: Vec<String> = sets.iter().map(|set| (*set).to_owned()).collect();
     Plan::new(&Settings::read(None, std::iter::empty(), &sets).expect("name=value each"), &mut Vec::new())
+        .map_err(|why| why.to_string())
 }
 
 #[test]

@@ -17,8 +17,8 @@ use storage::{CheckpointKind, LogCheckpoint, LogDir};
 
 use super::topics::{self, FoundTopic};
 use super::{DiskLog, StoppedNode};
-use crate::Failure;
 use crate::format::{self, random_id};
+use crate::recovery::RecoveryError;
 
 /// The default for all internal topics.
 const INTERNAL_PARTITIONS: usize = 50;
@@ -50,18 +50,15 @@ pub struct Rebuilt {
 impl StoppedNode<'_> {
     /// # Errors
     /// The options do not fit this node, or writing fails. The rebuild can then be repeated.
-    pub async fn rebuild(mut self, options: &Rebuild) -> Result<Rebuilt, Failure> {
+    pub async fn rebuild(mut self, options: &Rebuild) -> Result<Rebuilt, RecoveryError> {
         let (host, plan) = (self.host, self.plan);
         let gets_metadata = options.controller == plan.node_id();
         if gets_metadata && plan.controller().is_none() {
-            return Err(format!(
-                "node {} is not a controller; select one with --controller",
-                options.controller
-            ));
+            return Err(RecoveryError::NotController(options.controller));
         }
         let voters = plan.controller().map_or(&[][..], |config| &config.voters);
         if !voters.is_empty() && voters.iter().all(|(id, _)| *id != options.controller) {
-            return Err(format!("controller.quorum.voters does not list node {}", options.controller));
+            return Err(RecoveryError::NotVoter(options.controller));
         }
         let users = format::scram_records(host, &options.scram_users)?;
         let mut topics = topics::find(&options.logs, &options.topic_ids);
@@ -76,7 +73,7 @@ impl StoppedNode<'_> {
         if let Some(id) =
             options.topic_ids.iter().find(|id| topics.iter().all(|topic| topic.id != Some(**id)))
         {
-            return Err(format!("--topic-id {id} selects no topic; `weir storage logs` shows the ids"));
+            return Err(RecoveryError::NoTopic(*id));
         }
         let obstacle = self.obstacle(options).await;
         let mut rebuilt = Rebuilt { topics, obstacle, former_store: None };
@@ -87,7 +84,7 @@ impl StoppedNode<'_> {
         self.refuse_running(&others.cloned().collect()).await?;
         if let Some(config) = plan.controller() {
             let former = forced_quorum::set_store_aside(host, config).await;
-            rebuilt.former_store = former.map_err(|error| error.to_string())?;
+            rebuilt.former_store = former?;
         }
         // Opening a log dir takes its lock. The metadata comes last, so a node that starts meanwhile has no quorum.
         self.locks.clear();
@@ -95,7 +92,7 @@ impl StoppedNode<'_> {
         if let Some(config) = plan.controller() {
             // Opening formats the directory of a controller that has lost it.
             let opened = StoppedController::open(host, config, options.cluster_id.clone()).await;
-            let mut controller = opened.map_err(|error| error.to_string())?;
+            let mut controller = opened?;
             let written = if gets_metadata {
                 self.write(&mut controller, &rebuilt.topics, &users).await
             } else {
@@ -125,16 +122,13 @@ impl StoppedNode<'_> {
         controller: &mut StoppedController,
         topics: &[FoundTopic],
         users: &[Record],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RecoveryError> {
         let topics: Vec<_> = topics.iter().map(|topic| topic.to_rebuilt(random_id(self.host))).collect();
-        controller
-            .rebuild(&topics, users)
-            .await
-            .map_err(|error| format!("cannot write the metadata: {error}"))
+        controller.rebuild(&topics, users).await.map_err(RecoveryError::Write)
     }
 
     /// Gives this node's selected stray logs their places back, and sets aside the logs that are there.
-    async fn reinstate(&self, topics: &[FoundTopic], cluster_id: &ClusterId) -> Result<(), Failure> {
+    async fn reinstate(&self, topics: &[FoundTopic], cluster_id: &ClusterId) -> Result<(), RecoveryError> {
         let node_id = self.plan.node_id();
         let is_here =
             |log: &&DiskLog| log.broker == node_id && self.logs.iter().any(|own| own.path == log.path);
@@ -153,11 +147,11 @@ impl StoppedNode<'_> {
             let host = self.host.clone();
             let job = move |fs: &Fs| {
                 let files = LogDir::open(fs, &path, &cluster_id, node_id, random_id(&host));
-                let files = files.map_err(|error| error.to_string())?;
+                let files = files?;
                 reinstate_in(fs, &files, &strays, || random_id(&host))
-                    .map_err(|error| format!("{}: {error}", path.display()))
+                    .map_err(|error| RecoveryError::Reinstate { path, error })
             };
-            self.host.disk(dir).run_slow(job).await.map_err(|gone| gone.to_string())??;
+            self.host.disk(dir).run_slow(job).await??;
         }
         Ok(())
     }

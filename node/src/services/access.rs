@@ -12,7 +12,7 @@ use protocol::config::Configs;
 use security::NodeSecurity;
 use wire::client::Connect;
 
-use crate::Failure;
+use crate::NodeError;
 use crate::plan::{items, protocol_map};
 
 /// None if the broker does not advertise its inter-broker listener.
@@ -38,7 +38,7 @@ pub(super) fn on_controller(
     controller: &Controller,
     server: &Configs,
     properties: &BTreeMap<String, String>,
-) -> Result<NodeAccess, Failure> {
+) -> Result<NodeAccess, NodeError> {
     let own: Vec<String> =
         items(server, "controller.listener.names").iter().map(|it| it.to_uppercase()).collect();
     let named =
@@ -49,11 +49,11 @@ pub(super) fn on_controller(
         Some(name) => (name.to_uppercase(), "sasl.mechanism.inter.broker.protocol"),
         None => (own.first().cloned().unwrap_or_default(), "sasl.mechanism.controller.protocol"),
     };
-    let protocol = protocol_map(server, &own).and_then(|map| map.of(&listener)).map_err(|e| e.to_string())?;
+    let protocol = protocol_map(server, &own).and_then(|map| map.of(&listener))?;
     // Dynamic settings apply only to brokers. Renewed certificates are reloaded from their files.
     let nothing = Arc::<MetadataCache>::default();
     let mut security = NodeSecurity::new(host, server.int("node.id"), properties.clone(), nothing, None);
-    let link = security.link(&listener, protocol, mechanism).map_err(|e| e.to_string())?;
+    let link = security.link(&listener, protocol, mechanism)?;
     host.spawn("console security", security.keep());
     let committed = controller.committed();
     Ok(NodeAccess {

@@ -20,7 +20,7 @@ use wire::BoxFuture;
 use super::access;
 use super::http_port::ServicePort;
 use super::threads::Threads;
-use crate::Failure;
+use crate::NodeError;
 
 const LOG_TARGET: &str = "tools::server::aws";
 pub(crate) const PORT: ServicePort = ServicePort {
@@ -30,13 +30,13 @@ pub(crate) const PORT: ServicePort = ServicePort {
     dev_address: "127.0.0.1:4567",
 };
 
-pub(super) fn check(server: &Configs) -> Result<(), Failure> {
+pub(super) fn check(server: &Configs) -> Result<(), NodeError> {
     let account = server.string("weir.aws.account.id");
     if account.len() != 12 || !account.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err("weir.aws.account.id must have 12 digits".to_owned());
+        return Err(NodeError::AwsAccount);
     }
     let name = metadata::deliveries::check_name(&server.string("weir.aws.cluster.name"));
-    name.map_err(|_| "weir.aws.cluster.name must have 1 to 100 letters, digits, '-' or '_'".to_owned())
+    name.map_err(|_| NodeError::AwsClusterName)
 }
 
 /// Until the first call or reshard, this costs one task that waits. `reboots` is notified when a user reboots the broker.
@@ -66,13 +66,16 @@ pub fn attach(broker: &Arc<Broker>, reboots: Arc<Notify>) -> Arc<Store> {
 }
 
 /// With `is_optional`, a busy port is only a warning.
-pub(super) async fn serve(broker: &Arc<Broker>, store: Arc<Store>, is_optional: bool) -> Result<(), Failure> {
+pub(super) async fn serve(
+    broker: &Arc<Broker>,
+    store: Arc<Store>,
+    is_optional: bool,
+) -> Result<(), NodeError> {
     if broker.config.server.string(PORT.address).is_empty() {
         return Ok(());
     }
     let count = broker.config.server.int("weir.aws.threads").unsigned_abs() as usize;
-    let (threads, host) = Threads::start("weir-aws", count, false)
-        .map_err(|why| format!("cannot start the threads of the AWS listener: {why}"))?;
+    let (threads, host) = Threads::start("weir-aws", count, false).map_err(NodeError::AwsThreads)?;
     listen(broker, store, &host, is_optional).await?;
     broker.host.spawn("aws threads", async move {
         let _kept = threads;
@@ -87,9 +90,8 @@ pub async fn listen(
     store: Arc<Store>,
     host: &Host,
     is_optional: bool,
-) -> Result<(), Failure> {
-    let node =
-        access::on_broker(broker).ok_or("the AWS listener needs an advertised inter-broker listener")?;
+) -> Result<(), NodeError> {
+    let node = access::on_broker(broker).ok_or(NodeError::NoInterBrokerListener)?;
     let (address, tls, authenticator) =
         (broker.config.server.string(PORT.address), PORT.start_tls(broker)?, broker.authenticator());
     let (scheme, needs_keys) =
@@ -103,7 +105,7 @@ pub async fn listen(
         authenticator,
         metrics: broker.metrics.registry.clone(),
     };
-    match aws::serve(store, config).await.map_err(|_| "the AWS listener has stopped")? {
+    match aws::serve(store, config).await.map_err(|_| NodeError::AwsStopped)? {
         Ok(bound) => {
             tracing::info!(target: LOG_TARGET, "AWS listener at {scheme}://{bound}");
             if scheme == "http" && needs_keys && !bound.ip().is_loopback() {
@@ -113,7 +115,7 @@ pub async fn listen(
         Err(error) if is_optional && error.kind() == ErrorKind::AddrInUse => {
             tracing::warn!(target: LOG_TARGET, %address, "the AWS listener's port is in use; set weir.aws.address to serve it on another");
         }
-        Err(error) => return Err(format!("cannot listen on {}={address}: {error}", PORT.address)),
+        Err(error) => return Err(NodeError::Listen { setting: PORT.address, address, error }),
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use registry::Registry;
 
 use self::equipment::{POLL_WAIT, Workplace};
 use super::access;
-use crate::Failure;
+use crate::NodeError;
 
 mod equipment;
 pub(crate) mod process;
@@ -40,13 +40,13 @@ pub(crate) fn dev_destinations() -> String {
     }
 }
 
-pub(super) fn check(server: &Configs) -> Result<(), Failure> {
+pub(super) fn check(server: &Configs) -> Result<(), NodeError> {
     let entries = server.list(ALLOWED);
     match entries.is_empty() {
         true => Ok(()),
         false => AllowedDestinations::parse(&entries.iter().map(String::as_str).collect::<Vec<_>>())
             .map(drop)
-            .map_err(|why| why.to_string()),
+            .map_err(|why| NodeError::Setting(why.to_string())),
     }
 }
 

@@ -8,7 +8,7 @@ use protocol::config::SecurityProtocol;
 use security::NodeSecurity;
 use wire::LiveSecurity;
 
-use crate::Failure;
+use crate::NodeError;
 
 pub(crate) struct ServicePort {
     /// The name in the prefix `listener.name.`.
@@ -29,18 +29,18 @@ impl ServicePort {
         host: &Host,
         config: &BrokerConfig,
         metadata: Arc<dyn security::Metadata>,
-    ) -> Result<Option<(NodeSecurity, LiveSecurity)>, Failure> {
+    ) -> Result<Option<(NodeSecurity, LiveSecurity)>, NodeError> {
         let protocol = SecurityProtocol::from_name(&config.server.string(self.protocol));
         let Some(protocol) = protocol.filter(|_| !config.server.string(self.address).is_empty()) else {
             return Ok(None);
         };
         let mut security = NodeSecurity::new(host, config.node_id, config.properties(), metadata, None);
-        let tls = security.listener(self.listener, protocol).map_err(|error| error.to_string())?;
+        let tls = security.listener(self.listener, protocol)?;
         Ok(tls.map(|tls| (security, tls)))
     }
 
     /// Also reloads a renewed certificate.
-    pub(super) fn start_tls(&self, broker: &Broker) -> Result<Option<LiveSecurity>, Failure> {
+    pub(super) fn start_tls(&self, broker: &Broker) -> Result<Option<LiveSecurity>, NodeError> {
         Ok(self.load_tls(&broker.host, &broker.config, broker.metadata.clone())?.map(|(security, tls)| {
             broker.host.spawn("service security", security.keep());
             tls

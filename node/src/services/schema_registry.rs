@@ -12,7 +12,7 @@ use security::{HttpUsers, REGISTRY_CLIENT_ID, REGISTRY_LISTENER};
 
 use super::access;
 use super::http_port::ServicePort;
-use crate::Failure;
+use crate::NodeError;
 
 const LOG_TARGET: &str = "tools::server::schema_registry";
 const ADDRESS: &str = "weir.registry.address";
@@ -57,7 +57,7 @@ pub(super) async fn serve(
     broker: &Broker,
     registry: &Arc<Registry>,
     is_optional: bool,
-) -> Result<(), Failure> {
+) -> Result<(), NodeError> {
     let (host, config) = (&broker.host, &broker.config);
     let address = config.server.string(ADDRESS);
     if address.is_empty() {
@@ -87,7 +87,7 @@ pub(super) async fn serve(
                 target: LOG_TARGET, %address, "the schema registry's port is in use; set weir.registry.address to serve it on another"
             );
         }
-        Err(error) => return Err(format!("cannot listen on {ADDRESS}={address}: {error}")),
+        Err(error) => return Err(NodeError::Listen { setting: ADDRESS, address, error }),
     }
     Ok(())
 }

@@ -51,7 +51,7 @@ impl SchemaSource for Source {
         })
     }
 
-    fn catch_up(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async { self.0.catch_up().await.map_err(|error| error.to_string()) })
+    fn catch_up(&self) -> BoxFuture<'_, Result<(), LoadError>> {
+        Box::pin(async { self.0.catch_up().await.map_err(|error| LoadError::Temporary(error.to_string())) })
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn serve_on_controller(
         Ok(node) => serve(host, config, node, port, None),
         Err(why) => {
             tracing::warn!(
-                target: LOG_TARGET, why, "the console is disabled because this controller cannot connect to brokers"
+                target: LOG_TARGET, why = why.to_string(), "the console is disabled because this controller cannot connect to brokers"
             );
         }
     }

@@ -8,6 +8,7 @@
 //! **Invariant:** a derived value never replaces a setting that the operator has given.
 
 mod bitnami_users;
+pub(super) mod error;
 mod jaas_file;
 mod key_stores;
 mod listeners;
@@ -23,6 +24,7 @@ use protocol::config::{self, Endpoint, parse_listeners};
 
 use self::setup::{Setup, exists, read_text};
 use super::{Settings, setting_of};
+use crate::settings::container::error::ContainerError;
 
 pub(super) const VARIABLE: &str = "WEIR_CONTAINER";
 
@@ -53,7 +55,7 @@ pub(super) fn translate(
     environment: &BTreeMap<String, String>,
     root: &Path,
     log_dirs_of_kafka: Option<&str>,
-) -> Result<(), String> {
+) -> Result<(), ContainerError> {
     let mut setup = Setup { settings, environment, root, used: Default::default() };
     if setup.settings.no_file {
         storage::translate(&mut setup, log_dirs_of_kafka)?;
@@ -81,7 +83,7 @@ fn is_bitnami(setup: &Setup<'_>) -> bool {
 }
 
 /// The value of one of Bitnami's variables, or the content of the file that `VARIABLE_FILE` names.
-fn secret(setup: &Setup<'_>, variable: &str) -> Result<Option<String>, String> {
+fn secret(setup: &Setup<'_>, variable: &str) -> Result<Option<String>, ContainerError> {
     let of_file = format!("{variable}_FILE");
     match setup.variable(&of_file) {
         Some(path) => read_text(&setup.path(path), &of_file).map(Some),

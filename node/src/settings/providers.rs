@@ -12,6 +12,24 @@ use super::read_file;
 
 const PROVIDERS: &str = "config.providers";
 
+#[derive(Debug, thiserror::Error)]
+pub enum ProviderError {
+    #[error("cannot read {path}: {error}")]
+    Unreadable { path: std::path::PathBuf, error: std::io::Error },
+    #[error(transparent)]
+    File(#[from] super::Error),
+    #[error("{name}: {why}")]
+    InSetting { name: String, why: Box<ProviderError> },
+    #[error("{setting} must be set, because {PROVIDERS} lists {name}")]
+    NoClass { setting: String, name: String },
+    #[error("{setting}: Java classes cannot be loaded; the supported providers are {known}")]
+    UnknownClass { setting: String, known: String },
+    #[error("environment variable {0:?} is not set")]
+    NoVariable(String),
+    #[error("{path} has no property {key:?}")]
+    NoProperty { path: String, key: String },
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Provider {
     Env,
@@ -27,39 +45,37 @@ const CLASSES: &[(&str, Provider)] = &[
 ];
 
 /// Replaces variables with their values.
-pub fn resolve(values: &mut BTreeMap<String, String>) -> Result<(), String> {
+pub fn resolve(values: &mut BTreeMap<String, String>) -> Result<(), ProviderError> {
     let providers = named(values)?;
     if providers.is_empty() {
         return Ok(());
     }
     for (name, value) in values.iter_mut().filter(|(_, value)| value.contains("${")) {
-        *value = replaced(value, &providers).map_err(|why| format!("{name}: {why}"))?;
+        *value = replaced(value, &providers)
+            .map_err(|why| ProviderError::InSetting { name: name.clone(), why: Box::new(why) })?;
     }
     Ok(())
 }
 
 /// Returns the providers by name, and removes their class settings from `values`.
-fn named(values: &mut BTreeMap<String, String>) -> Result<BTreeMap<String, Provider>, String> {
+fn named(values: &mut BTreeMap<String, String>) -> Result<BTreeMap<String, Provider>, ProviderError> {
     let list = values.get(PROVIDERS).cloned().unwrap_or_default();
     let mut named = BTreeMap::new();
     for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         let setting = format!("{PROVIDERS}.{name}.class");
         let class = values
             .remove(&setting)
-            .ok_or_else(|| format!("{setting} must be set, because {PROVIDERS} lists {name}"))?;
+            .ok_or_else(|| ProviderError::NoClass { setting: setting.clone(), name: name.to_owned() })?;
         let Some((_, provider)) = CLASSES.iter().find(|(known, _)| *known == class) else {
             let known: Vec<&str> = CLASSES.iter().map(|(known, _)| *known).collect();
-            return Err(format!(
-                "{setting}: Java classes cannot be loaded; the supported providers are {}",
-                known.join(", ")
-            ));
+            return Err(ProviderError::UnknownClass { setting, known: known.join(", ") });
         };
         named.insert(name.to_owned(), *provider);
     }
     Ok(named)
 }
 
-fn replaced(value: &str, providers: &BTreeMap<String, Provider>) -> Result<String, String> {
+fn replaced(value: &str, providers: &BTreeMap<String, Provider>) -> Result<String, ProviderError> {
     let (mut text, mut rest) = (String::new(), value);
     while let Some((before, variable, after)) = next_variable(rest) {
         text.push_str(before);
@@ -82,16 +98,16 @@ fn next_variable(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 impl Provider {
-    fn value(self, words: &str) -> Result<String, String> {
+    fn value(self, words: &str) -> Result<String, ProviderError> {
         let (path, key) = words.split_once(':').unwrap_or(("", words));
         match self {
-            Provider::Env => {
-                std::env::var(key).map_err(|_| format!("environment variable {key:?} is not set"))
-            }
+            Provider::Env => std::env::var(key).map_err(|_| ProviderError::NoVariable(key.to_owned())),
             Provider::File => {
-                let properties = read_file(Path::new(path)).map_err(|e| e.to_string())?;
+                let properties = read_file(Path::new(path))?;
                 let found = properties.into_iter().rev().find(|property| property.name == key);
-                found.map(|property| property.value).ok_or_else(|| format!("{path} has no property {key:?}"))
+                found
+                    .map(|property| property.value)
+                    .ok_or_else(|| ProviderError::NoProperty { path: path.to_owned(), key: key.to_owned() })
             }
             Provider::Directory => read_secret(&Path::new(path).join(key)),
         }
@@ -100,8 +116,9 @@ impl Provider {
 
 /// Reads a file with one value and strips the trailing line ending that editors add.
 #[allow(clippy::disallowed_methods)] // Runs before the `Host` exists.
-fn read_secret(path: &Path) -> Result<String, String> {
-    let text = std::fs::read_to_string(path).map_err(|e| format!("cannot read {}: {e}", path.display()))?;
+fn read_secret(path: &Path) -> Result<String, ProviderError> {
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| ProviderError::Unreadable { path: path.to_owned(), error })?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
@@ -113,7 +130,7 @@ mod tests {
     fn resolved(pairs: &[(&str, &str)]) -> Result<BTreeMap<String, String>, String> {
         let mut values: BTreeMap<String, String> =
             pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        resolve(&mut values).map(|()| values)
+        resolve(&mut values).map(|()| values).map_err(|why| why.to_string())
     }
 
     const ENV: [(&str, &str); 2] = [

@@ -37,7 +37,7 @@ pub use protocol::access::{Operation, Principal, Resource, ResourceType};
 pub use protocol::config::SecurityProtocol;
 pub use request_time::RequestTimeQuotas;
 pub use security::{
-    CertificateEnd, SecurityError, new_salt, read_small_file, salted_password, scram_credential,
+    CertificateEnd, KeyError, SecurityError, new_salt, read_small_file, salted_password, scram_credential,
     unsupported_setting,
 };
 #[cfg(fuzzing)]
@@ -51,3 +51,5 @@ pub use table::{Api, Service, Table, sasl_rows};
 
 /// A future on the heap.
 pub type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+/// The error of a callback that a higher crate provides.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

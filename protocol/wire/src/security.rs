@@ -3,6 +3,7 @@
 pub(crate) mod certificate_end;
 pub(crate) mod iam;
 pub(crate) mod jaas;
+mod key_error;
 pub(crate) mod pem;
 pub(crate) mod scram;
 pub(crate) mod settings;
@@ -12,6 +13,7 @@ pub(crate) mod unsupported;
 pub(crate) mod verifiers;
 
 pub use certificate_end::CertificateEnd;
+pub use key_error::KeyError;
 pub use scram::{new_salt, salted_password, scram_credential};
 pub use settings::SecurityError;
 pub use stores::read_small_file;

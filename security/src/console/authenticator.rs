@@ -74,7 +74,7 @@ impl Authenticator {
                             password_digest: None,
                         });
                     }
-                    Err(why) => why,
+                    Err(why) => why.to_string(),
                 },
             };
         }

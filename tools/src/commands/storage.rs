@@ -24,9 +24,13 @@ pub async fn run(client: Client, command: StorageCommand) -> Result<Output, Stri
                 return Err("--cluster-id is empty; `weir storage random-uuid` generates one".to_owned());
             }
             let plan = read_plan(&server)?;
-            let first = First::new(&host, &plan, &first_voters(first), &add_scram)?;
+            let first = First::new(&host, &plan, &first_voters(first), &add_scram)
+                .map_err(|error| error.to_string())?;
             let mut output = Output::new(&["formatted", "directory_id"]);
-            for (dir, id) in format::directories(&host, &plan, cluster_id, ignore_formatted, first).await? {
+            for (dir, id) in format::directories(&host, &plan, cluster_id, ignore_formatted, first)
+                .await
+                .map_err(|error| error.to_string())?
+            {
                 output.row(vec![dir.display().to_string().into(), id.to_string().into()]);
             }
             if output.is_empty() {
@@ -64,7 +68,7 @@ async fn info(host: &Host, plan: &Plan) -> Result<Output, String> {
     for dir in plan.directories() {
         let shown = dir.display();
         match format::read(host, &dir).await {
-            Err(why) => output.failure(why),
+            Err(why) => output.failure(why.to_string()),
             Ok(None) => output.failure(format!("{shown} is not formatted")),
             Ok(Some(meta)) => {
                 let cluster_id = first.get_or_insert_with(|| meta.cluster_id.clone());

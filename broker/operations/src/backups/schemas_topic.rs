@@ -29,7 +29,11 @@ pub(crate) async fn enable_schemas_backup(logs: &LocalLogs, link: &ControllerLin
             clock.sleep(PAUSE_MIN).await;
             continue;
         }
-        let error = link.set_config(ResourceType::TOPIC, SCHEMAS_TOPIC, BACKUP, "true").await.err();
+        let error = link
+            .set_config(ResourceType::TOPIC, SCHEMAS_TOPIC, BACKUP, "true")
+            .await
+            .err()
+            .map(|why| why.to_string());
         match &error {
             None => {
                 tracing::info!(target: LOG_TARGET, "turned on the backup of {SCHEMAS_TOPIC}; {BACKUP}=false turns it off")

@@ -27,6 +27,16 @@ const BUCKET_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a repair starts again because compaction or a truncation has changed the log.
 const RESTARTS_MAX: usize = 3;
 
+#[derive(Debug, thiserror::Error)]
+enum SourceError {
+    #[error("broker {id} cannot be asked ({why})")]
+    Replica { id: i32, why: broker::replication::peers::CopyError },
+    #[error("the bucket cannot be read (no response)")]
+    BucketTimedOut,
+    #[error("the bucket cannot be read ({0})")]
+    Bucket(tiered::RemoteError),
+}
+
 /// The operator's decision to give up damaged offsets.
 #[derive(Clone, Debug)]
 pub(crate) struct Discard {
@@ -226,7 +236,7 @@ impl Repairer {
             patch.confirm_own();
         }
         let mirror = self.logs.settings(partition, &image).mirror.clone();
-        unasked.or(mirror.map(|mirror| {
+        unasked.map(|why| why.to_string()).or(mirror.map(|mirror| {
             format!("the source of mirror {mirror} may have these records, and Weir cannot ask it")
         }))
     }
@@ -237,7 +247,7 @@ impl Repairer {
         partition: &Arc<Partition>,
         patch: &mut Patch,
         allows_gaps: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), SourceError> {
         let (clock, mut requested_to) = (self.logs.host.clock(), i64::MIN);
         while let Some(missing) = patch.missing().into_iter().find(|missing| missing.end > requested_to)
             && !patch.is_full()
@@ -249,13 +259,11 @@ impl Repairer {
                     .peers
                     .copy(id, partition, from..missing.end)
                     .await
-                    .map_err(|why| format!("broker {id} cannot be asked ({why})"))?,
+                    .map_err(|why| SourceError::Replica { id, why })?,
                 Source::Bucket => {
                     let copied = clock.timeout(BUCKET_TIMEOUT, partition.copy_from_bucket(from)).await;
-                    let copied = copied
-                        .map_err(|_| "no response".to_owned())
-                        .and_then(|copied| copied.map_err(|error| error.to_string()));
-                    copied.map_err(|why| format!("the bucket cannot be read ({why})"))?
+                    let copied = copied.map_err(|_| SourceError::BucketTimedOut)?;
+                    copied.map_err(SourceError::Bucket)?
                 }
             };
             if range.offsets.end <= from {

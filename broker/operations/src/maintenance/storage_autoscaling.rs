@@ -197,8 +197,12 @@ async fn act(
     });
     let request = GrowthRequest { log_dir: path.to_owned(), from_bytes, to_bytes };
     let grown = match (grower.0)(request).await {
-        Ok(()) => see_growth(logs, dir, from_bytes).await,
-        Err(why) => Err(why),
+        Ok(()) => see_growth(logs, dir, from_bytes).await.ok_or_else(|| {
+            "the command succeeded, but the file system did not grow; \
+                 weir.storage.autoscaling.command must also resize the file system"
+                .to_owned()
+        }),
+        Err(why) => Err(why.to_string()),
     };
     let now = logs.host.clock().now();
     if let Err(why) = &grown {
@@ -221,17 +225,15 @@ async fn act(
 }
 
 /// Waits until the file system is larger.
-async fn see_growth(logs: &LocalLogs, dir: &Arc<Dir>, from_bytes: u64) -> Result<Room, String> {
+async fn see_growth(logs: &LocalLogs, dir: &Arc<Dir>, from_bytes: u64) -> Option<Room> {
     let clock = logs.host.clock();
     let deadline = clock.now() + SEEN_WITHIN;
     loop {
         if let Some(room) = room_of(dir).await.filter(|room| room.size_bytes > from_bytes) {
-            return Ok(room);
+            return Some(room);
         }
         if clock.now() > deadline {
-            return Err("the command succeeded, but the file system did not grow; \
-                 weir.storage.autoscaling.command must also resize the file system"
-                .to_owned());
+            return None;
         }
         clock.sleep(Duration::from_secs(1)).await;
     }

@@ -22,6 +22,16 @@ const LOG_TARGET: &str = "broker::monitoring::audit_topic";
 const RETRY_WAIT: Duration = Duration::from_secs(5);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+#[derive(Debug, thiserror::Error)]
+enum PublishError {
+    #[error(transparent)]
+    Produce(#[from] wire::client::ClusterError),
+    #[error(transparent)]
+    Controller(#[from] wire::client::CallError),
+    #[error("cannot create the topic: {0}")]
+    Creation(ErrorCode),
+}
+
 /// The components that the writer of the audit topic uses.
 pub(crate) struct AuditContext<'a> {
     pub(crate) host: &'a Host,
@@ -49,7 +59,7 @@ pub(crate) async fn run(context: &AuditContext<'_>) {
             }
             Err(why) => {
                 if warnings.admit().is_some() {
-                    tracing::warn!(target: LOG_TARGET, %topic, why, "cannot write the audit log to weir.audit.topic; retrying");
+                    tracing::warn!(target: LOG_TARGET, %topic, why = why.to_string(), "cannot write the audit log to weir.audit.topic; retrying");
                 }
                 clock.sleep(RETRY_WAIT).await;
             }
@@ -72,7 +82,7 @@ async fn publish(
     cluster: &Cluster,
     topic: &Str,
     lines: &[NumberedLine],
-) -> Result<u64, String> {
+) -> Result<u64, PublishError> {
     let found = context.metadata.applied().topics.by_name(topic).map(|topic| topic.partition_count());
     let partitions = match found {
         Some(count) => count,
@@ -85,21 +95,21 @@ async fn publish(
     }
     let (records, at) =
         (Records::from(batch.finish().to_bytes()), context.config.node_id % partitions.max(1));
-    cluster.produce_batch(topic, at, records, -1).await.map_err(|error| error.to_string())?;
+    cluster.produce_batch(topic, at, records, -1).await?;
     Ok(lines.last().map_or(0, |line| line.sequence))
 }
 
 /// Creates the topic with the broker's defaults. Returns its partition count.
-async fn create(context: &AuditContext<'_>, topic: &Str) -> Result<i32, String> {
+async fn create(context: &AuditContext<'_>, topic: &Str) -> Result<i32, PublishError> {
     let shape = auto_creation::shape(&context.metadata.current(), &context.config.server, topic);
     let (count, timeout_ms) = (shape.num_partitions, bounds::FORWARD_TIMEOUT.as_millis() as i32);
     let request = CreateTopicsRequest { topics: vec![shape], timeout_ms, ..Default::default() };
     let code_of =
         |response: &CreateTopicsResponse| response.topics.first().map_or(0, |topic| topic.error_code);
-    let response = context.link.call_once(&request, code_of).await.map_err(|error| error.to_string())?;
+    let response = context.link.call_once(&request, code_of).await?;
     match ErrorCode::from_code(code_of(&response)) {
         ErrorCode::None => Ok(count),
         // Another node created it first; it will appear in the metadata soon.
-        code => Err(format!("cannot create the topic: {code}")),
+        code => Err(PublishError::Creation(code)),
     }
 }

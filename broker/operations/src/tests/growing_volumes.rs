@@ -24,7 +24,8 @@ fn a_volume_grows_before_it_is_full_and_a_failure_is_reported_and_retried() {
             disk.set_disk_faults(sized(request.to_bytes));
         }
         let response = if is_refused { Err("the quota is used up".to_owned()) } else { Ok(()) };
-        Box::pin(std::future::ready(response)) as wire::BoxFuture<'static, Result<(), String>>
+        Box::pin(std::future::ready(response.map_err(Into::into)))
+            as wire::BoxFuture<'static, Result<(), wire::BoxError>>
     };
     let run = async move {
         let (controller, handle) = TestController::start(&controller.host()).await;

@@ -84,7 +84,7 @@ impl SchemaSource for Registry {
         })
     }
 
-    fn catch_up(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn catch_up(&self) -> BoxFuture<'_, Result<(), LoadError>> {
         Box::pin(async {
             self.state().catch_ups += 1;
             let (end, hangs) = {

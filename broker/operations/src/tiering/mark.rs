@@ -81,8 +81,9 @@ pub(super) async fn record(round: &Round<'_>) -> Result<(), RemoteError> {
         let request = round.logs.host.spawn("record store id", async move {
             link.set_config(ResourceType::BROKER, "", STORE_ID, &id).await
         });
-        let outcome = request.await.unwrap_or_else(|_| Err("the broker is stopping".to_owned()));
-        outcome.map_err(RemoteError::Unrecorded)
+        let outcome =
+            request.await.map_err(|_| RemoteError::Unrecorded("the broker is stopping".to_owned()))?;
+        outcome.map_err(|why| RemoteError::Unrecorded(why.to_string()))
     };
     let outcome = attempt.await;
     *last = Some((clock.now(), outcome.clone()));

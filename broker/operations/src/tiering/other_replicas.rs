@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use broker::partition::Partition;
 use broker::replication::local_logs::LocalLogs;
+use broker::replication::peers::CopyError;
 use broker::replication::peers::Peers;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -39,13 +40,18 @@ impl OtherReplicas<'_> {
                 Ok(run) if start(&run) == offsets.start => return Ok(run),
                 Ok(run) if start(&run) < start(&best) => best = run,
                 Ok(_) => {}
-                Err(why) => failure = Some(RemoteError::Unreachable { broker, why }),
+                Err(why) => failure = Some(RemoteError::Unreachable { broker, why: why.to_string() }),
             }
         }
         failure.filter(|_| self.needs_all).map_or(Ok(best), Err)
     }
 
-    async fn copy(&self, broker: i32, segment: &RemoteSegment, offsets: &Range<i64>) -> Result<Run, String> {
+    async fn copy(
+        &self,
+        broker: i32,
+        segment: &RemoteSegment,
+        offsets: &Range<i64>,
+    ) -> Result<Run, CopyError> {
         let copy = self.peers.copy(broker, self.partition, offsets.clone()).await?;
         let (end, mut next) = (offsets.end.min(copy.committed_end), None);
         let fits = |batch: &Batch| {

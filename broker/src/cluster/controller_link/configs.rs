@@ -6,6 +6,7 @@ use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigs
 use protocol::{ErrorCode, Str};
 
 use super::ControllerLink;
+use crate::cluster::change_error::ChangeError;
 
 impl ControllerLink {
     /// Sends the request once.
@@ -15,7 +16,7 @@ impl ControllerLink {
         resource: &str,
         name: &str,
         value: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), ChangeError> {
         let (name, value) = (Str::from(name), Some(Str::from(value)));
         let resource = AlterConfigsResource {
             resource_type: kind.0,
@@ -30,11 +31,11 @@ impl ControllerLink {
                 .first()
                 .map_or(ErrorCode::UnknownServerError.code(), |result| result.error_code)
         };
-        let response = self.call_once(&request, code_of).await.map_err(|error| error.to_string())?;
+        let response = self.call_once(&request, code_of).await?;
         let message = response.responses.first().and_then(|result| result.error_message.as_ref());
         match ErrorCode::from_code(code_of(&response)) {
             ErrorCode::None => Ok(()),
-            code => Err(message.map_or_else(|| code.to_string(), Str::to_string)),
+            code => Err(ChangeError::Refused { code, message: message.cloned() }),
         }
     }
 }

@@ -60,7 +60,7 @@ pub(super) async fn settle_unfinished(
             Ok(()) => moves.push(UnfinishedMove { topic: log.0, partition: log.1, to }),
             Err(error) => {
                 // The copy may have the name of the log, so no replica may be opened here.
-                tracing::error!(dir = %to.files.path().display(), reason = error, "log dir failed; taking it offline");
+                tracing::error!(dir = %to.files.path().display(), reason = error.to_string(), "log dir failed; taking it offline");
                 to.offline.store(true, Ordering::SeqCst);
             }
         }
@@ -85,7 +85,7 @@ async fn dispose(
     log: Name,
     path: PathBuf,
     is_covered: bool,
-) -> Result<(), String> {
+) -> std::io::Result<()> {
     let (job_dir, unique) = (Arc::clone(dir), Uuid::from_random(|| host.entropy().u128()));
     let job = move |fs: &Fs| {
         let (topic, partition) = (log.0.as_str(), log.1);
@@ -101,5 +101,5 @@ async fn dispose(
         );
         Ok(())
     };
-    dir.disk.run_slow(job).await.map_err(|gone| gone.to_string())?.map_err(|error| error.to_string())
+    dir.disk.run_slow(job).await.map_err(std::io::Error::other)?
 }

@@ -8,13 +8,14 @@ use wire::client::CommittedOffset;
 
 use super::{MirrorContext, Offsets};
 use crate::coordinators::response_of;
+use crate::mirrors::error::SyncError;
 
 /// The group's local offsets for the same partitions.
 pub(super) async fn here(
     context: &MirrorContext,
     group: &Str,
     requested: &Offsets,
-) -> Result<Offsets, String> {
+) -> Result<Offsets, SyncError> {
     let partitions = Some(requested.keys().cloned().collect());
     let fetch = Fetch { group: group.clone(), member: None, partitions, require_stable: false };
     let pending = context.groups.submit(group, |ticket| GroupOperation::Fetch(fetch, ticket));
@@ -26,12 +27,16 @@ pub(super) async fn here(
     match fetched {
         Ok(fetched) => Ok(fetched.into_iter().filter_map(committed).collect()),
         Err(ErrorCode::GroupIdNotFound) => Ok(Offsets::new()),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(error.into()),
     }
 }
 
 /// Returns false if the group has members here, because only they may commit.
-pub(super) async fn store(context: &MirrorContext, group: &Str, offsets: &Offsets) -> Result<bool, String> {
+pub(super) async fn store(
+    context: &MirrorContext,
+    group: &Str,
+    offsets: &Offsets,
+) -> Result<bool, SyncError> {
     let commit = Commit {
         version: *ApiKey::OffsetCommit.stable_versions().end(),
         group: group.clone(),
@@ -44,8 +49,8 @@ pub(super) async fn store(context: &MirrorContext, group: &Str, offsets: &Offset
     match response_of(pending).await {
         Ok(Ok(codes)) if codes.iter().all(|code| *code == ErrorCode::None) => Ok(true),
         Ok(Err(ErrorCode::UnknownMemberId)) => Ok(false),
-        Ok(response) => Err(format!("the local coordinator rejected the commit: {response:?}")),
-        Err(error) => Err(error.to_string()),
+        Ok(response) => Err(SyncError::Commit(response)),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -9,6 +9,7 @@ use wire::client::{Cluster, ClusterError, CommittedOffset};
 
 use super::{MirrorContext, Offsets};
 use crate::coordinators::response_of;
+use crate::mirrors::error::SyncError;
 
 /// A source without share groups has no offsets.
 pub(super) async fn at_source(source: &Cluster, group: &Str) -> Result<Offsets, ClusterError> {
@@ -25,31 +26,32 @@ pub(super) async fn here(
     context: &MirrorContext,
     group: &Str,
     requested: &Offsets,
-) -> Result<Offsets, String> {
-    context
-        .groups
-        .check_serves_shares()
-        .map_err(|_| "share groups are disabled: set the feature share.version")?;
+) -> Result<Offsets, SyncError> {
+    context.groups.check_serves_shares().map_err(|_| SyncError::NoShareGroups)?;
     let states = context.groups.share_calls().summaries(group, &ids(context, requested)).await;
     let mut offsets = Offsets::new();
     for (partition, state) in requested.keys().zip(states) {
-        offsets.extend(started(partition.clone(), state.map_err(|error| error.to_string())?.start_offset));
+        offsets.extend(started(partition.clone(), state?.start_offset));
     }
     Ok(offsets)
 }
 
 /// Returns false if the group has members here.
-pub(super) async fn store(context: &MirrorContext, group: &Str, offsets: &Offsets) -> Result<bool, String> {
+pub(super) async fn store(
+    context: &MirrorContext,
+    group: &Str,
+    offsets: &Offsets,
+) -> Result<bool, SyncError> {
     let ids = ids(context, offsets);
-    let mut starts = unstarted(context, group, &ids).await.map_err(|error| error.to_string())?;
+    let mut starts = unstarted(context, group, &ids).await?;
     starts.extend(ids.into_iter().zip(offsets.values().map(|start| start.offset)));
     let pending = context
         .groups
         .submit_share(group, |ticket| ShareOperation::AlterOffsets(group.clone(), starts, ticket));
-    match response_of(pending).await.map_err(|error| error.to_string())? {
-        Ok(errors) => errors.values().next().map_or(Ok(true), |error| Err(error.to_string())),
+    match response_of(pending).await? {
+        Ok(errors) => errors.values().next().map_or(Ok(true), |error| Err((*error).into())),
         Err(refusal) if refusal.code == ErrorCode::NonEmptyGroup => Ok(false),
-        Err(refusal) => Err(refusal.message),
+        Err(refusal) => Err(SyncError::ShareOffsets(refusal.message)),
     }
 }
 

@@ -20,6 +20,16 @@ use crate::partition::{CHECK_STEP_BYTES, Partition, Role};
 const DISCARD_WAIT: Duration = Duration::from_secs(20);
 const DISCARDS_MAX: usize = 16;
 
+#[derive(Debug, thiserror::Error)]
+pub enum DiscardError {
+    #[error(transparent)]
+    Round(#[from] wire::BoxError),
+    #[error("the leader has not replaced the object yet ({0}); run the command again")]
+    Blocked(String),
+    #[error("the leader has not replaced the object yet; run the command again")]
+    Pending,
+}
+
 /// An operator's decision to give up the unreadable records among some offsets in the bucket.
 #[derive(Debug)]
 pub struct BucketDiscard {
@@ -27,7 +37,7 @@ pub struct BucketDiscard {
     /// Also if a replica cannot be reached.
     pub is_forced: bool,
     /// Gets the offsets that were given up.
-    pub done: oneshot::Sender<Result<Vec<Range<i64>>, String>>,
+    pub done: oneshot::Sender<Result<Vec<Range<i64>>, wire::BoxError>>,
 }
 
 struct LocalLog<'a>(&'a Arc<Partition>);
@@ -153,7 +163,7 @@ impl Partition {
         self: &Arc<Self>,
         offsets: Range<i64>,
         is_forced: bool,
-    ) -> Result<Vec<Range<i64>>, String> {
+    ) -> Result<Vec<Range<i64>>, DiscardError> {
         let (done, result) = oneshot::channel();
         let clock = {
             let mut state = self.state();
@@ -165,12 +175,10 @@ impl Partition {
         };
         self.request_tiering();
         match clock.timeout(DISCARD_WAIT, result).await {
-            Ok(Ok(result)) => result,
+            Ok(Ok(result)) => Ok(result?),
             _ => Err(match self.state().tiers.error.clone() {
-                Some(error) => {
-                    format!("the leader has not replaced the object yet ({error}); run the command again")
-                }
-                None => "the leader has not replaced the object yet; run the command again".to_owned(),
+                Some(error) => DiscardError::Blocked(error),
+                None => DiscardError::Pending,
             }),
         }
     }

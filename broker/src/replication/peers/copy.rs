@@ -15,6 +15,20 @@ use crate::partition::Partition;
 const TIMEOUT: Duration = Duration::from_secs(5);
 const DOUBLINGS_MAX: u32 = 3;
 
+#[derive(Debug, thiserror::Error)]
+pub enum CopyError {
+    #[error(transparent)]
+    Peer(#[from] super::PeerError),
+    #[error(transparent)]
+    Refused(#[from] ErrorCode),
+    #[error("no response")]
+    TimedOut,
+    #[error("empty response")]
+    Empty,
+    #[error("its release cannot repair records")]
+    OldRelease,
+}
+
 impl Peers {
     /// Cancellation is safe: the request only reads.
     pub async fn copy(
@@ -22,7 +36,7 @@ impl Peers {
         broker: i32,
         partition: &Partition,
         offsets: Range<i64>,
-    ) -> Result<IntactRange, String> {
+    ) -> Result<IntactRange, CopyError> {
         let topic = TopicRequest {
             name: partition.topic.clone(),
             partition_indexes: vec![partition.id.partition],
@@ -40,17 +54,17 @@ impl Peers {
         let limit = self.copy_growth.apply(TIMEOUT, clock.now());
         let Ok(response) = clock.timeout(limit, self.call(broker, &request)).await else {
             self.copy_growth.timed_out(DOUBLINGS_MAX, clock.now());
-            return Err("no response".to_owned());
+            return Err(CopyError::TimedOut);
         };
-        let response = response.map_err(|error| error.to_string())?;
+        let response = response?;
         let copy =
-            response.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or("empty response")?;
+            response.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or(CopyError::Empty)?;
         match ErrorCode::from_code(copy.error_code) {
             ErrorCode::None if copy.to_offset < 0 => {
-                return Err("its release cannot repair records".to_owned());
+                return Err(CopyError::OldRelease);
             }
             ErrorCode::None => {}
-            error => return Err(error.to_string()),
+            error => return Err(error.into()),
         }
         let aborted = |numbers: &[i64]| AbortedTransaction {
             producer_id: numbers[0],

@@ -22,6 +22,18 @@ use tokio::sync::oneshot;
 use super::{Removal, Replicas};
 use crate::disks::log_dirs::Dir;
 
+#[derive(Debug, thiserror::Error)]
+pub enum AdoptionError {
+    #[error(transparent)]
+    Disk(#[from] host::DiskGone),
+    #[error("the checkpoints cannot be written; the former log is now a stray log too")]
+    Checkpoints,
+    #[error("the replicas of the partition have changed")]
+    Reassigned,
+    #[error("{0}; the former log is now a stray log too")]
+    Rename(std::io::Error),
+}
+
 /// A requested adoption.
 pub struct Adoption {
     pub dir: Arc<Dir>,
@@ -30,7 +42,7 @@ pub struct Adoption {
     /// The first epoch of the adopted log.
     pub leader_epoch: i32,
     /// Dropping the receiver cancels an adoption that has not begun.
-    pub done: oneshot::Sender<Result<(), String>>,
+    pub done: oneshot::Sender<Result<(), AdoptionError>>,
 }
 
 #[derive(Default)]
@@ -86,7 +98,7 @@ impl Replicas {
         let Some(adoption) = self.adoptions.take_due(id, registered.leader_epoch) else { return };
         let result = match self.find(id).filter(|_| registered.replicas == [self.node_id]) {
             Some(present) => self.adopt(image, id, present.topic.clone(), &adoption).await,
-            None => Err("the replicas of the partition have changed".to_owned()),
+            None => Err(AdoptionError::Reassigned),
         };
         // The client may be gone.
         let _ = adoption.done.send(result);
@@ -98,18 +110,18 @@ impl Replicas {
         id: PartitionId,
         topic: Str,
         adoption: &Adoption,
-    ) -> Result<(), String> {
+    ) -> Result<(), AdoptionError> {
         let Adoption { dir, stray, offsets, .. } = adoption;
         self.remove(image, id.topic_id, &[id.partition], Removal::SetAside).await;
         if !self.write_checkpoints(&CheckpointKind::ALL).await {
-            return Err("the checkpoints cannot be written; the former log is now a stray log too".to_owned());
+            return Err(AdoptionError::Checkpoints);
         }
         let (job_dir, from, name) = (Arc::clone(dir), stray.clone(), topic.clone());
         let job = dir
             .disk
             .run_slow(move |fs| job_dir.files.reinstate(fs, &from, (&name, id.partition), id.topic_id));
-        let renamed = job.await.map_err(|gone| gone.to_string())?;
-        renamed.map_err(|error| format!("{error}; the former log is now a stray log too"))?;
+        let renamed = job.await?;
+        renamed.map_err(AdoptionError::Rename)?;
         self.adoptions.state().unopened.insert(id, offsets.clone());
         self.log_dirs.add_found(&topic, id.partition, dir);
         tracing::warn!(%topic, partition = id.partition, from = %stray.display(), ?offsets, "adopted a stray log");

@@ -16,6 +16,7 @@ use protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
 use super::{Queue, WriteResult, complete};
+use crate::share_partitions::dead_letters::WriteError;
 use crate::share_partitions::{SharePartitions, lock};
 
 pub(super) const RETRY_WAIT: Duration = Duration::from_millis(100);
@@ -172,7 +173,7 @@ impl QueueTask {
                 queue.dead_letters_due.notified().await;
                 continue;
             }
-            let Err(reason) = Box::pin(self.write_and_archive(&letters)).await else {
+            let Err((topic, error)) = Box::pin(self.write_and_archive(&letters)).await else {
                 backoff.reset();
                 is_retry = false;
                 lock(&queue.state).obstacle = Str::default();
@@ -180,7 +181,7 @@ impl QueueTask {
             };
             // The first failure is usually a leader election.
             if is_retry {
-                self.report_dead_letter_failure(&reason, &warnings);
+                self.report_dead_letter_failure(&format!("{topic}: {error}"), &warnings);
             }
             is_retry = true;
             queue.clock().sleep(backoff.next_wait()).await;
@@ -209,8 +210,8 @@ impl QueueTask {
         }
     }
 
-    /// Writes as many of the letters as fit one batch.
-    async fn write_and_archive(&self, letters: &[DeadLetters]) -> Result<(), String> {
+    /// Writes as many of the letters as fit one batch. An error comes with the name of the topic.
+    async fn write_and_archive(&self, letters: &[DeadLetters]) -> Result<(), (String, WriteError)> {
         let (queue, settings) = (&self.queue, self.settings());
         // If the operator has turned the dead-letter queue off, all records are archived without a write.
         let mut end = i64::MAX;
@@ -220,7 +221,7 @@ impl QueueTask {
             let records = written.as_ref().ok().map(|written| written.records);
             self.shares.metrics.wrote_dead_letters(&queue.key.group_id, records);
             if written.is_ok() || !queue.logs.config.broken.drops_dead_letters {
-                end = written.map_err(|error| format!("{topic}: {error}"))?.end_offset;
+                end = written.map_err(|error| (topic.to_string(), error))?.end_offset;
             }
         }
         queue.change(&settings, |machine| {

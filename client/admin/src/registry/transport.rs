@@ -237,7 +237,7 @@ impl Http {
         if tls.is_none() && url.is_tls() {
             let file = options.ca_file.as_deref();
             let trust = ServiceTrust { file, with_system: file.is_none(), takes_weak: false };
-            tls = Some(trust.client_config().map_err(RegistryError::InvalidRequest)?);
+            tls = Some(trust.client_config().map_err(|why| RegistryError::InvalidRequest(why.to_string()))?);
         }
         let pool = web::ClientOptions {
             tls,

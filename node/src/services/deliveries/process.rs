@@ -9,7 +9,7 @@ use metadata::Image;
 
 use super::LOG_TARGET;
 use super::equipment::{POLL_WAIT, Workplace};
-use crate::Failure;
+use crate::NodeError;
 
 pub struct WorkerOptions {
     /// The status of a task shows it. The default is the name of the machine and the process id.
@@ -22,7 +22,7 @@ pub struct WorkerOptions {
 
 /// Runs until a signal, or until the brokers refuse it. `client` has the addresses of their inter-broker listener.
 #[allow(clippy::disallowed_methods)] // The number of cores.
-pub async fn run_delivery_worker(client: admin::Client, options: WorkerOptions) -> Result<(), Failure> {
+pub async fn run_delivery_worker(client: admin::Client, options: WorkerOptions) -> Result<(), NodeError> {
     host::real::raise_open_files();
     let bootstrap = Bootstrap::Addresses(client.bootstrap().to_vec());
     let security = client.cluster.options().node.security.clone();
@@ -53,8 +53,8 @@ pub async fn run_delivery_worker(client: admin::Client, options: WorkerOptions) 
     // Cancellation is safe: the worker keeps its jobs.
     let signal = tokio::select! {
         biased;
-        signal = host::real::until_stopped() => signal.map_err(|e| format!("cannot install signal handlers: {e}"))?,
-        error = worker.run() => return Err(error.into()),
+        signal = host::real::until_stopped() => signal.map_err(NodeError::Signals)?,
+        error = worker.run() => return Err(NodeError::Failed(error.into())),
     };
     tracing::info!(target: LOG_TARGET, signal, "stopping");
     worker.leave().await;

@@ -6,6 +6,7 @@ use protocol::scram::ScramMechanism;
 
 use super::secret;
 use super::setup::{Listener, Setup};
+use crate::settings::container::error::ContainerError;
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
@@ -28,7 +29,7 @@ pub(super) fn enable_mechanisms(setup: &mut Setup<'_>) {
     }
 }
 
-pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), String> {
+pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), ContainerError> {
     let listeners: Vec<Listener> = setup.listeners().into_iter().filter(Listener::has_sasl).collect();
     if listeners.is_empty() && setup.has_role("broker") {
         return Ok(());
@@ -73,9 +74,7 @@ pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), String> {
                     continue;
                 }
                 let listener = listener.name.to_uppercase();
-                return Err(format!(
-                    "the listener {listener} needs a user: set {variable}, which has no default"
-                ));
+                return Err(ContainerError::NoUser { listener, variable });
             }
             let module = login_module(is_scram, own.filter(|_| is_client), &users);
             setup.fill_in_login(listener, &mechanism, &module, variable);
@@ -93,7 +92,7 @@ pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn clients(setup: &Setup<'_>) -> Result<Vec<User>, String> {
+fn clients(setup: &Setup<'_>) -> Result<Vec<User>, ContainerError> {
     let split =
         |text: &str| text.split([',', ';', ' ']).filter(|it| !it.is_empty()).map(str::to_owned).collect();
     let Some(passwords) = secret(setup, CLIENT_PASSWORDS)? else { return Ok(Vec::new()) };
@@ -101,12 +100,12 @@ fn clients(setup: &Setup<'_>) -> Result<Vec<User>, String> {
         split(&secret(setup, "KAFKA_CLIENT_USERS")?.unwrap_or_else(|| "user".to_owned()));
     let passwords: Vec<String> = split(&passwords);
     if names.len() != passwords.len() {
-        return Err(format!("{CLIENT_PASSWORDS} must have one password for each user of KAFKA_CLIENT_USERS"));
+        return Err(ContainerError::PasswordCount);
     }
     Ok(names.into_iter().zip(passwords).collect())
 }
 
-fn user(setup: &Setup<'_>, prefix: &str, default_name: &str) -> Result<Option<User>, String> {
+fn user(setup: &Setup<'_>, prefix: &str, default_name: &str) -> Result<Option<User>, ContainerError> {
     let name = secret(setup, &format!("{prefix}_USER"))?.unwrap_or_else(|| default_name.to_owned());
     Ok(secret(setup, &format!("{prefix}_PASSWORD"))?.map(|password| (name, password)))
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use super::setup::{Listener, Setup, exists, read_text};
+use crate::settings::container::error::ContainerError;
 
 const OPTION: &str = "-Djava.security.auth.login.config=";
 /// The variables with options for Java. The first takes precedence.
@@ -19,7 +20,7 @@ const BITNAMI_FILES: [&str; 2] =
 /// The login modules of each section, as text that ends with a semicolon.
 type Sections = BTreeMap<String, Vec<String>>;
 
-pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), String> {
+pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), ContainerError> {
     let listeners: Vec<Listener> = setup.listeners().into_iter().filter(Listener::has_sasl).collect();
     let lacks_login =
         |it: &Listener| setup.mechanisms(it).iter().any(|mechanism| !setup.has_login(it, mechanism));
@@ -28,8 +29,13 @@ pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), String> {
     }
     let Some((path, origin)) = find(setup) else { return Ok(()) };
     let read = read_text(&path, origin);
-    let sections =
-        read.and_then(|text| parse(&text).map_err(|why| format!("{origin}: {}: {why}", path.display())));
+    let sections = read.and_then(|text| {
+        parse(&text).map_err(|why| ContainerError::JaasSyntax {
+            origin: origin.to_owned(),
+            path: path.clone(),
+            why,
+        })
+    });
     let sections = match sections {
         Ok(sections) => sections,
         // A listener that needs the file fails its own validation.
@@ -45,10 +51,9 @@ pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), String> {
         for mechanism in setup.mechanisms(listener) {
             let module = modules.into_iter().flatten().find(|module| is_for(module, &mechanism));
             if let Some(module) = module.filter(|_| !setup.has_login(listener, &mechanism)) {
-                let module = expand(module, &properties).map_err(|name| {
-                    format!(
-                        "{file}: the system property {name} is not defined: add -D{name}=VALUE to KAFKA_OPTS"
-                    )
+                let module = expand(module, &properties).map_err(|name| ContainerError::NoProperty {
+                    file: file.clone(),
+                    name: name.to_owned(),
                 })?;
                 setup.fill_in_login(listener, &mechanism, &module, &file);
             }

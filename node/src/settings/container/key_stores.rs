@@ -1,6 +1,7 @@
 //! The TLS variables of Kafka's images. Settings that the operator has given take precedence.
 
 use super::setup::{Listener, Setup, exists, read_text};
+use crate::settings::container::error::ContainerError;
 
 /// Where the images of Apache and Confluent expect key stores, and the files with their passwords.
 const SECRETS: &str = "/etc/kafka/secrets";
@@ -9,7 +10,7 @@ const KEYS: [&str; 2] = ["ssl.keystore.location", "ssl.keystore.key"];
 const TRUSTED: [&str; 2] = ["ssl.truststore.location", "ssl.truststore.certificates"];
 const CLIENT_AUTH: &str = "ssl.client.auth";
 
-pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), String> {
+pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), ContainerError> {
     if setup.listeners().iter().any(|listener| listener.has_tls()) {
         from_secrets(setup)?;
         from_bitnami(setup)?;
@@ -17,7 +18,7 @@ pub(super) fn translate(setup: &mut Setup<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn from_secrets(setup: &mut Setup<'_>) -> Result<(), String> {
+fn from_secrets(setup: &mut Setup<'_>) -> Result<(), ContainerError> {
     let checks_clients = setup.value(CLIENT_AUTH).is_some_and(|value| !value.eq_ignore_ascii_case("none"));
     for (variable, name) in [
         ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
@@ -39,7 +40,7 @@ fn from_secrets(setup: &mut Setup<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn from_bitnami(setup: &mut Setup<'_>) -> Result<(), String> {
+fn from_bitnami(setup: &mut Setup<'_>) -> Result<(), ContainerError> {
     if !super::is_bitnami(setup) {
         return Ok(());
     }
@@ -59,7 +60,7 @@ fn is_one_of(name: &str, names: [&str; 2]) -> bool {
 }
 
 /// Fills in the stores and passwords that the operator has not set.
-fn mounted_stores(setup: &mut Setup<'_>, has_key: bool) -> Result<(), String> {
+fn mounted_stores(setup: &mut Setup<'_>, has_key: bool) -> Result<(), ContainerError> {
     const ORIGIN: &str = "KAFKA_TLS_TYPE";
     let is_pem = setup.variable(ORIGIN).is_some_and(|kind| kind.eq_ignore_ascii_case("PEM"));
     let (kind, extension) = if is_pem { ("PEM", "pem") } else { ("JKS", "jks") };
@@ -68,7 +69,7 @@ fn mounted_stores(setup: &mut Setup<'_>, has_key: bool) -> Result<(), String> {
     let key_dir = dirs.iter().find(|dir| exists(&dir.join(&key_store)));
     if key_dir.is_none() && !has_key {
         let dir = BITNAMI_CERTIFICATES[1];
-        return Err(format!("a listener uses TLS: mount {key_store} in {dir}, or set ssl.keystore.location"));
+        return Err(ContainerError::NoKeyStore { key_store, dir });
     }
     let is_set = |name: &str| setup.value(name).is_some();
     let lacks_key = |it: &Listener| !KEYS.iter().any(|name| is_set(name) || is_set(&it.setting(name)));
@@ -118,7 +119,7 @@ fn mounted_stores(setup: &mut Setup<'_>, has_key: bool) -> Result<(), String> {
 }
 
 /// Bitnami's image requires client certificates by default, wherever the key store comes from.
-fn client_auth(setup: &mut Setup<'_>, has_default: bool) -> Result<(), String> {
+fn client_auth(setup: &mut Setup<'_>, has_default: bool) -> Result<(), ContainerError> {
     const VARIABLE: &str = "KAFKA_TLS_CLIENT_AUTH";
     let listeners = setup.listeners().into_iter().filter(Listener::has_tls);
     let of_listeners = listeners
@@ -127,7 +128,12 @@ fn client_auth(setup: &mut Setup<'_>, has_default: bool) -> Result<(), String> {
         let Some(wanted) = setup.variable(&variable) else { continue };
         if let Some(given) = setup.value(&name).filter(|given| !given.eq_ignore_ascii_case(wanted)) {
             // In Bitnami's image, the variable overrides the setting.
-            let why = format!("{variable}={wanted} conflicts with {name}={given}: remove one of them");
+            let why = ContainerError::Conflict {
+                variable: variable.clone(),
+                wanted: wanted.to_owned(),
+                name: name.clone(),
+                given: given.to_owned(),
+            };
             if setup.settings.first_start.is_some() && setup.is_from(&name, "KAFKA_CFG_") {
                 return Err(why);
             }

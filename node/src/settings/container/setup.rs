@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use protocol::config::{Endpoint, parse_listeners};
 
 use crate::settings::Settings;
+use crate::settings::container::error::ContainerError;
 
 pub(super) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
@@ -153,9 +154,13 @@ impl Listener {
 
 /// Reads a file that `origin` names, without its last line break.
 #[allow(clippy::disallowed_methods)] // Runs before the `Host` exists.
-pub(super) fn read_text(path: &Path, origin: &str) -> Result<String, String> {
+pub(super) fn read_text(path: &Path, origin: &str) -> Result<String, ContainerError> {
     let text = std::fs::read_to_string(path);
-    let text = text.map_err(|error| format!("{origin}: cannot read {}: {error}", path.display()))?;
+    let text = text.map_err(|error| ContainerError::Unreadable {
+        origin: origin.to_owned(),
+        path: path.to_owned(),
+        error,
+    })?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 

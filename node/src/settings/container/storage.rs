@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::setup::{Setup, exists};
+use crate::settings::container::error::ContainerError;
 use crate::settings::{FirstStart, read_file};
 
 /// `WEIR_LOG_DIRS` in Weir's image.
@@ -17,7 +18,7 @@ const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 
 /// `of_kafka` is `log.dirs` as a variable or a mounted file of a Kafka image sets it.
-pub(super) fn translate(setup: &mut Setup<'_>, of_kafka: Option<&str>) -> Result<(), String> {
+pub(super) fn translate(setup: &mut Setup<'_>, of_kafka: Option<&str>) -> Result<(), ContainerError> {
     use_mounted_volume(setup, of_kafka);
     let mut dirs = setup.list("log.dirs", setup.value("log.dir").unwrap_or("weir-data"));
     dirs.extend(setup.value("metadata.log.dir").map(str::to_owned));
@@ -28,12 +29,12 @@ pub(super) fn translate(setup: &mut Setup<'_>, of_kafka: Option<&str>) -> Result
     if let Some(why) = would_split(setup) {
         match stored_id {
             Some(_) => setup.note(why),
-            None => return Err(why),
+            None => return Err(ContainerError::SeparateClusters(why)),
         }
     }
     let obstacle = set_cluster_id(setup, stored_id.as_deref()).err();
     if let Some(first) = &mut setup.settings.first_start {
-        first.obstacle = obstacle;
+        first.obstacle = obstacle.map(|why| why.to_string());
     }
     Ok(())
 }
@@ -106,7 +107,7 @@ fn would_split(setup: &Setup<'_>) -> Option<String> {
     Some(format!("{variable} is not supported, because the image has no shell: set {name} instead"))
 }
 
-fn set_cluster_id(setup: &mut Setup<'_>, stored_id: Option<&str>) -> Result<(), String> {
+fn set_cluster_id(setup: &mut Setup<'_>, stored_id: Option<&str>) -> Result<(), ContainerError> {
     let variables = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
     let given = variables.into_iter().find_map(|name| Some((name, setup.variable(name)?.trim())));
     let initial_controllers =
@@ -127,10 +128,7 @@ fn set_cluster_id(setup: &mut Setup<'_>, stored_id: Option<&str>) -> Result<(), 
     }
     let joins = setup.value("controller.quorum.auto.join.enable") == Some("true");
     if is_of_kafka && is_dynamic && setup.has_role("controller") && initial_controllers.is_none() && !joins {
-        return Err(format!(
-            "a new controller needs the initial voters: set {VOTERS} instead of {BOOTSTRAP_SERVERS}, set \
-             KAFKA_INITIAL_CONTROLLERS=ID@HOST:PORT:DIRECTORY_ID,... or run `weir storage format`"
-        ));
+        return Err(ContainerError::NoVoters);
     }
     let needs_id = is_of_kafka && (is_dynamic || !super::is_alone(&setup.settings.values));
     // Clusters with the same id would share their directory in a bucket.
@@ -143,10 +141,7 @@ fn set_cluster_id(setup: &mut Setup<'_>, stored_id: Option<&str>) -> Result<(), 
             setup.fill_in("cluster.id", APACHE_CLUSTER_ID, "CLUSTER_ID");
         }
         None if needs_id => {
-            return Err(
-                "set CLUSTER_ID to the same value on all nodes; `weir storage random-uuid` generates one"
-                    .into(),
-            );
+            return Err(ContainerError::NoClusterId);
         }
         None => {}
     }

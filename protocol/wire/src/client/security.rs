@@ -9,6 +9,7 @@
 mod iam;
 mod librdkafka;
 mod portable;
+mod proof_error;
 mod scram;
 mod service_trust;
 mod settings;
@@ -26,6 +27,7 @@ use rustls::pki_types::ServerName;
 
 use super::connection::{CallError, Connection};
 use crate::security::CertificateEnd;
+use crate::security::KeyError;
 use scram::Scram;
 
 pub use iam::{AwsCredentialSource, FoundCredentials, IamOptions, iam_message, key_in_options};
@@ -132,7 +134,7 @@ impl ClientSecurity {
     }
 
     /// The OAuth token for other protocols. It may be read from a file.
-    pub fn bearer_token(&self, now_ms: i64) -> Option<Result<String, String>> {
+    pub fn bearer_token(&self, now_ms: i64) -> Option<Result<String, KeyError>> {
         if let Login::OAuthBearer(token) = self.parts().login? { Some(token.value(now_ms)) } else { None }
     }
 
@@ -185,14 +187,17 @@ impl ClientSecurity {
                 let nonce: Vec<u64> = (0..NONCE_WORDS).map(|_| host.entropy().u64()).collect();
                 let scram = Scram::new(*mechanism, user, password, *is_token, &nonce);
                 let (challenge, _) = step(scram.first_message()).await?;
-                let proof = scram.prove(&challenge).map_err(refused)?;
+                let proof = scram.prove(&challenge).map_err(|why| refused(why.to_string()))?;
                 let (last, lifetime) = step(proof.message).await?;
-                scram.check(&last, &proof.server_signature).map_err(refused)?;
+                scram.check(&last, &proof.server_signature).map_err(|why| refused(why.to_string()))?;
                 (last, lifetime)
             }
-            Login::Iam(iam) => step(iam.message(host, connection.peer()).await.map_err(refused)?).await?,
+            Login::Iam(iam) => {
+                step(iam.message(host, connection.peer()).await.map_err(|why| refused(why.to_string()))?)
+                    .await?
+            }
             Login::OAuthBearer(token) => {
-                let token = token.value(host.clock().wall_ms()).map_err(refused)?;
+                let token = token.value(host.clock().wall_ms()).map_err(|why| refused(why.to_string()))?;
                 step(format!("n,,\x01auth=Bearer {token}\x01\x01").into_bytes()).await?
             }
         };
@@ -250,11 +255,12 @@ async fn authenticate(
 
 impl Token {
     #[allow(clippy::disallowed_methods)] // The operator's file, of a few hundred bytes.
-    fn value(&self, now_ms: i64) -> Result<String, String> {
+    fn value(&self, now_ms: i64) -> Result<String, KeyError> {
         use base64::Engine as _;
         match self {
             Token::File(path) => {
-                let text = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
+                let text = std::fs::read_to_string(path)
+                    .map_err(|e| KeyError::Unreadable { path: path.display().to_string(), error: e })?;
                 Ok(text.trim().to_owned())
             }
             Token::Unsecured { subject } => {

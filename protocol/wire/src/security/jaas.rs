@@ -4,6 +4,25 @@
 
 use std::collections::BTreeMap;
 
+const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
+
+/// It never quotes the text, which contains passwords.
+#[derive(PartialEq, Debug, thiserror::Error)]
+pub(crate) enum JaasError {
+    #[error("a control flag must follow the login module: {}", FLAGS.join(", "))]
+    NoFlag,
+    #[error("it must have one module and nothing after the semicolon")]
+    Trailing,
+    #[error("it must end with a semicolon")]
+    NoSemicolon,
+    #[error("an option has no value")]
+    NoValue,
+    #[error("a name or a value is missing")]
+    NoWord,
+    #[error("a quote is not closed")]
+    OpenQuote,
+}
+
 /// A login module. A client has one, and a listener has one for each mechanism.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Jaas {
@@ -15,12 +34,11 @@ pub(crate) struct Jaas {
 impl Jaas {
     /// # Errors
     /// If the syntax is invalid. The message never quotes the text, which contains a password.
-    pub(crate) fn parse(text: &str) -> Result<Jaas, String> {
-        const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
+    pub(crate) fn parse(text: &str) -> Result<Jaas, JaasError> {
         let (module, rest) = word(after_blanks(text), "=;")?;
         let (flag, mut rest) = word(after_blanks(rest), "=;")?;
         if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(&flag)) {
-            return Err(format!("a control flag must follow the login module: {}", FLAGS.join(", ")));
+            return Err(JaasError::NoFlag);
         }
         let mut options = BTreeMap::new();
         loop {
@@ -28,14 +46,14 @@ impl Jaas {
             if let Some(behind) = rest.strip_prefix(';') {
                 return match after_blanks(behind) {
                     "" => Ok(Jaas { module, options }),
-                    _ => Err("it must have one module and nothing after the semicolon".to_owned()),
+                    _ => Err(JaasError::Trailing),
                 };
             }
             if rest.is_empty() {
-                return Err("it must end with a semicolon".to_owned());
+                return Err(JaasError::NoSemicolon);
             }
             let (name, behind) = word(rest, "=;")?;
-            let behind = after_blanks(behind).strip_prefix('=').ok_or("an option has no value")?;
+            let behind = after_blanks(behind).strip_prefix('=').ok_or(JaasError::NoValue)?;
             // Java requires quotes around most special characters. Weir also accepts such passwords without them.
             let (value, behind) = word(behind.trim_start(), ";")?;
             options.insert(name, value);
@@ -59,19 +77,19 @@ fn after_blanks(mut text: &str) -> &str {
 }
 
 /// Splits off a word in single or double quotes, or up to the next whitespace or character of `ends`.
-fn word<'a>(text: &'a str, ends: &str) -> Result<(String, &'a str), String> {
+fn word<'a>(text: &'a str, ends: &str) -> Result<(String, &'a str), JaasError> {
     if let Some(quote @ ('"' | '\'')) = text.chars().next() {
         return quoted(&text[1..], quote);
     }
     let end = text.find(|c: char| c.is_whitespace() || ends.contains(c)).unwrap_or(text.len());
     match end {
-        0 => Err("a name or a value is missing".to_owned()),
+        0 => Err(JaasError::NoWord),
         end => Ok((text[..end].to_owned(), &text[end..])),
     }
 }
 
 /// Parses a quoted string with Java's escapes, such as `\n` and `\101`. Other escaped characters are literals.
-fn quoted(text: &str, quote: char) -> Result<(String, &str), String> {
+fn quoted(text: &str, quote: char) -> Result<(String, &str), JaasError> {
     let mut value = String::new();
     let mut chars = text.char_indices().peekable();
     while let Some((at, c)) = chars.next() {
@@ -103,7 +121,7 @@ fn quoted(text: &str, quote: char) -> Result<(String, &str), String> {
             other => other,
         });
     }
-    Err("a quote is not closed".to_owned())
+    Err(JaasError::OpenQuote)
 }
 
 #[cfg(test)]
@@ -148,7 +166,7 @@ mod tests {
             "m required x=secret; m2 required y=secret;",
         ] {
             let why = Jaas::parse(text).expect_err("refused");
-            assert!(!why.contains("secret"), "{why}");
+            assert!(!why.to_string().contains("secret"), "{why}");
         }
     }
 }

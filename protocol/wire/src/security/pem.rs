@@ -8,10 +8,9 @@ use base64::engine::general_purpose::STANDARD;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
+use crate::security::KeyError;
+
 const BEGIN: &str = "-----BEGIN ";
-const WRONG_PASSWORD: &str = "cannot decrypt the key; check ssl.key.password";
-const UNKNOWN_ENCRYPTION: &str =
-    "the key's encryption is not supported; convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc`";
 const DASHES: &str = "-----";
 
 /// The text between BEGIN and END.
@@ -24,11 +23,11 @@ pub(crate) fn is_pem(text: &str) -> bool {
     text.contains(BEGIN)
 }
 
-fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
+fn sections(text: &str) -> Result<Vec<Section<'_>>, KeyError> {
     let mut found = Vec::new();
     let mut rest = text;
     while let Some((_, begun)) = rest.split_once(BEGIN) {
-        let ends = || "invalid PEM: a BEGIN line has no matching END line".to_owned();
+        let ends = || KeyError::UnfinishedSection;
         let (label, begun) = begun.split_once(DASHES).ok_or_else(ends)?;
         let (body, behind) = begun.split_once("-----END ").ok_or_else(ends)?;
         found.push(Section { label: label.trim(), body });
@@ -38,31 +37,31 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
 }
 
 impl Section<'_> {
-    fn der(&self) -> Result<Vec<u8>, String> {
+    fn der(&self) -> Result<Vec<u8>, KeyError> {
         let body: String = self.body.split_whitespace().collect();
-        STANDARD.decode(body).map_err(|_| format!("the {} section is not valid base64", self.label))
+        STANDARD.decode(body).map_err(|_| KeyError::NotBase64(self.label.to_owned()))
     }
 }
 
 /// All certificates of a text.
-pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, KeyError> {
     let all = sections(text)?;
     let certificates = all.iter().filter(|section| section.label.ends_with("CERTIFICATE"));
     certificates.map(|section| section.der().map(CertificateDer::from)).collect()
 }
 
 /// The first key of a text. `password`: `ssl.key.password`.
-pub(crate) fn private_key(text: &str, password: &str) -> Result<PrivateKeyDer<'static>, String> {
+pub(crate) fn private_key(text: &str, password: &str) -> Result<PrivateKeyDer<'static>, KeyError> {
     let all = sections(text)?;
     let key = all.iter().find(|section| section.label.ends_with("PRIVATE KEY"));
-    let key = key.ok_or("no private key found")?;
+    let key = key.ok_or(KeyError::NoKeySection)?;
     let with_headers = key.body.split_once("DEK-Info:").map(|(_, rest)| rest.trim_start());
     if password.is_empty() && (with_headers.is_some() || key.label == "ENCRYPTED PRIVATE KEY") {
-        return Err("the key is encrypted; set ssl.key.password".to_owned());
+        return Err(KeyError::Encrypted);
     }
     let der = match with_headers {
         Some(rest) => {
-            let (info, body) = rest.split_once(char::is_whitespace).ok_or(UNKNOWN_ENCRYPTION)?;
+            let (info, body) = rest.split_once(char::is_whitespace).ok_or(KeyError::UnknownEncryption)?;
             legacy::decrypt_openssl(info, &Section { label: key.label, body }.der()?, password)?
         }
         None => key.der()?,
@@ -75,12 +74,12 @@ pub(crate) fn private_key(text: &str, password: &str) -> Result<PrivateKeyDer<'s
     }
 }
 
-fn decrypted(der: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer<'static>, String> {
+fn decrypted(der: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer<'static>, KeyError> {
     if let Some(key) = legacy::EncryptedKey::parse(der) {
-        return Ok(key.decrypt(password).ok_or(WRONG_PASSWORD)?.into());
+        return Ok(key.decrypt(password).ok_or(KeyError::KeyPassword)?.into());
     }
-    let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(|_| UNKNOWN_ENCRYPTION)?;
-    let opened = encrypted.decrypt(password).map_err(|_| WRONG_PASSWORD)?;
+    let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(|_| KeyError::UnknownEncryption)?;
+    let opened = encrypted.decrypt(password).map_err(|_| KeyError::KeyPassword)?;
     Ok(opened.as_bytes().to_vec().into())
 }
 
@@ -89,7 +88,7 @@ mod tests {
     use super::*;
 
     fn key(text: &str, password: &str) -> Result<Vec<u8>, String> {
-        private_key(text, password).map(|key| key.secret_der().to_vec())
+        private_key(text, password).map(|key| key.secret_der().to_vec()).map_err(|why| why.to_string())
     }
 
     #[test]
@@ -100,8 +99,11 @@ mod tests {
         assert_eq!(key(text, "not needed"), Ok(vec![3, 4, 5]));
         assert!(matches!(private_key(text, ""), Ok(PrivateKeyDer::Sec1(_))));
         let line = text.replace('\n', " ");
-        assert_eq!((key(&line, ""), certificates(&line)), (Ok(vec![3, 4, 5]), certificates(text)));
-        assert_eq!(certificates(text).map(|found| found.len()), Ok(1));
+        assert_eq!(
+            (key(&line, ""), certificates(&line).expect("valid")),
+            (Ok(vec![3, 4, 5]), certificates(text).expect("valid"))
+        );
+        assert_eq!(certificates(text).expect("valid").len(), 1);
         for broken in [
             "-----BEGIN PRIVATE KEY-----\nAAEC\n",
             "-----BEGIN PRIVATE KEY-----\n?\n-----END PRIVATE KEY-----",

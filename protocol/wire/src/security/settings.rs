@@ -18,8 +18,8 @@ pub struct SecurityError {
     pub why: String,
 }
 
-pub(crate) fn refused(name: &'static str, why: impl Into<String>) -> SecurityError {
-    SecurityError { name, why: why.into() }
+pub(crate) fn refused(name: &'static str, why: impl ToString) -> SecurityError {
+    SecurityError { name, why: why.to_string() }
 }
 
 /// A view of settings that trims values and treats empty ones as unset.

@@ -13,6 +13,7 @@ use x509_parser::x509::X509Version;
 
 use super::pem;
 use super::trust::parsed;
+use crate::security::KeyError;
 use jks::Jks;
 
 /// The chain begins with the certificate of the key.
@@ -26,14 +27,13 @@ pub(crate) enum Store {
 }
 
 impl Store {
-    pub(crate) fn read(path: &str, password: &str) -> Result<Store, String> {
+    pub(crate) fn read(path: &str, password: &str) -> Result<Store, KeyError> {
         let bytes = read_small_file(path)?;
-        Store::of(&bytes, password).map_err(|why| {
-            format!("{path}: {why}; check the password, and that the file is PEM, PKCS#12 or JKS")
-        })
+        Store::of(&bytes, password)
+            .map_err(|why| KeyError::NoStore { path: path.to_owned(), why: Box::new(why) })
     }
 
-    fn of(bytes: &[u8], password: &str) -> Result<Store, String> {
+    fn of(bytes: &[u8], password: &str) -> Result<Store, KeyError> {
         if let Ok(text) = std::str::from_utf8(bytes)
             && pem::is_pem(text)
         {
@@ -43,14 +43,14 @@ impl Store {
             return Jks::parse(bytes, password).map(Store::Jks);
         }
         let read = |policy| p12_keystore::KeyStore::from_pkcs12(bytes, password, policy);
-        let store = read(Pkcs12ImportPolicy::Relaxed).map_err(|e| e.to_string())?;
+        let store = read(Pkcs12ImportPolicy::Relaxed)?;
         // OpenSSL does not mark certificates as trusted. A file with only unmarked certificates is still a truststore.
         let store = if store.entries().is_empty() { read(Pkcs12ImportPolicy::Raw) } else { Ok(store) };
-        Ok(Store::Pkcs12(store.map_err(|e| e.to_string())?))
+        Ok(Store::Pkcs12(store?))
     }
 
     /// The trusted certificates. As in Java, they include the certificates of keys.
-    pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+    pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, KeyError> {
         match self {
             Store::Pem(text) => pem::certificates(text),
             Store::Jks(store) => Ok(store.certificates()),
@@ -66,12 +66,12 @@ impl Store {
     }
 
     /// The first of `identities`.
-    pub(crate) fn identity(&self, key_password: &str) -> Result<Identity, String> {
+    pub(crate) fn identity(&self, key_password: &str) -> Result<Identity, KeyError> {
         self.identities(key_password).map(|mut found| found.swap_remove(0))
     }
 
     /// The keys with their certificate chains, ordered by alias. Never empty.
-    pub(crate) fn identities(&self, key_password: &str) -> Result<Vec<Identity>, String> {
+    pub(crate) fn identities(&self, key_password: &str) -> Result<Vec<Identity>, KeyError> {
         let found = match self {
             Store::Pem(text) => vec![identity_of(text, text, key_password)?],
             Store::Jks(store) => store.identities(key_password)?,
@@ -91,40 +91,40 @@ impl Store {
                 chains.into_iter().map(identity).collect()
             }
         };
-        if found.is_empty() { Err("the store contains no key".to_owned()) } else { Ok(found) }
+        if found.is_empty() { Err(KeyError::NoKey) } else { Ok(found) }
     }
 }
 
 /// Reads a file of certificates or keys. The limit protects against a path such as `/dev/zero`.
 #[allow(clippy::disallowed_types)] // The operator's file.
-pub fn read_small_file(path: &str) -> Result<Vec<u8>, String> {
+pub fn read_small_file(path: &str) -> Result<Vec<u8>, KeyError> {
     const BYTES_MAX: u64 = 16 << 20;
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    match read.map_err(|error| format!("{path}: {error}"))? as u64 {
+    match read.map_err(|error| KeyError::Unreadable { path: path.to_owned(), error })? as u64 {
         ..=BYTES_MAX => Ok(bytes),
-        _ => Err(format!("{path}: the file is larger than 16 MiB")),
+        _ => Err(KeyError::TooLarge(path.to_owned())),
     }
 }
 
 /// Reads a key and its certificates, which may be in the same text.
-pub(crate) fn identity_of(key: &str, chain: &str, key_password: &str) -> Result<Identity, String> {
+pub(crate) fn identity_of(key: &str, chain: &str, key_password: &str) -> Result<Identity, KeyError> {
     let key = pem::private_key(key, key_password)?;
     match pem::certificates(chain)? {
-        chain if chain.is_empty() => Err("there is no certificate for the key".to_owned()),
+        chain if chain.is_empty() => Err(KeyError::NoChain),
         chain => Ok((chain, key)),
     }
 }
 
 /// Converts an identity for rustls. rustls checks that key and certificate match, except for X.509 version 1.
-pub(crate) fn certified((chain, key): Identity, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+pub(crate) fn certified((chain, key): Identity, provider: &CryptoProvider) -> Result<CertifiedKey, KeyError> {
     let own = chain.first().and_then(parsed).filter(|own| own.version() != X509Version::V3);
     let Some(public_key) = own.map(|own| own.public_key().raw.to_vec()) else {
-        return CertifiedKey::from_der(chain, key, provider).map_err(|error| error.to_string());
+        return CertifiedKey::from_der(chain, key, provider).map_err(KeyError::from);
     };
-    let key = provider.key_provider.load_private_key(key).map_err(|error| error.to_string())?;
+    let key = provider.key_provider.load_private_key(key)?;
     match key.public_key() {
-        Some(own) if *own != *public_key => Err("the certificate belongs to another key".to_owned()),
+        Some(own) if *own != *public_key => Err(KeyError::OtherKey),
         _ => Ok(CertifiedKey::new(chain, key)),
     }
 }
@@ -184,10 +184,14 @@ mod tests {
     #[test]
     fn wrong_passwords_of_java_stores_are_rejected() {
         let Some([file, _]) = java_stores() else { return };
-        assert!(Store::of(file, "key-secret").is_err_and(|why| why.contains("the password is wrong")));
+        assert!(
+            Store::of(file, "key-secret").is_err_and(|why| why.to_string().contains("the password is wrong"))
+        );
         let store = Store::of(file, "changeit").expect("a store");
         for password in ["changeit", ""] {
-            assert!(store.identities(password).is_err_and(|why| why.contains("ssl.key.password")));
+            assert!(
+                store.identities(password).is_err_and(|why| why.to_string().contains("ssl.key.password"))
+            );
         }
     }
 
@@ -196,7 +200,7 @@ mod tests {
         let start = b"\xFE\xED\xFE\xED\0\0\0\x01\0\0\0\x01\0\0\0\x02\0\x02ca";
         let bytes = [&start[..], &[0; 8], b"\0\0\0\x03DER", &[0; 20]].concat();
         let store = Store::of(&bytes, "").expect("a store");
-        assert_eq!(store.certificates(), Ok(vec![CertificateDer::from(&b"DER"[..])]));
+        assert_eq!(store.certificates().ok(), Some(vec![CertificateDer::from(&b"DER"[..])]));
         assert!(store.identities("").is_err());
     }
 
@@ -206,7 +210,8 @@ mod tests {
         for length in jks::MAGIC.len()..file.len() {
             for password in ["changeit", ""] {
                 assert!(
-                    Store::of(&file[..length], password).is_err_and(|why| why.contains("truncated")),
+                    Store::of(&file[..length], password)
+                        .is_err_and(|why| why.to_string().contains("truncated")),
                     "{length}"
                 );
             }

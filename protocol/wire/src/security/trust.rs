@@ -22,6 +22,8 @@ use x509_parser::extensions::{ExtendedKeyUsage, ParsedExtension};
 use x509_parser::public_key::PublicKey;
 use x509_parser::x509::{SubjectPublicKeyInfo, X509Version};
 
+use crate::security::KeyError;
+
 /// The maximum length of a certificate chain that is checked.
 const CHAIN_MAX: usize = 8;
 
@@ -51,15 +53,15 @@ pub(crate) struct Trust {
 impl Trust {
     /// # Errors
     /// If a certificate cannot be parsed or the list is empty.
-    pub(crate) fn new(all: Vec<CertificateDer<'static>>, takes_weak: bool) -> Result<Trust, String> {
+    pub(crate) fn new(all: Vec<CertificateDer<'static>>, takes_weak: bool) -> Result<Trust, KeyError> {
         let mut authorities = RootCertStore::empty();
         for certificate in &all {
             if parsed(certificate).is_none_or(|read| is_authority(&read)) {
-                authorities.add(certificate.clone()).map_err(|error| error.to_string())?;
+                authorities.add(certificate.clone())?;
             }
         }
         if all.is_empty() {
-            Err("no certificate found".to_owned())
+            Err(KeyError::NoCertificate)
         } else {
             Ok(Trust::of(authorities, all, takes_weak))
         }

@@ -15,6 +15,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::x509::X509Version;
 
 use super::trust::{Role, Trust, parsed, weakness};
+use crate::security::KeyError;
 
 /// Verifies client certificates on a listener with `ssl.client.auth`.
 #[derive(Debug)]
@@ -37,21 +38,21 @@ pub(crate) struct OfServers {
 }
 
 impl OfClients {
-    pub(crate) fn new(trust: Trust, is_required: bool) -> Result<OfClients, String> {
+    pub(crate) fn new(trust: Trust, is_required: bool) -> Result<OfClients, KeyError> {
         let authorities = Some(Arc::clone(&trust.authorities)).filter(|authorities| !authorities.is_empty());
         let webpki =
             authorities.map(|it| WebPkiClientVerifier::builder_with_provider(it, trust.provider()).build());
-        let webpki = webpki.transpose().map_err(|error| error.to_string())?;
+        let webpki = webpki.transpose()?;
         Ok(OfClients { webpki, subjects: trust.subjects(), trust, is_required })
     }
 }
 
 impl OfServers {
-    pub(crate) fn new(trust: Trust, checks_name: bool) -> Result<OfServers, String> {
+    pub(crate) fn new(trust: Trust, checks_name: bool) -> Result<OfServers, KeyError> {
         let authorities = Some(Arc::clone(&trust.authorities)).filter(|authorities| !authorities.is_empty());
         let webpki =
             authorities.map(|it| WebPkiServerVerifier::builder_with_provider(it, trust.provider()).build());
-        Ok(OfServers { webpki: webpki.transpose().map_err(|error| error.to_string())?, trust, checks_name })
+        Ok(OfServers { webpki: webpki.transpose()?, trust, checks_name })
     }
 
     fn verify_name(

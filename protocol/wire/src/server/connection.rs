@@ -25,6 +25,7 @@ use protocol::bounds::{LOG_IN_TIMEOUT, WRITE_BYTES_MAX};
 
 use super::dispatch::{self, Session};
 use super::queue::{Next, RequestInfo, ResponseQueue};
+use super::security::handshake_error::HandshakeError;
 use super::{CompletedRequest, Shared};
 use crate::frame::{Frame, FrameError, FrameReader};
 
@@ -92,7 +93,7 @@ async fn handshake(shared: &Shared, stream: Stream) -> Option<(Stream, Session)>
         return Some((stream, Session::new(Principal::ANONYMOUS, None)));
     };
     let met = server.host.clock().timeout(LOG_IN_TIMEOUT, security.encrypt(stream)).await;
-    match met.unwrap_or_else(|_| Err("the handshake was not completed in time".to_owned())) {
+    match met.unwrap_or(Err(HandshakeError::TimedOut)) {
         Ok(None) => None,
         Ok(Some((stream, principal))) => {
             let log_in = security.log_in();

@@ -12,6 +12,7 @@ mod certificates;
 mod direct;
 #[cfg(fuzzing)]
 pub mod fuzzing;
+pub(super) mod handshake_error;
 mod iam;
 mod log_in;
 mod plain;
@@ -19,6 +20,7 @@ mod scram;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod token_error;
 mod token_keys;
 mod tokens;
 mod trial;
@@ -32,6 +34,7 @@ use protocol::scram::{ScramCredential, ScramMechanism};
 use rustls::server::danger::ClientCertVerifier;
 
 use crate::security::CertificateEnd;
+use crate::server::security::handshake_error::HandshakeError;
 use certificate_names::CertificateNames;
 use certificates::Certificates;
 use log_in::Sasl;
@@ -104,14 +107,17 @@ impl ListenerSecurity {
     ///
     /// # Errors
     /// The reason for the failure, for the log.
-    pub(super) async fn encrypt(&self, stream: Stream) -> Result<Option<(Stream, Principal)>, String> {
+    pub(super) async fn encrypt(
+        &self,
+        stream: Stream,
+    ) -> Result<Option<(Stream, Principal)>, HandshakeError> {
         let Some(tls) = &self.tls else { return Ok(Some((stream, Principal::ANONYMOUS))) };
         let stream = match host::real::accept_tls(stream, Arc::clone(&tls.config)).await {
             Ok(stream) => stream,
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
             Err(error) => {
-                let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref());
-                return Err(of_tls.map_or_else(|| error.to_string(), describe_tls_error));
+                let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref().cloned());
+                return Err(of_tls.map_or(error.into(), HandshakeError::AtServer));
             }
         };
         let principal = match stream.peer_certificates().first() {

@@ -198,8 +198,20 @@ fn giving_up_a_lost_object_keeps_all_other_records_and_the_outcomes_of_their_tra
 
             let discard =
                 async |offsets, is_forced| case.replica(11).discard_in_bucket(offsets, is_forced).await;
-            assert!(discard(lost.clone(), false).await.unwrap_err().contains("broker 12 cannot be reached"));
-            assert!(discard(lost.start..lost.end - 1, true).await.unwrap_err().contains("no replica has"));
+            assert!(
+                discard(lost.clone(), false)
+                    .await
+                    .unwrap_err()
+                    .to_string()
+                    .contains("broker 12 cannot be reached")
+            );
+            assert!(
+                discard(lost.start..lost.end - 1, true)
+                    .await
+                    .unwrap_err()
+                    .to_string()
+                    .contains("no replica has")
+            );
             assert_eq!(discard(0..i64::MAX, true).await.unwrap(), std::slice::from_ref(&lost));
             case.sleep(3).await;
             committed.retain(|(offset, _)| !lost.contains(offset));

@@ -16,7 +16,7 @@ pub(crate) async fn run(client: Client, target: Target, args: DeliveryWorkerArgs
     client.host.spawn("worker security", renew_security(client.clone(), target));
     let DeliveryWorkerArgs { name, threads, memory_bytes, credentials_dir } = args;
     let options = WorkerOptions { name, threads: threads.map(usize::from), memory_bytes, credentials_dir };
-    node::run_delivery_worker(client, options).await
+    node::run_delivery_worker(client, options).await.map_err(|error| error.to_string())
 }
 
 /// A long command outlasts its certificates. A file that is a pipe can be read only once.

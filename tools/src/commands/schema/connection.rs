@@ -87,7 +87,11 @@ impl Settings {
         let Some(kafka) = &self.kafka else { return Ok((None, advice)) };
         let inherited = match kafka.user_and_password() {
             Some((user, password)) => Some(Credentials::Basic(format!("{user}:{password}"))),
-            None => kafka.bearer_token(now_ms).transpose()?.map(Credentials::Bearer),
+            None => kafka
+                .bearer_token(now_ms)
+                .transpose()
+                .map_err(|why| why.to_string())?
+                .map(Credentials::Bearer),
         };
         let is_configured =
             self.value("basic.auth.credentials.source").is_some_and(|it| it == "SASL_INHERIT");

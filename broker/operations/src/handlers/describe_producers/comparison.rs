@@ -20,7 +20,7 @@ pub(super) async fn compare(
     partition: &Arc<Partition>,
     with: Counterpart,
     continues: bool,
-) -> Result<PartitionResponse, String> {
+) -> Result<PartitionResponse, (protocol::ErrorCode, String)> {
     if !continues {
         comparison::start(&broker.logs, broker.link_security.clone(), partition, with);
     }
@@ -29,7 +29,7 @@ pub(super) async fn compare(
         return Ok(PartitionResponse { is_running: true, ..response });
     };
     if let Some(failure) = &report.failure {
-        return Err(failure.clone());
+        return Err((protocol::ErrorCode::KafkaStorageError, failure.clone()));
     }
     let range = |finding: &Finding| DamagedRange {
         first_offset: finding.offsets.start,

@@ -36,7 +36,11 @@ pub(super) async fn serve(
     Ok(PartitionResponse {
         from_offset: offsets.start,
         to_offset: offsets.end,
-        damage: lost.map_err(failed)?.iter().map(|lost| range(lost, "", DISCARDED)).collect(),
+        damage: lost
+            .map_err(|error| failed(error.to_string()))?
+            .iter()
+            .map(|lost| range(lost, "", DISCARDED))
+            .collect(),
         ..Default::default()
     })
 }

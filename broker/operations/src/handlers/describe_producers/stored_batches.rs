@@ -109,7 +109,7 @@ async fn serve(
         COPY => copy(&partition, offsets).await.map_err(failed),
         action @ (COMPARE | COMPARE_BUCKET) => {
             let with = if action == COMPARE { Counterpart::Replicas } else { Counterpart::Bucket };
-            compare(broker, &partition, with, request.continues).await.map_err(failed)
+            compare(broker, &partition, with, request.continues).await
         }
         action @ (DIGEST | LIST_BATCHES | LIST_RECORDS) => {
             summarize(&partition, action, offsets).await.map_err(failed)

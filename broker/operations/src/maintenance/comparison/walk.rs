@@ -22,7 +22,18 @@ use super::{Comparison, Stop};
 
 /// The number of ranges of each kind that are kept for one other replica.
 const RANGES_MAX: usize = 64;
-const OLD_RELEASE: &str = "its release cannot compare replicas";
+
+#[derive(Debug, thiserror::Error)]
+enum SummaryError {
+    #[error(transparent)]
+    Peer(#[from] broker::replication::peers::PeerError),
+    #[error("{0}")]
+    Refused(String),
+    #[error("its response is empty")]
+    Empty,
+    #[error("its release cannot compare replicas")]
+    OldRelease,
+}
 
 /// Another replica, and what the walk has learned about it.
 #[derive(Debug, Default)]
@@ -136,7 +147,7 @@ impl Comparison<'_> {
         for other in &mut others {
             match self.call(other.broker, DIGEST, 0..0).await {
                 Ok(response) => was_compacted |= response.was_compacted,
-                Err(why) => other.failure = Some(why),
+                Err(why) => other.failure = Some(why.to_string()),
             }
         }
         let mut keys = was_compacted.then(|| LackedKeys::new(self.logs.host.entropy().u64()));
@@ -235,7 +246,10 @@ impl Comparison<'_> {
         offsets: Range<i64>,
     ) -> Result<(Range<i64>, Bytes), Interruption> {
         let Range { start, end } = offsets;
-        let response = self.call(other.broker, action, offsets).await.map_err(Interruption::Other)?;
+        let response = self
+            .call(other.broker, action, offsets)
+            .await
+            .map_err(|why| Interruption::Other(why.to_string()))?;
         self.pause(response.checked_bytes.unsigned_abs()).await?;
         let within = |offset: i64| offset.max(start).min(end);
         Ok((within(response.from_offset)..within(response.to_offset), response.summary))
@@ -246,7 +260,7 @@ impl Comparison<'_> {
         broker: i32,
         batch_action: i8,
         offsets: Range<i64>,
-    ) -> Result<PartitionResponse, String> {
+    ) -> Result<PartitionResponse, SummaryError> {
         let topic = TopicRequest {
             name: self.partition.topic.clone(),
             partition_indexes: vec![self.partition.id.partition],
@@ -260,17 +274,17 @@ impl Comparison<'_> {
             to_offset: offsets.end,
             ..Default::default()
         };
-        let response = self.peers.call(broker, &request).await.map_err(|error| error.to_string())?;
+        let response = self.peers.call(broker, &request).await?;
         let result = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-        let result = result.ok_or("its response is empty")?;
+        let result = result.ok_or(SummaryError::Empty)?;
         match ErrorCode::from_code(result.error_code) {
             // Release 0.2 rejects the action, and earlier ones ignore it.
-            ErrorCode::InvalidRequest => Err(OLD_RELEASE.to_owned()),
-            ErrorCode::None if result.to_offset < 0 => Err(OLD_RELEASE.to_owned()),
+            ErrorCode::InvalidRequest => Err(SummaryError::OldRelease),
+            ErrorCode::None if result.to_offset < 0 => Err(SummaryError::OldRelease),
             ErrorCode::None => Ok(result),
-            error => {
-                Err(result.error_message.map_or_else(|| error.to_string(), |message| message.to_string()))
-            }
+            error => Err(SummaryError::Refused(
+                result.error_message.map_or_else(|| error.to_string(), |message| message.to_string()),
+            )),
         }
     }
 }

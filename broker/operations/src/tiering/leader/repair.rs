@@ -148,7 +148,7 @@ impl Claim {
         {
             let result = self.give_up_within(round, &discard.offsets, discard.is_forced).await;
             // The client may have gone.
-            let _ = discard.done.send(result.map_err(|error| error.to_string()));
+            let _ = discard.done.send(result.map_err(Into::into));
             round.partition.request_tiering();
         }
         Ok(())

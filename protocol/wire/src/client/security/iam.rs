@@ -6,6 +6,7 @@ use std::sync::Arc;
 use host::Host;
 use sigv4::{ALGORITHM, AwsCredentials, Scope, format_time};
 
+use super::proof_error::ProofError;
 use crate::BoxFuture;
 use crate::security::iam::{
     IAM_ACTION, IAM_EXPIRY_SECONDS_MAX, IAM_MECHANISM, IAM_SERVICE, IAM_VERSION, connect_request,
@@ -14,7 +15,7 @@ use crate::security::iam::{
 /// The options of the login module.
 pub type IamOptions = BTreeMap<String, String>;
 /// With the configured region, if there is one.
-pub type FoundCredentials = Result<(AwsCredentials, Option<String>), String>;
+pub type FoundCredentials = Result<(AwsCredentials, Option<String>), crate::BoxError>;
 type Find = dyn Fn(Host, IamOptions) -> BoxFuture<'static, FoundCredentials> + Send + Sync;
 
 /// Finds the credentials of this process. It is called for each authentication.
@@ -66,15 +67,13 @@ fn region_in(host_name: &str) -> Option<&str> {
 
 impl IamLogin {
     /// `address` is that of the broker.
-    pub(super) async fn message(&self, host: &Host, address: &str) -> Result<Vec<u8>, String> {
+    pub(super) async fn message(&self, host: &Host, address: &str) -> Result<Vec<u8>, ProofError> {
         let given = key_in_options(&self.options, "aws").filter(|_| !self.options.contains_key("awsRoleArn"));
         let (keys, configured) = match (given, &self.source) {
             (Some(keys), _) => (keys, None),
             (None, Some(source)) => (source.0)(host.clone(), self.options.clone()).await?,
             (None, None) => {
-                return Err("there are no AWS credentials: put awsAccessKeyId and awsSecretAccessKey into sasl.jaas.config, or \
-                            let mirrors use those of the brokers with weir.mirror.aws.credentials.enable=true"
-                    .to_owned());
+                return Err(ProofError::NoAwsCredentials);
             }
         };
         let name = address.rsplit_once(':').map_or(address, |(name, _)| name);

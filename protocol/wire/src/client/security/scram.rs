@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use protocol::scram::ScramMechanism;
 
+use super::proof_error::ProofError;
 use crate::security::scram::{client_key, field, hashed, salted_password, signed};
 
 /// Prevents a server from exhausting the client's CPU. Kafka's own limit for users is lower.
@@ -60,16 +61,16 @@ impl Scram {
 
     /// # Errors
     /// If the challenge is invalid.
-    pub(super) fn prove(&self, challenge: &[u8]) -> Result<Proof, String> {
-        let challenge = std::str::from_utf8(challenge).map_err(|_| "the challenge is not valid UTF-8")?;
-        let field = |name| field(challenge, name).ok_or_else(|| format!("the challenge has no {name}"));
+    pub(super) fn prove(&self, challenge: &[u8]) -> Result<Proof, ProofError> {
+        let challenge = std::str::from_utf8(challenge).map_err(|_| ProofError::NotText)?;
+        let field = |name| field(challenge, name).ok_or(ProofError::NoField(name));
         let nonce = field("r=")?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
-            return Err("the challenge has an invalid nonce".to_owned());
+            return Err(ProofError::Nonce);
         }
-        let salt = STANDARD.decode(field("s=")?).map_err(|_| "the salt is not valid base64")?;
+        let salt = STANDARD.decode(field("s=")?).map_err(|_| ProofError::Salt)?;
         let iterations = field("i=")?.parse().ok().filter(|count: &NonZeroU32| count.get() <= ITERATIONS_MAX);
-        let iterations = iterations.ok_or("the iteration count is invalid")?;
+        let iterations = iterations.ok_or(ProofError::Iterations)?;
 
         let salted = salted_password(self.mechanism, &self.password, &salt, iterations);
         let without_proof = format!("c=biws,r={nonce}");
@@ -87,18 +88,16 @@ impl Scram {
 
     /// # Errors
     /// If the server rejects the proof or its signature is invalid.
-    pub(super) fn check(&self, last: &[u8], server_signature: &[u8]) -> Result<(), String> {
+    pub(super) fn check(&self, last: &[u8], server_signature: &[u8]) -> Result<(), ProofError> {
         let last = String::from_utf8_lossy(last);
         if let Some(error) = field(&last, "e=") {
-            return Err(error.to_owned());
+            return Err(ProofError::Rejected(error.to_owned()));
         }
         let signature =
             field(&last, "v=").and_then(|signature| STANDARD.decode(signature).ok()).unwrap_or_default();
         match signature == server_signature {
             true => Ok(()),
-            false => {
-                Err("the server's signature is invalid: the server does not know the password and may be an impostor".to_owned())
-            }
+            false => Err(ProofError::Signature),
         }
     }
 }
@@ -122,9 +121,12 @@ mod tests {
         let message = String::from_utf8(proof.message).expect("text");
         assert!(message.ends_with("k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="), "{message}");
         let last = b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
-        assert_eq!(scram.check(last, &proof.server_signature), Ok(()));
+        assert_eq!(scram.check(last, &proof.server_signature).map_err(|why| why.to_string()), Ok(()));
         assert!(scram.check(b"v=AAAA", &proof.server_signature).is_err(), "it does not know the password");
-        assert_eq!(scram.check(b"e=other-error", &proof.server_signature), Err("other-error".to_owned()));
+        assert_eq!(
+            scram.check(b"e=other-error", &proof.server_signature).map_err(|why| why.to_string()),
+            Err("other-error".to_owned())
+        );
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 
+use crate::security::KeyError;
 use crate::security::stores::Store;
 use crate::security::trust::Trust;
 use crate::security::verifiers::OfServers;
@@ -23,12 +24,12 @@ pub struct ServiceTrust<'a> {
 impl ServiceTrust<'_> {
     /// # Errors
     /// If the file cannot be read or has no certificate. The message names the file.
-    pub fn client_config(self) -> Result<Arc<ClientConfig>, String> {
+    pub fn client_config(self) -> Result<Arc<ClientConfig>, KeyError> {
         let trust = match self.file {
             Some(path) => {
                 let certificates = Store::read(path, "")?.certificates();
                 let trust = certificates.and_then(|all| Trust::new(all, self.takes_weak));
-                trust.map_err(|why| format!("{path}: {why}"))?
+                trust.map_err(|why| KeyError::InFile { path: path.to_owned(), why: Box::new(why) })?
             }
             None => Trust::empty(self.takes_weak),
         };

@@ -12,7 +12,7 @@ use md5::{Digest, Md5};
 use pkcs12::kdf::{Pkcs12KeyType, derive_key_utf8};
 use sha1::Sha1;
 
-use super::{UNKNOWN_ENCRYPTION, WRONG_PASSWORD};
+use crate::security::KeyError;
 use crate::security::trust::element;
 
 /// 1.2.840.113549.1, with which the identifiers of all these algorithms begin.
@@ -87,22 +87,23 @@ impl<'a> EncryptedKey<'a> {
 }
 
 /// `info` is the value of the `DEK-Info` header: the cipher, a comma, and the IV in hexadecimal.
-pub(super) fn decrypt_openssl(info: &str, data: &[u8], password: &str) -> Result<Vec<u8>, &'static str> {
-    let (name, iv) = info.split_once(',').ok_or(UNKNOWN_ENCRYPTION)?;
+pub(super) fn decrypt_openssl(info: &str, data: &[u8], password: &str) -> Result<Vec<u8>, KeyError> {
+    let (name, iv) = info.split_once(',').ok_or(KeyError::UnknownEncryption)?;
     let (cipher, key_bytes): (Cipher, usize) = match name {
         "AES-128-CBC" => (chained::<aes::Aes128>, 16),
         "AES-192-CBC" => (chained::<aes::Aes192>, 24),
         "AES-256-CBC" => (chained::<aes::Aes256>, 32),
         "DES-EDE3-CBC" => (chained::<des::TdesEde3>, 24),
         "DES-CBC" => (chained::<des::Des>, 8),
-        _ => return Err(UNKNOWN_ENCRYPTION),
+        _ => return Err(KeyError::UnknownEncryption),
     };
     let byte = |at: usize| u8::from_str_radix(iv.get(at..at + 2)?, 16).ok();
-    let iv: Vec<u8> = (0..iv.len()).step_by(2).map(byte).collect::<Option<_>>().ok_or(UNKNOWN_ENCRYPTION)?;
-    let secret = [password.as_bytes(), iv.get(..IV_BYTES).ok_or(UNKNOWN_ENCRYPTION)?].concat();
+    let iv: Vec<u8> =
+        (0..iv.len()).step_by(2).map(byte).collect::<Option<_>>().ok_or(KeyError::UnknownEncryption)?;
+    let secret = [password.as_bytes(), iv.get(..IV_BYTES).ok_or(KeyError::UnknownEncryption)?].concat();
     let first = Md5::digest(&secret);
     let key = [first, Md5::digest([&first[..], &secret[..]].concat())].concat();
-    cipher(&key[..key_bytes], &iv, data).filter(|plain| is_one_sequence(plain)).ok_or(WRONG_PASSWORD)
+    cipher(&key[..key_bytes], &iv, data).filter(|plain| is_one_sequence(plain)).ok_or(KeyError::KeyPassword)
 }
 
 /// A wrong password often gives valid padding, but hardly ever a DER sequence of the right length.
@@ -149,7 +150,9 @@ mod tests {
             let output = output.expect("openssl is installed");
             output.status.success().then(|| String::from_utf8(output.stdout).expect("PEM"))
         };
-        let der = |text: &str, password| private_key(text, password).map(|key| key.secret_der().to_vec());
+        let der = |text: &str, password| {
+            private_key(text, password).map(|key| key.secret_der().to_vec()).map_err(|why| why.to_string())
+        };
         let check = |plain: &str, encrypted: &str| {
             let plain = der(&openssl(plain).expect("converted"), "");
             assert_eq!(der(encrypted, "secret"), plain);

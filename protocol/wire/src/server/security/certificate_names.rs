@@ -12,6 +12,22 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
+use crate::server::security::handshake_error::HandshakeError;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RuleError {
+    #[error("invalid rule {0:?}; expected DEFAULT or RULE:pattern/replacement/")]
+    Syntax(String),
+    #[error("{pattern:?}: {why}")]
+    Part { pattern: String, why: crate::BoxError },
+    #[error("the replacement ends with a backslash")]
+    LastBackslash,
+    #[error("the pattern has no group {0}")]
+    NoGroup(String),
+    #[error("$ must be followed by a group; write \\$ for a dollar sign")]
+    Dollar,
+}
+
 /// The principal mapping rules of a listener.
 pub(super) struct CertificateNames {
     rules: Vec<Rule>,
@@ -39,7 +55,7 @@ enum Case {
 impl CertificateNames {
     /// # Errors
     /// If a rule is invalid.
-    pub(super) fn parse(text: &str) -> Result<CertificateNames, String> {
+    pub(super) fn parse(text: &str) -> Result<CertificateNames, RuleError> {
         let mut rules = Vec::new();
         let mut rest = text.trim();
         while !rest.is_empty() {
@@ -49,7 +65,7 @@ impl CertificateNames {
             // Empty rules are ignored, as in Kafka.
             rest = after.trim_start_matches(|c: char| c == ',' || c.is_whitespace());
             if rest.len() == after.len() && !rest.is_empty() {
-                return Err(format!("invalid rule {rest:?}; expected DEFAULT or RULE:pattern/replacement/"));
+                return Err(RuleError::Syntax(rest.to_owned()));
             }
         }
         Ok(CertificateNames { rules })
@@ -57,23 +73,22 @@ impl CertificateNames {
 
     /// # Errors
     /// If the certificate cannot be parsed or no rule matches its subject.
-    pub(super) fn principal(&self, certificate: &CertificateDer<'_>) -> Result<Principal, String> {
+    pub(super) fn principal(&self, certificate: &CertificateDer<'_>) -> Result<Principal, HandshakeError> {
         let (_, read) = x509_parser::parse_x509_certificate(certificate)
-            .map_err(|error| format!("cannot parse the client's certificate: {error}"))?;
+            .map_err(|error| HandshakeError::Certificate(error.to_string()))?;
         let name = distinguished_name(read.subject());
         let mapped = self.rules.iter().find_map(|rule| rule.apply(&name));
-        let mapped =
-            mapped.ok_or_else(|| format!("no rule of ssl.principal.mapping.rules matches {name:?}"))?;
+        let mapped = mapped.ok_or(HandshakeError::NoRule(name))?;
         Ok(Principal::user(Str::from(mapped)))
     }
 }
 
 /// Parses the first rule and returns it with the remaining text.
-fn rule(text: &str) -> Result<(Rule, &str), String> {
+fn rule(text: &str) -> Result<(Rule, &str), RuleError> {
     if let Some(rest) = text.strip_prefix("DEFAULT") {
         return Ok((Rule::Default, rest));
     }
-    let wrong = || format!("invalid rule {text:?}; expected DEFAULT or RULE:pattern/replacement/");
+    let wrong = || RuleError::Syntax(text.to_owned());
     let rest = text.strip_prefix("RULE:").ok_or_else(wrong)?;
     let (pattern, rest) = up_to_slash(rest).ok_or_else(wrong)?;
     let (replacement, rest) = up_to_slash(rest).ok_or_else(wrong)?;
@@ -82,10 +97,14 @@ fn rule(text: &str) -> Result<(Rule, &str), String> {
         Some(b'U') => (Some(Case::Upper), &rest[1..]),
         _ => (None, rest),
     };
-    let translated = pattern::from_java(pattern).map_err(|why| format!("{pattern:?}: {why}"))?;
-    let compiled = |text: &str| Regex::new(text).map_err(|error| format!("{pattern:?}: {error}"));
+    let translated = pattern::from_java(pattern)
+        .map_err(|why| RuleError::Part { pattern: pattern.to_owned(), why: why.into() })?;
+    let compiled = |text: &str| {
+        Regex::new(text).map_err(|error| RuleError::Part { pattern: pattern.to_owned(), why: error.into() })
+    };
     let whole = compiled(&format!("^(?:{translated})$"))?;
-    let replacement = parts_of(replacement, &whole).map_err(|why| format!("{replacement:?}: {why}"))?;
+    let replacement = parts_of(replacement, &whole)
+        .map_err(|why| RuleError::Part { pattern: replacement.to_owned(), why: why.into() })?;
     Ok((Rule::Mapped { whole, pattern: compiled(&translated)?, replacement, case }, rest))
 }
 
@@ -104,7 +123,7 @@ fn up_to_slash(text: &str) -> Option<(&str, &str)> {
 
 /// Parses Java's replacement syntax: `$0`, `$1`, `${name}` and backslash escapes. As in Kafka, `$4` is literal text if
 /// there are fewer groups.
-fn parts_of(java: &str, pattern: &Regex) -> Result<Vec<Part>, String> {
+fn parts_of(java: &str, pattern: &Regex) -> Result<Vec<Part>, RuleError> {
     let groups = pattern.captures_len() - 1;
     let mut parts = Vec::new();
     let mut text = String::new();
@@ -112,21 +131,20 @@ fn parts_of(java: &str, pattern: &Regex) -> Result<Vec<Part>, String> {
     while let Some(c) = chars.next() {
         let group = match c {
             '\\' => {
-                text.push(chars.next().ok_or("the replacement ends with a backslash")?);
+                text.push(chars.next().ok_or(RuleError::LastBackslash)?);
                 continue;
             }
             '$' if chars.next_if_eq(&'{').is_some() => {
                 let name: String = chars.by_ref().take_while(|c| *c != '}').collect();
                 let named = pattern.capture_names().position(|known| known == Some(&name));
-                named.ok_or_else(|| format!("the pattern has no group {name}"))?
+                named.ok_or(RuleError::NoGroup(name))?
             }
             '$' => {
                 let digit = chars.next_if(char::is_ascii_digit).and_then(|c| c.to_digit(10));
-                let first =
-                    digit.ok_or("$ must be followed by a group; write \\$ for a dollar sign")? as usize;
+                let first = digit.ok_or(RuleError::Dollar)? as usize;
                 if first > groups {
                     if groups == 0 {
-                        return Err(format!("the pattern has no group {first}"));
+                        return Err(RuleError::NoGroup(first.to_string()));
                     }
                     text.push_str(&format!("${first}"));
                     continue;

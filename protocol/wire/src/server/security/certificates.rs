@@ -12,6 +12,7 @@ use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use x509_parser::parse_x509_certificate;
 
+use crate::security::KeyError;
 use crate::security::stores::{Identity, certified};
 
 /// Never empty.
@@ -19,7 +20,7 @@ use crate::security::stores::{Identity, certified};
 pub(super) struct Certificates(Vec<Arc<CertifiedKey>>);
 
 impl Certificates {
-    pub(super) fn new(own: Vec<Identity>, provider: &CryptoProvider) -> Result<Certificates, String> {
+    pub(super) fn new(own: Vec<Identity>, provider: &CryptoProvider) -> Result<Certificates, KeyError> {
         let certified = own.into_iter().map(|own| certified(own, provider).map(Arc::new));
         certified.collect::<Result<_, _>>().map(Certificates)
     }
@@ -40,21 +41,21 @@ impl Certificates {
     }
 
     /// Finds what every client would reject, whichever CAs it trusts.
-    pub(super) fn check(&self, now: UnixTime) -> Result<(), String> {
+    pub(super) fn check(&self, now: UnixTime) -> Result<(), KeyError> {
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         for (at, key) in self.0.iter().enumerate() {
             let Some(Ok((_, own))) = key.cert.first().map(|it| parse_x509_certificate(it)) else { continue };
             let (subject, dates) = (own.subject(), own.validity());
             let usage = own.extended_key_usage().ok().flatten();
             if dates.not_after.timestamp() < now {
-                return Err(format!("the certificate {subject} expired on {}", dates.not_after));
+                return Err(KeyError::Expired { subject: subject.to_string(), end: dates.not_after });
             }
             if now < dates.not_before.timestamp() {
-                return Err(format!("the certificate {subject} is not valid before {}", dates.not_before));
+                return Err(KeyError::NotYetValid { subject: subject.to_string(), start: dates.not_before });
             }
             // A later key may be one that the node uses only as a client.
             if at == 0 && usage.is_some_and(|it| !it.value.server_auth && !it.value.any) {
-                return Err(format!("the certificate {subject} lacks the extended key usage serverAuth"));
+                return Err(KeyError::NotForServers(subject.to_string()));
             }
         }
         Ok(())

@@ -10,6 +10,7 @@ use protocol::scram::ScramMechanism;
 use rustls::pki_types::{CertificateDer, UnixTime};
 
 use super::log_in::{Mechanism, Sasl};
+use super::token_error::TokenError;
 use super::{ListenerSecurity, plain, tokens};
 use crate::security::{salted_password, scram_credential};
 
@@ -76,15 +77,19 @@ impl ListenerSecurity {
     ///
     /// # Errors
     /// The reason for the rejection, for the log.
-    pub async fn check_token(&self, clock: &Clock, token: &str) -> Result<(Principal, Option<i64>), String> {
+    pub async fn check_token(
+        &self,
+        clock: &Clock,
+        token: &str,
+    ) -> Result<(Principal, Option<i64>), TokenError> {
         let found = self.mechanisms().find(|(_, mechanism, _)| *mechanism == Mechanism::OAuthBearer);
-        let (sasl, _, lifetime) = found.ok_or("the listener does not accept OAUTHBEARER")?;
+        let (sasl, _, lifetime) = found.ok_or(TokenError::NotEnabled)?;
         let message = format!("n,,\x01auth=Bearer {token}\x01\x01").into_bytes();
         if let Some(key_id) = tokens::key_id(&message) {
             sasl.token_keys.clone().wait_for(clock.clone(), key_id).await;
         }
         let proof = tokens::check(&sasl.token_rules, &sasl.token_keys, clock.latest_ms(), &message);
-        let proof = proof.map_err(|refusal| refusal.why)?;
+        let proof = proof.map_err(|refusal| TokenError::Refused(refusal.why))?;
         Ok((proof.principal, lifetime.and(proof.expires_ms)))
     }
 

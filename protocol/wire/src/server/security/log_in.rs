@@ -27,6 +27,7 @@ use super::tokens::{self, TokenRules};
 use super::{Credentials, iam, plain, scram};
 use crate::BoxFuture;
 use crate::reply::{Addressed, Body, Encoded, framed};
+use crate::server::security::handshake_error::HandshakeError;
 
 /// The number of random 64-bit words in a SCRAM nonce.
 const NONCE_WORDS: usize = 3;
@@ -275,7 +276,7 @@ impl LogIn {
     fn take_handshake(&mut self, frame: &Bytes, version: i16) -> Gate {
         let (request, to) = match read::<SaslHandshakeRequest>(frame, version) {
             Ok(read) => read,
-            Err(why) => return self.refuse(why),
+            Err(why) => return self.refuse(why.to_string()),
         };
         let offered = &self.sasl.mechanisms;
         let mechanisms = offered.iter().map(|(mechanism, _)| Str::from_static(mechanism.name())).collect();
@@ -303,7 +304,7 @@ impl LogIn {
     fn take_token(&mut self, host: &Host, frame: &Bytes, version: i16) -> Gate {
         let (request, to) = match read::<SaslAuthenticateRequest>(frame, version) {
             Ok(read) => read,
-            Err(why) => return self.refuse(why),
+            Err(why) => return self.refuse(why.to_string()),
         };
         let (body, refusal) = match self.exchange(host, &request.auth_bytes) {
             Ok((auth_bytes, lifetime)) => {
@@ -469,15 +470,15 @@ impl To {
 }
 
 /// Decodes an authentication request and checks its version.
-fn read<R: Request>(frame: &Bytes, version: i16) -> Result<(R, To), String> {
+fn read<R: Request>(frame: &Bytes, version: i16) -> Result<(R, To), HandshakeError> {
     let key = R::KEY;
     if !key.stable_versions().contains(&version) {
-        return Err(format!("{key} has no version {version}"));
+        return Err(HandshakeError::Version { key, version });
     }
     let mut input = Decoder::for_request(frame.clone());
     let header = RequestHeader::decode(&mut input, key, version);
     let read = header.and_then(|header| Ok((header, R::decode(&mut input, version)?)));
-    let (header, request) = read.map_err(|error| format!("{key} cannot be read: {error}"))?;
+    let (header, request) = read.map_err(|error| HandshakeError::Request { key, error })?;
     Ok((request, To(Addressed { key, version, correlation_id: header.correlation_id })))
 }
 

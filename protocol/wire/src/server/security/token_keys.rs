@@ -17,6 +17,7 @@ use protocol::config::SecurityProtocol;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
+use super::token_error::TokenError;
 use crate::client::ClientSecurity;
 use crate::security::jaas::Jaas;
 use crate::security::settings::{SecurityError, refused};
@@ -28,6 +29,16 @@ const ABSENT_FOR: Duration = Duration::from_secs(60);
 /// The maximum number and length of cached missing key ids.
 const ABSENT_MAX: usize = 16;
 const KEY_ID_BYTES_MAX: usize = 1000;
+
+#[derive(Debug, thiserror::Error)]
+pub enum KeySetError {
+    #[error("the key set is not valid JSON: {0}")]
+    NotJson(serde_json::Error),
+    #[error("the key set has no keys")]
+    NoKeys,
+    #[error("the key set has no RSA or EC signing key")]
+    NoSigningKey,
+}
 
 /// The signing keys of an identity provider. Clones share them.
 #[derive(Clone, Default)]
@@ -74,13 +85,12 @@ impl TokenKeys {
     ///
     /// # Errors
     /// If the key set is invalid. The previous keys are kept.
-    pub fn set(&self, text: &str) -> Result<(), String> {
-        let set: Value =
-            serde_json::from_str(text).map_err(|error| format!("the key set is not valid JSON: {error}"))?;
-        let keys = set["keys"].as_array().ok_or("the key set has no keys")?;
+    pub fn set(&self, text: &str) -> Result<(), KeySetError> {
+        let set: Value = serde_json::from_str(text).map_err(KeySetError::NotJson)?;
+        let keys = set["keys"].as_array().ok_or(KeySetError::NoKeys)?;
         let keys: Vec<Key> = keys.iter().filter_map(key).collect();
         if keys.is_empty() {
-            return Err("the key set has no RSA or EC signing key".to_owned());
+            return Err(KeySetError::NoSigningKey);
         }
         self.lock().keys = Arc::new(keys);
         self.0.fetches.send_modify(|count| *count += 1);
@@ -139,14 +149,14 @@ impl TokenKeys {
         algorithm: &str,
         signed: &[u8],
         signature: &[u8],
-    ) -> Result<(), String> {
+    ) -> Result<(), TokenError> {
         let keys = Arc::clone(&self.lock().keys);
         let mut named = keys.iter().filter(|key| key_id.is_none() || key.id.as_deref() == key_id).peekable();
         if named.peek().is_none() {
-            return Err(format!("its key {} is unknown", key_id.unwrap_or_default()));
+            return Err(TokenError::UnknownKey(key_id.unwrap_or_default().to_owned()));
         }
         let is_signed = named.any(|key| key.key.has_signed(algorithm, signed, signature));
-        if is_signed { Ok(()) } else { Err("its signature is wrong".to_owned()) }
+        if is_signed { Ok(()) } else { Err(TokenError::Signature) }
     }
 }
 

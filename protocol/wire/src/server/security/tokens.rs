@@ -12,6 +12,7 @@ use protocol::access::Principal;
 use serde_json::Value;
 
 use super::log_in::{Proof, Refusal};
+use super::token_error::TokenError;
 use super::token_keys::TokenKeys;
 
 /// The response to a rejected token.
@@ -39,9 +40,9 @@ pub(super) fn token_in(text: &str) -> Option<&str> {
     kind.eq_ignore_ascii_case("bearer").then_some(token.trim())
 }
 
-fn json(part: &str) -> Result<Value, String> {
-    let text = URL_SAFE_NO_PAD.decode(part).map_err(|_| "it is not in base64".to_owned())?;
-    serde_json::from_slice(&text).map_err(|_| "its parts are not JSON".to_owned())
+fn json(part: &str) -> Result<Value, TokenError> {
+    let text = URL_SAFE_NO_PAD.decode(part).map_err(|_| TokenError::NotBase64)?;
+    serde_json::from_slice(&text).map_err(|_| TokenError::NotJson)
 }
 
 /// The signing key id of the token in a first message. None if no key is needed; `Some(None)` if any key may match.
@@ -69,39 +70,39 @@ pub(super) fn check(
     }
 }
 
-fn verify(rules: &TokenRules, keys: &TokenKeys, now_ms: i64, token: &str) -> Result<Proof, String> {
+fn verify(rules: &TokenRules, keys: &TokenKeys, now_ms: i64, token: &str) -> Result<Proof, TokenError> {
     let mut parts = token.split('.');
     let (Some(header), Some(claims), Some(signature), None) =
         (parts.next(), parts.next(), parts.next(), parts.next())
     else {
-        return Err("it is not a signed token (JWS)".to_owned());
+        return Err(TokenError::NotSigned);
     };
     let (head, payload) = (json(header)?, json(claims)?);
     let is_signed = !(rules.takes_unsigned && head["alg"] == "none" && signature.is_empty());
     if is_signed {
         let signed = &token[..header.len() + 1 + claims.len()];
-        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| "it is not in base64".to_owned())?;
+        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| TokenError::NotBase64)?;
         let algorithm = head["alg"].as_str().unwrap_or_default();
         keys.verify(head["kid"].as_str(), algorithm, signed.as_bytes(), &signature)?;
         // Kafka requires the issue time.
-        payload["iat"].as_f64().ok_or("it has no iat")?;
+        payload["iat"].as_f64().ok_or(TokenError::NoClaim("iat".to_owned()))?;
     }
     // Providers may send any number, so the conversion and the sum saturate.
     let moment = |name: &str| payload[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
-    let expires_ms = moment("exp").ok_or("it has no exp")?;
+    let expires_ms = moment("exp").ok_or(TokenError::NoClaim("exp".to_owned()))?;
     if expires_ms.saturating_add(rules.skew_ms) <= now_ms {
-        return Err("it has expired".to_owned());
+        return Err(TokenError::Expired);
     }
     if moment("nbf").is_some_and(|begins_ms| begins_ms.saturating_sub(rules.skew_ms) > now_ms) {
-        return Err("it is not valid yet".to_owned());
+        return Err(TokenError::NotYetValid);
     }
     if rules.issuer.is_some() && payload["iss"].as_str() != rules.issuer.as_deref() {
-        return Err(format!("its issuer is {}, not sasl.oauthbearer.expected.issuer", payload["iss"]));
+        return Err(TokenError::Issuer(payload["iss"].clone()));
     }
     check_audience(rules, &payload["aud"])?;
     let subject =
         payload[rules.subject_claim.as_str()].as_str().map(str::trim).filter(|name| !name.is_empty());
-    let subject = subject.ok_or_else(|| format!("it has no {}", rules.subject_claim))?;
+    let subject = subject.ok_or_else(|| TokenError::NoClaim(rules.subject_claim.clone()))?;
     // A token that is accepted only because of the clock skew is valid until that tolerance ends.
     let expires_ms = if expires_ms > now_ms { expires_ms } else { expires_ms.saturating_add(rules.skew_ms) };
     Ok(Proof {
@@ -112,8 +113,7 @@ fn verify(rules: &TokenRules, keys: &TokenKeys, now_ms: i64, token: &str) -> Res
 }
 
 /// Rejects tokens that were issued for other services, which could use them to impersonate the user.
-fn check_audience(rules: &TokenRules, audience: &Value) -> Result<(), String> {
-    const SETTING: &str = "sasl.oauthbearer.expected.audience";
+fn check_audience(rules: &TokenRules, audience: &Value) -> Result<(), TokenError> {
     let is_expected =
         |audience: &Value| audience.as_str().is_some_and(|one| rules.audiences.iter().any(|a| a == one));
     let is_for_us = match audience {
@@ -123,7 +123,7 @@ fn check_audience(rules: &TokenRules, audience: &Value) -> Result<(), String> {
     if is_for_us || rules.audiences.is_empty() {
         return Ok(());
     }
-    Err(format!("its audience is {audience}, which {SETTING} does not name"))
+    Err(TokenError::Audience(audience.clone()))
 }
 
 #[cfg(test)]

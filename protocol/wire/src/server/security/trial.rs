@@ -12,7 +12,9 @@ use x509_parser::extensions::GeneralName;
 use super::settings::tls;
 use super::{ListenerSecurity, Tls};
 use crate::client::{ClientSecurity, handshake_failure};
+use crate::security::KeyError;
 use crate::security::settings::Settings;
+use crate::server::security::handshake_error::HandshakeError;
 
 /// More than any handshake needs.
 const ROUND_TRIPS_MAX: usize = 8;
@@ -37,26 +39,27 @@ impl TlsEnds {
     ///
     /// # Errors
     /// The reason of the end that rejects the other.
-    pub fn connect_to(&self, other: &TlsEnds, host: Option<&str>) -> Result<Principal, String> {
+    pub fn connect_to(&self, other: &TlsEnds, host: Option<&str>) -> Result<Principal, HandshakeError> {
         let host =
             host.map(str::to_owned).or_else(|| other.own_name()).unwrap_or_else(|| "localhost".to_owned());
-        let name = ServerName::try_from(host).map_err(|error| error.to_string())?;
+        let name = ServerName::try_from(host)?;
         // A resumed session would skip the certificates.
         let mut config = ClientConfig::clone(&self.client);
         config.resumption = rustls::client::Resumption::disabled();
         let client = ClientConnection::new(Arc::new(config), name);
-        let mut client = Connection::from(client.map_err(|error| error.to_string())?);
+        let mut client = Connection::from(client?);
         let server = ServerConnection::new(Arc::clone(&other.server.config));
-        let mut server = Connection::from(server.map_err(|error| error.to_string())?);
+        let mut server = Connection::from(server?);
         for _ in 0..ROUND_TRIPS_MAX {
-            transfer(&mut client, &mut server).map_err(|error| super::describe_tls_error(&error))?;
-            transfer(&mut server, &mut client).map_err(|error| handshake_failure(&error))?;
+            transfer(&mut client, &mut server).map_err(HandshakeError::AtServer)?;
+            transfer(&mut server, &mut client)
+                .map_err(|error| HandshakeError::AtClient(handshake_failure(&error)))?;
             if !client.is_handshaking() && !server.is_handshaking() {
                 let certificate = server.peer_certificates().and_then(<[_]>::first);
                 return certificate.map_or(Ok(Principal::ANONYMOUS), |it| other.server.names.principal(it));
             }
         }
-        Err("the handshake does not end".to_owned())
+        Err(HandshakeError::Endless)
     }
 
     /// A host name for which the server's first certificate is valid.
@@ -83,7 +86,7 @@ impl ListenerSecurity {
     ///
     /// # Errors
     /// Why clients would reject a certificate.
-    pub fn check_certificates(&self) -> Result<(), String> {
+    pub fn check_certificates(&self) -> Result<(), KeyError> {
         self.tls.as_ref().map_or(Ok(()), |tls| tls.own.check(UnixTime::now()))
     }
 }
