@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use host::Host;
+use host::{Host, Mutex};
 use protocol::messages::EnvelopeRequest;
 use security::console::{self, Authenticator, Identity, LogIn, Session, SessionChange, SessionToken};
 use security::{AuditLog, NodeSecurity};
@@ -60,7 +60,7 @@ impl ConsoleUsers {
 
     pub(crate) fn identify(&self, token: Option<&SessionToken>, certificates: &[Vec<u8>]) -> Identity {
         let session = token.map(SessionToken::id).and_then(|id| {
-            let local = || self.local().iter().find(|(other, _)| *other == id).map(|(_, it)| it.clone());
+            let local = || self.local.lock().iter().find(|(other, _)| *other == id).map(|(_, it)| it.clone());
             Session::find(&self.metadata.current().configs, &id).or_else(local)
         });
         self.authenticator.identify(token.zip(session), certificates)
@@ -89,7 +89,7 @@ impl ConsoleUsers {
         // The controller may still store the first session. With the same token, a log-out would end only one copy.
         let token = SessionToken::new(&self.host);
         let session = self.authenticator.log_in(request, &token).await.map_err(LogInError::Credentials)?;
-        let mut local = self.local();
+        let mut local = self.local.lock();
         local.push_front((token.id(), session.clone()));
         local.truncate(LOCAL_SESSIONS_MAX);
         Ok((token, session.user))
@@ -97,8 +97,8 @@ impl ConsoleUsers {
 
     pub(crate) async fn log_out(&self, token: &SessionToken) -> Result<(), ForwardError> {
         let id = token.id();
-        if self.local().iter().any(|(other, _)| *other == id) {
-            self.local().retain(|(other, _)| *other != id);
+        if self.local.lock().iter().any(|(other, _)| *other == id) {
+            self.local.lock().retain(|(other, _)| *other != id);
             return Ok(());
         }
         // This broker's metadata may not have the session yet, so only the controller knows whether it exists.
@@ -115,9 +115,5 @@ impl ConsoleUsers {
             .wait_for(clock, deadline, |it| Session::find(&it.configs, &change.id) == change.session)
             .await;
         Ok(())
-    }
-
-    fn local(&self) -> MutexGuard<'_, VecDeque<(String, Session)>> {
-        self.local.lock().expect("no code that holds this lock panics")
     }
 }

@@ -4,13 +4,14 @@ mod error;
 mod share_calls;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::{
     GroupConfig, GroupMeasure, GroupOperation, GroupShard, PartitionErrors, ShareOperation, ShareStateChange,
     StreamsOperation, Ticket,
 };
+use host::Mutex;
 use metadata::config_layers::ConfigLayers;
 use metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use metadata::{Changes, Image};
@@ -166,8 +167,7 @@ impl GroupCoordinator {
             _ => "it is not in group.coordinator.rebalance.protocols on the broker".to_owned(),
         };
         let message = format!("the {protocol} group protocol is disabled: {why}");
-        if self.kind().logged_as_disabled.lock().expect("no code that holds this lock panics").insert(feature)
-        {
+        if self.kind().logged_as_disabled.lock().insert(feature) {
             tracing::warn!("rejected a group member because {message}");
         }
         GroupError { error_code: code.code(), error_message: Some(message.into()) }

@@ -15,9 +15,10 @@ mod replicas;
 mod shares;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use coordinator::{GroupMeasure, TopicPartition};
+use host::Mutex;
 use protocol::{Str, bounds};
 use wire::client::{ClientSecurity, TimeoutGrowth};
 
@@ -218,7 +219,7 @@ impl GroupLag {
         let (serving, loading) = self
             .groups
             .measure(|measure| {
-                *self.memory().rebalances.entry(measure.kind).or_default() += measure.rebalances;
+                *self.memory.lock().rebalances.entry(measure.kind).or_default() += measure.rebalances;
                 if is_wanted(&measure.id) {
                     lags.take(measure, &mut rows);
                 }
@@ -239,7 +240,7 @@ impl GroupLag {
         let pause_ms = bounds::GROUP_LAG_INTERVAL.as_millis() as i64;
         loop {
             self.logs.host.clock().sleep(bounds::GROUP_LAG_INTERVAL).await;
-            let passed_ms = self.logs.host.clock().wall_ms() - self.memory().looked_ms;
+            let passed_ms = self.logs.host.clock().wall_ms() - self.memory.lock().looked_ms;
             if passed_ms.abs() >= pause_ms {
                 self.measure(&[]).await;
             }
@@ -248,16 +249,12 @@ impl GroupLag {
 
     /// The number of rebalances of one type of group, up to the last measurement.
     pub fn rebalances(&self, kind: &str) -> u64 {
-        self.memory().rebalances.get(kind).copied().unwrap_or(0)
-    }
-
-    fn memory(&self) -> std::sync::MutexGuard<'_, Memory> {
-        self.memory.lock().expect("no code that holds this lock panics")
+        self.memory.lock().rebalances.get(kind).copied().unwrap_or(0)
     }
 
     /// Records the groups' positions and computes verdicts. With `is_all`, drops the entries that were not seen.
     fn judge(&self, lags: &mut Lags, is_all: bool) {
-        let mut memory = self.memory();
+        let mut memory = self.memory.lock();
         let now_ms = lags.now_ms;
         let mut seen = BTreeMap::new();
         for group in &mut lags.groups {
@@ -286,7 +283,7 @@ impl GroupLag {
 
     /// The cached backlog, if it is recent and neither the group nor the log has moved.
     fn known_backlog(&self, group: &Str, lag: &PartitionLag, now_ms: i64) -> Option<Backlog> {
-        let (key, backlog) = self.memory().groups.get(group)?.get(&lag.partition)?.backlog.clone()?;
+        let (key, backlog) = self.memory.lock().groups.get(group)?.get(&lag.partition)?.backlog.clone()?;
         (Some(key) == lag.backlog_key(now_ms)).then_some(backlog)
     }
 }

@@ -26,10 +26,10 @@ mod transactions;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use host::{Clock, Host, Instant};
+use host::{Clock, Host, Instant, Mutex};
 use prometheus::{IntCounter, IntGauge, Registry};
 use protocol::batch::{AppendError, RecordFault};
 use protocol::{Str, bounds};
@@ -262,7 +262,7 @@ impl Metrics {
 
     /// The counters of a topic: the same for all of its partitions.
     pub fn topic(&self, topic: &str) -> Arc<TopicMetrics> {
-        let mut topics = self.topics.lock().expect("no code that holds this lock panics");
+        let mut topics = self.topics.lock();
         if let Some(known) = topics.get(topic).and_then(Weak::upgrade) {
             return known;
         }
@@ -279,7 +279,7 @@ impl Metrics {
 
     /// The topics of this broker, in the order of their names.
     pub fn topics(&self) -> Vec<Arc<TopicMetrics>> {
-        let topics = self.topics.lock().expect("no code that holds this lock panics");
+        let topics = self.topics.lock();
         topics.values().filter_map(Weak::upgrade).collect()
     }
 
@@ -301,7 +301,7 @@ impl Metrics {
             });
             if let Some(busy) = self.host.busy() {
                 let now = BusySample { at: self.shared.clock.now(), time: busy.time };
-                *self.busy.lock().expect("no code that holds this lock panics") = now;
+                *self.busy.lock() = now;
             }
         }
     }
@@ -309,7 +309,7 @@ impl Metrics {
     /// The fraction of time that the node's threads were idle since the last window rotation.
     pub fn idle_ratio(&self) -> Option<f64> {
         let now = self.host.busy()?;
-        let then = *self.busy.lock().expect("no code that holds this lock panics");
+        let then = *self.busy.lock();
         let passed = (self.shared.clock.now() - then.at).max(Duration::from_millis(1));
         let of_threads = passed.as_secs_f64() * now.threads.max(1) as f64;
         Some((1.0 - now.time.saturating_sub(then.time).as_secs_f64() / of_threads).clamp(0.0, 1.0))

@@ -28,10 +28,10 @@ mod topics;
 mod validation;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use futures_util::future::{join, join_all};
-use host::{Disk, Host, Instant, Task};
+use host::{Disk, Host, Instant, Mutex, Task};
 use metadata::configs::Values;
 use metadata::{Image, Mirror};
 use protocol::ids::PartitionId;
@@ -72,15 +72,11 @@ struct RunningMirror {
 pub struct Mirrors(Mutex<BTreeMap<Str, RunningMirror>>);
 
 impl Mirrors {
-    fn running(&self) -> MutexGuard<'_, BTreeMap<Str, RunningMirror>> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-
     /// Starts and stops mirrors to match the metadata. A configuration change restarts a mirror, which loses only its
     /// connections.
     fn follow(&self, context: &Arc<MirrorContext>, image: &Image) {
         let wanted = Mirror::all(image);
-        let mut running = self.running();
+        let mut running = self.0.lock();
         running.retain(|name, mirror| wanted.get(name).is_some_and(|values| **values == *mirror.values));
         for (name, values) in wanted {
             if running.contains_key(&name) {
@@ -113,7 +109,7 @@ impl Mirrors {
     async fn restart_at_stalls(&self, host: &Host, disk: &Disk) {
         loop {
             disk.until_stalled(true).await;
-            for (name, mirror) in self.running().iter_mut() {
+            for (name, mirror) in self.0.lock().iter_mut() {
                 if let Some(copying) = mirror.copying.upgrade() {
                     let run = copying::run(copying).instrument(copying::span(name));
                     mirror.task = OwnedTask(host.spawn("mirror", run));
@@ -125,12 +121,12 @@ impl Mirrors {
 
     /// Stops all mirrors.
     pub fn stop(&self) {
-        self.running().clear();
+        self.0.lock().clear();
     }
 
     /// The producer that forwards records to a mirror's source; None if clients may not write to its copies.
     pub(crate) fn producer(&self, mirror: &str) -> Option<Arc<SourceProducer>> {
-        self.running().get(mirror)?.producer.clone()
+        self.0.lock().get(mirror)?.producer.clone()
     }
 
     /// Returns a future that waits until a migrating group's committed offsets are copied from the source. Returns None
@@ -148,7 +144,7 @@ impl Mirrors {
         group: &Str,
         kind: OffsetKind,
     ) -> Option<impl Future<Output = Result<(), ErrorCode>> + Send + use<>> {
-        let running = self.running();
+        let running = self.0.lock();
         let copying = running.values().filter_map(|mirror| mirror.copying.upgrade());
         let of_group: Vec<Arc<Copying>> = copying
             .filter(|copying| copying.mirror.syncs_groups && copying.mirror.has_group(group))
@@ -164,12 +160,12 @@ impl Mirrors {
 
     /// The progress of a copy that this broker leads.
     pub fn progress(&self, id: PartitionId) -> Option<CopyProgress> {
-        self.running().values().find_map(|mirror| mirror.status.progress(id))
+        self.0.lock().values().find_map(|mirror| mirror.status.progress(id))
     }
 
     /// All copies that this broker leads, by mirror.
     pub fn copies(&self) -> Vec<(Str, PartitionId, CopyProgress)> {
-        let running = self.running();
+        let running = self.0.lock();
         let of = |(name, mirror): (&Str, &RunningMirror)| {
             let name = name.clone();
             mirror.status.all().into_iter().map(move |(id, progress)| (name.clone(), id, progress))
@@ -179,13 +175,13 @@ impl Mirrors {
 
     /// The latest result of querying each mirror's source.
     pub fn source_statuses(&self, now: Instant) -> Vec<SourceStatus> {
-        self.running().iter().map(|(name, mirror)| mirror.status.source_status(name, now)).collect()
+        self.0.lock().iter().map(|(name, mirror)| mirror.status.source_status(name, now)).collect()
     }
 }
 
 impl std::fmt::Debug for Mirrors {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Mirrors({:?})", self.running().keys().collect::<Vec<_>>())
+        write!(f, "Mirrors({:?})", self.0.lock().keys().collect::<Vec<_>>())
     }
 }
 

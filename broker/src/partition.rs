@@ -40,10 +40,10 @@ mod transactions;
 pub mod waiters;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
+use std::sync::{Arc, MutexGuard, RwLock, Weak};
 use std::time::Duration;
 
-use host::{Clock, Disk, DiskGone, Fs, Lane};
+use host::{Clock, Disk, DiskGone, Fs, Lane, Mutex};
 use protocol::ids::{Offset, PartitionId};
 use protocol::{Str, Uuid};
 use storage::{Log, OpenTransaction};
@@ -254,12 +254,12 @@ impl Partition {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code that holds this lock panics")
+        self.state.lock()
     }
 
     /// Locks the log. Call this only inside a disk job.
     pub fn log(&self) -> MutexGuard<'_, Log> {
-        self.log.lock().expect("no code that holds this lock panics")
+        self.log.lock()
     }
 
     pub fn offsets(&self) -> Offsets {

@@ -17,10 +17,11 @@ mod queue;
 mod sessions;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use coordinator::share_partition::{DeliverySettings, Remainder};
 use coordinator::share_state::ShareKey;
+use host::Mutex;
 use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str, Uuid};
 use wire::Context;
@@ -63,10 +64,6 @@ pub struct SharePartitions {
     settings: Mutex<(i64, BTreeMap<Str, Arc<DeliverySettings>>)>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code that holds this lock panics")
-}
-
 fn key(group_id: &Str, id: PartitionId) -> ShareKey {
     ShareKey { group_id: group_id.clone(), topic_id: id.topic_id, partition: id.partition }
 }
@@ -93,7 +90,7 @@ impl SharePartitions {
 
     pub fn settings(&self, group_id: &Str) -> Arc<DeliverySettings> {
         let (image, config) = (self.logs.metadata.current(), &self.logs.config);
-        let (end_offset, by_group) = &mut *lock(&self.settings);
+        let (end_offset, by_group) = &mut *self.settings.lock();
         if std::mem::replace(end_offset, image.end_offset) != image.end_offset
             || by_group.len() > CACHED_SETTINGS_MAX
         {
@@ -142,7 +139,7 @@ impl SharePartitions {
     }
 
     pub fn find(&self, group_id: &Str, id: PartitionId) -> Option<Arc<Queue>> {
-        lock(&self.queues).get(&key(group_id, id)).cloned()
+        self.queues.lock().get(&key(group_id, id)).cloned()
     }
 
     pub fn status(&self, group_id: &Str, id: PartitionId) -> ShareStatus {
@@ -161,7 +158,7 @@ impl SharePartitions {
         group_id: &Str,
         id: PartitionId,
     ) -> Result<Arc<Queue>, ErrorCode> {
-        let (mut queues, key) = (lock(&self.queues), key(group_id, id));
+        let (mut queues, key) = (self.queues.lock(), key(group_id, id));
         if let Some(queue) = queues.get(&key).filter(|queue| !queue.is_closed()) {
             return Ok(Arc::clone(queue));
         }
@@ -181,7 +178,7 @@ impl SharePartitions {
 
     /// The queues of a group, ordered by topic id and partition.
     pub fn of_group(&self, group_id: &Str) -> Vec<Arc<Queue>> {
-        let queues = lock(&self.queues);
+        let queues = self.queues.lock();
         let from_first = queues.range(key(group_id, PartitionId { topic_id: Uuid::ZERO, partition: 0 })..);
         from_first
             .take_while(|(key, _)| key.group_id == *group_id)
@@ -190,7 +187,7 @@ impl SharePartitions {
     }
 
     pub fn all(&self) -> Vec<Arc<Queue>> {
-        lock(&self.queues).values().cloned().collect()
+        self.queues.lock().values().cloned().collect()
     }
 
     /// Stops the tasks of all queues when the broker stops.
@@ -202,14 +199,14 @@ impl SharePartitions {
 
     fn close_if_unused(&self, queue: &Queue) {
         // The lock keeps a new session from finding the queue between the check and the close.
-        let _queues = lock(&self.queues);
+        let _queues = self.queues.lock();
         if !self.sessions.has_group(&queue.key.group_id) {
             queue.mark_unused();
         }
     }
 
     fn remove(&self, queue: &Arc<Queue>) {
-        let mut queues = lock(&self.queues);
+        let mut queues = self.queues.lock();
         if queues.get(&queue.key).is_some_and(|current| Arc::ptr_eq(current, queue)) {
             queues.remove(&queue.key);
         }

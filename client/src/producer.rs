@@ -14,10 +14,10 @@ mod ticket;
 mod transaction;
 mod window;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use host::{Host, Task};
+use host::{Host, Mutex, Task};
 use protocol::Str;
 use protocol::batch::{Batch, Compression, RecordHeader};
 use protocol::ids::ProducerId;
@@ -118,12 +118,6 @@ struct Shared {
     has_results: Notify,
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is not poisoned")
-    }
-}
-
 impl Producer {
     /// Gets a producer id if it needs one. A transactional producer also fences its predecessor, and aborts the
     /// transaction that the predecessor left open.
@@ -155,7 +149,7 @@ impl Producer {
 
     /// The id in the batches and markers of the current transaction. None without idempotence.
     pub fn id(&self) -> Option<ProducerId> {
-        self.shared.lock().identity().map(|identity| identity.id)
+        self.shared.state.lock().identity().map(|identity| identity.id)
     }
 
     /// Queues a record. Waits only if the buffer is full, or to add the partition to the transaction.
@@ -197,13 +191,13 @@ impl Producer {
     /// Sends all queued records immediately, and waits for their results. Returns the first error among them, or the
     /// error that has ended the producer or its transaction.
     pub async fn flush(&self) -> Result<(), ClientError> {
-        let tickets = self.shared.lock().close_batches();
+        let tickets = self.shared.state.lock().close_batches();
         self.shared.has_work.notify_one();
         let mut result = Ok(());
         for ticket in tickets {
             result = result.and(ticket.offset().await.map(drop));
         }
-        self.shared.lock().check()?;
+        self.shared.state.lock().check()?;
         result
     }
 
@@ -211,7 +205,7 @@ impl Producer {
     pub async fn failure(&self) -> ClientError {
         loop {
             let changed = self.shared.has_results.notified();
-            let checked = self.shared.lock().check();
+            let checked = self.shared.state.lock().check();
             match checked {
                 Ok(()) => changed.await,
                 Err(error) => return error,
@@ -230,7 +224,7 @@ impl Producer {
         }
         loop {
             let changed = {
-                let mut state = self.shared.lock();
+                let mut state = self.shared.state.lock();
                 state.check()?;
                 if state.has_room_for(size_bytes) {
                     return Ok(state);

@@ -2,10 +2,9 @@
 //!
 //! Rates and averages are computed when they are read, so they need no timer.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use host::Instant;
+use host::{Instant, Mutex};
 use metadata::{LeaderRecoveryState, QuorumActivity, Record};
 
 /// Rates and averages cover at least this time, as in Kafka.
@@ -30,28 +29,24 @@ struct Totals {
 }
 
 impl Activity {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-
     pub(crate) fn count_request(&self, bytes: usize) {
-        let counts = &mut self.state().counts;
+        let counts = &mut self.0.lock().counts;
         counts.requests += 1;
         counts.request_bytes += bytes as u64;
     }
 
     pub(crate) fn count_response(&self, bytes: usize) {
-        let counts = &mut self.state().counts;
+        let counts = &mut self.0.lock().counts;
         counts.responses += 1;
         counts.response_bytes += bytes as u64;
     }
 
     pub(crate) fn count_records(&self, records: u64) {
-        self.state().totals.records += records;
+        self.0.lock().totals.records += records;
     }
 
     pub(crate) fn count_commit(&self, took: Duration) {
-        let totals = &mut self.state().totals;
+        let totals = &mut self.0.lock().totals;
         totals.commits += 1;
         totals.commit_time += took;
     }
@@ -60,11 +55,11 @@ impl Activity {
     pub(crate) fn count_elections(&self, records: &[Record]) {
         let recovering = LeaderRecoveryState::Recovering.value();
         let is_unclean = |record: &&Record| matches!(record, Record::PartitionChange(change) if change.leader >= 0 && change.leader_recovery_state == recovering);
-        self.state().counts.unclean_elections += records.iter().filter(is_unclean).count() as u64;
+        self.0.lock().counts.unclean_elections += records.iter().filter(is_unclean).count() as u64;
     }
 
     pub(crate) fn read(&self, now: Instant) -> QuorumActivity {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let totals = state.totals;
         if now.saturating_since(state.samples[1].0) >= WINDOW {
             state.samples = [state.samples[1], (now, totals)];

@@ -12,11 +12,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::{Host, Stream, Task};
+use host::{Host, Mutex, Stream, Task};
 use metadata::{Image, QuorumStatus, Record};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{ServerState, SnapshotPolicy};
@@ -318,7 +318,7 @@ impl Controller {
         self.node.hand_over().await;
         self.store.stop_waiting_for_space();
         self.listener.stop().await;
-        for task in self.tasks.lock().expect("no code that holds this lock panics").drain(..) {
+        for task in self.tasks.lock().drain(..) {
             task.abort();
         }
         if let Err(error) = self.node.raft.shutdown().await {

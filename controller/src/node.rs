@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
-use host::Host;
+use host::{Host, Mutex};
 use openraft::async_runtime::WatchReceiver as _;
 use protocol::config::Configs;
 use protocol::{ClusterId, ErrorCode, Str};
@@ -87,11 +87,11 @@ impl Node {
     }
 
     pub fn liveness(&self) -> MutexGuard<'_, Liveness> {
-        self.liveness.lock().expect("no code that holds this lock panics")
+        self.liveness.lock()
     }
 
     pub(crate) fn log_reports(&self) -> MutexGuard<'_, Reports> {
-        self.log_reports.lock().expect("no code that holds this lock panics")
+        self.log_reports.lock()
     }
 
     /// Runs a metadata operation and returns its result once it is committed and applied.

@@ -11,11 +11,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Host, Instant};
+use host::{Host, Instant, Mutex};
 use protocol::messages::EnvelopeRequest;
 use protocol::{ErrorCode, Request, Str, bounds};
 use tokio::sync::oneshot;
@@ -83,7 +83,7 @@ impl PeerAccess {
     }
 
     fn remote(&self, address: &str) -> Arc<Remote> {
-        let mut remotes = self.remotes.lock().expect("no code that holds this lock panics");
+        let mut remotes = self.remotes.lock();
         if remotes.len() >= ADDRESSES_MAX {
             remotes.retain(|_, remote| Arc::strong_count(remote) > 1);
         }
@@ -117,7 +117,7 @@ impl Line {
 
 impl Remote {
     fn spares(&self, now: Instant) -> MutexGuard<'_, Vec<(Line, Instant)>> {
-        let mut spares = self.spares.lock().expect("no code that holds this lock panics");
+        let mut spares = self.spares.lock();
         spares.retain(|(line, since)| line.is_usable(now) && now < *since + SPARE_AGE_MAX);
         spares
     }

@@ -12,9 +12,10 @@
 //! batches end at the same offset.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use host::Mutex;
 use metadata::Image;
 use protocol::bounds;
 use tokio::sync::watch;
@@ -94,10 +95,6 @@ impl Default for Publisher {
 }
 
 impl Publisher {
-    fn log(&self) -> MutexGuard<'_, Log> {
-        self.log.lock().expect("no code that holds this lock panics")
-    }
-
     pub fn committed(&self) -> Committed {
         self.committed.borrow().clone()
     }
@@ -109,7 +106,7 @@ impl Publisher {
     /// Adds the batches of an entry, which end at `committed.image.end_offset`.
     pub fn append(&self, batches: Bytes, committed: Committed) {
         {
-            let mut log = self.log();
+            let mut log = self.log.lock();
             let base_offset = log.end_offset;
             let end_offset = committed.image.end_offset;
             assert!(end_offset > base_offset, "an entry with batches has records");
@@ -132,7 +129,7 @@ impl Publisher {
     /// Starts over from a checkpoint.
     pub fn reset(&self, checkpoint: Checkpoint, committed: Committed) {
         {
-            let mut log = self.log();
+            let mut log = self.log.lock();
             let end_offset = checkpoint.end_offset;
             let epochs = BTreeMap::from([(checkpoint.epoch, end_offset)]);
             *log = Log {
@@ -148,24 +145,24 @@ impl Publisher {
 
     /// Sets a checkpoint of published records. Earlier batches may then be dropped.
     pub fn set_checkpoint(&self, checkpoint: Checkpoint) {
-        let mut log = self.log();
+        let mut log = self.log.lock();
         log.checkpoint = Some(checkpoint);
         log.trim_to(bounds::CONTROLLER_PUBLISHED_BYTES_MAX);
     }
 
     pub fn checkpoint(&self) -> Option<Checkpoint> {
-        self.log().checkpoint.clone()
+        self.log.lock().checkpoint.clone()
     }
 
     /// Drops everything that the checkpoint covers, as if memory were full.
     #[cfg(test)]
     pub(crate) fn forget_covered(&self) {
-        self.log().trim_to(0);
+        self.log.lock().trim_to(0);
     }
 
     /// The end offset of the last Raft entry up to `index` that has records.
     pub fn end_offset_of(&self, index: u64) -> i64 {
-        let log = self.log();
+        let log = self.log.lock();
         let after = log.batches.partition_point(|b| b.index <= index);
         match after.checked_sub(1) {
             Some(at) => log.batches[at].end_offset,
@@ -175,16 +172,16 @@ impl Publisher {
 
     /// Bytes of the batches in memory.
     pub fn bytes(&self) -> usize {
-        self.log().bytes
+        self.log.lock().bytes
     }
 
     pub fn log_start_offset(&self) -> i64 {
-        self.log().start_offset
+        self.log.lock().start_offset
     }
 
     /// Reads from `offset`; `last_epoch` is the epoch of the reader's last record, or -1.
     pub fn read(&self, offset: i64, last_epoch: i32, bytes_max: usize) -> Read {
-        self.log().read(offset, last_epoch, bytes_max)
+        self.log.lock().read(offset, last_epoch, bytes_max)
     }
 }
 

@@ -187,7 +187,7 @@ impl Node {
         let now = self.host.clock().now();
         let offset = |index: Option<u64>| index.map_or(0, |index| self.publisher.end_offset_of(index));
         let end = offset(metrics.last_log_index);
-        let mut progress = self.progress.lock().expect("no code that holds this lock panics");
+        let mut progress = self.progress.lock();
         let matched = metrics.replication.iter().flatten();
         let former = std::mem::take(&mut *progress);
         for (id, matched) in matched {
@@ -199,7 +199,7 @@ impl Node {
 
     /// When a member was last caught up. None if this leader has never seen that.
     pub fn caught_up(&self, id: &RaftId) -> Option<Instant> {
-        self.progress.lock().expect("no code that holds this lock panics").get(id)?.caught_up()
+        self.progress.lock().get(id)?.caught_up()
     }
 
     /// Waits until an observer reaches the log end as of this call.

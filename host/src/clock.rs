@@ -2,11 +2,12 @@
 
 use std::ops::{Add, Sub};
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use crate::Mutex;
 use crate::time_bounds::{ExpectedTime, Reading, TimeBounds, TimeReport, is_near};
 
 /// A point on the host's monotonic clock, measured from the host's start.
@@ -151,7 +152,7 @@ impl Clock {
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut ExpectedTime) -> T) -> T {
-        let mut expected = self.shared.expected.lock().expect("no code that holds this lock panics");
+        let mut expected = self.shared.expected.lock();
         let result = change(&mut expected);
         self.shared
             .steady_start_ms

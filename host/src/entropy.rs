@@ -1,6 +1,8 @@
 //! Randomness.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use crate::Mutex;
 
 /// The host's source of random numbers: the kernel's in production, a seeded one in simulation.
 #[derive(Clone)]
@@ -50,7 +52,7 @@ impl Entropy {
                 self.fill(&mut bytes);
                 u64::from_le_bytes(bytes)
             }
-            Source::Seeded(state) => split_mix(&mut state.lock().expect("no panic while it is held")),
+            Source::Seeded(state) => split_mix(&mut state.lock()),
         }
     }
 

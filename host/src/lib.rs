@@ -13,6 +13,7 @@ mod clock;
 mod disk;
 mod entropy;
 mod fs;
+mod mutex;
 mod net;
 pub mod real;
 pub mod sim;
@@ -33,6 +34,7 @@ pub use clock::{Clock, Elapsed, Instant};
 pub use disk::{Disk, DiskGone, DiskJob, is_transient, lasting};
 pub use entropy::Entropy;
 pub use fs::{File, Fs, LockGuard, OpenMode};
+pub use mutex::Mutex;
 pub use net::{
     Abort, Chunk, ConnectOptions, FileRegion, Listener, Net, ReadHalf, SocketOptions, Stream, WriteHalf,
 };

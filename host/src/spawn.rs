@@ -220,9 +220,9 @@ fn exchange(host: &mut Option<Host>) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
     use super::*;
+    use crate::Mutex;
     use crate::sim::World;
 
     const LIMIT: Duration = Duration::from_secs(60);
@@ -262,7 +262,7 @@ mod tests {
         let task = host.spawn_restarting("fetcher", move || {
             let (clock, seen) = (clock.clone(), Arc::clone(&seen));
             async move {
-                let mut lives = seen.lock().expect("the lock is never poisoned");
+                let mut lives = seen.lock();
                 lives.push(clock.now());
                 let is_last = lives.len() == 3;
                 drop(lives);
@@ -273,7 +273,7 @@ mod tests {
         assert!(!host.has_all_tasks());
         assert_eq!(world.block_on(LIMIT, task), Ok(Ok(())));
         assert!(host.has_all_tasks() && node.is_up());
-        let lives = lives.lock().expect("the lock is never poisoned");
+        let lives = lives.lock();
         assert!(lives.len() == 3 && lives.windows(2).all(|pair| pair[1] - pair[0] >= RESTART_WAIT));
     }
 }

@@ -1,9 +1,8 @@
 //! Limits how often a repeated warning is logged, so that a lasting fault or a peer cannot fill the disk.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::{Clock, Instant};
+use crate::{Clock, Instant, Mutex};
 
 /// Admits a number of lines in each window of time, and counts the others.
 #[derive(Debug)]
@@ -31,7 +30,7 @@ impl WarningLimiter {
     /// caller logs the line, so that it has the caller's target.
     pub fn admit(&self) -> Option<u64> {
         let now = self.clock.now();
-        let mut state = self.state.lock().expect("the lock is not poisoned");
+        let mut state = self.state.lock();
         if state.window_start.is_none_or(|start| now - start >= self.window) {
             state.window_start = Some(now);
             state.lines = 0;
@@ -46,7 +45,7 @@ impl WarningLimiter {
 
     /// Admits the next line immediately. Call it when the fault has ended, so that a new one is reported.
     pub fn reset(&self) {
-        *self.state.lock().expect("the lock is not poisoned") = State::default();
+        *self.state.lock() = State::default();
     }
 }
 

@@ -128,8 +128,8 @@ impl Api {
 #[cfg(test)]
 pub(crate) mod tests {
     use std::path::Path;
-    use std::sync::Mutex;
 
+    use host::Mutex;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
@@ -179,10 +179,7 @@ pub(crate) mod tests {
                 while is_patch && !text[..length].ends_with(b"}") {
                     length += tls.read(&mut text[length..]).await.expect("its body");
                 }
-                received
-                    .lock()
-                    .expect("no panic")
-                    .push(String::from_utf8_lossy(&text[..length]).into_owned());
+                received.lock().push(String::from_utf8_lossy(&text[..length]).into_owned());
                 let body = response.to_string();
                 let head = format!("HTTP/1.1 {status} So\r\ncontent-length: {}\r\n\r\n", body.len());
                 tls.write_all((head + &body).as_bytes()).await.expect("answered");
@@ -202,7 +199,7 @@ pub(crate) mod tests {
             refused.map_err(|why| (why.to_string(), why.is_temporary())),
             Err(("exceeded quota: q".to_owned(), false))
         );
-        let requests = fake.requests.lock().expect("no panic");
+        let requests = fake.requests.lock();
         assert!(
             requests[0].starts_with("GET /x HTTP/1.1") && requests[0].contains("Bearer secret\r\n"),
             "{requests:?}"

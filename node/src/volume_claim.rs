@@ -180,7 +180,7 @@ mod tests {
         let fake = fake_api(responses).await;
         let request = GrowthRequest { log_dir: "/data".into(), from_bytes: 99 << 30, to_bytes: 110 << 30 };
         let result = grow(&host::real::host(), &fake.api, "data-weir-broker-100", &request).await;
-        let requests = fake.requests.lock().expect("no panic").clone();
+        let requests = fake.requests.lock().clone();
         (result.map_err(|why| why.to_string()), requests)
     }
 

@@ -13,12 +13,12 @@ mod unpublished;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Clock, Disk, Fs, Host, Instant, OpenMode};
+use host::{Clock, Disk, Fs, Host, Instant, Mutex, OpenMode};
 pub(crate) use protocol::calendar::in_utc;
 use protocol::{ApiKey, ErrorCode, ErrorTally};
 use serde_json::{Map, Value as Json, json};
@@ -278,7 +278,7 @@ impl AuditLog {
     /// The number of suppressed repeats of a decision. None if this occurrence is suppressed too.
     fn unwritten(&self, decision: Decision) -> Option<u64> {
         let now = self.clock.now();
-        let mut decisions = self.decisions.lock().expect("no code that holds this lock panics");
+        let mut decisions = self.decisions.lock();
         if decisions.len() >= DECISIONS_MAX {
             decisions.retain(|_, (written, _)| now - *written < REPEATED_WITHIN);
         }

@@ -16,10 +16,10 @@
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use host::Instant;
+use host::{Instant, Mutex};
 use metadata::ClientQuotas as Quotas;
 use protocol::Str;
 use wire::Context;
@@ -147,7 +147,7 @@ impl Balances {
         if self.accounts.len() >= self.clean_from {
             self.accounts.retain(|_, balance| {
                 Arc::strong_count(balance) > 1
-                    || lock(balance).is_some_and(|balance| balance.full_at_s > now_s)
+                    || balance.lock().is_some_and(|balance| balance.full_at_s > now_s)
             });
             self.clean_from = (self.accounts.len() * 2).max(ACCOUNTS_CLEANED_FROM);
         }
@@ -291,7 +291,7 @@ impl ClientQuotas {
     }
 
     fn open(&self, account: Account, limit: f64, now: Instant) -> OpenAccount {
-        let mut balances = lock(&self.balances);
+        let mut balances = self.balances.lock();
         balances.clean(now.since_start().as_secs_f64());
         let cluster_name = account.key.starts_with("cluster_").then(|| account.name());
         let is_kafkas = matches!(account.payer, Payer::Client(..)) && cluster_name.is_none();
@@ -326,7 +326,7 @@ impl OpenAccount {
     fn spend(&self, rate: f64, now: Instant, amount: f64) -> f64 {
         let now_s = now.since_start().as_secs_f64();
         let full = rate * self.saved_max_s;
-        let mut balance = lock(&self.balance);
+        let mut balance = self.balance.lock();
         let balance = balance.get_or_insert(Balance { amount: full, at_s: now_s, full_at_s: now_s });
         // Another thread may have read the clock later and charged first.
         let now_s = now_s.max(balance.at_s);
@@ -350,13 +350,9 @@ fn throttled(cx: &Context, wait: Duration) -> Duration {
     wait
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code that holds this lock panics")
-}
-
 fn of_connection(cx: &Context) -> MutexGuard<'_, ClientAccounts> {
     let accounts = cx.peer().quota_accounts.get_or_init(|| Box::<Mutex<ClientAccounts>>::default());
-    lock(accounts.downcast_ref().expect("only this module sets it"))
+    accounts.downcast_ref::<Mutex<ClientAccounts>>().expect("only this module sets it").lock()
 }
 
 /// The user and the client id.
@@ -493,7 +489,7 @@ mod tests {
         for n in 0..ACCOUNTS_CLEANED_FROM {
             wait(&format!("user {n}"), 100, 10.0);
         }
-        let count = || quotas.balances.lock().unwrap().accounts.len();
+        let count = || quotas.balances.lock().accounts.len();
         assert!(count() > ACCOUNTS_CLEANED_FROM, "none is full yet");
         for n in 0..=ACCOUNTS_CLEANED_FROM {
             wait(&format!("later {n}"), 200, 10.0);

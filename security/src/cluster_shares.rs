@@ -9,9 +9,8 @@
 //! can therefore exceed its rate by that part for one heartbeat interval.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
-use host::Instant;
+use host::{Instant, Mutex};
 use protocol::Str;
 use protocol::messages::broker_heartbeat_request::QuotaUse;
 use protocol::messages::broker_heartbeat_response::QuotaShare;
@@ -47,13 +46,9 @@ struct State {
 pub struct ClusterShares(Mutex<State>);
 
 impl ClusterShares {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-
     /// Records usage and returns this broker's share of the limit, per second.
     pub fn rate(&self, account: &Str, limit: f64, amount: f64) -> f64 {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let equal = limit / state.brokers.max(1) as f64;
         let account = state.uses.entry(account.clone()).or_default();
         if account.limit != limit {
@@ -65,14 +60,14 @@ impl ClusterShares {
 
     /// Records that a client of this account was throttled.
     pub fn lacks(&self, account: &Str) {
-        if let Some(account) = self.state().uses.get_mut(account) {
+        if let Some(account) = self.0.lock().uses.get_mut(account) {
             account.lacks = true;
         }
     }
 
     /// The demand per second for each account, to be sent in a heartbeat.
     pub fn wanted(&self, now: Instant) -> Vec<QuotaUse> {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let since = state
             .reported_at
             .replace(now)
@@ -101,7 +96,7 @@ impl ClusterShares {
     /// Applies the shares that the controller assigned, and the current number of brokers.
     pub fn set(&self, shares: &[QuotaShare], brokers: usize) {
         let shares: BTreeMap<_, _> = shares.iter().map(|share| (&share.account, share.share)).collect();
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.brokers = brokers;
         for (name, account) in &mut state.uses {
             if let Some(share) = shares.get(name) {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use host::{Host, WarningLimiter};
+use host::{Host, Mutex, WarningLimiter};
 use tokio::sync::Semaphore;
 use wire::Principal;
 
@@ -60,7 +60,7 @@ impl HttpUsers {
         address: IpAddr,
     ) -> Option<Principal> {
         let hash = secret.as_ref().map(|secret| self.hash(secret, certificates));
-        let session = hash.as_ref().and_then(|hash| self.accepted().get(hash).cloned());
+        let session = hash.as_ref().and_then(|hash| self.accepted.lock().get(hash).cloned());
         let identity = self.authenticator.identify(session.map(|session| (&self.key, session)), certificates);
         let name = match (identity.user, secret.zip(hash)) {
             (Some(User::Anonymous), _) => return Some(Principal::ANONYMOUS),
@@ -88,7 +88,7 @@ impl HttpUsers {
         let request = LogIn { secret, certificates: certificates.to_vec(), lifetime_ms };
         match self.authenticator.log_in(&request, &self.key).await {
             Ok(session) => {
-                let mut accepted = self.accepted();
+                let mut accepted = self.accepted.lock();
                 if accepted.len() >= REMEMBERED_MAX {
                     accepted.clear();
                 }
@@ -121,9 +121,5 @@ impl HttpUsers {
             hash.update(part);
         }
         hash.finish().as_ref().to_vec()
-    }
-
-    fn accepted(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, Session>> {
-        self.accepted.lock().expect("no code that holds this lock panics")
     }
 }

@@ -4,8 +4,9 @@
 //! process ends.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::sync::OnceLock;
 
+use host::Mutex;
 use protocol::ErrorCode;
 use tracing::level_filters::LevelFilter;
 
@@ -52,10 +53,6 @@ impl LogLevels {
         LogLevels { initial: initial.to_owned(), crates, changed: Mutex::default(), apply }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Levels> {
-        self.changed.lock().expect("no code that holds this lock panics")
-    }
-
     /// The directives of the initial filter, each with its logger and level.
     fn directives(&self) -> impl Iterator<Item = (&str, &str, &str)> {
         self.initial.split(',').map(str::trim).filter(|text| !text.is_empty()).map(|text| {
@@ -69,7 +66,7 @@ impl LogLevels {
 
     fn loggers(&self) -> Levels {
         let initial = self.directives().map(|(_, logger, level)| (logger.to_owned(), level.to_uppercase()));
-        let mut levels: Levels = initial.chain(self.lock().clone()).collect();
+        let mut levels: Levels = initial.chain(self.changed.lock().clone()).collect();
         let of_root = levels.entry(ROOT.to_owned()).or_insert_with(|| "OFF".to_owned()).clone();
         for &name in &self.crates {
             levels.entry(name.to_owned()).or_insert_with(|| of_root.clone());
@@ -83,7 +80,7 @@ impl LogLevels {
         changes: &[(&str, Option<&str>)],
         validate_only: bool,
     ) -> Result<(), (ErrorCode, String)> {
-        let mut current = self.lock();
+        let mut current = self.changed.lock();
         let mut changed = current.clone();
         for &(logger, level) in changes {
             if !is_logger(logger, &self.crates) && !self.directives().any(|(_, initial, _)| initial == logger)
@@ -146,7 +143,7 @@ fn is_logger(name: &str, crates: &[&str]) -> bool {
 
 impl std::fmt::Debug for LogLevels {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "LogLevels({})", self.filter(&self.lock()))
+        write!(f, "LogLevels({})", self.filter(&self.changed.lock()))
     }
 }
 
@@ -161,11 +158,11 @@ mod tests {
         let applied = Arc::new(Mutex::new(String::new()));
         let of_log = Arc::clone(&applied);
         let apply = move |filter: &str| {
-            filter.clone_into(&mut of_log.lock().expect("locked"));
+            filter.clone_into(&mut of_log.lock());
             Ok(())
         };
         let levels = LogLevels::new("info,openraft=error", vec!["broker", "wire"], Box::new(apply));
-        let filter = || applied.lock().expect("locked").clone();
+        let filter = || applied.lock().clone();
         levels.change(&[(ROOT, Some("DEBUG")), ("broker::tiering", Some("FATAL"))], false).expect("valid");
         assert_eq!(filter(), "openraft=error,broker::tiering=error,debug");
         assert_eq!(

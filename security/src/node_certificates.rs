@@ -1,10 +1,10 @@
 //! A node's certificates and their expiry times, for metrics, the log and `weir server --check`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Host, Instant};
+use host::{Host, Instant, Mutex};
 use wire::client::ClientSecurity;
 use wire::{CertificateEnd, LiveSecurity};
 
@@ -42,28 +42,24 @@ pub struct NodeCertificate {
 
 impl std::fmt::Debug for NodeCertificates {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "NodeCertificates({})", self.lock().users.len())
+        write!(f, "NodeCertificates({})", self.0.lock().users.len())
     }
 }
 
 impl NodeCertificates {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("the lock is never poisoned")
-    }
-
     pub(crate) fn add_listener(&self, name: &str, security: &LiveSecurity) {
-        self.lock().users.push((name.to_owned(), User::Listener(security.clone())));
+        self.0.lock().users.push((name.to_owned(), User::Listener(security.clone())));
     }
 
     pub(crate) fn add_link(&self, listener: &str, security: &ClientSecurity) {
-        self.lock().users.push((listener.to_owned(), User::Link(security.clone())));
+        self.0.lock().users.push((listener.to_owned(), User::Link(security.clone())));
     }
 
     /// Lists each listener's certificates, one per subject. Of several trusted certificates, the last to expire is
     /// listed, because it replaces the others. Of the node's own, the first to expire is listed.
     pub fn now(&self) -> Vec<NodeCertificate> {
         let mut found: BTreeMap<(String, bool, String), i64> = BTreeMap::new();
-        for (listener, user) in &self.lock().users {
+        for (listener, user) in &self.0.lock().users {
             let ends = match user {
                 User::Listener(security) => security.certificate_ends(),
                 User::Link(security) => security.certificate_ends(),
@@ -84,10 +80,10 @@ impl NodeCertificates {
     pub(crate) fn warn_of_expiry(&self, host: &Host) {
         let now = host.clock().now();
         let is_due = |warned_at: Instant| now.saturating_since(warned_at) >= WARNING_INTERVAL;
-        if !self.lock().warned_at.is_none_or(is_due) {
+        if !self.0.lock().warned_at.is_none_or(is_due) {
             return;
         }
-        self.lock().warned_at = Some(now);
+        self.0.lock().warned_at = Some(now);
         for certificate in self.now() {
             certificate
                 .notice(host.clock().wall_ms())

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+
+use host::Mutex;
 
 use crate::settings::group_of;
 
@@ -48,7 +49,7 @@ impl SavedStores {
         let is_dynamic =
             |(name, value): &(&String, &String)| group_of(name) != *name && of_file.get(*name) != Some(value);
         let dynamic: BTreeMap<&String, &String> = applied.iter().filter(is_dynamic).collect();
-        let _writing = WRITING.lock().expect("no code that holds this lock panics");
+        let _writing = WRITING.lock();
         let result = match dynamic.is_empty() {
             true if path.exists() => std::fs::remove_file(path),
             true => Ok(()),

@@ -7,8 +7,9 @@
 //! The current certificates stand for those of the other nodes, which usually change one after the other.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use host::Mutex;
 use metadata::Configs;
 use metadata::configs::Values;
 use protocol::Str;
@@ -45,13 +46,9 @@ impl SettingsTrial {
         SettingsTrial { settings, uses: Arc::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Use>> {
-        self.uses.lock().expect("no code that holds this lock panics")
-    }
-
     fn update(&self, listener: &str, protocol: SecurityProtocol, change: impl FnOnce(&mut Use)) {
         let new = Use { protocol, is_served: false, mechanism_setting: None, ends: None };
-        change(self.lock().entry(listener.to_owned()).or_insert(new));
+        change(self.uses.lock().entry(listener.to_owned()).or_insert(new));
     }
 
     pub(crate) fn add_listener(&self, name: &str, protocol: SecurityProtocol) {
@@ -85,7 +82,7 @@ impl SettingsTrial {
         let current = layers(configs, self.settings.node_id);
         let named =
             named.iter().map(|name| (name.as_str(), "")).filter(|(name, _)| is_of_security(name)).collect();
-        let uses = self.lock().clone();
+        let uses = self.uses.lock().clone();
         for (name, used) in &uses {
             let groups: BTreeSet<String> =
                 for_listener(&named, name).keys().map(|it| group_of(it).to_owned()).collect();
@@ -121,7 +118,7 @@ impl SettingsTrial {
 
     /// Checks that nodes with these settings could connect to each other on a listener.
     pub(crate) fn check_own_handshake(&self, listener: &str, settings: &Settings) -> Result<(), String> {
-        let used = self.lock().get(listener).cloned();
+        let used = self.uses.lock().get(listener).cloned();
         used.map_or(Ok(()), |used| self.check_handshakes(listener, &used, settings, false))
     }
 

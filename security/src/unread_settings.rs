@@ -1,8 +1,8 @@
 //! Logs the dynamic settings of a node that nothing reads. Kafka accepts them, so they are not rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 
+use host::Mutex;
 use metadata::Configs;
 use protocol::config::unread_dynamic_settings;
 
@@ -34,7 +34,7 @@ impl UnreadSettings {
         let dynamic = all.map(|(name, value)| (name.as_str(), value.as_str())).collect();
         let messages: BTreeSet<String> =
             unread_dynamic_settings(&self.properties, &dynamic).into_iter().collect();
-        let mut logged = self.logged.lock().expect("no code that holds this lock panics");
+        let mut logged = self.logged.lock();
         let new = messages.difference(&logged).cloned().collect();
         *logged = messages;
         new

@@ -26,9 +26,9 @@ mod summary;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
-use host::{Fs, LockGuard};
+use host::{Fs, LockGuard, Mutex};
 use protocol::Uuid;
 use protocol::ids::METADATA_TOPIC;
 
@@ -344,7 +344,7 @@ impl LogDir {
     /// # Errors
     /// When reading or writing fails.
     pub fn mark_tiered(&self, fs: &Fs) -> io::Result<()> {
-        let mut is_tiered = self.is_tiered.lock().expect("no code that holds this lock panics");
+        let mut is_tiered = self.is_tiered.lock();
         if !*is_tiered {
             let meta = MetaProperties::read(fs, &self.path).map_err(io::Error::other)?;
             meta.ok_or(io::ErrorKind::NotFound)?.write_version(fs, &self.path, 2)?;
@@ -482,7 +482,7 @@ impl LogDir {
         }
         self.write_checkpoints(fs, &BTreeMap::new(), &CheckpointKind::ALL)?;
         self.close(fs, CleanShutdown { broker_epoch, unconfirmed: None })?;
-        self.lock.lock().expect("no code that holds this lock panics").take();
+        self.lock.lock().take();
         Ok(true)
     }
 
@@ -516,8 +516,8 @@ impl LogDir {
         }));
         let strays = unfinished.iter().map(|(log, dir)| self.set_aside(fs, dir, (&log.0, log.1), unique()));
         let strays = strays.collect::<io::Result<_>>().map_err(io)?;
-        *self.lock.lock().expect("no code that holds this lock panics") = Some(lock);
-        *self.is_tiered.lock().expect("no code that holds this lock panics") = false;
+        *self.lock.lock() = Some(lock);
+        *self.is_tiered.lock() = false;
         Ok(strays)
     }
 }

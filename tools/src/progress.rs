@@ -152,7 +152,9 @@ fn line(what: &str, done: u64, total: Option<u64>, passed: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
+
+    use host::Mutex;
 
     use super::*;
 
@@ -161,7 +163,7 @@ mod tests {
 
     impl Write for Screen {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.lock().expect("the lock is not poisoned").extend_from_slice(bytes);
+            self.0.lock().extend_from_slice(bytes);
             Ok(bytes.len())
         }
 
@@ -180,13 +182,12 @@ mod tests {
             let mut progress =
                 Progress::on(&clock, "reading".into(), Some(2000), Some(Box::new(screen.clone())));
             progress.add(1000);
-            assert!(screen.0.lock().expect("the lock is not poisoned").is_empty());
+            assert!(screen.0.lock().is_empty());
             clock.sleep(SHOWN_AFTER).await;
             progress.add(500);
         };
         world.block_on(SHOWN_AFTER * 2, work).expect("it ends");
-        let shown =
-            String::from_utf8(seen.0.lock().expect("the lock is not poisoned").clone()).expect("text");
+        let shown = String::from_utf8(seen.0.lock().clone()).expect("text");
         assert_eq!(shown, "\r\x1b[Kreading  1,500 of 2,000  [###############.....]  75 %\r\x1b[K");
     }
 
@@ -204,8 +205,7 @@ mod tests {
             progress.set(8, 20, "");
         };
         world.block_on(SHOWN_AFTER * 2, work).expect("it ends");
-        let shown =
-            String::from_utf8(seen.0.lock().expect("the lock is not poisoned").clone()).expect("text");
+        let shown = String::from_utf8(seen.0.lock().clone()).expect("text");
         let expected = "\r\x1b[Kcopied  8 of 10  [################....]  80 %  2 B behind\
                         \r\x1b[Kcopied  8 of 20  [########............]  40 %\r\x1b[K";
         assert_eq!(shown, expected);

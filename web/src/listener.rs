@@ -8,13 +8,13 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::Router;
 use axum::response::Response;
-use host::{Abort, Host, Stream};
+use host::{Abort, Host, Mutex, Stream};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::{Request, Version};
@@ -79,13 +79,13 @@ impl Mounts {
     /// # Panics
     /// If a route is mounted twice, or if two routers have a fallback.
     pub fn mount(&self, router: Router) {
-        let mut mounted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut mounted = self.0.lock_anyway();
         // `with_state` prepares the handlers once instead of for each request.
         *mounted = mounted.clone().merge(router).with_state(());
     }
 
     fn current(&self) -> Router {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock_anyway().clone()
     }
 }
 

@@ -22,7 +22,7 @@ mod schemas_topic;
 mod topic_dirs;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::cluster::auto_creation::{AutoCreation, Requester};
@@ -31,7 +31,7 @@ use broker::replication::local_logs::LocalLogs;
 use broker::settings::config::backup_secret;
 use broker::settings::tiering::LogBackup;
 use bucket::Bucket;
-use host::Instant;
+use host::{Instant, Mutex};
 use metadata::{ConfigResource, Image, Topic};
 use protocol::config::Value;
 use protocol::ids::PartitionId;
@@ -84,12 +84,6 @@ struct CopiedState {
     image: Option<Arc<Image>>,
     /// For each compacted log that this broker copies: its last coverage, and when a copy last succeeded.
     logs: BTreeMap<PartitionId, (Option<Coverage>, Instant)>,
-}
-
-impl Copied {
-    fn state(&self) -> MutexGuard<'_, CopiedState> {
-        self.state.lock().expect("no code that holds this lock panics")
-    }
 }
 
 /// Keeps a document and its history current.
@@ -184,7 +178,7 @@ async fn save_cluster(
     let backup = context.backup(term, state);
     let version = image.features.has_weir_formats_2().then(|| backup.state.clone());
     if context.save(writers, backup, version).await? {
-        let earlier = context.copied.state().image.replace(Arc::clone(image));
+        let earlier = context.copied.state.lock().image.replace(Arc::clone(image));
         if earlier.is_none_or(|earlier| !cluster_state::is_same(&earlier, image)) {
             context.copied.has_changed.notify_one();
         }

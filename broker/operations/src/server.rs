@@ -13,11 +13,11 @@ mod start;
 mod tasks;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use broker::Broker;
 use broker::cluster::controller_link;
-use host::Task;
+use host::{Mutex, Task};
 use protocol::bounds;
 use storage::{CheckpointKind, CleanShutdown};
 
@@ -94,7 +94,7 @@ impl BrokerServer {
         for server in self.lifecycle.servers() {
             server.stop(bounds::STOP_DRAIN_WAIT_MAX).await;
         }
-        for task in self.tasks.lock().expect("no code that holds this lock panics").drain(..) {
+        for task in self.tasks.lock().drain(..) {
             task.abort();
         }
         self.mirrors.stop();

@@ -19,10 +19,10 @@ mod session;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use host::{Entropy, Host, Instant, Map};
+use host::{Entropy, Host, Instant, Map, Mutex};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{ErrorCode, Str, Uuid, bounds};
 use tokio::sync::oneshot;
@@ -134,7 +134,7 @@ impl FetchContext {
     /// The session, if this is its newest fetch.
     fn session(&self) -> Option<MutexGuard<'_, Session>> {
         let Kind::Incremental { session, epoch, .. } = &self.0 else { return None };
-        Some(lock(session)).filter(|session| session.epoch == *epoch)
+        Some(session.lock()).filter(|session| session.epoch == *epoch)
     }
 }
 
@@ -202,13 +202,9 @@ impl FetchSessions {
         }
     }
 
-    fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().expect("no code that holds this lock panics")
-    }
-
     /// The number of cached sessions.
     pub fn len(&self) -> usize {
-        self.cache().sessions.len()
+        self.cache.lock().sessions.len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -217,7 +213,7 @@ impl FetchSessions {
 
     /// The number of partitions in all sessions.
     pub fn partitions(&self) -> usize {
-        self.cache().partitions
+        self.cache.lock().partitions
     }
 
     /// Starts a fetch and returns the partitions to read, in order. `name_of` resolves a known topic id to its name.
@@ -233,7 +229,7 @@ impl FetchSessions {
         let SessionRequest { session_id, epoch, uses_topic_ids, terms, requested, forgotten } = request;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             // A full fetch ends the session that it names.
-            self.cache().remove(session_id);
+            self.cache.lock().remove(session_id);
             let kind = if epoch == FINAL_EPOCH {
                 Kind::Sessionless
             } else {
@@ -242,9 +238,9 @@ impl FetchSessions {
             return Ok((FetchContext(kind), last_of_each(requested)));
         }
         let listed = |slot: &Slot| (Arc::clone(&slot.session), slot.used, (slot.partitions, slot.bytes));
-        let slot = self.cache().sessions.get(&session_id).map(listed);
+        let slot = self.cache.lock().sessions.get(&session_id).map(listed);
         let (shared, used, listed_size) = slot.ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        let mut session = lock(&shared);
+        let mut session = shared.lock();
         if session.epoch != epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
@@ -259,7 +255,7 @@ impl FetchSessions {
         }
         if session.is_empty() {
             drop(session);
-            self.cache().remove(session_id);
+            self.cache.lock().remove(session_id);
             return Ok((FetchContext(Kind::Sessionless), last_of_each(requested)));
         }
         session.epoch = next_epoch(epoch);
@@ -276,7 +272,7 @@ impl FetchSessions {
         let (epoch, idle) = (session.epoch, session.idle());
         drop(session);
         let is_outdated = size != listed_size || now - used >= USE_PRECISION;
-        if is_outdated && !self.cache().touch(session_id, now, size, self.bytes_max) {
+        if is_outdated && !self.cache.lock().touch(session_id, now, size, self.bytes_max) {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
         Ok((FetchContext(Kind::Incremental { session_id, session: shared, epoch, idle }), active))
@@ -310,7 +306,7 @@ impl FetchSessions {
         }
         let size = (session.len(), session.size_bytes());
         let now = self.host.clock().now();
-        let mut cache = self.cache();
+        let mut cache = self.cache.lock();
         while cache.sessions.len() >= self.slots || cache.bytes + size.1 > self.bytes_max {
             if !cache.evict((is_follower, size.0, 0), now) {
                 return 0;
@@ -397,10 +393,6 @@ impl Cache {
         self.sessions.insert(id, slot);
         true
     }
-}
-
-fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
-    session.lock().expect("no code that holds this lock panics")
 }
 
 /// The epoch wraps to 1, because 0 requests a new session.

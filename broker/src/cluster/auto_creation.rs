@@ -7,10 +7,10 @@
 //! does not exist.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Host, Instant};
+use host::{Host, Instant, Mutex};
 use metadata::{ConfigResource, Image};
 use protocol::config::Configs;
 use protocol::header::decode_response_header;
@@ -75,7 +75,7 @@ impl AutoCreation {
         retry_after: Duration,
     ) -> Vec<String> {
         let now = self.host.clock().now();
-        let failures = self.failures.lock().expect("no code that holds this lock panics");
+        let failures = self.failures.lock();
         let (mut due, mut reasons, mut partitions) = (Vec::new(), Vec::new(), 0);
         for topic in topics.iter().take(STREAMS_TOPICS_MAX) {
             let failure = failures.get(&topic.name);
@@ -145,20 +145,20 @@ impl AutoCreation {
 
     /// Marks topics as pending; returns those that were not.
     fn claim(&self, topics: impl Iterator<Item = CreatableTopic>) -> Vec<CreatableTopic> {
-        let mut pending = self.pending.lock().expect("no code that holds this lock panics");
+        let mut pending = self.pending.lock();
         let room = bounds::AUTO_CREATIONS_MAX - pending.len();
         topics.filter(|topic| pending.insert(topic.name.clone())).take(room).collect()
     }
 
     fn release(&self, topics: &[CreatableTopic]) {
-        let mut pending = self.pending.lock().expect("no code that holds this lock panics");
+        let mut pending = self.pending.lock();
         for topic in topics {
             pending.remove(&topic.name);
         }
     }
 
     fn note_failures(&self, attempted: &[CreatableTopic], refusals: &[(Str, String)]) {
-        let mut failures = self.failures.lock().expect("no code that holds this lock panics");
+        let mut failures = self.failures.lock();
         for topic in attempted {
             failures.remove(&topic.name);
         }
@@ -174,7 +174,7 @@ impl AutoCreation {
     fn warn_of_refusals(&self, refusals: Vec<(Str, String)>) {
         for (name, reason) in refusals {
             let Some(internal) = InternalTopic::of(&name) else { continue };
-            let mut refused = self.refused.lock().expect("no code that holds this lock panics");
+            let mut refused = self.refused.lock();
             if refused.insert(name, reason.clone()).as_ref() != Some(&reason) {
                 let setting = internal.replication_factor_setting();
                 let factor = self.server.int(setting);

@@ -21,12 +21,12 @@ mod registration;
 pub mod retention_pause;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Host, Instant};
+use host::{Host, Instant, Mutex};
 use metadata::{Broker, Image};
 use protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest, AlterPartitionResponse,
@@ -185,7 +185,7 @@ impl ControllerLink {
         let timeout = timeout.max(bounds::HEARTBEAT_WAIT_LIMIT_MIN);
         self.options.request_timeout = timeout;
         self.options.connect_timeout = timeout.max(bounds::CONTROLLER_CALL_TIMEOUT);
-        for known in self.known().values_mut() {
+        for known in self.lines.lock().values_mut() {
             *known = KnownController::new(&self.host, &known.target, &self.options, known.is_given);
         }
         self
@@ -205,29 +205,25 @@ impl ControllerLink {
             other.id != own.node_id && other.log_dirs.iter().any(|dir| own.log_dirs.contains(dir))
         };
         let twin = image.cluster.brokers().find(is_twin).map(|twin| twin.id);
-        *self.twin.lock().expect("no code that holds this lock panics") = twin;
+        *self.twin.lock() = twin;
     }
 
     fn twin(&self) -> Option<i32> {
-        *self.twin.lock().expect("no code that holds this lock panics")
+        *self.twin.lock()
     }
 
     fn active(&self) -> i32 {
         *self.active.borrow()
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<i32, KnownController>> {
-        self.lines.lock().expect("no code that holds this lock panics")
-    }
-
     fn lines(&self, id: i32) -> Arc<Connections> {
-        let known = self.known();
+        let known = self.lines.lock();
         Arc::clone(&known.get(&id).expect("only known controllers are taken to be active").lines)
     }
 
     /// Records a controller address learned from another controller or the metadata log.
     fn learn(&self, id: i32, address: &str) {
-        let mut known = self.known();
+        let mut known = self.lines.lock();
         match known.get(&id) {
             Some(known) if known.is_given || **known.target.name() == *address => {}
             _ => {
@@ -241,7 +237,7 @@ impl ControllerLink {
     /// Records that `id` is not active. Switches to `hint` if it is known, or else to the next controller.
     fn is_not_active(&self, id: i32, hint: Option<i32>) {
         let next = {
-            let known = self.known();
+            let known = self.lines.lock();
             let after = || known.range(id + 1..).chain(known.iter()).map(|(id, _)| *id).next();
             let next = hint.filter(|hint| *hint != id && known.contains_key(hint)).or_else(after);
             next.expect("there is at least this one")
@@ -259,7 +255,7 @@ impl ControllerLink {
         self.active.send_replace(id);
         // Notify every time: a call may have started since the last notification.
         self.proven.send_replace(Some(id));
-        *self.proven_at.lock().expect("no code that holds this lock panics") = self.host.clock().now();
+        *self.proven_at.lock() = self.host.clock().now();
     }
 
     /// Awaits a call, but fails it as soon as another controller proves to be active. A hung machine does not close its
@@ -285,14 +281,14 @@ impl ControllerLink {
     /// All controllers except `id`. Bootstrap servers have no ids and may be that controller, so they are included only
     /// while no other is known.
     fn others(&self, id: i32) -> Vec<i32> {
-        let known: Vec<i32> = self.known().keys().copied().filter(|other| *other != id).collect();
+        let known: Vec<i32> = self.lines.lock().keys().copied().filter(|other| *other != id).collect();
         let named: Vec<i32> = known.iter().copied().filter(|other| *other >= 0).collect();
         if named.is_empty() { known } else { named }
     }
 
     /// The time since a controller last accepted a heartbeat.
     pub fn time_without_response(&self) -> Duration {
-        let proven_at = *self.proven_at.lock().expect("no code that holds this lock panics");
+        let proven_at = *self.proven_at.lock();
         self.host.clock().now() - proven_at
     }
 

@@ -10,8 +10,8 @@
 //! unknown topic would drop those for a new topic that this broker's metadata does not show yet.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard};
 
+use host::Mutex;
 use metadata::Topic;
 use protocol::{Str, Uuid};
 
@@ -30,12 +30,8 @@ struct State {
 }
 
 impl DeletedTopics {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-
     pub(crate) fn add<'a>(&self, topics: impl Iterator<Item = &'a Topic>) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         for topic in topics {
             if state.names.insert(topic.id, topic.name.clone()).is_none() {
                 state.order.push_back(topic.id);
@@ -49,12 +45,12 @@ impl DeletedTopics {
 
     /// The name of a topic that was deleted.
     pub fn name(&self, id: Uuid) -> Option<Str> {
-        self.lock().names.get(&id).cloned()
+        self.0.lock().names.get(&id).cloned()
     }
 
     /// Whether a topic of this name was deleted. There may be a new one.
     pub(crate) fn contains(&self, name: &str) -> bool {
-        self.lock().ids.contains_key(name)
+        self.0.lock().ids.contains_key(name)
     }
 }
 
@@ -96,7 +92,7 @@ mod tests {
         assert_eq!((deleted.name(Uuid(1)), deleted.name(Uuid(2))), (None, None));
         assert!(!deleted.contains("once"));
         assert!(deleted.contains("again"), "the later one is still known");
-        let state = deleted.lock();
+        let state = deleted.0.lock();
         assert_eq!(
             (state.order.len(), state.names.len(), state.ids.len()),
             (TOPICS_MAX, TOPICS_MAX, TOPICS_MAX)

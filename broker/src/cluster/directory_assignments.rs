@@ -10,9 +10,9 @@
 //! **Invariant:** a queued assignment is retried until the controller responds to it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use host::Host;
+use host::{Host, Mutex};
 use protocol::ids::PartitionId;
 use protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
@@ -30,13 +30,9 @@ pub struct DirectoryAssignments {
 }
 
 impl DirectoryAssignments {
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().expect("no code that holds this lock panics")
-    }
-
     /// Queues a replica whose dir differs from the metadata.
     pub fn submit(&self, id: PartitionId, directory: Uuid) {
-        self.queue().insert(id, directory);
+        self.queue.lock().insert(id, directory);
         self.submitted.notify_one();
     }
 
@@ -47,7 +43,7 @@ impl DirectoryAssignments {
             self.submitted.notified().await;
             loop {
                 let sent: Queue = {
-                    let queue = self.queue();
+                    let queue = self.queue.lock();
                     queue
                         .iter()
                         .take(bounds::DIRECTORY_ASSIGNMENTS_MAX)
@@ -79,7 +75,7 @@ impl DirectoryAssignments {
     /// Removes the sent assignments from the queue unless they have changed since. Per-replica errors are final too:
     /// this broker no longer has the replica or its topic.
     fn settle(&self, sent: &Queue) {
-        self.queue().retain(|id, directory| sent.get(id) != Some(directory));
+        self.queue.lock().retain(|id, directory| sent.get(id) != Some(directory));
     }
 }
 

@@ -4,8 +4,9 @@
 //! 2^63 ids.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use host::Mutex;
 use protocol::ErrorCode;
 use protocol::ids::ProducerId;
 use protocol::messages::AllocateProducerIdsRequest;
@@ -37,7 +38,7 @@ impl ProducerIds {
     }
 
     fn take(&self, newest: i64) -> Option<ProducerId> {
-        let mut block = self.block.lock().expect("no code that holds this lock panics");
+        let mut block = self.block.lock();
         if newest - block.end > LEAP {
             *block = 0..0;
         }
@@ -71,7 +72,7 @@ impl ProducerIds {
                 return Err(NoProducerId::NotYet);
             }
         };
-        *self.block.lock().expect("no code that holds this lock panics") = block;
+        *self.block.lock() = block;
         self.take(newest).ok_or(NoProducerId::NotYet)
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 
 use coordinator::{Machine, Producer, Response, Ticket};
+use host::Mutex;
 use protocol::{ErrorCode, bounds};
 use storage::VerificationGuard;
 use tokio::sync::{Notify, oneshot};
@@ -83,10 +83,6 @@ impl<M: Machine> Queue<M> {
         Queue { state: Mutex::new(state), changed: Notify::new() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State<M>> {
-        self.state.lock().expect("no code that holds this lock panics")
-    }
-
     /// Issues a ticket and queues the operation. `operation` runs under the lock, so it must only build the value.
     pub(super) fn push<R>(
         &self,
@@ -99,7 +95,7 @@ impl<M: Machine> Queue<M> {
         &self,
         work: impl FnOnce(Ticket<R>) -> Work<M>,
     ) -> Result<PendingResponse<R>, ErrorCode> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match state.status {
             Status::Loading => return Err(ErrorCode::CoordinatorLoadInProgress),
             Status::Closed => return Err(ErrorCode::NotCoordinator),
@@ -126,7 +122,7 @@ impl<M: Machine> Queue<M> {
     /// Queues the result of an action, unless `operation` returns None. It runs under the lock, so that no reset comes
     /// between its decision and the push. The limit does not apply, because the machine waits for the result.
     pub(super) fn push_result(&self, operation: impl FnOnce(Ticket<()>) -> Option<M::Operation>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.last_ticket_id += 1;
         let operation = operation(Ticket::new(state.last_ticket_id));
         state.operations.extend(operation.map(Work::Operation));
@@ -135,7 +131,7 @@ impl<M: Machine> Queue<M> {
     }
 
     pub(super) fn pop(&self) -> Option<Work<M>> {
-        self.state().operations.pop_front()
+        self.state.lock().operations.pop_front()
     }
 
     /// Returns when an operation was queued, or the queue was closed, since the last call.
@@ -149,12 +145,12 @@ impl<M: Machine> Queue<M> {
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.state().status == Status::Closed
+        self.state.lock().status == Status::Closed
     }
 
     /// Starts to accept operations after the shard has loaded.
     pub(super) fn open(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.status == Status::Loading {
             state.status = Status::Serving;
         }
@@ -172,7 +168,7 @@ impl<M: Machine> Queue<M> {
     }
 
     fn fail_all(&self, status: Status, error: ErrorCode) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.status != Status::Closed {
             state.status = status;
         }
@@ -187,13 +183,13 @@ impl<M: Machine> Queue<M> {
 
     /// Fails one caller whose work has changed nothing.
     pub(super) fn reject(&self, ticket_id: u64, error: ErrorCode) {
-        let caller = self.state().callers.remove(&ticket_id);
+        let caller = self.state.lock().callers.remove(&ticket_id);
         drop(caller.map(|caller| caller.send(Err(error))));
     }
 
     /// Sends the responses to their callers, or the error instead if the commit failed.
     pub(super) fn respond(&self, responses: Vec<Response>, commit: Result<(), ErrorCode>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let with_caller = |response: Response| Some((state.callers.remove(&response.ticket_id())?, response));
         let callers: Vec<_> = responses.into_iter().filter_map(with_caller).collect();
         drop(state);

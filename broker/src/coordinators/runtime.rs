@@ -4,11 +4,11 @@
 //! callers get NOT_COORDINATOR.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use coordinator::{Machine, Producer, Ticket};
-use host::Host;
+use host::{Host, Mutex};
 use metadata::{Changes, Image};
 use protocol::ErrorCode;
 use protocol::batch::Compression;
@@ -194,7 +194,7 @@ impl<K: Kind> Coordinator<K> {
     }
 
     fn shard(&self, partition: i32) -> Result<Arc<Shard<K>>, ErrorCode> {
-        self.shards().get(&partition).cloned().ok_or(ErrorCode::NotCoordinator)
+        self.shards.lock().get(&partition).cloned().ok_or(ErrorCode::NotCoordinator)
     }
 
     /// Queues an operation at every shard of this broker.
@@ -215,15 +215,11 @@ impl<K: Kind> Coordinator<K> {
 
     /// The partitions for which this broker runs a shard.
     pub fn partitions(&self) -> Vec<i32> {
-        self.shards().keys().copied().collect()
+        self.shards.lock().keys().copied().collect()
     }
 
     fn all_shards(&self) -> Vec<Arc<Shard<K>>> {
-        self.shards().values().cloned().collect()
-    }
-
-    fn shards(&self) -> MutexGuard<'_, BTreeMap<i32, Arc<Shard<K>>>> {
-        self.shards.lock().expect("no code that holds this lock panics")
+        self.shards.lock().values().cloned().collect()
     }
 
     /// Starts and closes shards after a metadata change. The replicas must have applied the change already.
@@ -244,7 +240,7 @@ impl<K: Kind> Coordinator<K> {
                 (partition, (PartitionId { topic_id, partition }, p.leader_epoch))
             })
             .collect();
-        let mut shards = self.shards();
+        let mut shards = self.shards.lock();
         shards.retain(|index, shard| {
             let stays = led.get(index) == Some(&(shard.partition.id, shard.leader_epoch));
             if !stays {
@@ -266,7 +262,7 @@ impl<K: Kind> Coordinator<K> {
 
     /// Closes all shards when the broker stops. Waiting callers get NOT_COORDINATOR.
     pub fn close(&self) {
-        for shard in std::mem::take(&mut *self.shards()).into_values() {
+        for shard in std::mem::take(&mut *self.shards.lock()).into_values() {
             shard.queue.close();
         }
     }
@@ -274,6 +270,6 @@ impl<K: Kind> Coordinator<K> {
 
 impl<K: Kind> std::fmt::Debug for Coordinator<K> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} ({} shards)", K::NAME, self.shards().len())
+        write!(f, "{} ({} shards)", K::NAME, self.shards.lock().len())
     }
 }

@@ -13,10 +13,10 @@ mod strays;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
-use host::{Disk, DiskGone, Host};
+use host::{Disk, DiskGone, Host, Mutex};
 use protocol::ids::PartitionId;
 use protocol::{ClusterId, Uuid};
 use storage::{CleanShutdown, FoundLogs, LogDir, LogDirError, MetaProperties};
@@ -163,19 +163,15 @@ impl LogDirs {
         self.dirs.iter().find_map(|dir| dir.files.unconfirmed_incarnation())
     }
 
-    fn found(&self) -> std::sync::MutexGuard<'_, FoundIn> {
-        self.found.lock().expect("no code that holds this lock panics")
-    }
-
     /// Takes the moves that were in progress when the previous incarnation stopped.
     pub fn take_unfinished_moves(&self) -> Vec<UnfinishedMove> {
-        std::mem::take(&mut *self.unfinished_moves.lock().expect("no code that holds this lock panics"))
+        std::mem::take(&mut *self.unfinished_moves.lock())
     }
 
     /// Renames stray logs: those found at startup that no replica uses. Otherwise, a replica that is assigned to this
     /// broker again would resume from stale data.
     pub async fn set_strays_aside(&self, host: &Host) {
-        let strays = std::mem::take(&mut *self.found());
+        let strays = std::mem::take(&mut *self.found.lock());
         let strays =
             strays.into_iter().flat_map(|(log, dirs)| dirs.into_iter().map(move |at| (log.clone(), at)));
         for ((topic, partition), at) in strays {
@@ -214,12 +210,12 @@ impl LogDirs {
         if let Some(found) = self.take_found(topic, id.partition, wanted) {
             return Some(found);
         }
-        if self.lost_from_sight().contains(&id) {
+        if self.lost_from_sight.lock().contains(&id) {
             return None;
         }
         if wanted.is_some_and(|wanted| self.is_out_of_reach(wanted)) {
             tracing::error!(%topic, partition = id.partition, "replica is offline until the next restart because its log dir is offline");
-            self.lost_from_sight().insert(id);
+            self.lost_from_sight.lock().insert(id);
             return None;
         }
         let online = || self.dirs.iter().filter(|dir| dir.is_usable());
@@ -238,12 +234,12 @@ impl LogDirs {
     /// Makes `place` select this dir, in which the partition has got a log.
     pub fn add_found(&self, topic: &str, partition: i32, dir: &Arc<Dir>) {
         let at = self.dirs.iter().position(|other| Arc::ptr_eq(other, dir));
-        self.found().insert((topic.to_owned(), partition), at.into_iter().collect());
+        self.found.lock().insert((topic.to_owned(), partition), at.into_iter().collect());
     }
 
     /// The dir in which a log was found at startup. If there are several, the metadata decides.
     fn take_found(&self, topic: &str, partition: i32, wanted: Option<Uuid>) -> Option<Arc<Dir>> {
-        let mut found = self.found();
+        let mut found = self.found.lock();
         let dirs = found.get_mut(&(topic.to_owned(), partition))?;
         let is_wanted = |at: &usize| Some(self.dirs[*at].files.directory_id()) == wanted;
         let counts = dirs.iter().position(is_wanted).unwrap_or(0);
@@ -258,19 +254,15 @@ impl LogDirs {
         }
     }
 
-    fn lost_from_sight(&self) -> std::sync::MutexGuard<'_, BTreeSet<PartitionId>> {
-        self.lost_from_sight.lock().expect("no code that holds this lock panics")
-    }
-
     /// Records that a replica's log could not be opened, and takes its dir offline.
     pub fn opening_failed(&self, id: PartitionId, path: &Path, reason: &str) {
-        self.lost_from_sight().insert(id);
+        self.lost_from_sight.lock().insert(id);
         self.set_offline(path, reason);
     }
 
     /// Removes a replica that this broker no longer has. If it is assigned again, it starts empty.
     pub fn forget(&self, id: PartitionId) {
-        self.lost_from_sight().remove(&id);
+        self.lost_from_sight.lock().remove(&id);
     }
 
     pub fn dir(&self, path: &Path) -> Option<&Arc<Dir>> {

@@ -5,10 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use host::Instant;
+use host::{Instant, Mutex};
 use protocol::ids::PartitionId;
 
 const PAUSE_MIN: Duration = Duration::from_secs(5);
@@ -30,12 +29,8 @@ struct State {
 }
 
 impl PausedFollowers {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code that holds this lock panics")
-    }
-
     pub(crate) fn pause(&self, id: PartitionId, discarded_bytes: u64, now: Instant) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let base = if state.latest > now { state.latest } else { now + PAUSE_MIN };
         let until = base + Duration::from_millis(discarded_bytes / DISCARDED_BYTES_PER_MS_MAX);
         state.latest = until;
@@ -44,19 +39,20 @@ impl PausedFollowers {
     }
 
     pub(crate) fn contains(&self, id: PartitionId, now: Instant) -> bool {
-        self.is_used.load(Ordering::Relaxed) && self.state().until.get(&id).is_some_and(|until| now < *until)
+        self.is_used.load(Ordering::Relaxed)
+            && self.state.lock().until.get(&id).is_some_and(|until| now < *until)
     }
 
     /// Forgets the pauses that have ended. Returns whether any is left.
     pub(crate) fn expire(&self, now: Instant) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.until.retain(|_, until| now < *until);
         self.is_used.store(!state.until.is_empty(), Ordering::Relaxed);
         !state.until.is_empty()
     }
 
     pub(super) fn resume_all(&self) {
-        *self.state() = State::default();
+        *self.state.lock() = State::default();
     }
 }
 

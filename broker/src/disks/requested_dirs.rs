@@ -3,8 +3,8 @@
 //! As in Kafka, they are kept in memory only. The client repeats the request until the replica exists.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
+use host::Mutex;
 use protocol::{Uuid, bounds};
 
 type DirsByPartition = BTreeMap<(String, i32), Uuid>;
@@ -13,13 +13,9 @@ type DirsByPartition = BTreeMap<(String, i32), Uuid>;
 pub struct RequestedDirs(Mutex<DirsByPartition>);
 
 impl RequestedDirs {
-    fn all(&self) -> MutexGuard<'_, DirsByPartition> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-
     /// The last request for a replica wins. At the limit, another entry is dropped and its replica is placed normally.
     pub fn remember(&self, topic: &str, partition: i32, directory_id: Uuid) {
-        let (mut all, key) = (self.all(), (topic.to_owned(), partition));
+        let (mut all, key) = (self.0.lock(), (topic.to_owned(), partition));
         if all.len() >= bounds::REQUESTED_LOG_DIRS_MAX && !all.contains_key(&key) {
             all.pop_first();
         }
@@ -28,7 +24,7 @@ impl RequestedDirs {
 
     /// Consumes the request, so a later replica of the partition is placed normally.
     pub fn take(&self, topic: &str, partition: i32) -> Option<Uuid> {
-        self.all().remove(&(topic.to_owned(), partition))
+        self.0.lock().remove(&(topic.to_owned(), partition))
     }
 }
 
@@ -44,7 +40,7 @@ mod tests {
         assert_eq!((requested.take("t", 0), requested.take("t", 0)), (Some(Uuid(2)), None));
         let one_too_many = i32::try_from(bounds::REQUESTED_LOG_DIRS_MAX).expect("it is small");
         (0..=one_too_many).for_each(|index| requested.remember("t", index, Uuid(1)));
-        assert_eq!(requested.all().len(), bounds::REQUESTED_LOG_DIRS_MAX);
+        assert_eq!(requested.0.lock().len(), bounds::REQUESTED_LOG_DIRS_MAX);
         assert_eq!(requested.take("t", one_too_many), Some(Uuid(1)), "the newest is kept");
     }
 }

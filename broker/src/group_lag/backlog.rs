@@ -176,7 +176,7 @@ impl<'a> Lookups<'a> {
         let mut walk = Walk::new(offsets);
         loop {
             let began = clock.now();
-            let next = walk.advance(group_lag.memory().counts.of(key, survey.generation), began);
+            let next = walk.advance(group_lag.memory.lock().counts.of(key, survey.generation), began);
             let may_scan = self.scans < SCANS_MIN || self.scan_time < SCAN_TIME_MAX;
             let Some(mut next) = next.filter(|_| may_scan && walk.scans < SCANS_PER_BACKLOG_MAX) else {
                 return walk;
@@ -188,7 +188,7 @@ impl<'a> Lookups<'a> {
             let span = self.in_time(replica, replica.count_records(next, skips_aborted)).await;
             (self.scans, self.scan_time) = (self.scans + 1, self.scan_time + (clock.now() - began));
             let Some(span) = span else { return walk };
-            let mut memory = group_lag.memory();
+            let mut memory = group_lag.memory.lock();
             walk.scanned(span, is_stable.then(|| memory.counts.of(key, survey.generation)), began);
         }
     }

@@ -1,7 +1,8 @@
 //! The average and the maximum of the durations in the last two windows.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
+
+use host::Mutex;
 
 use super::MetricsText;
 use super::names::Name;
@@ -17,23 +18,19 @@ struct Totals {
 pub(super) struct RecentDurations(Mutex<[Totals; 2]>);
 
 impl RecentDurations {
-    fn windows(&self) -> MutexGuard<'_, [Totals; 2]> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-
     pub(super) fn record(&self, window: usize, took: Duration) {
-        let totals = &mut self.windows()[window];
+        let totals = &mut self.0.lock()[window];
         *totals =
             Totals { count: totals.count + 1, sum: totals.sum + took, longest: totals.longest.max(took) };
     }
 
     pub(super) fn clear(&self, window: usize) {
-        self.windows()[window] = Totals::default();
+        self.0.lock()[window] = Totals::default();
     }
 
     /// Writes both values in milliseconds.
     pub(super) fn write(&self, text: &mut MetricsText, max: &Name, average: &Name) {
-        let [one, other] = *self.windows();
+        let [one, other] = *self.0.lock();
         text.single(max, one.longest.max(other.longest).as_secs_f64() * 1e3);
         text.single(average, ((one.sum + other.sum) / (one.count + other.count).max(1)).as_secs_f64() * 1e3);
     }

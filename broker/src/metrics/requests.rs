@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use host::Mutex;
 use protocol::{ApiKey, ErrorCode, ErrorTally};
 use wire::CompletedRequest;
 
@@ -101,7 +102,7 @@ impl ApiMetrics {
             self.no_error.fetch_add(u64::from(tally.none), Ordering::Relaxed);
         }
         if !tally.others.is_empty() {
-            let mut errors = self.errors.lock().expect("no code that holds this lock panics");
+            let mut errors = self.errors.lock();
             for (code, count) in &tally.others {
                 *errors.entry(*code).or_default() += u64::from(*count);
             }
@@ -168,7 +169,7 @@ impl Requests {
             if none > 0 {
                 pages.sample(&[("error", "NONE"), ("request", api.name)], none as f64);
             }
-            let errors = api.errors.lock().expect("no code that holds this lock panics").clone();
+            let errors = api.errors.lock().clone();
             for (code, count) in errors {
                 let error = ErrorCode::from_code(code).name();
                 pages.sample(&[("error", error), ("request", api.name)], count as f64);

@@ -1,9 +1,10 @@
 //! The metrics of the share coordinator.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use host::Mutex;
 use prometheus::{IntCounter, Registry};
 use protocol::InternalTopic;
 
@@ -45,11 +46,7 @@ impl ShareStateMetrics {
 
     /// Replaces the log start offsets of the partitions that this broker prunes.
     pub fn pruned(&self, log_starts: BTreeMap<i32, i64>) {
-        *self.log_starts() = log_starts;
-    }
-
-    fn log_starts(&self) -> MutexGuard<'_, BTreeMap<i32, i64>> {
-        self.log_starts.lock().expect("no code that holds this lock panics")
+        *self.log_starts.lock() = log_starts;
     }
 
     pub(super) fn clear(&self, window: usize) {
@@ -63,7 +60,7 @@ impl ShareStateMetrics {
         self.loads.write(fixed, &names::SHARE_STATE_LOAD_MAX, &names::SHARE_STATE_LOAD_AVERAGE);
         pages.family(&names::SHARE_STATE_PRUNED_OFFSET);
         let topic = InternalTopic::ShareGroupState.name();
-        for (partition, offset) in self.log_starts().iter() {
+        for (partition, offset) in self.log_starts.lock().iter() {
             pages.sample(&[("partition", &partition.to_string()), ("topic", topic)], *offset as f64);
         }
     }

@@ -1,10 +1,11 @@
 //! The counters of share groups at partition leaders.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
+use host::Mutex;
 use prometheus::{IntCounter, Registry};
 use protocol::Str;
 
@@ -73,7 +74,7 @@ impl ShareMetrics {
 
     /// Records a write to a dead-letter topic. `records` is None if it failed.
     pub fn wrote_dead_letters(&self, group_id: &Str, records: Option<u64>) {
-        let mut by_group = self.dead_letters();
+        let mut by_group = self.dead_letters.lock();
         if by_group.len() > GROUPS_MAX {
             by_group.clear();
         }
@@ -85,20 +86,12 @@ impl ShareMetrics {
 
     /// Counts records that were deleted before the group had finished them.
     pub fn lost_records(&self, group_id: &Str, records: u64) {
-        let mut by_group = self.lost();
+        let mut by_group = self.lost.lock();
         if by_group.len() > GROUPS_MAX {
             by_group.clear();
         }
         let count = by_group.entry(group_id.detached()).or_default();
         *count = count.saturating_add(records);
-    }
-
-    fn lost(&self) -> MutexGuard<'_, BTreeMap<Str, u64>> {
-        self.lost.lock().expect("no code that holds this lock panics")
-    }
-
-    fn dead_letters(&self) -> MutexGuard<'_, BTreeMap<Str, DeadLetterCounts>> {
-        self.dead_letters.lock().expect("no code that holds this lock panics")
     }
 
     pub(super) fn clear(&self, window: usize) {
@@ -107,13 +100,13 @@ impl ShareMetrics {
 
     pub(super) async fn write(&self, pages: &mut Pages) -> Result<(), ReaderGone> {
         self.load_times.write_ms(&mut pages.fixed, &names::SHARE_PARTITION_LOAD_TIME);
-        let lost = self.lost().clone();
+        let lost = self.lost.lock().clone();
         pages.family(&names::SHARE_LOST_RECORDS);
         for (group_id, records) in &lost {
             pages.sample(&[("group", group_id)], *records as f64);
             pages.turn().await?;
         }
-        let by_group = self.dead_letters().clone();
+        let by_group = self.dead_letters.lock().clone();
         for (name, value) in BY_GROUP {
             pages.family(name);
             for (group_id, counts) in &by_group {

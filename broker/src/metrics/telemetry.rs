@@ -16,9 +16,9 @@ mod otlp;
 mod series;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use host::{Clock, Entropy};
+use host::{Clock, Entropy, Mutex};
 use metadata::client_metrics::{self, Attributes, Subscription};
 use metadata::configs::Values;
 use metadata::{Configs, ResourceType};
@@ -111,14 +111,10 @@ impl Telemetry {
         BEGIN_MS + self.clock.now().since_start().as_millis() as i64
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code that holds this lock panics")
-    }
-
     /// Whether a metrics subscription exists. Telemetry is not advertised until then, because some clients log a line
     /// when they find it.
     pub fn is_wanted(&self, configs: &Arc<Configs>) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.follow(configs);
         state.subscriptions.iter().any(|subscription| !subscription.metrics.is_empty())
     }
@@ -135,7 +131,7 @@ impl Telemetry {
         request: &GetTelemetrySubscriptionsRequest,
     ) -> Result<GetTelemetrySubscriptionsResponse, ErrorCode> {
         let now_ms = self.now_ms();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.follow(configs);
         state.expire(now_ms);
         let id = match request.client_instance_id {
@@ -183,7 +179,7 @@ impl Telemetry {
             return Err(ErrorCode::InvalidRequest);
         }
         let now_ms = self.now_ms();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.follow(configs);
         state.expire(now_ms);
         let instance = state.instance(id, cx, now_ms);
@@ -247,7 +243,7 @@ impl Telemetry {
 
     /// Removes the instance of a closed connection. Its series remain until they expire.
     pub fn disconnected(&self, peer: &Peer) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         // Most connections push nothing.
         if state.connections.is_empty() {
             return;
@@ -259,7 +255,7 @@ impl Telemetry {
 
     /// The number of client instances, and the pushed metrics.
     pub fn clients(&self) -> (usize, Vec<Arc<Client>>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.expire(self.now_ms());
         (state.instances.len(), state.series.clients())
     }
@@ -386,6 +382,6 @@ fn subscription_id(metrics: &[String], interval_ms: i32, id: Uuid) -> i32 {
 
 impl std::fmt::Debug for Telemetry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Telemetry({} clients)", self.lock().instances.len())
+        write!(f, "Telemetry({} clients)", self.state.lock().instances.len())
     }
 }

@@ -12,10 +12,10 @@ mod committed;
 mod share;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use coordinator::{GroupOperation, Presence, TopicPartition};
-use host::Instant;
+use host::{Instant, Mutex};
 use metadata::configs::Values;
 use metadata::mirrors::{TOPIC_END, TOPIC_MIRROR};
 use metadata::{ConfigResource, Image, Mirror, ResourceType};
@@ -86,7 +86,7 @@ pub(super) async fn run(copying: Arc<Copying>) {
         clock.sleep(bounds::MIRROR_GROUPS_INTERVAL).await;
         let groups = groups_at_source(&copying).await;
         tracing::debug!(mirror = %copying.mirror.name, groups = groups.len(), "listed the source groups to copy");
-        copying.groups.seen().retain(|group, _| groups.contains_key(group));
+        copying.groups.0.lock().retain(|group, _| groups.contains_key(group));
         for (group, kind) in groups {
             // Boxed because the future holds a request and its response.
             if let Err(why) = Box::pin(copy_offsets(&copying, &group, kind)).await {
@@ -147,12 +147,6 @@ type LastSyncs = BTreeMap<Str, BTreeMap<TopicPartition, LastSync>>;
 #[derive(Default)]
 pub(super) struct GroupOffsets(Mutex<LastSyncs>);
 
-impl GroupOffsets {
-    fn seen(&self) -> MutexGuard<'_, LastSyncs> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-}
-
 /// Whether the source's offset replaces the local one. `source` is limited to the end of the copy.
 fn replaces(
     (source, source_offset): (&CommittedOffset, i64),
@@ -209,7 +203,7 @@ async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Resul
         return Ok(coverage);
     }
     let here = kind.here(context, group, &committed).await?;
-    let mut seen = copying.groups.seen().get(group).cloned().unwrap_or_default();
+    let mut seen = copying.groups.0.lock().get(group).cloned().unwrap_or_default();
     let has_lived_here =
         here.keys().any(|p| !seen.contains_key(p)) && presence(context, group).await? != Presence::None;
     let mut offsets = Offsets::new();
@@ -226,7 +220,7 @@ async fn copy_offsets(copying: &Copying, group: &Str, kind: OffsetKind) -> Resul
         seen.insert(partition, LastSync { source: source_offset, left });
     }
     if offsets.is_empty() || kind.store(context, group, &offsets).await? {
-        copying.groups.seen().insert(group.clone(), seen);
+        copying.groups.0.lock().insert(group.clone(), seen);
     }
     Ok(coverage)
 }
@@ -296,17 +290,13 @@ struct Arrival {
 pub(super) struct Arrivals(Mutex<BTreeMap<Str, Arrival>>);
 
 impl Arrivals {
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<Str, Arrival>> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-
     fn forget(&self, group: &Str) {
-        self.waiting().remove(group);
+        self.0.lock().remove(group);
     }
 
     /// Whether the copy has made no progress for too long.
     fn is_given_up(&self, group: &Str, copied: i64, now: Instant) -> bool {
-        let mut waiting = self.waiting();
+        let mut waiting = self.0.lock();
         // Clients that are still waiting retry soon.
         waiting.retain(|_, arrival| now - arrival.requested_at < bounds::MIRROR_GROUP_WAIT_MAX);
         let arrival =

@@ -1,9 +1,8 @@
 //! The status of a mirror on one broker.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
-use host::Instant;
+use host::{Instant, Mutex};
 use protocol::Str;
 use protocol::ids::{Offset, PartitionId};
 use protocol::messages::describe_log_dirs_response::{RefusedTopic, SourceStatus};
@@ -99,17 +98,13 @@ pub(super) struct MirrorStatus {
 }
 
 impl MirrorStatus {
-    fn copies(&self) -> MutexGuard<'_, BTreeMap<PartitionId, CopyProgress>> {
-        self.copies.lock().expect("no code that holds this lock panics")
-    }
-
     /// Records the result of querying the source. Only the owner knows which topics are not copied.
     pub(super) fn record_refresh(
         &self,
         at: Instant,
         found: Result<Option<BTreeMap<Str, String>>, SyncError>,
     ) {
-        let mut last_check = self.last_check.lock().expect("no code that holds this lock panics");
+        let mut last_check = self.last_check.lock();
         last_check.at = Some(at);
         match found {
             Ok(refused) => {
@@ -122,11 +117,11 @@ impl MirrorStatus {
     }
 
     pub(super) fn set_access_obstacle(&self, obstacle: String) {
-        self.last_check.lock().expect("no code that holds this lock panics").access_obstacle = obstacle;
+        self.last_check.lock().access_obstacle = obstacle;
     }
 
     pub(super) fn source_status(&self, name: &Str, now: Instant) -> SourceStatus {
-        let last_check = self.last_check.lock().expect("no code that holds this lock panics");
+        let last_check = self.last_check.lock();
         let refused = |(topic, reason): (&Str, &String)| RefusedTopic {
             topic: topic.clone(),
             reason: Str::from(reason.as_str()),
@@ -146,11 +141,11 @@ impl MirrorStatus {
     }
 
     pub(super) fn progress(&self, id: PartitionId) -> Option<CopyProgress> {
-        self.copies().get(&id).cloned()
+        self.copies.lock().get(&id).cloned()
     }
 
     pub(super) fn all(&self) -> BTreeMap<PartitionId, CopyProgress> {
-        self.copies().clone()
+        self.copies.lock().clone()
     }
 
     /// Returns true if the state changed.
@@ -162,7 +157,7 @@ impl MirrorStatus {
             current: None,
             bytes_per_offset: 0.0,
         };
-        let mut copies = self.copies();
+        let mut copies = self.copies.lock();
         let known = &mut copies.entry(id).or_insert(unknown).state;
         let has_changed = *known != state;
         *known = state;
@@ -178,7 +173,7 @@ impl MirrorStatus {
         came: (u64, i64),
         now: Instant,
     ) {
-        let mut copies = self.copies();
+        let mut copies = self.copies.lock();
         let former = copies.get(&id);
         let before = former.and_then(|progress| progress.behind_since);
         let behind_since = (end < source_end).then(|| before.unwrap_or(now));
@@ -198,7 +193,7 @@ impl MirrorStatus {
 
     /// The source reported no change for this copy.
     pub(super) fn unchanged(&self, id: PartitionId, now: Instant) {
-        if let Some(progress) = self.copies().get_mut(&id)
+        if let Some(progress) = self.copies.lock().get_mut(&id)
             && progress.behind_since.is_none()
             && progress.current.is_some()
         {
@@ -208,7 +203,7 @@ impl MirrorStatus {
 
     /// Records that producers are no longer paused.
     pub(super) fn resume(&self, id: PartitionId) {
-        if let Some(progress) = self.copies().get_mut(&id)
+        if let Some(progress) = self.copies.lock().get_mut(&id)
             && matches!(progress.state, CopyState::Held | CopyState::Frozen)
         {
             progress.state = CopyState::Copying;
@@ -216,6 +211,6 @@ impl MirrorStatus {
     }
 
     pub(super) fn retain(&self, is_led: impl Fn(PartitionId) -> bool) {
-        self.copies().retain(|id, _| is_led(*id));
+        self.copies.lock().retain(|id, _| is_led(*id));
     }
 }

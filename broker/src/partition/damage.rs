@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use host::{Fs, Instant};
+use host::{Fs, Instant, Mutex};
 use protocol::ids::{Offset, PartitionId};
 use storage::{Check, CheckPoint, Damage, Depth, Log, Patch};
 use tokio::sync::{Notify, watch};
@@ -90,25 +90,15 @@ pub(super) struct Damages {
 
 impl DamageByDir {
     pub fn of(&self, log_dir: &Path) -> Arc<DirDamage> {
-        Arc::clone(
-            self.0
-                .lock()
-                .expect("no code that holds this lock panics")
-                .entry(log_dir.to_owned())
-                .or_default(),
-        )
+        Arc::clone(self.0.lock().entry(log_dir.to_owned()).or_default())
     }
 }
 
 impl DirDamage {
-    fn suspects(&self) -> MutexGuard<'_, VecDeque<Suspect>> {
-        self.suspects.lock().expect("no code that holds this lock panics")
-    }
-
     /// Cancellation is safe: a suspect is removed only when it is returned.
     pub async fn next_suspect(&self) -> Suspect {
         loop {
-            if let Some(suspect) = self.suspects().pop_front() {
+            if let Some(suspect) = self.suspects.lock().pop_front() {
                 return suspect;
             }
             self.suspected.notified().await;
@@ -302,7 +292,7 @@ impl Partition {
 
     fn suspect(&self, offset: i64, bytes: u64) {
         let dir = self.dir_damage();
-        let (mut state, mut suspects) = (self.state(), dir.suspects());
+        let (mut state, mut suspects) = (self.state(), dir.suspects.lock());
         let now = state.context.clock.now();
         let is_recent =
             state.damages.suspected.is_some_and(|(at, since)| at == offset && now - since < RECHECK_AFTER);

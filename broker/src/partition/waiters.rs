@@ -9,9 +9,10 @@
 //! high watermark, so no wake-up is lost. No request waits at a partition that cannot satisfy it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use host::Mutex;
 use protocol::ids::Offset;
 use tokio::sync::{Notify, oneshot};
 
@@ -71,12 +72,12 @@ impl Parked {
 
     /// Records that the partition with this index changed after it was read.
     pub fn note(&self, place: usize) {
-        self.moved.lock().expect("no code that holds this lock panics").push(place);
+        self.moved.lock().push(place);
     }
 
     /// Takes the indexes of the changed partitions, sorted and without duplicates.
     pub fn take_moved(&self) -> Vec<usize> {
-        let mut moved = std::mem::take(&mut *self.moved.lock().expect("no code that holds this lock panics"));
+        let mut moved = std::mem::take(&mut *self.moved.lock());
         moved.sort_unstable();
         moved.dedup();
         moved

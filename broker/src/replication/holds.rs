@@ -5,8 +5,9 @@
 //! and the current id of the topic. Only a reset lowers an offset, and it changes the version.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
+use host::Mutex;
 use metadata::Image;
 use metadata::configs::Configs;
 use metadata::deliveries::{Delivery, PENDING, RESET, TOPIC};
@@ -55,7 +56,7 @@ impl Holds {
     }
 
     fn state(&self, image: &Image) -> MutexGuard<'_, State> {
-        let mut state = self.0.lock().expect("no code that holds this lock panics");
+        let mut state = self.0.lock();
         if !Arc::ptr_eq(&state.configs, &image.configs) {
             state.configs = Arc::clone(&image.configs);
             state.by_topic.clear();

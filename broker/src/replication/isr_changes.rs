@@ -8,10 +8,10 @@
 //! **Invariant:** a change is retried until it gets a final response or its partition withdraws it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use host::Host;
+use host::{Host, Mutex};
 use protocol::ids::PartitionId;
 use protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
@@ -38,14 +38,10 @@ impl IsrChanges {
         IsrChanges { queue: Mutex::default(), submitted: Notify::new(), metrics }
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().expect("no code that holds this lock panics")
-    }
-
     /// Queues an ISR change. A partition has at most one at a time.
     pub fn submit(&self, partition: &Arc<Partition>, change: IsrChange) {
         tracing::debug!(topic = %partition.topic, partition = partition.id.partition, ?change, "requesting an ISR change");
-        self.queue().insert(partition.id, (Arc::clone(partition), change));
+        self.queue.lock().insert(partition.id, (Arc::clone(partition), change));
         self.submitted.notify_one();
     }
 
@@ -54,7 +50,7 @@ impl IsrChanges {
         loop {
             self.submitted.notified().await;
             loop {
-                let mut changes = std::mem::take(&mut *self.queue());
+                let mut changes = std::mem::take(&mut *self.queue.lock());
                 changes.retain(|_, (partition, change)| partition.wants(change));
                 if changes.is_empty() {
                     break;
@@ -95,7 +91,7 @@ impl IsrChanges {
             if let Ok(IsrOutcome::Again) = partition.apply_isr_response(&change, of_one).await {
                 again = true;
                 // If a newer change is already queued, it supersedes this one.
-                self.queue().entry(id).or_insert((partition, change));
+                self.queue.lock().entry(id).or_insert((partition, change));
             }
         }
         again

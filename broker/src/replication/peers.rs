@@ -6,8 +6,9 @@
 mod copy;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use host::Mutex;
 use metadata::Image;
 use protocol::{ApiKey, Request, Str, Uuid, bounds};
 use tokio::sync::Semaphore;
@@ -67,7 +68,7 @@ impl Peers {
             response = Box::pin(call) => Ok(response?),
             _ = metadata.wait_for(clock, clock.now() + bounds::CLIENT_WAIT_MAX, is_offline) => {
                 // The connections may be dead without an error. The next request opens a new one.
-                self.by_id.lock().expect("no code that holds this lock panics").remove(&id);
+                self.by_id.lock().remove(&id);
                 Err(PeerError::Offline(id))
             }
         }
@@ -78,7 +79,7 @@ impl Peers {
         let broker = image.cluster.broker(id).filter(|broker| !broker.fenced)?;
         let endpoint = broker.listener(&self.logs.config.inter_broker_listener)?;
         let address = format!("{}:{}", endpoint.host, endpoint.port);
-        let mut by_id = self.by_id.lock().expect("no code that holds this lock panics");
+        let mut by_id = self.by_id.lock();
         let own = image.cluster.broker(self.logs.config.node_id).filter(|_| key == ApiKey::WriteTxnMarkers);
         let proof = own.map(|own| own.incarnation_id);
         if by_id.get(&id).is_none_or(|peer| peer.address != address || peer.proof != proof) {

@@ -20,10 +20,10 @@ pub(crate) mod session;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use host::{Host, Instant, Task};
+use host::{Host, Instant, Mutex, Task};
 use protocol::Str;
 use protocol::config::Configs;
 use protocol::ids::PartitionId;
@@ -105,7 +105,7 @@ impl ReplicaFetchers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Fetchers> {
-        self.fetchers.lock().expect("no code that holds this lock panics")
+        self.fetchers.lock()
     }
 
     /// Sets the leader that each partition follows. None stops its fetches.
@@ -193,7 +193,7 @@ impl Fetchers {
 
 impl Fetcher {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, FollowedPartition>> {
-        self.followed.lock().expect("no code that holds this lock panics")
+        self.followed.lock()
     }
 
     /// Locks the partitions for a change.

@@ -11,11 +11,10 @@
 //! `replication.quota.window.num` windows of `replication.quota.window.size.seconds`.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use host::{Clock, Instant};
+use host::{Clock, Instant, Mutex};
 use metadata::Image;
 use protocol::config::{Configs, Value};
 
@@ -100,7 +99,7 @@ impl Throttle {
             return;
         }
         let now = self.clock.now();
-        let mut moved = self.moved.lock().expect("no code that holds this lock panics");
+        let mut moved = self.moved.lock();
         match moved.back_mut() {
             Some((since, sum)) if now - *since < self.window => *sum += bytes,
             _ => moved.push_back((now, bytes)),
@@ -119,7 +118,7 @@ impl Throttle {
     pub fn is_exceeded(&self) -> bool {
         let Some(limit) = self.limit() else { return false };
         let now = self.clock.now();
-        let mut moved = self.moved.lock().expect("no code that holds this lock panics");
+        let mut moved = self.moved.lock();
         self.forget_old(&mut moved, now);
         let Some((oldest, _)) = moved.front() else { return false };
         let seconds = (now - *oldest).max(self.window).as_secs_f64();

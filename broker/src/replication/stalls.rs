@@ -11,10 +11,11 @@
 pub(super) mod full_disks;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use host::Mutex;
 use protocol::Uuid;
 use protocol::ids::PartitionId;
 use protocol::messages::AlterPartitionRequest;
@@ -34,17 +35,13 @@ const PARTITIONS_MAX: usize = 1000;
 pub struct Postponed(Mutex<BTreeMap<PartitionId, Arc<Dir>>>);
 
 impl Postponed {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Arc<Dir>>> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-
     pub(super) fn add(&self, dir: &Arc<Dir>, partitions: impl Iterator<Item = PartitionId>) {
-        self.lock().extend(partitions.map(|id| (id, Arc::clone(dir))));
+        self.0.lock().extend(partitions.map(|id| (id, Arc::clone(dir))));
     }
 
     /// Removes and returns the partitions whose directory responds again.
     pub fn take_due(&self) -> Vec<PartitionId> {
-        let mut postponed = self.lock();
+        let mut postponed = self.0.lock();
         let due: Vec<PartitionId> =
             postponed.iter().filter(|(_, dir)| !dir.disk.is_stalled()).map(|(id, _)| *id).collect();
         postponed.retain(|id, _| due.binary_search(id).is_err());
@@ -89,7 +86,7 @@ fn replicas_in(logs: &LocalLogs, dir: &Arc<Dir>) -> Vec<PartitionId> {
 }
 
 fn unopened_in(logs: &LocalLogs, dir: &Arc<Dir>) -> Vec<PartitionId> {
-    let postponed = logs.replicas.postponed.lock().clone();
+    let postponed = logs.replicas.postponed.0.lock().clone();
     let unopened =
         postponed.iter().filter(|(id, of)| Arc::ptr_eq(of, dir) && logs.replicas.find(**id).is_none());
     unopened.map(|(id, _)| *id).collect()

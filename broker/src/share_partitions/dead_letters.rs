@@ -6,9 +6,10 @@
 mod batch;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use coordinator::share_partition::DeadLetters;
+use host::Mutex;
 use metadata::Topic;
 use metadata::config_layers::TopicConfigs;
 use protocol::batch::{Batch, BatchError, NO_TIMESTAMP};
@@ -20,7 +21,7 @@ use protocol::{ErrorCode, Str, bounds};
 use tokio::sync::Semaphore;
 use wire::client::ClientSecurity;
 
-use super::{Queue, lock};
+use super::Queue;
 use crate::cluster::auto_creation;
 use crate::cluster::change_error::ChangeError;
 use crate::cluster::controller_link::ControllerLink;
@@ -140,7 +141,7 @@ impl DeadLetterWriter {
     }
 
     fn permits(&self, topic: &Str) -> Arc<Semaphore> {
-        let mut by_topic = lock(&self.permits_by_topic);
+        let mut by_topic = self.permits_by_topic.lock();
         by_topic.get(topic).and_then(Weak::upgrade).unwrap_or_else(|| {
             let permits = Arc::new(Semaphore::new(WRITES_PER_TOPIC_MAX));
             by_topic.retain(|_, permits| permits.strong_count() > 0);

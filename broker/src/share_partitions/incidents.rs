@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::share_state::ShareKey;
-use host::{Clock, Instant};
+use host::{Clock, Instant, Mutex};
 
-use super::{Queue, lock};
+use super::Queue;
 use crate::metrics::ShareMetrics;
 
 /// How long the verdict of a group shows a loss.
@@ -51,7 +51,7 @@ impl Incidents {
              retention.bytes, and keep weir.share.delivery.delay.ms below the retention"
         );
         self.metrics.lost_records(group, records.unsigned_abs());
-        let (mut losses, now) = (lock(&self.losses), self.clock.now());
+        let (mut losses, now) = (self.losses.lock(), self.clock.now());
         if losses.len() >= LOSSES_MAX {
             losses.retain(|_, (at, _)| now - *at < LOSS_SHOWN_FOR);
         }
@@ -61,12 +61,12 @@ impl Incidents {
     }
 
     pub(super) fn has_lost(&self, key: &ShareKey) -> bool {
-        lock(&self.losses).get(key).is_some_and(|(at, _)| self.clock.now() - *at < LOSS_SHOWN_FOR)
+        self.losses.lock().get(key).is_some_and(|(at, _)| self.clock.now() - *at < LOSS_SHOWN_FOR)
     }
 
     /// Forgets the loss of a group that was reset since. `state_epoch` is None for a group that has not started yet.
     pub(super) fn loaded(&self, key: &ShareKey, state_epoch: Option<i32>) {
-        let mut losses = lock(&self.losses);
+        let mut losses = self.losses.lock();
         if losses.get(key).is_some_and(|(_, epoch)| Some(*epoch) != state_epoch) {
             losses.remove(key);
         }
@@ -74,7 +74,7 @@ impl Incidents {
 
     /// The broker does not choose a new start offset, because it would either skip or repeat records.
     pub(super) fn state_is_missing(&self, queue: &Queue) {
-        let (mut logged, now) = (lock(&self.missing_states), self.clock.now());
+        let (mut logged, now) = (self.missing_states.lock(), self.clock.now());
         logged.retain(|_, at| now - *at < MISSING_STATE_LOG_INTERVAL);
         if logged.len() >= MISSING_STATES_MAX || logged.contains_key(&queue.key) {
             return;

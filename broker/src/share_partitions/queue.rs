@@ -9,18 +9,18 @@ mod load;
 mod slow_reads;
 mod task;
 
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use coordinator::share_partition::{
     AcknowledgeError, Acknowledgement, DeliverySettings, Demand, SharePartition,
 };
 use coordinator::share_state::ShareKey;
-use host::{Clock, Instant};
+use host::{Clock, Instant, Mutex};
 use protocol::{ErrorCode, Str};
 use tokio::sync::{Notify, oneshot};
 
+use super::SharePartitions;
 use super::incidents::Incidents;
-use super::{SharePartitions, lock};
 use crate::metrics::Counter;
 use crate::partition::waiters::Parked;
 use crate::partition::{Offsets, Partition};
@@ -128,11 +128,11 @@ impl Queue {
 
     /// Reads the machine. Returns None during the load.
     pub fn inspect<T>(&self, read: impl FnOnce(&SharePartition) -> T) -> Option<T> {
-        lock(&self.state).machine.as_ref().map(read)
+        self.state.lock().machine.as_ref().map(read)
     }
 
     pub(super) fn obstacle(&self) -> Str {
-        lock(&self.state).obstacle.clone()
+        self.state.lock().obstacle.clone()
     }
 
     /// Returns the offsets of the partition. Closes the queue if its leader epoch has ended.
@@ -154,7 +154,7 @@ impl Queue {
         acknowledgements: &[Acknowledgement],
         settings: &DeliverySettings,
     ) -> Result<PendingWrite, AcknowledgeError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let first = acknowledgements.first().map_or(0, |first| first.offsets.start);
         let machine = state.machine.as_mut().ok_or(AcknowledgeError::NotHeld(first))?;
         machine.acknowledge(member_id, acknowledgements, settings, self.now_ms())?;
@@ -177,7 +177,7 @@ impl Queue {
         settings: &DeliverySettings,
         change: impl FnOnce(&mut SharePartition) -> T,
     ) -> Option<T> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let result = change(state.machine.as_mut()?);
         self.after_change(&mut state, settings);
         Some(result)
@@ -201,7 +201,7 @@ impl Queue {
 
     /// The group has no session here. Closes the queue unless a lock, back-off, dead letter or change is pending.
     pub(super) fn mark_unused(&self) {
-        lock(&self.state).may_be_stale = true;
+        self.state.lock().may_be_stale = true;
         let is_idle = |machine: &SharePartition| {
             machine.is_stored() && machine.deadline_ms().is_none() && machine.dead_letters().next().is_none()
         };
@@ -217,7 +217,7 @@ impl Queue {
     /// Fails all waiting requests and ends the task. The next fetch loads a new queue.
     pub(super) fn close(&self, error: ErrorCode) {
         let error = *self.closed.get_or_init(|| error);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         complete(std::mem::take(&mut state.acknowledgements), Err(error));
         state.wake_fetches();
         self.lease_changed.notify_waiters();

@@ -1,13 +1,12 @@
 //! Share sessions: the partitions that a member fetches from this broker, and the epoch that orders its requests.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use host::Mutex;
 use protocol::ids::PartitionId;
 use protocol::{ErrorCode, Str};
 use tokio::sync::watch;
-
-use super::lock;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Member {
@@ -42,7 +41,7 @@ impl Session {
         forgotten: impl Iterator<Item = PartitionId>,
         epoch: i32,
     ) -> Vec<(PartitionId, bool)> {
-        let mut partitions = lock(&self.partitions);
+        let mut partitions = self.partitions.lock();
         for id in added {
             let rank = partitions.len();
             partitions.entry(id).or_insert(SessionPartition { rank, is_reported: false });
@@ -58,11 +57,11 @@ impl Session {
     }
 
     pub(crate) fn forget(&self, id: PartitionId) {
-        lock(&self.partitions).remove(&id);
+        self.partitions.lock().remove(&id);
     }
 
     pub(crate) fn set_reported(&self, id: PartitionId, is_reported: bool) {
-        if let Some(partition) = lock(&self.partitions).get_mut(&id) {
+        if let Some(partition) = self.partitions.lock().get_mut(&id) {
             partition.is_reported = is_reported;
         }
     }
@@ -88,7 +87,7 @@ impl Sessions {
     }
 
     pub(super) fn open(&self, member: &Member) -> Result<Arc<Session>, ErrorCode> {
-        let mut by_member = lock(&self.by_member);
+        let mut by_member = self.by_member.lock();
         if let Some(replaced) = by_member.remove(member) {
             replaced.is_closed.send_replace(true);
         }
@@ -110,9 +109,9 @@ impl Sessions {
         if epoch == Session::OPENING_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        let session = lock(&self.by_member).get(member).cloned().ok_or(ErrorCode::ShareSessionNotFound)?;
+        let session = self.by_member.lock().get(member).cloned().ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch != Session::CLOSING_EPOCH {
-            let mut next_epoch = lock(&session.next_epoch);
+            let mut next_epoch = session.next_epoch.lock();
             if epoch != *next_epoch {
                 return Err(ErrorCode::InvalidShareSessionEpoch);
             }
@@ -123,18 +122,18 @@ impl Sessions {
 
     /// Returns false if the session was already closed or replaced.
     pub(super) fn close(&self, session: &Session) -> bool {
-        let mut by_member = lock(&self.by_member);
+        let mut by_member = self.by_member.lock();
         !session.is_closed.send_replace(true) && by_member.remove(&session.member).is_some()
     }
 
     pub(super) fn has_group(&self, group_id: &Str) -> bool {
         let first = Member { group_id: group_id.clone(), member_id: Str::default() };
-        lock(&self.by_member).range(first..).next().is_some_and(|(member, _)| member.group_id == *group_id)
+        self.by_member.lock().range(first..).next().is_some_and(|(member, _)| member.group_id == *group_id)
     }
 
     /// The number of sessions, and of the partitions in them.
     pub fn counts(&self) -> (usize, usize) {
-        let by_member = lock(&self.by_member);
-        (by_member.len(), by_member.values().map(|session| lock(&session.partitions).len()).sum())
+        let by_member = self.by_member.lock();
+        (by_member.len(), by_member.values().map(|session| session.partitions.lock().len()).sum())
     }
 }

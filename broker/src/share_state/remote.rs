@@ -4,10 +4,10 @@
 //! group has its own queues, because a request names one group.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use coordinator::share_state::{CallKind, StateCall, StateResult};
-use host::Host;
+use host::{Host, Mutex};
 use protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
@@ -91,20 +91,16 @@ impl RemoteCalls {
     pub(super) async fn call(self: &Arc<Self>, broker_id: i32, call: StateCall) -> StateResult {
         let (caller, result) = oneshot::channel();
         let route = Route { broker_id, kind: call.kind, group_id: call.key.group_id.clone() };
-        if self.queues().push(&route, call, caller) {
+        if self.queues.lock().push(&route, call, caller) {
             self.host.spawn("share state requests", Arc::clone(self).send_queued(route));
         }
         // The channel closes without a result if the queue is full or the request fails.
         result.await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
     }
 
-    fn queues(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().expect("no code that holds this lock panics")
-    }
-
     async fn send_queued(self: Arc<Self>, route: Route) {
         loop {
-            let Some((calls, callers)) = self.queues().take(&route) else { return };
+            let Some((calls, callers)) = self.queues.lock().take(&route) else { return };
             let results = match route.kind {
                 CallKind::Initialize => self.send::<InitializeShareGroupStateRequest>(&route, &calls).await,
                 CallKind::Read => self.send::<ReadShareGroupStateRequest>(&route, &calls).await,

@@ -7,11 +7,11 @@
 //! long its transaction lasts. The group coordinator's request for verification shows the arrival.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::TopicPartition;
-use host::Host;
+use host::{Host, Mutex};
 use protocol::{InternalTopic, Str};
 use tokio::sync::oneshot;
 use wire::Context;
@@ -52,15 +52,11 @@ impl OffsetCommits {
         OffsetCommits { host, watches: Arc::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Str, Watch>> {
-        self.watches.lock().expect("no code that holds this lock panics")
-    }
-
     /// Only the first AddOffsetsToTxn of a transaction counts, because later offsets may need no verification.
     pub(crate) fn watch(&self, cx: Context, id: &Str, partition: i32) {
         let (id, (task, ended)) = (id.detached(), oneshot::channel());
         {
-            let mut watches = self.lock();
+            let mut watches = self.watches.lock();
             if watches.contains_key(&id) {
                 return;
             }
@@ -74,7 +70,7 @@ impl OffsetCommits {
                 _ = ended => return,
                 () = this.disconnect_if_missing(&cx, &id) => {}
             }
-            let mut watches = this.lock();
+            let mut watches = this.watches.lock();
             if watches.get(&id).is_some_and(|watch| watch.task.is_closed()) {
                 watches.remove(&id);
             }
@@ -84,7 +80,7 @@ impl OffsetCommits {
     /// Returns when the connection has ended.
     async fn disconnect_if_missing(&self, cx: &Context, id: &Str) {
         let closed = self.host.clock().timeout(ARRIVAL_TIMEOUT, cx.closed()).await;
-        if closed.is_err() && self.lock().get(id).is_some_and(|watch| !watch.has_arrived) {
+        if closed.is_err() && self.watches.lock().get(id).is_some_and(|watch| !watch.has_arrived) {
             tracing::info!(
                 transactional_id = id.as_str(),
                 "closing the connection of a librdkafka producer that has not sent its offsets, so that it looks for \
@@ -100,7 +96,7 @@ impl OffsetCommits {
         for (_, index) in
             partitions.iter().filter(|(topic, _)| *topic == *InternalTopic::ConsumerOffsets.name())
         {
-            if let Some(watch) = self.lock().get_mut(id) {
+            if let Some(watch) = self.watches.lock().get_mut(id) {
                 watch.has_arrived |= watch.partition == *index;
             }
         }
@@ -108,7 +104,7 @@ impl OffsetCommits {
 
     /// The transaction has ended.
     pub(super) fn forget(&self, id: &Str) {
-        self.lock().remove(id);
+        self.watches.lock().remove(id);
     }
 }
 

@@ -1,9 +1,9 @@
 //! Runs payload checks and recompression outside of the threads that serve clients.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
-use host::{Disk, Host, Instant};
+use host::{Disk, Host, Instant, Mutex};
 use tokio::sync::Semaphore;
 
 const THREADS_MAX: usize = 8;
@@ -46,7 +46,7 @@ impl Workers {
     }
 
     fn threads_of(&self, topic: &str) -> Arc<Semaphore> {
-        let mut by_topic = self.threads_by_topic.lock().expect("no code that holds this lock panics");
+        let mut by_topic = self.threads_by_topic.lock();
         by_topic.get(topic).and_then(Weak::upgrade).unwrap_or_else(|| {
             let threads = Arc::new(Semaphore::new(THREADS_PER_TOPIC_MAX));
             by_topic.retain(|_, threads| threads.strong_count() > 0);

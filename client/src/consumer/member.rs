@@ -6,9 +6,10 @@
 mod classic;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use host::Mutex;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest};
 use protocol::{ErrorCode, Str, Uuid};
@@ -175,7 +176,7 @@ impl Member {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is not poisoned")
+        self.state.lock()
     }
 
     fn rebalance_timeout_ms(&self) -> i32 {

@@ -25,7 +25,7 @@ struct StopGuard(Arc<Shared>);
 
 impl Drop for StopGuard {
     fn drop(&mut self) {
-        self.0.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner).stop(stopped());
+        self.0.state.lock_anyway().stop(stopped());
         self.0.has_results.notify_waiters();
     }
 }
@@ -42,7 +42,7 @@ async fn send_forever(StopGuard(shared): &StopGuard) {
     loop {
         let now = clock.now();
         let deadline = {
-            let mut state = shared.lock();
+            let mut state = shared.state.lock();
             let look_ups = if is_looking_up { Vec::new() } else { state.begin_look_ups(now) };
             if !look_ups.is_empty() {
                 is_looking_up = true;
@@ -66,11 +66,13 @@ async fn send_forever(StopGuard(shared): &StopGuard) {
             () = async { clock.sleep_until(deadline.unwrap_or(now)).await }, if deadline.is_some() => continue,
         };
         match event {
-            Event::Response(flight, response) => shared.lock().end_request(flight, response, clock.now()),
+            Event::Response(flight, response) => {
+                shared.state.lock().end_request(flight, response, clock.now())
+            }
             Event::Leaders(results) => {
                 is_looking_up = false;
                 for (id, result) in results {
-                    shared.lock().end_look_up(id, result, clock.now());
+                    shared.state.lock().end_look_up(id, result, clock.now());
                 }
             }
         }

@@ -4,9 +4,9 @@
 //! that was lost may arrive during a later transaction. The producer therefore gets a new epoch after such a loss.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use host::Mutex;
 use protocol::ids::ProducerId;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use protocol::messages::txn_offset_commit_request::{
@@ -88,7 +88,7 @@ impl Producer {
         transaction.end(identity, true).await?;
         // The commit has succeeded. If the next transaction cannot begin, its first call reports that.
         if self.or_fail(self.begin_next(false).await).is_err() {
-            transaction.progress().decision = None;
+            transaction.progress.lock().decision = None;
         }
         Ok(())
     }
@@ -96,7 +96,7 @@ impl Producer {
     /// Aborts the transaction, also after a failure. If this fails with `ErrorKind::Fenced`, create a new producer.
     pub async fn abort(&mut self) -> Result<(), ClientError> {
         let (transaction, identity) = self.transaction_and_identity()?;
-        if transaction.progress().decision == Some(true) {
+        if transaction.progress.lock().decision == Some(true) {
             return Err(transaction.error(ErrorKind::Conflict, "the transaction may already be committed"));
         }
         let has_failed = self.flush().await.is_err();
@@ -107,23 +107,23 @@ impl Producer {
 
     async fn begin_next(&self, needs_epoch: bool) -> Result<(), ClientError> {
         let (transaction, identity) = self.transaction_and_identity()?;
-        if needs_epoch || transaction.progress().pending_requests > 0 {
+        if needs_epoch || transaction.progress.lock().pending_requests > 0 {
             let next = transaction.init(Some(identity)).await?;
-            self.shared.lock().restart(next);
+            self.shared.state.lock().restart(next);
         }
-        *transaction.progress() = Progress::default();
+        *transaction.progress.lock() = Progress::default();
         Ok(())
     }
 
     fn transaction_and_identity(&self) -> Result<(&Transaction, Identity), ClientError> {
         let missing = || ClientError::local(ErrorKind::Invalid, "the producer", "it has no transactional id");
-        self.transaction.as_ref().zip(self.shared.lock().identity()).ok_or_else(missing)
+        self.transaction.as_ref().zip(self.shared.state.lock().identity()).ok_or_else(missing)
     }
 
     fn open_transaction(&self) -> Result<(&Transaction, Identity), ClientError> {
         let (transaction, identity) = self.transaction_and_identity()?;
-        self.shared.lock().check()?;
-        let mut progress = transaction.progress();
+        self.shared.state.lock().check()?;
+        let mut progress = transaction.progress.lock();
         if progress.decision.is_some() {
             return Err(transaction.error(ErrorKind::Conflict, "the previous transaction has not ended"));
         }
@@ -134,7 +134,7 @@ impl Producer {
     /// A transaction that lacks a part must not commit.
     fn or_fail(&self, result: Result<(), ClientError>) -> Result<(), ClientError> {
         result.inspect_err(|error| {
-            self.shared.lock().fail(error.clone());
+            self.shared.state.lock().fail(error.clone());
             self.shared.has_results.notify_waiters();
         })
     }
@@ -148,10 +148,6 @@ impl Transaction {
             options: options.clone(),
             progress: Mutex::default(),
         }
-    }
-
-    fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().expect("the lock is not poisoned")
     }
 
     fn name(&self) -> String {
@@ -173,13 +169,13 @@ impl Transaction {
         };
         let response = self.call(None, i16::MAX, &request, |response| response.error_code).await?;
         // The new epoch fences all earlier requests.
-        self.progress().pending_requests = 0;
+        self.progress.lock().pending_requests = 0;
         Ok(Identity { id: ProducerId(response.producer_id), epoch: response.producer_epoch })
     }
 
     async fn add_partitions(&self, identity: Identity, wanted: &[NamedPartition]) -> Result<(), ClientError> {
         let mut missing: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
-        for (topic, index) in wanted.iter().filter(|key| !self.progress().partitions.contains(key)) {
+        for (topic, index) in wanted.iter().filter(|key| !self.progress.lock().partitions.contains(key)) {
             missing.entry(topic.clone()).or_default().push(*index);
         }
         if missing.is_empty() {
@@ -198,7 +194,7 @@ impl Transaction {
             first_error(results.map(|result| result.partition_error_code))
         })
         .await?;
-        self.progress().partitions.extend(wanted.iter().cloned());
+        self.progress.lock().partitions.extend(wanted.iter().cloned());
         Ok(())
     }
 
@@ -246,7 +242,7 @@ impl Transaction {
 
     async fn end(&self, identity: Identity, commits: bool) -> Result<(), ClientError> {
         {
-            let mut progress = self.progress();
+            let mut progress = self.progress.lock();
             if progress.decision == Some(!commits) {
                 return Err(self.error(ErrorKind::Conflict, "the transaction is already being aborted"));
             }
@@ -263,7 +259,7 @@ impl Transaction {
             ..Default::default()
         };
         self.call(None, VERSION_MAX, &request, |response| response.error_code).await?;
-        self.progress().is_open = false;
+        self.progress.lock().is_open = false;
         Ok(())
     }
 
@@ -279,9 +275,9 @@ impl Transaction {
         let attempt = move |node: Node| async move {
             let session = node.session().await?;
             // Cancellation is safe: the request stays counted.
-            self.progress().pending_requests += 1;
+            self.progress.lock().pending_requests += 1;
             let response = session.call_up_to(version_max, request).await?;
-            self.progress().pending_requests -= 1;
+            self.progress.lock().pending_requests -= 1;
             let name = || group.map_or_else(|| self.name(), |group| format!("group {group}"));
             ClusterError::check(name, code_of(&response), None).map(|()| response)
         };

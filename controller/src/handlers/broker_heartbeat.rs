@@ -28,7 +28,7 @@ pub async fn handle(
     let facts = node.liveness().facts(id);
     let now = node.host.clock().now();
     let quota_shares = {
-        let mut quotas = node.cluster_quotas.lock().expect("no code that holds this lock panics");
+        let mut quotas = node.cluster_quotas.lock();
         quotas.beat(id, if registered { &request.quota_uses } else { &[] }, now)
     };
     let time_ms = if registered { agree_on_time(&node, &request) } else { 0 };
@@ -53,7 +53,7 @@ fn agree_on_time(node: &Node, request: &BrokerHeartbeatRequest) -> i64 {
     let image = node.publisher.committed().image;
     let registered: Vec<_> = image.cluster.brokers().map(|broker| (broker.id, broker.is_active())).collect();
     let agreed_ms = {
-        let mut time = node.cluster_time.lock().expect("no code that holds this lock panics");
+        let mut time = node.cluster_time.lock();
         time.beat(request.broker_id, report, &registered, clock.now())
     };
     if let Some(ms) = agreed_ms {

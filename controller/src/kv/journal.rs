@@ -12,10 +12,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use host::{File, Fs, OpenMode};
+use host::{File, Fs, Mutex, OpenMode};
 use protocol::bounds;
 
 use super::{Batch, Kv, Op};
@@ -70,10 +69,6 @@ impl Journal {
             dir: dir.to_owned(),
             state: Mutex::new(State { map, map_bytes, file, end, failed: false }),
         })
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code that holds this lock panics")
     }
 }
 
@@ -203,7 +198,7 @@ fn field(body: &mut Bytes) -> Option<Bytes> {
 
 impl Kv for Journal {
     fn write(&self, fs: &Fs, batch: &Batch, sync: bool) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.failed {
             return Err(io::Error::other("an earlier write of the metadata log failed"));
         }
@@ -229,10 +224,10 @@ impl Kv for Journal {
     }
 
     fn get(&self, _fs: &Fs, key: &[u8]) -> io::Result<Option<Bytes>> {
-        Ok(self.state().map.get(key).cloned())
+        Ok(self.state.lock().map.get(key).cloned())
     }
 
     fn scan(&self, _fs: &Fs, from: &[u8], to: &[u8]) -> io::Result<Vec<(Bytes, Bytes)>> {
-        Ok(range(&self.state().map, from, to).map(|(k, v)| (k.clone(), v.clone())).collect())
+        Ok(range(&self.state.lock().map, from, to).map(|(k, v)| (k.clone(), v.clone())).collect())
     }
 }

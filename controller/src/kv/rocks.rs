@@ -5,10 +5,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 use bytes::Bytes;
-use host::Fs;
+use host::{Fs, Mutex};
 use protocol::bounds;
 use rocksdb::{
     DB, DBCompressionType, DBRecoveryMode, Direction, ErrorKind, IteratorMode, Options, ReadOptions,
@@ -34,7 +33,7 @@ impl Rocks {
     }
 
     fn with_db<T>(&self, fs: &Fs, act: impl FnOnce(&DB) -> Result<T, rocksdb::Error>) -> io::Result<T> {
-        let mut slot = self.db.lock().expect("no code that holds this lock panics");
+        let mut slot = self.db.lock();
         let db = slot.take().map_or_else(|| open_db(fs, &self.dir), Ok)?;
         let result = act(&db).map_err(io_error);
         let is_full = result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);

@@ -17,11 +17,11 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use host::Disk;
+use host::{Disk, Mutex};
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use protocol::{Decoder, Encoder, bounds};
@@ -212,25 +212,21 @@ impl LogStore {
         Ok(LogStore { shared: Arc::new(Shared { mirror: Mutex::new(mirror), writes, is_stopping }) })
     }
 
-    fn mirror(&self) -> MutexGuard<'_, Mirror> {
-        self.shared.mirror.lock().expect("no code that holds this lock panics")
-    }
-
     /// Bytes of the entries that are held in memory.
     pub fn entries_bytes(&self) -> usize {
-        self.mirror().entries_bytes
+        self.shared.mirror.lock().entries_bytes
     }
 
     /// The stored snapshot: its meta and its bytes.
     pub fn snapshot(&self) -> Option<(Bytes, Bytes)> {
-        self.mirror().snapshot.clone()
+        self.shared.mirror.lock().snapshot.clone()
     }
 
     /// Durably replaces the stored snapshot, unless a newer one arrived from the leader while this one was built.
     /// `last_index` is the snapshot's last entry.
     pub async fn save_snapshot(&self, last_index: Option<u64>, meta: Bytes, bytes: Bytes) -> io::Result<()> {
         {
-            let mut mirror = self.mirror();
+            let mut mirror = self.shared.mirror.lock();
             if mirror.snapshot_index > last_index {
                 return Ok(());
             }
@@ -244,7 +240,7 @@ impl LogStore {
         }
         batch.put(SNAPSHOT_META, meta.clone());
         self.write_and_wait(batch, true).await?;
-        let mut mirror = self.mirror();
+        let mut mirror = self.shared.mirror.lock();
         if mirror.snapshot_index == last_index {
             mirror.snapshot = Some((meta, bytes));
         }
@@ -338,12 +334,12 @@ impl RaftLogReader<TypeConfig> for LogStore {
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
         let (start, end) = ends(&range);
-        Ok(self.mirror().entries.range(start..end).map(|(_, entry)| entry.clone()).collect())
+        Ok(self.shared.mirror.lock().entries.range(start..end).map(|(_, entry)| entry.clone()).collect())
     }
 
     /// As many entries as fit in one request, and at least one.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        let mirror = self.mirror();
+        let mirror = self.shared.mirror.lock();
         let mut room = bounds::CONTROLLER_APPEND_BYTES_MAX;
         let mut entries = Vec::new();
         for (_, entry) in mirror.entries.range(start..end.max(start)) {
@@ -358,7 +354,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.mirror().vote)
+        Ok(self.shared.mirror.lock().vote)
     }
 }
 
@@ -366,7 +362,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogStore;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let mirror = self.mirror();
+        let mirror = self.shared.mirror.lock();
         let last = mirror.entries.last_key_value().map(|(_, entry)| entry.log_id);
         Ok(LogState { last_purged_log_id: mirror.purged, last_log_id: last.or(mirror.purged) })
     }
@@ -379,7 +375,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut batch = Batch::default();
         batch.put(VOTE, encoded(|out| codec::put_vote(out, vote)));
         self.write_and_wait(batch, true).await?;
-        self.mirror().vote = Some(*vote);
+        self.shared.mirror.lock().vote = Some(*vote);
         Ok(())
     }
 
@@ -390,12 +386,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             Some(id) => batch.put(COMMITTED, encoded(|out| codec::put_log_id(out, id))),
             None => batch.delete(COMMITTED),
         }
-        self.mirror().committed = committed;
+        self.shared.mirror.lock().committed = committed;
         self.send(Write { batch, sync: false, done: Done::NoWaiter }).await
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(self.mirror().committed)
+        Ok(self.shared.mirror.lock().committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
@@ -405,7 +401,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let mut batch = Batch::default();
         {
-            let mut mirror = self.mirror();
+            let mut mirror = self.shared.mirror.lock();
             for entry in entries {
                 batch.put(entry_key(entry.log_id.index), encoded(|out| codec::put_entry(out, &entry)));
                 mirror.insert(entry);
@@ -416,7 +412,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let first_gone = last.map_or(0, |id| id.index + 1);
-        self.mirror().remove(first_gone..);
+        self.shared.mirror.lock().remove(first_gone..);
         let mut batch = Batch::default();
         batch.delete_range(entry_key(first_gone), vec![LOG + 1]);
         self.write_and_wait(batch, true).await
@@ -426,7 +422,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, up_to: LogId) -> Result<(), io::Error> {
         let mut batch = Batch::default();
         {
-            let mut mirror = self.mirror();
+            let mut mirror = self.shared.mirror.lock();
             mirror.remove(..=up_to.index);
             mirror.purged = Some(up_to);
         }

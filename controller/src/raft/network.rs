@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use host::Mutex;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
@@ -52,19 +53,15 @@ impl Addresses {
         Addresses { given, learned: Mutex::default() }
     }
 
-    fn learned(&self) -> MutexGuard<'_, Learned> {
-        self.learned.lock().expect("no code that holds this lock panics")
-    }
-
     /// Updates the addresses from the membership in the log.
     pub fn follow(&self, membership: &Membership) {
         let now = membership.nodes().map(|(id, voter)| (*id, voter.address.clone())).collect();
-        self.learned().in_log = now;
+        self.learned.lock().in_log = now;
     }
 
     /// Records that a controller listens at `address`.
     pub fn see(&self, id: RaftId, address: &str) {
-        let mut learned = self.learned();
+        let mut learned = self.learned.lock();
         if learned.seen.len() < SEEN_MAX || learned.seen.contains_key(&id) {
             learned.seen.insert(id, address.to_owned());
         }
@@ -72,12 +69,12 @@ impl Addresses {
 
     /// Describes the outcome of the last request for a member's vote.
     pub(super) fn last_vote(&self, id: &RaftId) -> String {
-        self.learned().votes.get(&id.node).cloned().unwrap_or_else(|| "no response yet".to_owned())
+        self.learned.lock().votes.get(&id.node).cloned().unwrap_or_else(|| "no response yet".to_owned())
     }
 
     /// A member's registered address, or the address where it was last seen if the registered one does not respond.
     fn of(&self, id: &RaftId) -> Option<String> {
-        let learned = self.learned();
+        let learned = self.learned.lock();
         let registered = self.given.get(&id.node).or_else(|| learned.in_log.get(id));
         let known = [registered, learned.seen.get(id)];
         let silent = learned.silent.get(id);
@@ -100,7 +97,7 @@ struct InFlight<'a> {
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        let silent = &mut self.addresses.learned().silent;
+        let silent = &mut self.addresses.learned.lock().silent;
         if !self.has_response {
             silent.insert(self.target, std::mem::take(&mut self.address));
         } else if silent.get(&self.target) == Some(&self.address) {
@@ -197,7 +194,7 @@ impl Client {
             Ok(_) => "refused, because it follows another leader or candidate".to_owned(),
             Err(error) => format!("{error} (at {})", self.peer.address()),
         };
-        self.addresses.learned().votes.insert(self.target.node, outcome);
+        self.addresses.learned.lock().votes.insert(self.target.node, outcome);
         if result.is_ok() {
             self.access.timing.record_response(self.peer.response_time());
         }

@@ -3,11 +3,11 @@
 //! **Invariant:** a request for another cluster or directory id is rejected before it reaches openraft.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use host::{Clock, Host, Instant};
+use host::{Clock, Host, Instant, Mutex};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Infallible;
@@ -66,12 +66,12 @@ impl Service {
 
     /// The time since the last message from a leader.
     pub fn silence(&self) -> Duration {
-        let heard_at = *self.heard_at.lock().expect("no code that holds this lock panics");
+        let heard_at = *self.heard_at.lock();
         heard_at.map_or(Duration::MAX, |heard_at| self.clock.now() - heard_at)
     }
 
     fn heard(&self) {
-        *self.heard_at.lock().expect("no code that holds this lock panics") = Some(self.clock.now());
+        *self.heard_at.lock() = Some(self.clock.now());
     }
 
     /// Handles an encoded private request. `observe` admits an observer.
@@ -191,7 +191,7 @@ impl Service {
     /// Collects a part and returns the snapshot once it is complete. After an out-of-order part, the transfer must
     /// restart.
     fn gather(&self, part: &SnapshotPart) -> Result<Option<Bytes>, String> {
-        let mut incoming = self.incoming.lock().expect("no code that holds this lock panics");
+        let mut incoming = self.incoming.lock();
         let sender = Some((part.vote, part.end_offset));
         if part.position == 0 {
             *incoming = Incoming { sender, bytes: BytesMut::new() };

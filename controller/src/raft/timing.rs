@@ -11,10 +11,9 @@
 //! repeated crashes do not slow down elections.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use host::{Clock, Instant};
+use host::{Clock, Instant, Mutex};
 use protocol::{Str, bounds};
 
 use super::types::Vote;
@@ -86,7 +85,7 @@ pub(super) struct Handling<'a> {
 impl Handling<'_> {
     /// Records that this node follows the sender, or has voted for it.
     pub(super) fn accept(self) {
-        let (now, mut observed) = (self.timing.clock.now(), self.timing.observed());
+        let (now, mut observed) = (self.timing.clock.now(), self.timing.observed.lock());
         observed.contact_at = Some(now);
         observed.response.record(now - self.began, now);
         if self.sender.committed {
@@ -100,7 +99,7 @@ impl Handling<'_> {
 
 impl Drop for Handling<'_> {
     fn drop(&mut self) {
-        self.timing.observed().handling -= 1;
+        self.timing.observed.lock().handling -= 1;
     }
 }
 
@@ -119,13 +118,9 @@ impl Timing {
         }
     }
 
-    fn observed(&self) -> MutexGuard<'_, Observed> {
-        self.observed.lock().expect("no code that holds this lock panics")
-    }
-
     /// Begins to handle a request that was sent with this vote.
     pub(super) fn handle(&self, sender: Vote) -> Handling<'_> {
-        let (now, mut observed) = (self.clock.now(), self.observed());
+        let (now, mut observed) = (self.clock.now(), self.observed.lock());
         let known = observed.senders.iter_mut().flatten().find(|(vote, _)| *vote == sender);
         let pause = known.map(|(_, at)| now - std::mem::replace(at, now));
         // A longer pause was an outage, which no time-out should bridge.
@@ -138,17 +133,17 @@ impl Timing {
 
     /// Records how long another voter took to respond.
     pub(super) fn record_response(&self, took: Duration) {
-        self.observed().response.record(took, self.clock.now());
+        self.observed.lock().response.record(took, self.clock.now());
     }
 
     /// The longest recent time for a vote or an append.
     pub(crate) fn response_time(&self) -> Duration {
-        self.observed().response.get(self.clock.now())
+        self.observed.lock().response.get(self.clock.now())
     }
 
     /// The last contact with a leader, or with the candidate that has this node's vote.
     pub(super) fn contact_at(&self) -> Option<Instant> {
-        let observed = self.observed();
+        let observed = self.observed.lock();
         if observed.handling > 0 { Some(self.clock.now()) } else { observed.contact_at }
     }
 
@@ -163,7 +158,7 @@ impl Timing {
 
     /// How long a follower waits at least for a request of its leader.
     pub(super) fn leader_timeout(&self) -> Duration {
-        let pause = self.observed().pause.get(self.clock.now());
+        let pause = self.observed.lock().pause.get(self.clock.now());
         (self.fetch.max(2 * pause) + 2 * self.response_time()).min(self.leader_timeout_max())
     }
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use host::Host;
 use host::sim::{CrashKind, Node, World};
+use host::{Host, Mutex};
 use metadata::{Image, Record};
 use protocol::messages::TopicRecord;
 use protocol::{ErrorCode, Request, Str, Uuid};
@@ -115,7 +115,7 @@ impl Cluster {
 
     /// Gives the node a wrong setting from its next start.
     pub(super) fn misconfigure(&self, n: usize, misconfiguration: Misconfiguration) {
-        self.misconfigurations.lock().unwrap().insert(n, misconfiguration);
+        self.misconfigurations.lock().insert(n, misconfiguration);
     }
 
     /// The fatal error of a node.
@@ -151,49 +151,45 @@ impl Cluster {
     }
 
     pub(super) fn move_to_port(&self, n: usize, port: u16) {
-        self.ports.lock().unwrap().insert(n, port);
+        self.ports.lock().insert(n, port);
     }
 
     /// Sets the bootstrap servers that nodes use from their next start.
     pub(super) fn name_servers(&self, servers: Vec<String>) {
-        *self.servers.lock().unwrap() = Some(servers);
+        *self.servers.lock() = Some(servers);
     }
 
     pub(super) fn address(&self, n: usize) -> String {
-        let port = self.ports.lock().unwrap().get(&n).copied().unwrap_or(9093);
+        let port = self.ports.lock().get(&n).copied().unwrap_or(9093);
         format!("c{n}:{port}")
     }
 
-    fn slots(&self) -> MutexGuard<'_, Vec<Slot>> {
-        self.slots.lock().unwrap()
-    }
-
     pub(super) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap()
+        self.ledger.lock()
     }
 
     pub(super) fn len(&self) -> usize {
-        self.slots().len()
+        self.slots.lock().len()
     }
 
     pub(super) fn node(&self, n: usize) -> Node {
-        self.slots()[n].node.clone()
+        self.slots.lock()[n].node.clone()
     }
 
     pub(super) fn is_running(&self, n: usize) -> bool {
-        self.slots()[n].controller.is_some()
+        self.slots.lock()[n].controller.is_some()
     }
 
     pub(super) fn controller(&self, n: usize) -> Option<Arc<Controller>> {
-        self.slots()[n].controller.clone()
+        self.slots.lock()[n].controller.clone()
     }
 
     fn config(&self, n: usize) -> ControllerConfig {
         let size = self.len();
         // The initial addresses. A node that has moved is still found.
         let first = || (0..size).map(|n| format!("c{n}:9093")).collect();
-        let servers = self.servers.lock().unwrap().clone().unwrap_or_else(first);
-        let misconfiguration = self.misconfigurations.lock().unwrap().get(&n).cloned();
+        let servers = self.servers.lock().clone().unwrap_or_else(first);
+        let misconfiguration = self.misconfigurations.lock().get(&n).cloned();
         let cluster_id = match misconfiguration {
             Some(Misconfiguration::ClusterId(another)) => another,
             _ => Uuid(77),
@@ -246,7 +242,7 @@ impl Cluster {
         let started = world.block_on(LIMIT, task).expect("a start ends").expect("the node is up");
         let controller = Arc::new(started.expect("the controller starts"));
         self.watch(&host, n, &controller);
-        self.slots()[n].controller = Some(controller);
+        self.slots.lock()[n].controller = Some(controller);
     }
 
     fn watch(&self, host: &Host, n: usize, controller: &Controller) {
@@ -256,13 +252,13 @@ impl Cluster {
             let mut last_end = 0;
             while committed.changed().await.is_ok() {
                 let now = committed.borrow_and_update().clone();
-                ledger.lock().unwrap().see_committed(n, &mut last_end, &now);
+                ledger.lock().see_committed(n, &mut last_end, &now);
             }
         });
         host.spawn("watch active", async move {
             while active.changed().await.is_ok() {
                 let now = *active.borrow_and_update();
-                also.lock().unwrap().see_active(n, now);
+                also.lock().see_active(n, now);
             }
         });
     }
@@ -270,7 +266,7 @@ impl Cluster {
     pub(super) fn crash(&self, n: usize, kind: CrashKind) {
         let node = self.node(n);
         node.crash(kind);
-        self.slots()[n].controller = None;
+        self.slots.lock()[n].controller = None;
     }
 
     /// Replaces the disk with an empty one.
@@ -369,7 +365,7 @@ impl Cluster {
     pub(super) fn start_creation(&self, n: usize) -> Option<host::Task<bool>> {
         let controller = self.controller(n)?;
         let ledger = self.ledger.clone();
-        let (name, topic_id) = ledger.lock().unwrap().new_topic();
+        let (name, topic_id) = ledger.lock().new_topic();
         Some(self.node(n).host().spawn("create topic", async move {
             let record = Record::from(TopicRecord { name: name.clone(), topic_id, ..Default::default() });
             let created = controller
@@ -377,7 +373,7 @@ impl Cluster {
                 .perform(move |_, _| Ok(Decision { records: vec![record], response: () }))
                 .await;
             if created.is_ok() {
-                ledger.lock().unwrap().acknowledged.push(name);
+                ledger.lock().acknowledged.push(name);
             }
             created.is_ok()
         }))

@@ -5,9 +5,9 @@
 #![allow(clippy::disallowed_methods)] // This measures real time.
 
 use std::os::fd::OwnedFd;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::Mutex;
 use crate::real::watchdog::operation;
 
 /// An allocation that does not wait takes about 0.1 ms.
@@ -25,7 +25,7 @@ struct Pause(Mutex<Option<Instant>>);
 impl Pause {
     /// Runs `allocate` unless the pause lasts.
     fn run(&self, now: impl Fn() -> Instant, allocate: impl FnOnce()) {
-        let (end, began) = (|| self.0.lock().unwrap_or_else(PoisonError::into_inner), now());
+        let (end, began) = (|| self.0.lock_anyway(), now());
         if end().is_some_and(|end| began < end) {
             return;
         }

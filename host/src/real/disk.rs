@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, RwLockReadGuard};
+use std::sync::{Arc, Condvar, MutexGuard, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
@@ -43,7 +43,7 @@ use crate::real::OnPanic;
 use crate::real::watchdog::{RunningJob, Watchdog, WatchedDisk};
 use crate::spawn::Ends;
 use crate::stall::Stall;
-use crate::{Disk, DiskGone, File, Fs};
+use crate::{Disk, DiskGone, File, Fs, Mutex};
 
 const FS: Fs = Fs(FsKind::Real);
 /// A job or sync of this duration shows that the disk is slow.
@@ -86,7 +86,7 @@ struct Shared {
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
         // Jobs run outside the lock, so their panics cannot poison it.
-        self.state.lock().expect("the lock is never poisoned")
+        self.state.lock()
     }
 
     /// Starts the syncs that are queued ahead of the next job.
@@ -428,7 +428,7 @@ impl RealDisks {
 
 impl Disks for RealDisks {
     fn disk(&self, dir: &Path) -> Disk {
-        let mut queues = self.queues.lock().expect("the lock is never poisoned");
+        let mut queues = self.queues.lock();
         let new = || RealDisk::watched_by(&self.watchdog, self.on_panic);
         Disk(DiskKind::Real(queues.entry(dir.to_owned()).or_insert_with(new).clone()))
     }

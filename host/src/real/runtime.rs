@@ -4,11 +4,11 @@
 //! switches.
 
 use std::io;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use super::{OnPanic, new_host};
-use crate::Host;
+use crate::{Host, Mutex};
 
 pub struct Runtime {
     /// Dropped first, because tokio waits for all its threads.
@@ -33,7 +33,7 @@ pub(super) struct SpareThread {
 
 impl SpareThread {
     pub(super) fn release(&self) {
-        self.held.lock().expect("no code that holds this lock panics").take();
+        self.held.lock().take();
     }
 }
 

@@ -10,11 +10,12 @@
 use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 
 use tokio::runtime::{Handle, Id};
 
+use crate::Mutex;
 use crate::spawn::BoxedTask;
 
 /// Tokio runs three tasks after the first before it wakes another thread anyway.
@@ -33,7 +34,7 @@ pub(super) struct Tasks(Mutex<Vec<Weak<Link>>>);
 
 impl Tasks {
     fn add(&self, task: &Arc<Link>) {
-        let mut tasks = self.0.lock().expect("no code that holds this lock panics");
+        let mut tasks = self.0.lock();
         if tasks.len() == tasks.capacity() {
             tasks.retain(|task| task.strong_count() > 0);
             // Leave room, so that the next scan is paid for by as many additions.
@@ -45,7 +46,7 @@ impl Tasks {
 
     /// Passes every task to tokio, including those that wait for a blocked thread. Futures tolerate needless polls.
     pub(super) fn wake_all(&self) {
-        let tasks = self.0.lock().expect("no code that holds this lock panics").clone();
+        let tasks = self.0.lock().clone();
         tasks.iter().filter_map(Weak::upgrade).for_each(|task| task.tokio_waker.wake_by_ref());
     }
 }
@@ -118,7 +119,7 @@ impl Future for Chained {
         });
         // A swap, so that this poll sees the writes of a waker that found the flag set.
         link.is_woken.swap(false, Ordering::AcqRel);
-        link.chain().state = State::Open(this_thread());
+        link.chain.lock().state = State::Open(this_thread());
         let passed_last = replace_head(Some(Arc::clone(link)));
         HAS_NEXT_TASK.set(passed_last.is_some_and(|task| !Arc::ptr_eq(&task, link)));
         let polled = future.as_mut().poll(&mut Context::from_waker(waker));
@@ -144,10 +145,6 @@ impl Wake for Link {
 }
 
 impl Link {
-    fn chain(&self) -> MutexGuard<'_, Chain> {
-        self.chain.lock().expect("no code that holds this lock panics")
-    }
-
     /// Puts the task behind the head of this thread, or passes it to tokio as the new head.
     fn schedule(self: Arc<Self>) {
         let head = replace_head(None).filter(|head| head.add_waiting(&self));
@@ -155,7 +152,7 @@ impl Link {
             replace_head(head);
             return;
         }
-        let mut chain = self.chain();
+        let mut chain = self.chain.lock();
         if chain.state == State::Idle {
             chain.state = State::Open(this_thread());
         }
@@ -167,7 +164,7 @@ impl Link {
 
     /// Returns false if `task` cannot wait behind this one.
     fn add_waiting(&self, task: &Arc<Link>) -> bool {
-        let mut chain = self.chain();
+        let mut chain = self.chain.lock();
         let is_open = chain.state == State::Open(this_thread()) && self.runtime == task.runtime;
         let free = chain.waiting.iter_mut().find(|place| is_open && place.is_none());
         free.map(|place| *place = Some(Arc::clone(task))).is_some()
@@ -184,7 +181,7 @@ impl Link {
     }
 
     fn take_waiting(&self, next: State) -> Waiting {
-        let mut chain = self.chain();
+        let mut chain = self.chain.lock();
         chain.state = next;
         std::mem::take(&mut chain.waiting)
     }

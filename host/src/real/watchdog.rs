@@ -17,11 +17,12 @@ mod tests;
 use std::cell::RefCell;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::Thread;
 use std::time::Duration;
 
 use super::wake_chain;
+use crate::Mutex;
 use crate::stall::Stall;
 
 /// Ages are counted in samples, so a process that was suspended does not blame its disks.
@@ -93,10 +94,6 @@ pub(super) struct RunningJob<'a> {
     counted_in: Option<&'a AtomicUsize>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code that holds this lock panics")
-}
-
 impl Watchdog {
     pub(super) fn new(inline_jobs_max: usize, rescue: Rescue) -> Arc<Watchdog> {
         let (inline_jobs, is_awake, thread, threads, disks) = Default::default();
@@ -112,7 +109,7 @@ impl Watchdog {
     }
 
     pub(super) fn add_disk(self: &Arc<Self>) -> Arc<WatchedDisk> {
-        let mut disks = locked(&self.disks);
+        let mut disks = self.disks.lock();
         let (watchdog, number, (is_blocked, stall)) = (Arc::clone(self), disks.len() + 1, Default::default());
         let disk = Arc::new(WatchedDisk { watchdog, number, is_blocked, stall });
         disks.push(Arc::downgrade(&disk));
@@ -142,7 +139,7 @@ impl Watchdog {
         let slot =
             Arc::new(Slot { watchdog: Arc::downgrade(self), disk, inline_job, operation, last_serial });
         let sampled = Sampled { slot: Arc::downgrade(&slot), inline_job: (0, 0), operation: (0, 0) };
-        locked(&self.threads).push(sampled);
+        self.threads.lock().push(sampled);
         slot
     }
 
@@ -160,9 +157,9 @@ impl Watchdog {
 
     /// Samples all threads and acts on the result. Returns whether a job is running.
     fn sample(&self) -> bool {
-        let disks: Vec<Arc<WatchedDisk>> = locked(&self.disks).iter().filter_map(Weak::upgrade).collect();
+        let disks: Vec<Arc<WatchedDisk>> = self.disks.lock().iter().filter_map(Weak::upgrade).collect();
         let mut jobs = Vec::new();
-        locked(&self.threads).retain_mut(|sampled| {
+        self.threads.lock().retain_mut(|sampled| {
             let Some(slot) = sampled.slot.upgrade() else { return false };
             let disk = slot.disk.load(SeqCst);
             let inline_samples = count_again(&mut sampled.inline_job, slot.inline_job.load(Relaxed));

@@ -7,13 +7,13 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::executor::{EventId, Executor, Life};
-use crate::Instant;
 use crate::clock::ClockSource;
+use crate::{Instant, Mutex};
 
 /// The wall-clock time at which a simulation starts: 2026-01-01.
 pub(crate) const WALL_START_MS: i64 = 1_767_225_600_000;
@@ -72,22 +72,16 @@ pub(crate) struct SimClock {
     pub(crate) drift: SharedDrift,
 }
 
-impl SimClock {
-    fn drift(&self) -> MutexGuard<'_, Drift> {
-        self.drift.lock().expect("the lock is never poisoned")
-    }
-}
-
 impl ClockSource for SimClock {
     fn wall_ms(&self) -> i64 {
         let now = self.executor.now();
-        let drift = self.drift();
+        let drift = self.drift.lock();
         WALL_START_MS + drift.local(now).as_millis() as i64 + drift.wall_ms
     }
 
     fn now(&self) -> Instant {
         let now = self.executor.now();
-        Instant::from_start(self.drift().local(now))
+        Instant::from_start(self.drift.lock().local(now))
     }
 
     fn uptime(&self) -> Duration {
@@ -95,12 +89,12 @@ impl ClockSource for SimClock {
     }
 
     fn boot(&self) -> String {
-        self.drift().boots.to_string()
+        self.drift.lock().boots.to_string()
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let id = {
-            let mut drift = self.drift();
+            let mut drift = self.drift.lock();
             drift.next_sleeper += 1;
             drift.next_sleeper
         };
@@ -128,7 +122,7 @@ impl Future for Sleep {
         let now = executor.now();
         let (id, deadline) = (self.id, self.deadline);
         let (at, change) = {
-            let mut drift = self.clock.drift();
+            let mut drift = self.clock.drift.lock();
             if drift.local(now) >= deadline {
                 drift.sleepers.remove(&id);
                 return Poll::Ready(());
@@ -142,7 +136,7 @@ impl Future for Sleep {
             }
             let drift = Arc::clone(&self.clock.drift);
             let wake = move || {
-                let drift = drift.lock().expect("the lock is never poisoned");
+                let drift = drift.lock();
                 if let Some(waker) = drift.sleepers.get(&id) {
                     waker.wake_by_ref();
                 }
@@ -155,7 +149,7 @@ impl Future for Sleep {
 
 impl Drop for Sleep {
     fn drop(&mut self) {
-        let waker = self.clock.drift().sleepers.remove(&self.id);
+        let waker = self.clock.drift.lock().sleepers.remove(&self.id);
         drop(waker);
         if let Some((event, _)) = self.set.take() {
             self.clock.executor.cancel(event);

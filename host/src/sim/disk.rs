@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -14,7 +14,7 @@ use super::world::Nodes;
 use crate::disk::{DiskKind, Disks};
 use crate::fs::FsKind;
 use crate::stall::Stall;
-use crate::{Disk, DiskGone, File, Fs};
+use crate::{Disk, DiskGone, File, Fs, Mutex};
 
 /// Fault injection for a node's disk. The default has no faults and unlimited space.
 #[derive(Clone, Debug)]
@@ -95,7 +95,7 @@ pub(crate) struct SimDisks {
 
 impl Disks for Arc<SimDisks> {
     fn disk(&self, dir: &Path) -> Disk {
-        let mut queues = self.queues.lock().expect("the lock is never poisoned");
+        let mut queues = self.queues.lock();
         let new = || Arc::new(Directory { path: dir.to_owned(), ..Directory::default() });
         let dir = Arc::clone(queues.entry(dir.to_owned()).or_insert_with(new));
         Disk(DiskKind::Sim(SimDisk { node: Arc::clone(self), dir }))
@@ -124,7 +124,7 @@ impl SimDisk {
     fn after(&self, delay: Duration, hung: Duration, act: Box<dyn FnOnce() + Send>) {
         let this = self.clone();
         self.node.executor.after(delay, Some(self.node.life), move || {
-            let disk = this.node.disk.lock().expect("the lock is never poisoned");
+            let disk = this.node.disk.lock();
             let hangs = disk.faults.hung_dir.as_ref() == Some(&this.dir.path);
             drop(disk);
             if !hangs {
@@ -178,7 +178,7 @@ impl SimDisk {
 
     fn push(&self, queued: Queued) {
         if self.node.executor.is_alive(self.node.life) {
-            self.dir.queue.lock().expect("the lock is never poisoned").jobs.push_back(queued);
+            self.dir.queue.lock().jobs.push_back(queued);
             self.start_next();
         }
     }
@@ -186,7 +186,7 @@ impl SimDisk {
     /// Schedules the oldest job, unless one is under way.
     fn start_next(&self) {
         {
-            let mut queue = self.dir.queue.lock().expect("the lock is never poisoned");
+            let mut queue = self.dir.queue.lock();
             if queue.busy || queue.jobs.is_empty() {
                 return;
             }
@@ -198,7 +198,7 @@ impl SimDisk {
 
     fn run_first(&self) {
         let first = {
-            let mut queue = self.dir.queue.lock().expect("the lock is never poisoned");
+            let mut queue = self.dir.queue.lock();
             queue.busy = false;
             queue.jobs.pop_front()
         };
@@ -206,7 +206,7 @@ impl SimDisk {
             Some(Queued::Job(job)) => job(&self.node.fs()),
             Some(Queued::Sync(file, sender)) => {
                 // A sync covers only earlier writes. Later jobs may run before its result arrives.
-                let mut queue = self.dir.queue.lock().expect("the lock is never poisoned");
+                let mut queue = self.dir.queue.lock();
                 let (result, syncing) = match queue.has_failed {
                     true => (Err(io::Error::other("an earlier sync failed")), Duration::ZERO),
                     false => self.node.with_sync_time(|| file.sync()),
@@ -234,7 +234,7 @@ impl SimDisks {
 
     /// Runs `act`, and also returns how long its syncs take.
     fn with_sync_time<T>(&self, act: impl FnOnce() -> T) -> (T, Duration) {
-        let disk = || self.disk.lock().expect("the lock is never poisoned");
+        let disk = || self.disk.lock();
         let before = disk().syncs;
         let output = act();
         let disk = disk();
@@ -243,7 +243,7 @@ impl SimDisks {
 
     fn delay(&self) -> Duration {
         let (delay_max, stalls, stall) = {
-            let disk = self.disk.lock().expect("the lock is never poisoned");
+            let disk = self.disk.lock();
             (disk.faults.delay_max, disk.faults.stalls_per_million, disk.faults.stall)
         };
         let delay = self.executor.duration_up_to(delay_max);
@@ -252,7 +252,7 @@ impl SimDisks {
 
     /// Crashes the node if an injected crash occurred during the last job.
     fn crash_if_due(&self) {
-        let due = self.disk.lock().expect("the lock is never poisoned").crashed_in_job;
+        let due = self.disk.lock().crashed_in_job;
         if let Some(kind) = due {
             self.nodes.crash(self.life.node, kind);
         }

@@ -11,10 +11,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
+use crate::Mutex;
 use crate::entropy::split_mix;
 
 pub(crate) type NodeId = usize;
@@ -124,7 +125,7 @@ impl Wake for TaskWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         if let Some(executor) = self.executor.upgrade() {
-            executor.woken.lock().expect("the lock is never poisoned").push(self.task);
+            executor.woken.lock().push(self.task);
         }
     }
 }
@@ -147,16 +148,12 @@ impl Executor {
         Arc::new(Executor { state: Mutex::new(state), woken: Mutex::default() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is never poisoned")
-    }
-
     pub(crate) fn now(&self) -> Duration {
-        self.lock().now
+        self.state.lock().now
     }
 
     pub(crate) fn random(&self) -> u64 {
-        split_mix(&mut self.lock().random)
+        split_mix(&mut self.state.lock().random)
     }
 
     /// A number below `limit`; 0 for a limit of 0.
@@ -171,40 +168,40 @@ impl Executor {
 
     /// Mixes an event into the trace.
     pub(crate) fn trace(&self, words: &[u64]) {
-        self.lock().note(words);
+        self.state.lock().note(words);
     }
 
     /// Starts recording trace events.
     pub(crate) fn record(&self) {
-        self.lock().recorded = Some(Vec::new());
+        self.state.lock().recorded = Some(Vec::new());
     }
 
     /// The events since `record`, as 64-bit words.
     pub(crate) fn recorded(&self) -> Vec<Vec<u64>> {
-        self.lock().recorded.clone().unwrap_or_default()
+        self.state.lock().recorded.clone().unwrap_or_default()
     }
 
     pub(crate) fn trace_hash(&self) -> u64 {
-        self.lock().trace
+        self.state.lock().trace
     }
 
     pub(crate) fn add_node(&self) -> NodeId {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.nodes.push(NodeState::default());
         state.nodes.len() - 1
     }
 
     pub(crate) fn life(&self, node: NodeId) -> Life {
-        Life { node, generation: self.lock().nodes[node].generation }
+        Life { node, generation: self.state.lock().nodes[node].generation }
     }
 
     pub(crate) fn is_alive(&self, life: Life) -> bool {
-        self.lock().is_alive(life)
+        self.state.lock().is_alive(life)
     }
 
     /// Runs `action` after `delay`.
     pub(crate) fn after(&self, delay: Duration, life: Option<Life>, action: impl FnOnce() + Send + 'static) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let at = state.now.saturating_add(delay);
         state.schedule(at, Event { life, action: Box::new(action) });
     }
@@ -216,16 +213,16 @@ impl Executor {
         life: Option<Life>,
         action: impl FnOnce() + Send + 'static,
     ) -> EventId {
-        self.lock().schedule(at, Event { life, action: Box::new(action) })
+        self.state.lock().schedule(at, Event { life, action: Box::new(action) })
     }
 
     pub(crate) fn cancel(&self, event: EventId) {
-        let event = self.lock().events.remove(&event);
+        let event = self.state.lock().events.remove(&event);
         drop(event);
     }
 
     pub(crate) fn spawn(&self, life: Life, name: &'static str, future: Future) -> TaskId {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let task = state.next_task;
         state.next_task += 1;
         if state.is_alive(life) {
@@ -243,7 +240,7 @@ impl Executor {
     /// Stops a task. A task that is being polled stops after that poll.
     pub(crate) fn stop(&self, task: TaskId) {
         let future = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let Some(cell) = state.tasks.get_mut(&task) else { return };
             cell.stopped = true;
             let future = cell.future.take();
@@ -258,7 +255,7 @@ impl Executor {
     /// Ends a node's incarnation and drops its tasks and events.
     pub(crate) fn end_life(&self, node: NodeId) {
         let (futures, held) = {
-            let mut guard = self.lock();
+            let mut guard = self.state.lock();
             let state = &mut *guard;
             let ended = &mut state.nodes[node];
             let life = Life { node, generation: ended.generation };
@@ -276,11 +273,11 @@ impl Executor {
             (futures, held)
         };
         drop((futures, held));
-        self.lock().tasks.retain(|_, cell| !cell.stopped || cell.future.is_some());
+        self.state.lock().tasks.retain(|_, cell| !cell.stopped || cell.future.is_some());
     }
 
     pub(crate) fn set_paused(&self, node: NodeId, paused: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.nodes[node].paused = paused;
         if !paused {
             let tasks = std::mem::take(&mut state.nodes[node].held_tasks);
@@ -297,14 +294,14 @@ impl Executor {
         self.take_woken();
         if let Some(task) = self.pick() {
             self.poll(task);
-            return if self.lock().turns_at_now > TURNS_AT_ONE_TIME_MAX {
+            return if self.state.lock().turns_at_now > TURNS_AT_ONE_TIME_MAX {
                 Step::Spinning
             } else {
                 Step::Done
             };
         }
         let due = {
-            let mut guard = self.lock();
+            let mut guard = self.state.lock();
             let state = &mut *guard;
             let Some(((at, order), event)) = state.events.pop_first() else { return Step::Nothing };
             if at > state.now {
@@ -331,11 +328,11 @@ impl Executor {
     }
 
     fn take_woken(&self) {
-        let mut woken = std::mem::take(&mut *self.woken.lock().expect("the lock is never poisoned"));
+        let mut woken = std::mem::take(&mut *self.woken.lock());
         // Tasks may be woken in an unseeded order: tokio's watch channel spreads its waiters over random shards. Sort
         // them, so that only the seed decides which runs first.
         woken.sort_unstable();
-        let mut guard = self.lock();
+        let mut guard = self.state.lock();
         let state = &mut *guard;
         for task in woken {
             if let Some(cell) = state.tasks.get_mut(&task)
@@ -349,7 +346,7 @@ impl Executor {
 
     /// A ready task of a node that is not paused, at random.
     fn pick(&self) -> Option<TaskId> {
-        let mut guard = self.lock();
+        let mut guard = self.state.lock();
         let state = &mut *guard;
         while !state.ready.is_empty() {
             let index = (split_mix(&mut state.random) % state.ready.len() as u64) as usize;
@@ -368,7 +365,7 @@ impl Executor {
 
     fn poll(self: &Arc<Executor>, task: TaskId) {
         let future = {
-            let mut guard = self.lock();
+            let mut guard = self.state.lock();
             let state = &mut *guard;
             state.turns_at_now += 1;
             let now = state.now.as_nanos() as u64;
@@ -379,7 +376,7 @@ impl Executor {
         let Some(mut future) = future else { return };
         let waker = Waker::from(Arc::new(TaskWaker { task, executor: Arc::downgrade(self) }));
         let done = future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         match state.tasks.get_mut(&task) {
             Some(cell) if !done && !cell.stopped => cell.future = Some(future),
             _ => {
@@ -393,7 +390,7 @@ impl Executor {
     /// Drops all tasks and events, which breaks their reference cycle with the executor.
     pub(crate) fn clear(&self) {
         let (tasks, events) = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             for node in &mut state.nodes {
                 node.generation += 1;
             }
@@ -404,7 +401,7 @@ impl Executor {
 
     /// The blocked tasks, for the error message of a stuck run.
     pub(crate) fn waiting(&self) -> Vec<(NodeId, &'static str)> {
-        self.lock().tasks.values().map(|c| (c.life.node, c.name)).collect()
+        self.state.lock().tasks.values().map(|c| (c.life.node, c.name)).collect()
     }
 }
 

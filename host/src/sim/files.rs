@@ -15,7 +15,7 @@ mod tree;
 
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use self::tree::{Entry, FileState, Inode, InodeId, Tree, not_found};
 use super::clock::WALL_START_MS;
@@ -23,7 +23,7 @@ use super::executor::{BYTES_WRITTEN, DISK, Executor, Life, fingerprint};
 use super::world::CrashKind;
 use crate::fs::FileKind;
 use crate::sim::DiskFaults;
-use crate::{File, OpenMode};
+use crate::{File, Mutex, OpenMode};
 
 /// A node's disk, which persists across restarts.
 #[derive(Default)]
@@ -115,7 +115,7 @@ impl SimFs {
         }
         self.executor.trace(&[DISK, what as u64, about]);
         let dice = self.executor.random() % 1_000_000;
-        let mut disk = self.disk.lock().expect("the lock is never poisoned");
+        let mut disk = self.disk.lock();
         if disk.crashed_in_job.is_some() {
             return Err(crashed());
         }
@@ -211,16 +211,16 @@ impl SimFs {
     }
 
     pub(crate) fn room_inodes(&self) -> (u64, u64) {
-        let disk = self.disk.lock().expect("the lock is never poisoned");
+        let disk = self.disk.lock();
         (disk.faults.capacity_inodes, disk.free_inodes().unwrap_or(0))
     }
 
     pub(crate) fn capacity_bytes(&self) -> u64 {
-        self.disk.lock().expect("the lock is never poisoned").faults.capacity_bytes
+        self.disk.lock().faults.capacity_bytes
     }
 
     pub(crate) fn free_bytes(&self) -> u64 {
-        self.disk.lock().expect("the lock is never poisoned").free_bytes()
+        self.disk.lock().free_bytes()
     }
 }
 
@@ -295,7 +295,7 @@ impl SimFile {
 
     /// This is only advice to the kernel, so it has no injected faults and uses no random numbers.
     pub(crate) fn drop_cache(&self, from: u64) -> io::Result<()> {
-        let mut disk = self.fs.disk.lock().expect("the lock is never poisoned");
+        let mut disk = self.fs.disk.lock();
         if !self.fs.executor.is_alive(self.fs.life) || disk.crashed_in_job.is_some() {
             return Err(crashed());
         }
@@ -335,7 +335,7 @@ impl SimFile {
 
     /// Does nothing if the incarnation that took the lock has ended.
     pub(crate) fn unlock(&self) {
-        let mut disk = self.fs.disk.lock().expect("the lock is never poisoned");
+        let mut disk = self.fs.disk.lock();
         if let Ok(file) = disk.tree.file(self.id)
             && file.locked_by == Some(self.fs.life)
         {

@@ -9,13 +9,13 @@ mod endpoint;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::task::Waker;
 use std::time::Duration;
 
 use super::executor::{DELIVERY, Executor, Life, NodeId};
 use super::pipe::{Pipe, Side};
-use crate::Stream;
+use crate::{Mutex, Stream};
 
 pub(crate) use endpoint::{SimListener, SimNet};
 
@@ -90,42 +90,38 @@ impl Network {
         Arc::new(Network { executor, state: Mutex::new(state) })
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is never poisoned")
-    }
-
     pub(crate) fn add_node(&self, name: &str, node: NodeId) {
-        self.lock().names.insert(name.to_owned(), node);
+        self.state.lock().names.insert(name.to_owned(), node);
     }
 
     pub(crate) fn set_latency(&self, min: Duration, max: Duration) {
         assert!(min <= max, "a latency between {min:?} and {max:?}");
-        self.lock().latency = (min, max);
+        self.state.lock().latency = (min, max);
     }
 
     pub(crate) fn set_losses(&self, per_million: u64) {
-        self.lock().losses_per_million = per_million;
+        self.state.lock().losses_per_million = per_million;
     }
 
     pub(crate) fn cut(&self, from: NodeId, to: NodeId) {
-        self.lock().cut.insert((from, to));
+        self.state.lock().cut.insert((from, to));
     }
 
     /// Heals one direction of a partition and retransmits the held data.
     pub(crate) fn heal(self: &Arc<Self>, from: NodeId, to: NodeId) {
-        self.lock().cut.remove(&(from, to));
+        self.state.lock().cut.remove(&(from, to));
         self.release();
     }
 
     pub(crate) fn heal_all(self: &Arc<Self>) {
-        self.lock().cut.clear();
+        self.state.lock().cut.clear();
         self.release();
     }
 
     /// Retransmits held data on links that are no longer blocked.
     fn release(self: &Arc<Self>) {
         let due: Vec<(u64, usize)> = {
-            let mut guard = self.lock();
+            let mut guard = self.state.lock();
             let state = &mut *guard;
             let (cut, dark) = (&state.cut, &state.dark);
             let is_open =
@@ -143,7 +139,7 @@ impl Network {
 
     fn latency(&self) -> Duration {
         let (min, max, losses) = {
-            let state = self.lock();
+            let state = self.state.lock();
             (state.latency.0, state.latency.1, state.losses_per_million)
         };
         let latency = min + self.executor.duration_up_to(max - min);
@@ -156,7 +152,7 @@ impl Network {
         let latency = self.latency() + extra;
         let now = self.executor.now();
         let at = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let Some(link) = state.links.get_mut(&link) else { return };
             link.last_arrival = link.last_arrival.max(now + latency);
             link.last_arrival
@@ -167,7 +163,7 @@ impl Network {
 
     fn arrive(self: &Arc<Self>, id: u64) {
         let pipe = {
-            let mut guard = self.lock();
+            let mut guard = self.state.lock();
             let state = &mut *guard;
             let Some(link) = state.links.get(&id) else { return };
             let open = state.is_open(link.from, link.to);
@@ -191,7 +187,7 @@ impl Network {
     fn add_link(self: &Arc<Self>, from: NodeId, to: NodeId, side: &Arc<Side>) {
         let pipe = side.outgoing();
         let id = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let id = state.next_link;
             state.next_link += 1;
             // Periodically remove the links of closed connections.
@@ -212,7 +208,7 @@ impl Network {
 
     /// The node's own sides of its connections.
     fn sides_of(&self, node: NodeId) -> Vec<Arc<Side>> {
-        let state = self.lock();
+        let state = self.state.lock();
         state.links.values().filter(|l| l.from == node).filter_map(|l| l.side.upgrade()).collect()
     }
 
@@ -227,7 +223,7 @@ impl Network {
     /// Powers off a node. Its data in flight is lost, and its peers are not notified.
     pub(crate) fn darken_node(&self, node: NodeId) {
         self.close_listeners(node);
-        self.lock().dark.insert(node);
+        self.state.lock().dark.insert(node);
         for side in self.sides_of(node) {
             side.fall_silent();
         }
@@ -235,14 +231,14 @@ impl Network {
 
     /// Powers a node on. Data sent to its previous incarnation now reaches it.
     pub(crate) fn light_node(self: &Arc<Self>, node: NodeId) {
-        self.lock().dark.remove(&node);
+        self.state.lock().dark.remove(&node);
         self.release();
     }
 
     /// Resets all connections between two nodes, as a firewall might.
     pub(crate) fn reset_between(&self, a: NodeId, b: NodeId) {
         let pipes: Vec<Arc<Pipe>> = {
-            let state = self.lock();
+            let state = self.state.lock();
             let between =
                 state.links.values().filter(|l| (l.from, l.to) == (a, b) || (l.from, l.to) == (b, a));
             between.filter_map(|l| l.pipe.upgrade()).collect()
@@ -252,9 +248,9 @@ impl Network {
 
     fn close_listeners(&self, node: NodeId) {
         let closed: Vec<Arc<Mutex<Accepting>>> = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let of_node = |l: &Arc<Mutex<Accepting>>| {
-                let life = l.lock().expect("the lock is never poisoned").life;
+                let life = l.lock().life;
                 life.is_some_and(|life| life.node == node)
             };
             let names: Vec<String> =
@@ -262,7 +258,7 @@ impl Network {
             names.iter().filter_map(|name| state.listeners.remove(name)).collect()
         };
         for listener in closed {
-            listener.lock().expect("the lock is never poisoned").life = None;
+            listener.lock().life = None;
         }
     }
 }

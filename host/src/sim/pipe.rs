@@ -13,13 +13,13 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 use std::task::{Poll, Waker};
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::executor::fingerprint;
-use crate::Chunk;
+use crate::{Chunk, Mutex};
 
 /// The capacity of a pipe, which models the socket buffers.
 const PIPE_BYTES_MAX: usize = 256 << 10;
@@ -66,10 +66,6 @@ pub(crate) struct Pipe {
 }
 
 impl Pipe {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is never poisoned")
-    }
-
     fn reverse(&self) -> Option<Arc<Pipe>> {
         self.reverse.get().and_then(Weak::upgrade)
     }
@@ -81,7 +77,7 @@ impl Pipe {
 
     /// Delivers the oldest item in flight, if any, and returns its fingerprint.
     pub(crate) fn deliver(&self) -> Option<u64> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let item = state.flight.pop_front()?;
         let (print, sends_reset) = match item {
             Item::Bytes(bytes) => {
@@ -117,7 +113,7 @@ impl Pipe {
     }
 
     fn reset_writer(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.writer_reset = true;
         state.writer_closed = true;
         wake(&mut state.writer);
@@ -125,7 +121,7 @@ impl Pipe {
 
     /// Sends a reset after the data in flight, even if the writer has already closed.
     fn send_reset(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.writer_reset = true;
         state.writer_closed = true;
         wake(&mut state.writer);
@@ -134,7 +130,7 @@ impl Pipe {
 
     /// Sends the end of the stream, unless an end or reset was already sent.
     fn send_end(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if !state.writer_closed {
             state.writer_closed = true;
             self.put(state, Item::End);
@@ -143,7 +139,7 @@ impl Pipe {
 
     /// Makes both ends of this direction fail, and drops the data in flight.
     pub(crate) fn sever(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let lost = std::mem::take(&mut state.flight);
         state.held_bytes -=
             lost.iter().map(|item| if let Item::Bytes(b) = item { b.len() } else { 0 }).sum::<usize>();
@@ -156,7 +152,7 @@ impl Pipe {
 
     /// Closes the reading side and discards unread data. Returns true if there was any.
     fn close_reader(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.reader_closed = true;
         let unread = std::mem::take(&mut state.arrived);
         state.held_bytes -= unread.iter().map(Bytes::len).sum::<usize>();
@@ -200,7 +196,7 @@ impl Side {
     /// Closes the socket as the kernel would. `rudely` forces a reset even if all data was read.
     pub(crate) fn close(&self, rudely: bool) {
         let unread = self.incoming.close_reader();
-        if self.outgoing.lock().writer_reset {
+        if self.outgoing.state.lock().writer_reset {
             return; // The other side has sent or received a reset already.
         }
         if unread || rudely { self.outgoing.send_reset() } else { self.outgoing.send_end() }
@@ -209,7 +205,7 @@ impl Side {
     /// Models a power loss: the peer is not notified, and data in flight is lost.
     pub(crate) fn fall_silent(&self) {
         self.incoming.close_reader();
-        let mut state = self.outgoing.lock();
+        let mut state = self.outgoing.state.lock();
         state.writer_reset = true;
         state.writer_closed = true;
         wake(&mut state.writer);
@@ -219,7 +215,7 @@ impl Side {
     }
 
     fn is_closed(&self) -> bool {
-        self.incoming.lock().reader_closed
+        self.incoming.state.lock().reader_closed
     }
 }
 
@@ -250,7 +246,7 @@ pub(crate) struct PipeReader {
 impl PipeReader {
     pub(crate) async fn readable(&mut self) -> io::Result<()> {
         std::future::poll_fn(|cx| {
-            let mut state = self.side.incoming.lock();
+            let mut state = self.side.incoming.state.lock();
             if state.reset || !state.arrived.is_empty() || state.ended {
                 return Poll::Ready(Ok(()));
             }
@@ -262,7 +258,7 @@ impl PipeReader {
 
     pub(crate) async fn read_into(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         self.readable().await?;
-        let mut state = self.side.incoming.lock();
+        let mut state = self.side.incoming.state.lock();
         if state.arrived.is_empty() {
             return if state.reset { Err(reset_error()) } else { Ok(0) };
         }
@@ -323,7 +319,7 @@ impl PipeWriter {
     async fn write(&mut self, bytes: Bytes) -> io::Result<()> {
         let pipe = &self.side.outgoing;
         std::future::poll_fn(|cx| {
-            let mut state = pipe.lock();
+            let mut state = pipe.state.lock();
             if state.writer_reset {
                 return Poll::Ready(Err(reset_error()));
             }

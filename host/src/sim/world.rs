@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::clock::{Drift, SharedDrift, SimClock};
@@ -11,7 +11,7 @@ use super::executor::{self, CRASH, Executor, Life, NodeId, Step};
 use super::files::{DiskState, SharedDisk};
 use super::network::{Network, SimNet};
 use crate::spawn::{Ends, Panic, Spawner, Stop};
-use crate::{Clock, Entropy, Host, Inner, Net};
+use crate::{Clock, Entropy, Host, Inner, Mutex, Net};
 
 /// The way in which a node crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,11 +66,11 @@ impl World {
         let slot = Arc::clone(&result);
         let task = self.driver.host().spawn("driver", async move {
             let output = future.await;
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(output);
+            *slot.lock_anyway() = Some(output);
         });
         let deadline = self.executor.now() + limit;
         loop {
-            if let Some(output) = result.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            if let Some(output) = result.lock_anyway().take() {
                 return Ok(output);
             }
             let stuck = if self.executor.now() > deadline {
@@ -163,7 +163,7 @@ impl World {
 
     /// The events since `record_trace`, one per line. Compare two runs of a seed to find where they diverge.
     pub fn trace_log(&self) -> Vec<String> {
-        let machines = self.nodes.lock();
+        let machines = self.nodes.shared.lock();
         let node = |id: u64| machines.get(&(id as usize)).map_or("?", |m| m.name.as_str());
         let line = |words: &Vec<u64>| match words[..] {
             [executor::EVENT, at, order] => format!("{at} ns: event {order}"),
@@ -209,16 +209,12 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Machine>> {
-        self.shared.lock().expect("the lock is never poisoned")
-    }
-
     fn add(&self, name: &str) -> Node {
         let id = self.executor.add_node();
         let name = name.to_owned();
         self.network.add_node(&name, id);
         let (disk, drift) = Default::default();
-        self.lock().insert(id, Machine { name, disk, host: None, drift, expects_panics: false });
+        self.shared.lock().insert(id, Machine { name, disk, host: None, drift, expects_panics: false });
         self.boot(id);
         Node { id, nodes: self.clone() }
     }
@@ -226,7 +222,7 @@ impl Nodes {
     /// Creates the host for the node's current incarnation.
     fn boot(&self, id: NodeId) {
         let life = self.executor.life(id);
-        let mut machines = self.lock();
+        let mut machines = self.shared.lock();
         let machine = machines.get_mut(&id).expect("the node was added");
         let disk = Arc::clone(&machine.disk);
         let disks = SimDisks::new(Arc::clone(&self.executor), life, disk, self.clone());
@@ -252,7 +248,7 @@ impl Nodes {
     pub(crate) fn crash(&self, id: NodeId, kind: CrashKind) {
         // Freeze the disk and network before dropping tasks, so that destructors have no effect.
         let (disk, host) = {
-            let mut machines = self.lock();
+            let mut machines = self.shared.lock();
             let machine = machines.get_mut(&id).expect("the node was added");
             (Arc::clone(&machine.disk), machine.host.take())
         };
@@ -260,28 +256,28 @@ impl Nodes {
             CrashKind::Process => self.network.close_node(id),
             CrashKind::Power => {
                 self.network.darken_node(id);
-                let drift = Arc::clone(&self.lock()[&id].drift);
-                drift.lock().expect("the lock is never poisoned").boots += 1;
+                let drift = Arc::clone(&self.shared.lock()[&id].drift);
+                drift.lock().boots += 1;
             }
         }
         self.executor.trace(&[CRASH, id as u64, kind as u64]);
         self.executor.end_life(id);
         drop(host);
         let random = || self.executor.random();
-        disk.lock().expect("the lock is never poisoned").crash(kind, random);
+        disk.lock().crash(kind, random);
     }
 
     fn end_all(&self) {
-        let ids: Vec<NodeId> = self.lock().keys().copied().collect();
+        let ids: Vec<NodeId> = self.shared.lock().keys().copied().collect();
         for id in ids {
             self.executor.end_life(id);
-            let host = self.lock().get_mut(&id).and_then(|m| m.host.take());
+            let host = self.shared.lock().get_mut(&id).and_then(|m| m.host.take());
             drop(host);
         }
     }
 
     fn describe_waiting(&self) -> String {
-        let machines = self.lock();
+        let machines = self.shared.lock();
         let waiting = self.executor.waiting();
         let name = |id: &NodeId| machines.get(id).map_or("?", |m| m.name.as_str());
         waiting.iter().map(|(id, task)| format!("{}/{task}", name(id))).collect::<Vec<_>>().join(", ")
@@ -298,12 +294,12 @@ pub struct Node {
 impl Node {
     /// The host of the node's current incarnation. Panics while the node is down.
     pub fn host(&self) -> Host {
-        let machines = self.nodes.lock();
+        let machines = self.nodes.shared.lock();
         machines[&self.id].host.clone().expect("the node is up")
     }
 
     pub fn is_up(&self) -> bool {
-        self.nodes.lock()[&self.id].host.is_some()
+        self.nodes.shared.lock()[&self.id].host.is_some()
     }
 
     /// Crashes the node immediately. `restart` starts a new incarnation with the data that survived on disk.
@@ -323,7 +319,7 @@ impl Node {
 
     /// Handles task panics as a real process would. By default, a panic fails the test.
     pub fn expect_panics(&self) {
-        let mut machines = self.nodes.lock();
+        let mut machines = self.nodes.shared.lock();
         machines.get_mut(&self.id).expect("the node was added").expects_panics = true;
     }
 
@@ -368,27 +364,27 @@ impl Node {
     /// Replaces the node's disk with an empty, healthy one. Panics while the node is up.
     pub fn replace_disk(&self) {
         assert!(!self.is_up(), "only a node that is down can be given another disk");
-        let mut machines = self.nodes.lock();
+        let mut machines = self.nodes.shared.lock();
         let disk = &mut machines.get_mut(&self.id).expect("the node was added").disk;
-        let keeps_cache = disk.lock().expect("the lock is never poisoned").keeps_cache;
+        let keeps_cache = disk.lock().keeps_cache;
         *disk = Arc::default();
-        disk.lock().expect("the lock is never poisoned").keeps_cache = keeps_cache;
+        disk.lock().keeps_cache = keeps_cache;
     }
 
     fn with_disk(&self, act: impl FnOnce(&mut DiskState)) {
-        let disk = Arc::clone(&self.nodes.lock()[&self.id].disk);
-        act(&mut disk.lock().expect("the lock is never poisoned"));
+        let disk = Arc::clone(&self.nodes.shared.lock()[&self.id].disk);
+        act(&mut disk.lock());
     }
 
     fn with_drift(&self, act: impl FnOnce(&mut Drift)) {
-        let drift = Arc::clone(&self.nodes.lock()[&self.id].drift);
-        act(&mut drift.lock().expect("the lock is never poisoned"));
+        let drift = Arc::clone(&self.nodes.shared.lock()[&self.id].drift);
+        act(&mut drift.lock());
     }
 }
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Node({})", self.nodes.lock()[&self.id].name)
+        write!(f, "Node({})", self.nodes.shared.lock()[&self.id].name)
     }
 }
 
@@ -409,7 +405,7 @@ impl Spawner for SimSpawner {
     }
 
     fn panicked(&self, _name: &'static str, ends: Ends, panic: Panic) {
-        if !self.nodes.lock()[&self.life.node].expects_panics {
+        if !self.nodes.shared.lock()[&self.life.node].expects_panics {
             std::panic::resume_unwind(panic);
         }
         if ends == Ends::Node && self.nodes.executor.is_alive(self.life) {

@@ -12,10 +12,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use host::Instant;
+use host::{Instant, Mutex};
 use protocol::Str;
 use tokio::sync::Notify;
 
@@ -130,13 +130,13 @@ impl ConnectionQuotas {
     }
 
     pub fn set_limits(&self, limits: ConnectionLimits) {
-        self.lock().limits = limits;
+        self.state.lock().limits = limits;
         self.changed.notify_waiters();
     }
 
     /// Connections of all listeners.
     pub fn count(&self) -> usize {
-        self.lock().count
+        self.state.lock().count
     }
 
     /// Waits until a listener may accept another connection. Only its own limit applies to a protected listener, because
@@ -148,7 +148,7 @@ impl ConnectionQuotas {
             let mut changed = std::pin::pin!(self.changed.notified());
             changed.as_mut().enable();
             {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 let has_room = is_protected || state.count < state.limits.connections_max;
                 let (limits, own) = state.of_listener(listener);
                 if has_room && limits.connections_max.is_none_or(|max| own.count < max as usize) {
@@ -163,7 +163,7 @@ impl ConnectionQuotas {
 
     /// Counts an accepted connection; None if its address has too many.
     pub(crate) fn admit(self: &Arc<Self>, ip: IpAddr, slot: Slot) -> Option<Admitted> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let max = state.limits.overrides.get(&ip).copied().unwrap_or(state.limits.per_ip_max);
         let count = state.by_ip.entry(ip).or_insert(0);
         if *count >= max {
@@ -179,7 +179,7 @@ impl ConnectionQuotas {
 
     /// Records a new connection and returns the delay before the next accept. Allows a burst of one second's quota.
     pub(crate) fn pace(&self, listener: &Str, is_protected: bool, now: Instant) -> Duration {
-        let state = &mut *self.lock();
+        let state = &mut *self.state.lock();
         let of_all = if is_protected {
             Duration::ZERO
         } else {
@@ -191,7 +191,7 @@ impl ConnectionQuotas {
 
     /// Records a new connection from an address and returns its delay, or None if the delay would be too long.
     pub(crate) fn pace_address(&self, ip: IpAddr, now: Instant) -> Option<Duration> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let rates = &state.limits.created_by_address;
         let Some(rate) = rates.named.get(&ip).copied().or(rates.default) else { return Some(Duration::ZERO) };
         let apart = Duration::try_from_secs_f64(rate.recip()).unwrap_or(TURN_APART_MAX).min(TURN_APART_MAX);
@@ -207,10 +207,6 @@ impl ConnectionQuotas {
         *paced = turn;
         Some(wait)
     }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is not poisoned")
-    }
 }
 
 /// A reservation that counts against `max.connections`.
@@ -222,7 +218,7 @@ pub(crate) struct Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut state = self.quotas.lock();
+        let mut state = self.quotas.state.lock();
         state.count -= 1;
         state.of_listener(&self.listener).1.count -= 1;
         drop(state);
@@ -239,7 +235,7 @@ pub(crate) struct Admitted {
 
 impl Drop for Admitted {
     fn drop(&mut self) {
-        let mut state = self.slot.quotas.lock();
+        let mut state = self.slot.quotas.state.lock();
         let count = state.by_ip.get_mut(&self.ip).expect("it was counted");
         *count -= 1;
         if *count == 0 {

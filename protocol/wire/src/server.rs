@@ -18,10 +18,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use host::{Host, Listener, Stream, Task};
+use host::{Host, Listener, Mutex, Stream, Task};
 use protocol::config::SecurityProtocol;
 use protocol::{ApiKey, ErrorTally, Str, bounds};
 use tokio::sync::Notify;
@@ -239,7 +239,7 @@ pub(crate) struct Inner {
 
 impl Inner {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Shared>>> {
-        self.connections.lock().expect("the lock is not poisoned")
+        self.connections.lock()
     }
 
     /// Starts the task of a connection. `admitted` is None for an in-memory stream, which has no quota or time-outs.

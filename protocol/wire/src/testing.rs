@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use host::sim::World;
-use host::{Chunk, Host, Instant, ReadHalf, Stream, WriteHalf};
+use host::{Chunk, Host, Instant, Mutex, ReadHalf, Stream, WriteHalf};
 use protocol::header::RequestHeader;
 use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use protocol::messages::{
@@ -54,12 +54,12 @@ impl Desk {
     }
 
     pub(crate) fn seen_ids(&self) -> Vec<i32> {
-        self.seen.lock().unwrap().iter().map(|(id, _)| *id).collect()
+        self.seen.lock().iter().map(|(id, _)| *id).collect()
     }
 
     fn note(&self, context: &Context) {
         assert!(!self.ordered_running.load(Ordering::SeqCst), "dispatched while an ordered part runs");
-        self.seen.lock().unwrap().push((context.correlation_id, self.host.clock().now()));
+        self.seen.lock().push((context.correlation_id, self.host.clock().now()));
     }
 }
 
@@ -69,19 +69,19 @@ async fn api_versions(
     request: ApiVersionsRequest,
 ) -> Reply<ApiVersionsResponse> {
     let response = api_versions_response(desk.table.get().unwrap(), &context, &request);
-    desk.contexts.lock().unwrap().push(context);
+    desk.contexts.lock().push(context);
     response.into()
 }
 
 async fn metadata(desk: Arc<Desk>, context: Context, _: MetadataRequest) -> Reply<MetadataResponse> {
     desk.note(&context);
-    let takes = *desk.ordered_part.lock().unwrap();
+    let takes = *desk.ordered_part.lock();
     if takes > Duration::ZERO {
         desk.ordered_running.store(true, Ordering::SeqCst);
         desk.host.clock().sleep(takes).await;
         desk.ordered_running.store(false, Ordering::SeqCst);
     }
-    let throttle = *desk.throttle.lock().unwrap();
+    let throttle = *desk.throttle.lock();
     context.throttle(throttle);
     let throttle_time_ms = throttle.as_millis() as i32;
     MetadataResponse { throttle_time_ms, cluster_id: Some("c".into()), ..MetadataResponse::default() }.into()
@@ -111,7 +111,7 @@ async fn produce(desk: Arc<Desk>, context: Context, request: ProduceRequest) -> 
 
 async fn fetch(desk: Arc<Desk>, context: Context, _: FetchRequest) -> Reply<FetchResponse> {
     desk.note(&context);
-    let records = Some(desk.records.lock().unwrap().clone());
+    let records = Some(desk.records.lock().clone());
     let partitions = vec![PartitionData { records, ..PartitionData::default() }];
     let responses = vec![FetchableTopicResponse { partitions, ..FetchableTopicResponse::default() }];
     FetchResponse { responses, ..FetchResponse::default() }.into()

@@ -7,9 +7,8 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
 
-use host::{Disk, Fs, OpenMode};
+use host::{Disk, Fs, Mutex, OpenMode};
 use tokio::sync::Notify;
 
 use super::{TAIL_BYTES_MAX, beside, check_line};
@@ -60,12 +59,8 @@ impl Unpublished {
         Ok(unpublished)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code that holds this lock panics")
-    }
-
     pub(super) fn add(&self, first: u64, lines: Vec<String>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for (sequence, mut text) in (first..).zip(lines) {
             text.truncate(text.trim_end().len());
             // The bound counts only the length.
@@ -92,7 +87,7 @@ impl Unpublished {
     pub(super) async fn first(&self) -> Vec<NumberedLine> {
         loop {
             let found: Vec<NumberedLine> = {
-                let state = self.state();
+                let state = self.state.lock();
                 let mut bytes = 0;
                 let fits = |line: &&NumberedLine| {
                     let fits = bytes < TOGETHER_BYTES_MAX;
@@ -110,7 +105,7 @@ impl Unpublished {
 
     pub(super) async fn published(&self, disk: &Disk, sequence: u64) {
         {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             while let Some(line) = state.lines.pop_front_if(|line| line.sequence <= sequence) {
                 state.bytes -= line.text.len();
             }

@@ -1,8 +1,8 @@
 //! Tests how a running node applies changed passwords, tokens and signing keys.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use host::Mutex;
 use host::sim::World;
 use metadata::{Acls, ConfigResource, Configs, DelegationTokens, Image, Record, ScramCredentials};
 use protocol::Str;
@@ -23,7 +23,7 @@ pub(crate) struct Cluster(Mutex<Image>);
 
 impl Cluster {
     fn image(&self) -> Image {
-        self.0.lock().expect("no code that holds this lock panics").clone()
+        self.0.lock().clone()
     }
 
     pub(crate) fn set(&self, name: &str, value: &str) {
@@ -36,7 +36,7 @@ impl Cluster {
             ..Default::default()
         });
         let image = self.image().with(&[record]);
-        *self.0.lock().expect("no code that holds this lock panics") = image;
+        *self.0.lock() = image;
     }
 }
 
@@ -145,7 +145,7 @@ fn a_delegation_token_stays_expired_when_the_clock_is_set_back() {
         ..Default::default()
     };
     let image = cluster.image().with(&[Record::from(record)]);
-    *cluster.0.lock().expect("no code that holds this lock panics") = image;
+    *cluster.0.lock() = image;
     let users = ClusterUsers { host, metadata: cluster, secret_key: Some("key".to_owned()) };
     assert!(users.delegation_token("id").is_some());
     world.run_for(2 * HOUR);

@@ -5,10 +5,10 @@ mod put;
 mod read;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use admin::streams::{Shard, ShardMap, shard_id};
-use host::Host;
+use host::{Host, Mutex};
 use metadata::config_layers::TopicConfigs;
 use metadata::documents::{DocumentKind, Transaction};
 use metadata::{Image, Topic};
@@ -25,10 +25,6 @@ use crate::listener::ListenerConfig;
 use crate::store::{Document, Store};
 
 const CACHED_MAPS_MAX: usize = 1000;
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code that holds this lock panics")
-}
 
 /// A stream in one image.
 #[derive(Clone)]
@@ -153,8 +149,8 @@ impl Streams {
 
     pub(crate) fn known(&self, name: &str) -> Result<Stream> {
         let stream =
-            Stream::with_known_map(&self.store.image(), name, |id| lock(&self.maps).get(&id).cloned())?;
-        let mut maps = lock(&self.maps);
+            Stream::with_known_map(&self.store.image(), name, |id| self.maps.lock().get(&id).cloned())?;
+        let mut maps = self.maps.lock();
         if maps.insert(stream.topic.id, Arc::clone(&stream.map)).is_none() && maps.len() > CACHED_MAPS_MAX {
             maps.clear();
         }

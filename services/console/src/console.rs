@@ -5,14 +5,14 @@
 //! ```
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::{Body, HttpBody};
 use axum::http::{Extensions, Request, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use gateway::{ClientKey, Clients, Gateway, ImageSource, Links, NodeAccess};
-use host::Host;
+use host::{Host, Mutex};
 use security::console::{HttpPeer, SessionToken, User};
 use tokio::sync::Semaphore;
 use wire::client::ClientSecurity;

@@ -3,9 +3,10 @@
 //! Jobs are kept only in memory. After a restart of the node, the user can start the same work again.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use admin::Remarks;
+use host::Mutex;
 
 use crate::prelude::*;
 
@@ -27,12 +28,6 @@ struct Job {
     end: OnceLock<(i64, Remarks)>,
 }
 
-impl Jobs {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<Job>>> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-}
-
 /// Starts `work` with the rights of the visit's user.
 pub(crate) fn start<F>(
     visit: &Visit,
@@ -45,7 +40,7 @@ where
 {
     let (subject, user) = (subject.to_owned(), visit.user().to_string());
     let job = Arc::new(Job { subject, title, user, started_ms: visit.now_ms(), end: OnceLock::new() });
-    register(&mut visit.shared::<Jobs>().lock(), &job)?;
+    register(&mut visit.shared::<Jobs>().0.lock(), &job)?;
     let (host, clock) = (visit.host(), visit.host().clock().clone());
     let work = host.spawn_isolated("console job", Box::pin(work(visit.clone())));
     // A second task records the end, so that a panic does not leave the job running forever.
@@ -75,7 +70,7 @@ fn register(jobs: &mut VecDeque<Arc<Job>>, job: &Arc<Job>) -> Result<(), Problem
 /// The state of the user's newest job for a subject, unless it ended long ago.
 pub(crate) fn status(visit: &Visit, subject: &str) -> Option<Markup> {
     let (jobs, user) = (visit.shared::<Jobs>(), visit.user().to_string());
-    let job = Arc::clone(jobs.lock().iter().rfind(|job| job.subject == subject && job.user == user)?);
+    let job = Arc::clone(jobs.0.lock().iter().rfind(|job| job.subject == subject && job.user == user)?);
     let Some((ended_ms, remarks)) = job.end.get() else {
         let text = html! { strong { (job.title) " is running." } " It started at " (visit.time(job.started_ms)) "." };
         return Some(widgets::note(Tone::Neutral, text));

@@ -7,14 +7,14 @@ use std::any::Any;
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::Client;
 use axum::http::{Method, Request, StatusCode};
 use bytes::Bytes;
 use gateway::Lease;
-use host::{Host, Instant};
+use host::{Host, Instant, Mutex};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
@@ -188,7 +188,7 @@ impl Visit {
     /// Adds a note about missing information to the page.
     pub(crate) fn missing(&self, what: &str, why: impl Into<String>) {
         let note = (what.to_owned(), why.into());
-        let mut missing = self.0.missing.lock().expect("no code that holds this lock panics");
+        let mut missing = self.0.missing.lock();
         if !missing.contains(&note) {
             missing.push(note);
         }
@@ -204,7 +204,7 @@ impl Visit {
     }
 
     pub(crate) fn missing_parts(&self) -> Vec<(String, String)> {
-        self.0.missing.lock().expect("no code that holds this lock panics").clone()
+        self.0.missing.lock().clone()
     }
 
     pub(crate) fn page(&self, title: impl Display) -> Page<'_> {
@@ -248,7 +248,7 @@ impl Visit {
 
     /// Like `shared`. The first call creates the value.
     pub(crate) fn shared_with<T: Any + Send + Sync>(&self, create: impl FnOnce() -> T) -> Arc<T> {
-        let mut shared = self.request().console.shared.lock().expect("no code that holds this lock panics");
+        let mut shared = self.request().console.shared.lock();
         Arc::clone(shared.get_or_insert_with(|| Arc::new(create())))
     }
 }

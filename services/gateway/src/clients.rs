@@ -5,12 +5,12 @@
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use admin::Client;
-use host::Instant;
+use host::{Instant, Mutex};
 use security::console::Call;
 use wire::Principal;
 use wire::client::ClusterOptions;
@@ -49,7 +49,7 @@ impl Clients {
     }
 
     pub fn lease(self: &Arc<Self>, key: ClientKey) -> Result<Lease, GatewayError> {
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         let found = idle.iter().position(|idle| idle.key == key).and_then(|at| idle.remove(at));
         let client = found.map_or_else(|| self.create(&key), |idle| Ok(idle.client))?;
         Ok(Lease { clients: Arc::clone(self), key, client, is_reusable: AtomicBool::new(false) })
@@ -60,7 +60,7 @@ impl Clients {
         let clock = self.links.host.clock();
         loop {
             clock.sleep(IDLE_TIME).await;
-            self.idle().retain(|idle| clock.now() - idle.since < IDLE_TIME);
+            self.idle.lock().retain(|idle| clock.now() - idle.since < IDLE_TIME);
         }
     }
 
@@ -74,10 +74,6 @@ impl Clients {
             ..Default::default()
         };
         Ok(Client::with_options(self.links.host.clone(), vec![key.bootstrap.clone()], options))
-    }
-
-    fn idle(&self) -> MutexGuard<'_, VecDeque<Idle>> {
-        self.idle.lock().expect("no code that holds this lock panics")
     }
 }
 
@@ -107,7 +103,7 @@ impl Drop for Lease {
     fn drop(&mut self) {
         if *self.is_reusable.get_mut() {
             self.client.cluster.forget_metadata();
-            let (mut idle, since) = (self.clients.idle(), self.client.host.clock().now());
+            let (mut idle, since) = (self.clients.idle.lock(), self.client.host.clock().now());
             idle.push_front(Idle { key: self.key.clone(), client: self.client.clone(), since });
             idle.truncate(IDLE_CLIENTS_MAX);
         }

@@ -3,10 +3,11 @@
 //! It is the broker of this process. A controller uses the broker that responds first, until that one fails.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
+use host::Mutex;
 use protocol::messages::EnvelopeRequest;
 use security::console::{self, Call, Identity, SessionToken};
 use serde::de::DeserializeOwned;
@@ -85,7 +86,7 @@ impl Gateway {
     }
 
     async fn identify_at_any(&self, envelope: &EnvelopeRequest) -> Result<Visitor, GatewayError> {
-        let current = || self.current.lock().expect("no code that holds this lock panics");
+        let current = || self.current.lock();
         let addresses = self.links.bootstrap_addresses(&(self.image)());
         let known = current().clone().filter(|node| addresses.iter().any(|address| address == node.name()));
         if let Some(node) = known

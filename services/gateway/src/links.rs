@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use host::Host;
+use host::{Host, Mutex};
 use metadata::{Endpoint, Image};
 use protocol::Str;
 use protocol::messages::EnvelopeRequest;
@@ -58,7 +58,7 @@ impl Links {
     /// What the distance of the brokers adds to an operation. It is in whole seconds, because clients are pooled by
     /// their wait.
     pub fn network_time(&self) -> Duration {
-        let probes = self.probes.lock().expect("no code that holds this lock panics");
+        let probes = self.probes.lock();
         let longest = probes.values().filter_map(|probe| probe.round_trip()).max().unwrap_or_default();
         Duration::from_secs((longest * ROUND_TRIPS_PER_OPERATION).as_secs())
     }
@@ -165,7 +165,7 @@ impl Links {
     }
 
     fn probe(&self, address: &str, wait: Duration) -> Arc<Probe> {
-        let mut probes = self.probes.lock().expect("no code that holds this lock panics");
+        let mut probes = self.probes.lock();
         if probes.len() >= PROBES_MAX {
             probes.clear();
         }

@@ -1,9 +1,9 @@
 //! Parses schemas together with their references, and keeps the recently used ones.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use host::{Clock, Instant};
+use host::{Clock, Instant, Mutex};
 use schemas::limits::{REFERENCES_MAX, SCHEMA_WITH_REFERENCES_BYTES_MAX};
 use schemas::{Format, Origin, Schema, SchemaError};
 
@@ -28,7 +28,7 @@ pub(crate) struct ParsedCache(Mutex<VecDeque<Cached>>);
 
 impl ParsedCache {
     pub(crate) fn get(&self, stored: &Arc<StoredSchema>) -> Option<Arc<Schema>> {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock_anyway();
         let at = entries.iter().position(|entry| Arc::ptr_eq(&entry.stored, stored))?;
         let entry = entries.remove(at)?;
         let parsed = Arc::clone(&entry.parsed);
@@ -37,7 +37,7 @@ impl ParsedCache {
     }
 
     fn insert(&self, entry: Cached) {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock_anyway();
         entries.push_front(entry);
         let mut total = 0;
         let fitting = entries.iter().take(CACHED_SCHEMAS_MAX).take_while(|entry| {
@@ -49,10 +49,6 @@ impl ParsedCache {
         // Freeing a large schema takes long, and threads that serve clients use this lock.
         drop(entries);
         drop(evicted);
-    }
-
-    fn entries(&self) -> MutexGuard<'_, VecDeque<Cached>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,11 +9,11 @@ mod objects;
 mod view;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Entropy, Host};
+use host::{Entropy, Host, Mutex};
 use tokio::sync::broadcast;
 
 use crate::bucket::{Bucket, Operation};
@@ -159,10 +159,6 @@ impl SimStore {
         })))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The store as a host sees it. Its node id is 0.
     pub fn bucket(&self, host: &Host) -> Bucket {
         self.bucket_of(0, host)
@@ -175,66 +171,66 @@ impl SimStore {
     }
 
     pub fn set_faults(&self, faults: Faults) {
-        self.state().faults = faults;
+        self.0.lock_anyway().faults = faults;
     }
 
     /// Begins or ends an outage for all nodes.
     pub fn set_outage(&self, outage: Option<Outage>) {
-        self.state().outage = outage;
+        self.0.lock_anyway().outage = outage;
     }
 
     /// Makes the store unavailable to one node until `end_outages`.
     pub fn cut_off(&self, node: i32, outage: Outage) {
-        self.state().outages_of_nodes.insert(node, outage);
+        self.0.lock_anyway().outages_of_nodes.insert(node, outage);
     }
 
     /// Rejects one operation for the keys that end with a text, as if its permission was missing.
     pub fn refuse(&self, requests: Option<(Operation, &'static str)>) {
-        self.state().refused = requests;
+        self.0.lock_anyway().refused = requests;
     }
 
     pub fn end_outages(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock_anyway();
         state.outage = None;
         state.outages_of_nodes.clear();
     }
 
     /// How often each fault has struck.
     pub fn fault_counts(&self) -> BTreeMap<Fault, usize> {
-        self.state().counts.clone()
+        self.0.lock_anyway().counts.clone()
     }
 
     /// The requests from now on, each when it is sent.
     pub fn steps(&self) -> broadcast::Receiver<Step> {
-        self.state().steps.subscribe()
+        self.0.lock_anyway().steps.subscribe()
     }
 
     /// Applies all writes that are on their way, including late ones.
     pub fn apply_pending_writes(&self) {
-        self.state().objects.apply_all();
+        self.0.lock_anyway().objects.apply_all();
     }
 
     /// The keys of all objects, in order.
     pub fn keys(&self) -> Vec<String> {
-        self.state().objects.below("").map(|(key, _)| key.clone()).collect()
+        self.0.lock_anyway().objects.below("").map(|(key, _)| key.clone()).collect()
     }
 
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
-        self.state().objects.below("").map(|(key, bytes)| (key.clone(), bytes.clone())).collect()
+        self.0.lock_anyway().objects.below("").map(|(key, bytes)| (key.clone(), bytes.clone())).collect()
     }
 
     pub fn object(&self, key: &str) -> Option<Bytes> {
-        self.state().objects.stored.get(key).cloned()
+        self.0.lock_anyway().objects.stored.get(key).cloned()
     }
 
     /// Creates or replaces an object by hand.
     pub fn insert(&self, key: &str, bytes: impl Into<Bytes>) {
-        self.state().objects.stored.insert(key.to_owned(), bytes.into());
+        self.0.lock_anyway().objects.stored.insert(key.to_owned(), bytes.into());
     }
 
     /// Deletes an object by hand, and returns it.
     pub fn remove(&self, key: &str) -> Option<Bytes> {
-        self.state().objects.stored.remove(key)
+        self.0.lock_anyway().objects.stored.remove(key)
     }
 }
 

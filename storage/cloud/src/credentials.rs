@@ -3,10 +3,11 @@
 //! The library renews them in their last five minutes. By itself, it would make every request wait for that, and fail
 //! it if the service that issues them fails.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use async_trait::async_trait;
+use host::Mutex;
 use jiff::Timestamp;
 use object_store::CredentialProvider;
 
@@ -38,11 +39,11 @@ impl Expiry {
             .and_then(|it| SystemTime::try_from(it.trim().parse::<Timestamp>().ok()?).ok())
             .or_else(|| SystemTime::UNIX_EPOCH.checked_add(seconds("expires_on")?))
             .or_else(|| SystemTime::now().checked_add(seconds("expires_in")?));
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = expiry;
+        *self.0.lock_anyway() = expiry;
     }
 
     fn get(&self) -> Option<SystemTime> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock_anyway()
     }
 }
 
@@ -71,7 +72,7 @@ impl<T: Send + Sync + 'static> Lasting<T> {
 
     /// Starts a renewal in the background when it is due.
     fn valid(&self) -> Option<Arc<T>> {
-        let mut state = self.0.state();
+        let mut state = self.0.state.lock_anyway();
         let (credentials, expiry) = state.held.clone()?;
         let left = expiry.duration_since(SystemTime::now()).ok().filter(|left| *left > MARGIN)?;
         if left <= RENEWAL_PERIOD && state.next_renewal.take_if(|at| *at <= Instant::now()).is_some() {
@@ -82,19 +83,15 @@ impl<T: Send + Sync + 'static> Lasting<T> {
 }
 
 impl<T> Shared<T> {
-    fn state(&self) -> MutexGuard<'_, State<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn fetch(&self) -> object_store::Result<Arc<T>> {
         let credentials = self.source.get_credential().await?;
-        self.state().held = self.expiry.get().map(|expiry| (Arc::clone(&credentials), expiry));
+        self.state.lock_anyway().held = self.expiry.get().map(|expiry| (Arc::clone(&credentials), expiry));
         Ok(credentials)
     }
 
     async fn renew(self: Arc<Self>) {
         let error = self.fetch().await.err();
-        let mut state = self.state();
+        let mut state = self.state.lock_anyway();
         if let Some(error) = error.as_ref().filter(|_| !state.is_failing) {
             let failure = Failure::of(error);
             tracing::warn!(

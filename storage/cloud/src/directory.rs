@@ -11,13 +11,13 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bucket::{Condition, Listed, Object, ObjectStore, Parts, StoreError, StoreFuture, Version};
 use bytes::Bytes;
-use host::Entropy;
+use host::{Entropy, Mutex};
 use rustix::fs::{FileType, OFlags};
 
 use self::handle::Handle;
@@ -204,7 +204,7 @@ impl Files {
     }
 
     fn temporary(&self) -> io::Result<Temporary> {
-        let mut swept_at = self.swept_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut swept_at = self.swept_at.lock_anyway();
         let is_due = swept_at.is_none_or(|at| at.elapsed() > ABANDONED_AFTER);
         if is_due {
             *swept_at = Some(Instant::now());

@@ -1,11 +1,12 @@
 //! Detects a request that has stalled. A transfer may take any time as long as its bytes move.
 
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use host::Mutex;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use object_store::client::{HttpError, HttpRequestBody};
 use tokio::time::{Instant, Sleep};
@@ -25,11 +26,11 @@ impl Progress {
     }
 
     fn record(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.0.lock_anyway() = Instant::now();
     }
 
     fn last(&self) -> Instant {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock_anyway()
     }
 
     /// Runs the request until it has not moved for `limit`.

@@ -1,7 +1,7 @@
 //! A bucket of S3, Google Cloud Storage or Azure as an object store.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bucket::{Condition, Listed, Object, ObjectStore, Parts, Pieces, StoreError, StoreFuture, Version};
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::{BoxStream, Fuse, try_unfold};
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use host::Entropy;
+use host::{Entropy, Mutex};
 use object_store::path::Path;
 use object_store::{GetOptions, GetResult, ObjectStoreExt, PutMode, PutPayload, UpdateVersion};
 
@@ -88,7 +88,7 @@ impl Remote {
 
     /// Starts a probe unless one is running or has succeeded. It continues if its callers are cancelled.
     fn conditions(&self) -> Probe {
-        let mut latest = self.state.probe.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.state.probe.lock_anyway();
         let is_stale = |(probe, at): &(Probe, Instant)| {
             matches!(probe.peek(), Some(Err(_))) && at.elapsed() >= PROBE_INTERVAL
         };
@@ -115,7 +115,7 @@ impl State {
 
     /// Uses new credentials if the file has changed. If it has become unusable, the previous ones stay in use.
     fn requests(&self) -> Requests {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock_anyway();
         if current.file.is_some() && current.read_at.elapsed() >= REREAD_INTERVAL {
             current.read_at = Instant::now();
             if let Some(file) = self.inputs.read_file().ok().filter(|file| *file != current.file) {

@@ -18,12 +18,12 @@ mod tiered;
 mod transactions;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::Fs;
 use host::sim::World;
+use host::{Fs, Mutex};
 use protocol::batch::{
     AppendRules, Batch, BatchBuilder, BatchOptions, TimestampType, batches, end_transaction_batch,
     validate_for_append,
@@ -428,7 +428,7 @@ fn a_failed_write_takes_the_log_offline_permanently() {
         let (disk, log) = (disk.clone(), Arc::clone(&log));
         let job = async move {
             let append = move |fs: &Fs| {
-                let (mut log, config) = (log.lock().expect("unpoisoned"), LogConfig::default());
+                let (mut log, config) = (log.lock(), LogConfig::default());
                 let log = log.get_or_insert_with(|| open(fs, false, &config));
                 let rules = AppendRules::default();
                 let records = idempotent(sequence, false);

@@ -24,10 +24,9 @@ mod resources;
 mod users;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Mutex;
 
 use bucket::{Bucket, Condition, StoreError};
-use host::Instant;
+use host::{Instant, Mutex};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -258,11 +257,11 @@ pub struct LastBackups(Mutex<BTreeMap<&'static str, Instant>>);
 
 impl LastBackups {
     pub fn set(&self, part: &'static str, now: Instant) {
-        self.0.lock().expect("no code that holds this lock panics").insert(part, now);
+        self.0.lock().insert(part, now);
     }
 
     pub fn all(&self) -> BTreeMap<&'static str, Instant> {
-        self.0.lock().expect("no code that holds this lock panics").clone()
+        self.0.lock().clone()
     }
 }
 

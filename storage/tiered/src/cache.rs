@@ -6,10 +6,10 @@
 //! would evict each other's values and never progress. Further downloads wait for room instead.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use host::{Host, Instant, WarningLimiter};
+use host::{Host, Instant, Mutex, WarningLimiter};
 use tokio::sync::watch;
 
 use crate::error::RemoteError;
@@ -101,10 +101,6 @@ impl<V: Send + Sync + 'static> Cache<V> {
         Arc::new(Cache { host: host.clone(), state: Mutex::new(state), warnings })
     }
 
-    fn state(&self) -> MutexGuard<'_, State<V>> {
-        self.state.lock().expect("no code that holds this lock panics")
-    }
-
     /// Returns the value, or starts `load` unless it is running. `load` also returns the true size of the value.
     pub(crate) fn get<F: Future<Output = Result<(V, u64), RemoteError>> + Send + 'static>(
         self: &Arc<Self>,
@@ -112,7 +108,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
         expected_bytes: u64,
         load: impl FnOnce() -> F,
     ) -> Result<Lookup<Arc<V>>, RemoteError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now = self.host.clock().now();
         let mut not_before = now;
         if let Some(entry) = state.entries.get_mut(&key) {
@@ -141,7 +137,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
         expected_bytes: u64,
         load: impl FnOnce() -> F,
     ) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now = self.host.clock().now();
         let is_wanted = !state.entries.contains_key(&key) && state.room_ahead(expected_bytes, now) > 0;
         if is_wanted && state.make_room(expected_bytes, now) {
@@ -151,7 +147,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
 
     /// How many more values of this size `read_ahead` accepts.
     pub(crate) fn room_ahead(&self, bytes: u64) -> usize {
-        self.state().room_ahead(bytes, self.host.clock().now())
+        self.state.lock().room_ahead(bytes, self.host.clock().now())
     }
 
     fn start(
@@ -188,7 +184,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
         let deadline = clock.now() + ROOM_WAIT_MAX;
         while clock.now() < deadline {
             {
-                let mut state = self.state();
+                let mut state = self.state.lock();
                 if state.make_room(bytes, clock.now()) {
                     let bytes = state.charged(bytes);
                     state.set_bytes(key, bytes);
@@ -201,7 +197,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
     }
 
     fn finish(&self, key: &Key, loaded: Result<(V, u64), RemoteError>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now = self.host.clock().now();
         let (slot, bytes) = match loaded {
             Ok((value, bytes)) => (Slot::Ready(Arc::new(value)), state.charged(bytes)),
@@ -219,12 +215,12 @@ impl<V: Send + Sync + 'static> Cache<V> {
     }
 
     pub(crate) fn contains(&self, key: &Key) -> bool {
-        self.state().entries.contains_key(key)
+        self.state.lock().entries.contains_key(key)
     }
 
     /// Lets other values replace this one.
     pub(crate) fn use_up(&self, key: &Key) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let ready = state.entries.get_mut(key).filter(|entry| matches!(entry.slot, Slot::Ready(_)));
         let Some(entry) = ready else { return };
         entry.is_used_up = true;
@@ -239,7 +235,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
 
     /// Drops a loaded value, so that the next look-up loads it again.
     pub(crate) fn forget(&self, key: &Key) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if matches!(state.entries.get(key), Some(Entry { slot: Slot::Ready(_), .. })) {
             state.remove(key);
         }
@@ -247,7 +243,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
 
     /// Drops idle values, and those that exceed the limit.
     pub(crate) fn shrink_to(&self, bytes_max: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now = self.host.clock().now();
         state.bytes_max = bytes_max;
         let is_idle = |entry: &Entry<V>| match entry.slot {
@@ -263,11 +259,11 @@ impl<V: Send + Sync + 'static> Cache<V> {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.state().bytes
+        self.state.lock().bytes
     }
 
     pub(crate) fn downloads(&self) -> usize {
-        self.state().downloads
+        self.state.lock().downloads
     }
 }
 

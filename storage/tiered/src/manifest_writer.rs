@@ -7,12 +7,11 @@
 //! also invalidates all earlier writes that are still on their way to the store.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bucket::{Condition, Version};
 use futures_util::{StreamExt, stream};
-use host::Instant;
 
 use crate::counters::add;
 use crate::document::Document;
@@ -121,14 +120,10 @@ impl ManifestWriter {
         Ok(!self.is_stale)
     }
 
-    fn writable_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.log.writable_at.lock().expect("no code that holds this lock panics")
-    }
-
     /// How long `commit` would wait before it writes.
     pub fn pause(&self) -> Duration {
         let now = self.log.store.host.clock().now();
-        self.writable_at().map_or(Duration::ZERO, |at| at.saturating_since(now))
+        self.log.writable_at.lock().map_or(Duration::ZERO, |at| at.saturating_since(now))
     }
 
     /// Replaces the manifest. `delete_dropped` deletes the objects that it no longer lists. Only a cluster with
@@ -160,7 +155,7 @@ impl ManifestWriter {
             clock.sleep(pause).await;
         }
         let written = store.bucket.put(&keys.manifest(), next.encode_head(), condition).await;
-        *self.writable_at() = Some(clock.now() + WRITE_INTERVAL);
+        *self.log.writable_at.lock() = Some(clock.now() + WRITE_INTERVAL);
         (self.version, self.damage, self.is_stale) = (Some(written?), None, false);
         let before = std::mem::replace(&mut self.manifest, Arc::new(next));
         log.publish(Some(Arc::clone(&self.manifest)));

@@ -8,10 +8,10 @@ mod read;
 mod upload;
 mod verify;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bucket::Version;
-use host::Instant;
+use host::{Instant, Mutex};
 use protocol::ids::{Offset, PartitionId};
 use storage::{ProducerState, RemotePart};
 use tokio::sync::Notify;
@@ -61,17 +61,13 @@ impl RemoteLog {
         })
     }
 
-    fn known(&self) -> MutexGuard<'_, Option<Arc<Manifest>>> {
-        self.manifest.lock().expect("no code that holds this lock panics")
-    }
-
     /// The last known manifest. On a follower it may be old.
     pub fn manifest(&self) -> Option<Arc<Manifest>> {
-        self.known().clone()
+        self.manifest.lock().clone()
     }
 
     pub(crate) fn publish(&self, manifest: Option<Arc<Manifest>>) {
-        *self.known() = manifest;
+        *self.manifest.lock() = manifest;
     }
 
     /// Reads the current manifest. None if the partition has none.
@@ -81,7 +77,7 @@ impl RemoteLog {
         let found = found.map(|(manifest, version)| (Arc::new(manifest), version));
         let manifest = found.as_ref().map(|(manifest, _)| Arc::clone(manifest));
         let revision = |manifest: &Option<Arc<Manifest>>| manifest.as_ref().map(|manifest| manifest.revision);
-        let mut known = self.known();
+        let mut known = self.manifest.lock();
         // A slow response must not replace a manifest that was published in the meantime.
         if revision(&known) == revision(&before) || revision(&known) < revision(&manifest) {
             *known = manifest;

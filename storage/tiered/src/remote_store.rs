@@ -1,11 +1,11 @@
 //! What all partitions of a broker share: the bucket, the caches, and the limits of transfers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bucket::Bucket;
-use host::{Host, Instant};
+use host::{Host, Instant, Mutex};
 use storage::BatchFile;
 use tokio::sync::Semaphore;
 
@@ -95,8 +95,7 @@ impl RemoteStore {
             [(&self.uploads, limits.copy_bytes_per_second), (&self.downloads, limits.fetch_bytes_per_second)]
         {
             if transfers.bytes_per_second.swap(rate, Ordering::Relaxed) != rate {
-                *transfers.free_at.lock().expect("no code that holds this lock panics") =
-                    self.host.clock().now();
+                *transfers.free_at.lock() = self.host.clock().now();
             }
         }
     }
@@ -117,7 +116,7 @@ impl Transfers {
         loop {
             let now = host.clock().now();
             let wait = {
-                let mut free_at = self.free_at.lock().expect("no code that holds this lock panics");
+                let mut free_at = self.free_at.lock();
                 if *free_at <= now {
                     let rate = self.bytes_per_second.load(Ordering::Relaxed).max(1);
                     *free_at = now + Duration::from_micros(bytes.saturating_mul(1_000_000) / rate);

@@ -1,8 +1,6 @@
 //! The object that marks a cluster's directory in the store. The metadata records its id, so a wrong or unmounted
 //! location does not look like an empty store.
 
-use std::sync::MutexGuard;
-
 use bucket::{Bucket, Condition};
 use serde::{Deserialize, Serialize};
 
@@ -27,19 +25,15 @@ pub async fn mark_id(bucket: &Bucket, layout: &Layout) -> Result<Option<String>,
 }
 
 impl RemoteStore {
-    fn seen_mark(&self) -> MutexGuard<'_, Option<String>> {
-        self.seen_mark.lock().expect("no code that holds this lock panics")
-    }
-
     async fn read_mark(&self) -> Result<Option<String>, RemoteError> {
         let id = mark_id(&self.bucket, &self.layout).await?;
-        self.seen_mark().clone_from(&id);
+        self.seen_mark.lock().clone_from(&id);
         Ok(id)
     }
 
     /// Whether the mark had this id when it was last read.
     pub fn has_seen_mark(&self, id: &str) -> bool {
-        self.seen_mark().as_deref() == Some(id)
+        self.seen_mark.lock().as_deref() == Some(id)
     }
 
     /// Fails unless the store has a mark with this id.

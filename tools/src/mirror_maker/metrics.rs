@@ -7,11 +7,11 @@
 //! partition 1 of topic `a1` with partition 11 of topic `a`, because it hashes label values without a separator.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::MetricsText;
-use host::{Clock, Instant};
+use host::{Clock, Instant, Mutex};
 use prometheus::proto::MetricType::{self, COUNTER, GAUGE};
 use protocol::Str;
 use protocol::batch::BatchHeader;
@@ -163,12 +163,8 @@ impl Metrics {
         FlowMetrics { metrics: self.clone(), source: source.to_owned(), target: target.to_owned() }
     }
 
-    fn series(&self) -> MutexGuard<'_, BTreeMap<Labels, Series>> {
-        self.series.lock().expect("no code that holds this lock panics")
-    }
-
     pub(super) fn text(&self) -> String {
-        let (now, mut series, mut text) = (self.clock.now(), self.series(), MetricsText::default());
+        let (now, mut series, mut text) = (self.clock.now(), self.series.lock(), MetricsText::default());
         series.values_mut().for_each(|series| series.turn(now));
         for (connector, columns) in
             [("mirrorsourceconnector", &OF_RECORDS[..]), ("mirrorcheckpointconnector", &OF_GROUPS)]
@@ -195,7 +191,7 @@ impl FlowMetrics {
     fn change(&self, group: &Str, (topic, partition): (&Str, i32), change: impl FnOnce(&mut Series, i64)) {
         let clock = &self.metrics.clock;
         let labels = (self.source.clone(), self.target.clone(), group.clone(), topic.clone(), partition);
-        let mut all = self.metrics.series();
+        let mut all = self.metrics.series.lock();
         let series = all.entry(labels).or_insert_with(|| Series::new(clock.now()));
         series.turn(clock.now());
         change(series, clock.wall_ms());
@@ -203,7 +199,7 @@ impl FlowMetrics {
 
     /// Removes the series of this flow that are not wanted, by group (empty for records) and target partition.
     pub(super) fn retain(&self, is_wanted: impl Fn(&Str, &NamedPartition) -> bool) {
-        self.metrics.series().retain(|(source, target, group, topic, partition), _| {
+        self.metrics.series.lock().retain(|(source, target, group, topic, partition), _| {
             (source, target) != (&self.source, &self.target) || is_wanted(group, &(topic.clone(), *partition))
         });
     }

@@ -1,6 +1,6 @@
 //! The pool, the proxies and the errors of a client.
 
-use std::sync::Mutex;
+use host::Mutex;
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn start_relay(fixture: &Fixture) -> Arc<Mutex<Vec<String>>> {
             while !head.ends_with(b"\r\n\r\n") {
                 head.extend_from_slice(&read(&mut from_client).await);
             }
-            recorded.lock().unwrap().push(String::from_utf8_lossy(&head).into_owned());
+            recorded.lock().push(String::from_utf8_lossy(&head).into_owned());
             if head.starts_with(b"CONNECT") {
                 write(&mut to_client, "HTTP/1.1 200 OK\r\n\r\n").await;
             } else {
@@ -49,7 +49,7 @@ fn a_connection_is_reused_until_it_has_been_idle_too_long() {
     for (idle_seconds, count) in [(0, 1), (14, 1), (14, 1), (16, 2)] {
         fixture.world.run_for(Duration::from_secs(idle_seconds));
         fixture.get(&client, "http://relay:3128/tls").unwrap();
-        assert_eq!(connections.lock().unwrap().len(), count);
+        assert_eq!(connections.lock().len(), count);
     }
 }
 
@@ -60,7 +60,7 @@ fn the_default_options_use_a_connection_for_each_request() {
     let client = Client::new(&fixture.host, ClientOptions::default());
     for count in 1..=2 {
         fixture.get(&client, "http://relay:3128/tls").unwrap();
-        assert_eq!(connections.lock().unwrap().len(), count);
+        assert_eq!(connections.lock().len(), count);
     }
 }
 
@@ -73,7 +73,7 @@ fn a_proxy_forwards_plain_requests_and_tunnels_tls() {
     let client = Client::new(&fixture.host, ClientOptions { tls, proxies, ..pooled() });
     assert_eq!(fixture.get(&client, "http://server/tls").unwrap().body(), "false");
     assert_eq!(fixture.get(&client, "https://server/tls").unwrap().body(), "true");
-    let heads = heads.lock().unwrap();
+    let heads = heads.lock();
     assert!(heads[0].starts_with("GET http://server/tls ") && heads[1].starts_with("CONNECT server:443 "));
     assert!(heads.iter().all(|head| head.contains("Basic dTpw")), "{heads:?}");
 }

@@ -1,8 +1,8 @@
 //! The protocols, limits and time-outs of a listener.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use host::Mutex;
 use http_body_util::BodyExt;
 
 use super::*;
@@ -57,12 +57,12 @@ fn a_renewed_certificate_applies_to_the_next_connection() {
     let (renewed, trust) = certificate();
     let current = Arc::new(Mutex::new(certificate().0));
     let source = Arc::clone(&current);
-    let tls = Tls { config: Box::new(move || Some(source.lock().unwrap().clone())), is_optional: false };
+    let tls = Tls { config: Box::new(move || Some(source.lock().clone())), is_optional: false };
     let fixture = Fixture::start(ListenerOptions { tls: Some(tls), has_http2: false });
     let client = fixture.client(Versions::Http1, Some(trust));
     let error = fixture.get(&client, "https://server:80/tls").unwrap_err().to_string();
     assert!(error.starts_with("invalid peer certificate"), "{error}");
-    *current.lock().unwrap() = renewed;
+    *current.lock() = renewed;
     assert!(fixture.get(&client, "https://server:80/tls").is_ok());
 }
 

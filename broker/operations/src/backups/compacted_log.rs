@@ -158,7 +158,7 @@ impl Round<'_> {
         let (keys, now_ms) = (newest.keys, clock.latest_ms());
         let mut writer = self.open(keys.clone(), written_in.max(self.leader_epoch)).await?;
         let known =
-            self.context.copied.state().logs.get(&self.partition.id).and_then(|(coverage, _)| *coverage);
+            self.context.copied.state.lock().logs.get(&self.partition.id).and_then(|(coverage, _)| *coverage);
         known.into_iter().for_each(|coverage| writer.recall(coverage));
         if !self.partition.continues(Arc::clone(writer.manifest())).await? {
             tracing::warn!(target: LOG_TARGET, %topic, partition, dir = keys.dir, "setting a backup aside whose records this leader lacks; restore it with `weir topic restore --set-aside`, or discard it with `weir topic set-aside`");

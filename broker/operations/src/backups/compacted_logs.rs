@@ -56,14 +56,14 @@ fn settings(context: &BackupContext<'_>, partition: &Partition, image: &Image) -
 /// Copies one log until the leader epoch ends or the backup is turned off.
 async fn repeat(context: &BackupContext<'_>, partition: Arc<Partition>) -> PartitionId {
     let (id, role) = (partition.id, partition.role_and_epoch());
-    context.copied.state().logs.insert(id, (None, context.logs.host.clock().now()));
+    context.copied.state.lock().logs.insert(id, (None, context.logs.host.clock().now()));
     // Cancellation is safe: the next leader deletes an unfinished generation.
     tokio::select! {
         biased;
         () = partition.leaves(role) => {}
         () = Box::pin(copy_regularly(context, &partition, role.1)) => {}
     }
-    context.copied.state().logs.remove(&id);
+    context.copied.state.lock().logs.remove(&id);
     partition.set_backup_set_aside_bytes(0);
     id
 }
@@ -87,7 +87,7 @@ async fn copy_regularly(context: &BackupContext<'_>, partition: &Arc<Partition>,
         let (next, end) = (clock.now() + wait, partition.offsets().last_stable);
         match LogCopy::round(context, (partition, leader_epoch), &image, earlier).await {
             Ok((copy, coverage)) => {
-                context.copied.state().logs.insert(partition.id, (Some(coverage), clock.now()));
+                context.copied.state.lock().logs.insert(partition.id, (Some(coverage), clock.now()));
                 context.copied.has_changed.notify_one();
                 if std::mem::take(&mut is_failing) {
                     tracing::info!(target: LOG_TARGET, %topic, partition = index, "the backup of a compacted log works again");

@@ -24,7 +24,7 @@ pub(super) async fn run(context: &BackupContext<'_>) {
     let (clock, metadata) = (context.logs.host.clock(), &context.logs.metadata);
     let (mut memory, mut saving) = (None, Warning::new("cannot record the progress of the backup"));
     loop {
-        let oldest_copy = context.copied.state().logs.values().map(|(_, succeeded)| *succeeded).min();
+        let oldest_copy = context.copied.state.lock().logs.values().map(|(_, succeeded)| *succeeded).min();
         context.store.last_backups.set(COMPACTED, oldest_copy.unwrap_or(clock.now()));
         let image = metadata.applied();
         let mut interval = context.interval();
@@ -68,7 +68,7 @@ async fn save(
     progress.forget_before(context.oldest_kept_ms(&image));
     progress.offset_shards = image.topics.by_id(lineage).map_or(0, |topic| topic.partitions.len() as i32);
     let mut coverages: Vec<(PartitionId, Coverage)> = {
-        let copied = context.copied.state();
+        let copied = context.copied.state.lock();
         if copied.image.as_ref().is_some_and(|saved| cluster_state::is_same(saved, &image)) {
             progress.history_complete_ms = confirmed_ms;
         }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use broker::disks::free_space::{FreeSpace, Writer};
@@ -18,7 +18,7 @@ use broker::replication::deleted_files;
 use broker::replication::local_logs::LocalLogs;
 use broker::settings::topic_settings::TopicSettings;
 use futures_util::{StreamExt, future, stream};
-use host::Instant;
+use host::{Instant, Mutex};
 use metadata::Image;
 use protocol::InternalTopic;
 use protocol::config::Value;
@@ -157,13 +157,13 @@ async fn clean(
     let image = logs.metadata.current();
     // Compaction may have been disabled for the topic while other logs were being compacted.
     let settings = logs.settings(&partition, &image);
-    cleaner.running().insert(partition.id);
+    cleaner.running.lock().insert(partition.id);
     // Check for a move after registering the compaction. A move uses the opposite order.
     let is_free = settings.compacted && !moves.concerns(partition.id);
     let span = tracing::debug_span!(target: LOG_TARGET, "compaction", topic = %partition.topic, partition = partition.id.partition);
     let is_cleaner =
         is_free && clean_log(logs, cleaner, &partition, &settings, found, pace).instrument(span).await;
-    cleaner.running().remove(&partition.id);
+    cleaner.running.lock().remove(&partition.id);
     is_cleaner
 }
 
@@ -207,7 +207,7 @@ async fn clean_log(
         }
         Ok(Cleaned::NoSpace) => {
             tracing::warn!(target: LOG_TARGET, %topic, partition = index, spare_bytes, "cannot compact the log until more disk space is available");
-            cleaner.too_large().insert(partition.id, (spare_bytes, clock.now()));
+            cleaner.too_large.lock().insert(partition.id, (spare_bytes, clock.now()));
         }
         Err(error) if host::is_transient(&error) => {}
         Err(error) if partition.is_retired() => {
@@ -256,28 +256,20 @@ fn says_nothing_of_disk(error: &io::Error) -> bool {
 }
 
 impl LogCleaner {
-    fn running(&self) -> MutexGuard<'_, BTreeSet<PartitionId>> {
-        self.running.lock().expect("no code that holds this lock panics")
-    }
-
-    fn too_large(&self) -> MutexGuard<'_, BTreeMap<PartitionId, (u64, Instant)>> {
-        self.too_large.lock().expect("no code that holds this lock panics")
-    }
-
     /// Whether a compaction of the log has recently failed with almost as much space.
     fn lacks_space(&self, id: PartitionId, spare_bytes: u64, now: Instant) -> bool {
-        let mut too_large = self.too_large();
+        let mut too_large = self.too_large.lock();
         too_large.retain(|_, (_, failed)| now - *failed < NO_SPACE_RETRY_WAIT);
         too_large.get(&id).is_some_and(|(before, _)| spare_bytes <= before.saturating_add(before / 4))
     }
 
     pub fn is_cleaning(&self, id: PartitionId) -> bool {
-        self.running().contains(&id)
+        self.running.lock().contains(&id)
     }
 
     /// The logs that cannot be cleaned, and why.
     pub fn uncleanable(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Uncleanable>> {
-        self.uncleanable.lock().expect("no code that holds this lock panics")
+        self.uncleanable.lock()
     }
 
     /// The logs that are due, the one with the largest dirty part first.

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::disks::free_space::Writer;
@@ -21,6 +21,7 @@ use broker::replication::deleted_files;
 use broker::replication::local_logs::LocalLogs;
 use broker::replication::replication_quotas::Throttle;
 use futures_util::future::join_all;
+use host::Mutex;
 use protocol::Uuid;
 use protocol::config::Value;
 use protocol::ids::{Offset, PartitionId};
@@ -71,28 +72,24 @@ enum Outcome {
 }
 
 impl LogDirMoves {
-    fn moves(&self) -> MutexGuard<'_, Moves> {
-        self.moves.lock().expect("no code that holds this lock panics")
-    }
-
     /// The last request for a replica wins. A running move detects that it was superseded.
     pub fn submit(&self, id: PartitionId, to: &Arc<Dir>) {
-        self.moves().wanted.insert(id, Arc::clone(to));
+        self.moves.lock().wanted.insert(id, Arc::clone(to));
         self.changed.notify_one();
     }
 
     pub fn cancel(&self, id: PartitionId) {
-        self.moves().wanted.remove(&id);
+        self.moves.lock().wanted.remove(&id);
     }
 
     /// Whether a replica has a requested or running move.
     pub fn concerns(&self, id: PartitionId) -> bool {
-        let moves = self.moves();
+        let moves = self.moves.lock();
         moves.wanted.contains_key(&id) || moves.running.contains_key(&id)
     }
 
     pub fn arrivals(&self, to: &Dir) -> Vec<Arrival> {
-        let moves = self.moves();
+        let moves = self.moves.lock();
         let here = moves.wanted.iter().filter(|(_, dir)| dir.files.path() == to.files.path());
         let arrival = |id: &PartitionId| {
             let (end, size_bytes) = moves.running.get(id).copied().unwrap_or((Offset::ZERO, 0));
@@ -103,7 +100,7 @@ impl LogDirMoves {
 
     /// The next move that is not in progress.
     fn take(&self) -> Option<(PartitionId, Arc<Dir>)> {
-        let mut moves = self.moves();
+        let mut moves = self.moves.lock();
         let (id, to) = moves.wanted.iter().find(|(id, _)| !moves.running.contains_key(id))?;
         let (id, to) = (*id, Arc::clone(to));
         moves.running.insert(id, (Offset::ZERO, 0));
@@ -111,16 +108,16 @@ impl LogDirMoves {
     }
 
     fn is_wanted(&self, id: PartitionId, to: &Arc<Dir>) -> bool {
-        self.moves().wanted.get(&id).is_some_and(|wanted| Arc::ptr_eq(wanted, to))
+        self.moves.lock().wanted.get(&id).is_some_and(|wanted| Arc::ptr_eq(wanted, to))
     }
 
     fn note(&self, id: PartitionId, copied: (Offset, u64)) {
-        self.moves().running.insert(id, copied);
+        self.moves.lock().running.insert(id, copied);
     }
 
     fn finish(&self, id: PartitionId, to: &Arc<Dir>) {
         let is_settled = self.is_wanted(id, to);
-        let mut moves = self.moves();
+        let mut moves = self.moves.lock();
         moves.running.remove(&id);
         if is_settled {
             moves.wanted.remove(&id);

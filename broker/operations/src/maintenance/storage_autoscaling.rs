@@ -16,7 +16,7 @@ mod policy;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::disks::free_space::Room;
@@ -24,7 +24,7 @@ use broker::disks::log_dirs::Dir;
 use broker::replication::local_logs::LocalLogs;
 use broker::settings::volume_grower::{GrowthRequest, VolumeGrower};
 use futures_util::future::join_all;
-use host::Instant;
+use host::{Instant, Mutex};
 use protocol::config::Value;
 
 use crate::maintenance::space_check::room_of;
@@ -111,16 +111,12 @@ impl VolumeState {
 pub(crate) struct StorageAutoscaling(Mutex<BTreeMap<PathBuf, VolumeState>>);
 
 impl StorageAutoscaling {
-    fn volumes(&self) -> MutexGuard<'_, BTreeMap<PathBuf, VolumeState>> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-
     pub(crate) fn of(&self, log_dir: &Path) -> VolumeState {
-        self.volumes().get(log_dir).cloned().unwrap_or_default()
+        self.0.lock().get(log_dir).cloned().unwrap_or_default()
     }
 
     fn change<T>(&self, log_dir: &Path, change: impl FnOnce(&mut VolumeState) -> T) -> T {
-        change(self.volumes().entry(log_dir.to_owned()).or_default())
+        change(self.0.lock().entry(log_dir.to_owned()).or_default())
     }
 }
 

@@ -6,11 +6,12 @@ mod problems;
 mod rings;
 mod sampler;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use broker::cluster::controller_link::ControllerLink;
 use broker::replication::local_logs::LocalLogs;
+use host::Mutex;
 use protocol::history::{Measure, Scope};
 use protocol::messages::describe_cluster_request::SeriesQuery;
 use protocol::messages::describe_cluster_response::{Problem, Series};
@@ -59,12 +60,12 @@ impl History {
             if round % SAMPLES_PER_LAG_MEASUREMENT == 1 {
                 let lags = sources.group_lag.measure(&[]).await;
                 sampler.set_lags(&lags);
-                lock(&self.problems).replace(Source::Groups, problems::of_groups(&lags), clock.now());
+                self.problems.lock().replace(Source::Groups, problems::of_groups(&lags), clock.now());
             }
             let sample = sampler.sample(sources);
             // After a pause, the sample also stands for the intervals that were missed.
             let intervals = 1 + (clock.now() - due).div_duration_f64(self.interval) as u32;
-            lock(&self.rings).push(sample, intervals as usize);
+            self.rings.lock().push(sample, intervals as usize);
             let of_node = problems::of_node(sources, link, certificates);
             self.current_problems().replace(Source::Node, of_node, clock.now());
             due = due + self.interval * intervals;
@@ -74,7 +75,7 @@ impl History {
 
     pub(crate) fn series(&self, query: &SeriesQuery, may_see: impl Fn(Scope, &str) -> bool) -> Vec<Series> {
         let Some(measure) = Measure::from_code(query.measure) else { return Vec::new() };
-        let mut found = lock(&self.rings).read(measure, query.name.as_ref());
+        let mut found = self.rings.lock().read(measure, query.name.as_ref());
         found.retain(|series| may_see(measure.scope(), &series.name));
         found
     }
@@ -85,12 +86,8 @@ impl History {
 
     /// The problems, including those of the newest metadata.
     fn current_problems(&self) -> MutexGuard<'_, Problems> {
-        let mut problems = lock(&self.problems);
+        let mut problems = self.problems.lock();
         problems.follow_metadata(&self.logs);
         problems
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code that holds this lock panics")
 }

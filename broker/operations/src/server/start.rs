@@ -1,6 +1,6 @@
 //! Starts a broker: opens the log directories, binds the listeners and creates the components.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use broker::Broker;
 use broker::clients::fetch_sessions::FetchSessions;
@@ -28,7 +28,7 @@ use broker::share_state::StateClient;
 use broker::start_error::StartError;
 use broker::transactions::{MarkerWriter, TransactionCoordinator, Transactions, Verifier};
 use broker::validation::Validator;
-use host::Host;
+use host::{Host, Mutex};
 use metadata::Endpoint;
 use protocol::config::Configs;
 use protocol::{Str, Uuid};

@@ -304,7 +304,7 @@ impl BrokerServer {
     }
 
     fn abort_at_stop(&self, task: Task<()>) {
-        self.tasks.lock().expect("no code that holds this lock panics").push(task);
+        self.tasks.lock().push(task);
     }
 }
 

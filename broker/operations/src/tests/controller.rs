@@ -1,10 +1,10 @@
 //! A minimal single-node controller with an in-memory log, for the broker's tests.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::Host;
+use host::{Host, Mutex};
 use metadata::{Delta, Image, Record, features, record};
 use protocol::batch::{BatchBuilder, BatchOptions};
 use protocol::header::{RequestHeader, RequestPrefix, encode_response_header};
@@ -90,7 +90,7 @@ impl TestController {
 
     /// Commits records; returns the offset of the first.
     pub(super) fn append(&self, records: Vec<Record>) -> i64 {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         let base = state.image.end_offset;
         let options =
             BatchOptions { base_offset: Offset(base), leader_epoch: LeaderEpoch(1), ..Default::default() };
@@ -110,11 +110,11 @@ impl TestController {
 
     /// From now on its log ends before what brokers have read.
     pub(super) fn lose_records(&self) {
-        self.state.lock().unwrap().has_lost_records = true;
+        self.state.lock().has_lost_records = true;
     }
 
     pub(super) fn image(&self) -> Image {
-        self.state.lock().unwrap().image.clone()
+        self.state.lock().image.clone()
     }
 
     /// A topic whose partitions all have these replicas, led by the first, with all of them in sync.
@@ -126,7 +126,7 @@ impl TestController {
         configs: &[(&str, &str)],
     ) -> Uuid {
         let topic_id = {
-            let mut state = self.state.lock().unwrap();
+            let mut state = self.state.lock();
             state.next_id += 1;
             Uuid(state.next_id)
         };
@@ -163,7 +163,7 @@ impl TestController {
         let wait = Duration::from_millis(request.max_wait_ms as u64);
         let mut end = self.end.subscribe();
         let _ = self.host.clock().timeout(wait, end.wait_for(|end| *end > offset)).await;
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         if state.has_lost_records {
             let error_code = ErrorCode::OffsetOutOfRange.code();
             let data = PartitionData { error_code, high_watermark: -1, ..Default::default() };
@@ -219,7 +219,7 @@ impl TestController {
     }
 
     fn allocate(&self) -> AllocateProducerIdsResponse {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         state.next_producer_id += 10;
         let producer_id_start = state.next_producer_id;
         AllocateProducerIdsResponse { producer_id_start, producer_id_len: 2, ..Default::default() }
@@ -228,7 +228,7 @@ impl TestController {
     /// The first request is rejected, as if another controller were active.
     fn assign(&self, request: &AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse {
         let is_first = {
-            let mut state = self.state.lock().unwrap();
+            let mut state = self.state.lock();
             state.assignments += 1;
             state.assignments == 1
         };

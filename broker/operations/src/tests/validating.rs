@@ -1,10 +1,10 @@
 //! Tests schema validation with a registry in memory, whose changes reach the broker only through a catch-up.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
 use broker::{LoadError, SchemaSource};
 use futures_util::future::join_all;
+use host::Mutex;
 use protocol::batch::{Compression, RecordHeader};
 use schemas::framing::{SchemaId, VALUE_HEADER};
 use schemas::{Format, Guid, Origin, Schema};
@@ -41,16 +41,12 @@ impl Registry {
         registry
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap()
-    }
-
     fn register(&self, subject: &'static str, id: i32, format: Format, text: &'static str) {
-        self.state().registered.push((subject, SchemaId::Number(id), format, text));
+        self.state.lock().registered.push((subject, SchemaId::Number(id), format, text));
     }
 
     fn find(&self, subject: Option<&str>, id: SchemaId) -> Option<(Format, &'static str)> {
-        let state = self.state();
+        let state = self.state.lock();
         let mut read = state.registered[..state.read].iter();
         read.find(|row| row.1 == id && subject.is_none_or(|subject| subject == row.0))
             .map(|row| (row.2, row.3))
@@ -59,7 +55,7 @@ impl Registry {
 
 impl SchemaSource for Registry {
     fn revision(&self) -> u64 {
-        self.state().read as u64
+        self.state.lock().read as u64
     }
 
     fn has(&self, subject: Option<&str>, id: SchemaId) -> bool {
@@ -67,7 +63,7 @@ impl SchemaSource for Registry {
     }
 
     fn cached(&self, subject: Option<&str>, id: SchemaId) -> Option<Arc<Schema>> {
-        self.find(subject, id).and_then(|_| self.state().parsed.get(&id).cloned())
+        self.find(subject, id).and_then(|_| self.state.lock().parsed.get(&id).cloned())
     }
 
     fn load<'a>(
@@ -79,20 +75,20 @@ impl SchemaSource for Registry {
             let (format, text) = self.find(subject, id).unwrap();
             let schema = Schema::parse(format, text, &[], Origin::Stored);
             let schema = Arc::new(schema.map_err(|error| LoadError::Invalid(error.to_string()))?);
-            self.state().parsed.insert(id, Arc::clone(&schema));
+            self.state.lock().parsed.insert(id, Arc::clone(&schema));
             Ok(schema)
         })
     }
 
     fn catch_up(&self) -> BoxFuture<'_, Result<(), LoadError>> {
         Box::pin(async {
-            self.state().catch_ups += 1;
+            self.state.lock().catch_ups += 1;
             let (end, hangs) = {
-                let state = self.state();
+                let state = self.state.lock();
                 (state.registered.len(), state.hangs)
             };
             self.host.clock().sleep(if hangs { LIMIT } else { ROUND_TRIP }).await;
-            self.state().read = end;
+            self.state.lock().read = end;
             Ok(())
         })
     }
@@ -161,7 +157,7 @@ fn nulls_pass_and_a_header_has_precedence() {
         let registry = Registry::attach(&rig);
         registry.register("t-key", 1, Format::Avro, USER);
         registry.register("t-value", 2, Format::Avro, USER);
-        registry.state().registered.push(("t-value", GUID, Format::Avro, USER));
+        registry.state.lock().registered.push(("t-value", GUID, Format::Avro, USER));
         rig.topic("t", &[1], &[IDS, ("redpanda.key.schema.id.validation", "true")]).await;
         let after_valid_records = |key: Option<&[u8]>, value: Option<&[u8]>, ids: &[SchemaId]| {
             let header =
@@ -232,7 +228,7 @@ fn payloads_must_match_their_schema() {
             (framed(3, &[b'['; 100_000]), "it does not match schema 3"),
             (framed(4, b"1"), "schema 4 cannot be used"),
         ] {
-            registry.state().parsed.clear();
+            registry.state.lock().parsed.clear();
             let values = [&valid[..], &[invalid]].concat();
             assert_rejected(&rig, "t", compressed(&values, Compression::Lz4), 3, words).await;
         }
@@ -275,14 +271,14 @@ fn an_unready_registry_gives_a_retriable_error_and_delays_only_unknown_ids() {
         registry.register("t-value", 1, Format::Avro, USER);
         assert_eq!(produce(1).await, ErrorCode::None);
         registry.register("t-value", 2, Format::Avro, USER);
-        registry.state().hangs = true;
+        registry.state.lock().hangs = true;
         let clock = rig.host.clock();
         let known = async {
             clock.sleep(Duration::from_secs(1)).await;
             clock.timeout(Duration::from_secs(1), produce(1)).await
         };
         assert_eq!(tokio::join!(produce(2), known), (ErrorCode::NotEnoughReplicas, Ok(ErrorCode::None)));
-        registry.state().hangs = false;
+        registry.state.lock().hangs = false;
         assert_eq!(produce(2).await, ErrorCode::None);
         assert_eq!(metrics::value(&rig.broker, "weir_schema_validation_postponed_total").await, Some(2.0));
     });
@@ -298,7 +294,7 @@ fn unknown_ids_share_catch_ups_that_keep_a_distance() {
             request.topic_data.extend(produce_request(topic, 1, plain(&[framed(1, b"")])).topic_data);
         }
         rig.call(9, &request).await;
-        assert!(registry.state().catch_ups <= 2, "the batches of a request share them");
+        assert!(registry.state.lock().catch_ups <= 2, "the batches of a request share them");
         let began = rig.host.clock().now();
         let flood = async || {
             for id in 0..20 {
@@ -307,7 +303,7 @@ fn unknown_ids_share_catch_ups_that_keep_a_distance() {
         };
         join_all((0..20).map(|_| flood())).await;
         let allowed = (rig.host.clock().now() - began).as_millis() as usize / 20 + 3;
-        assert!(registry.state().catch_ups <= allowed.min(100));
+        assert!(registry.state.lock().catch_ups <= allowed.min(100));
     });
 }
 

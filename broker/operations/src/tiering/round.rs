@@ -1,7 +1,7 @@
 //! The rounds of one replica: when they run, what they share, and how their failures are reported.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::cluster::controller_link::ControllerLink;
@@ -12,7 +12,7 @@ use broker::replication::peers::Peers;
 use broker::settings::tiering::Tiering;
 use broker::settings::topic_settings::TopicSettings;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use host::Backoff;
+use host::{Backoff, Mutex};
 use metadata::Image;
 use metadata::config_layers::Source;
 use protocol::ids::{Offset, PartitionId};
@@ -192,15 +192,11 @@ impl Round<'_> {
         Offset(self.remote.manifest().map_or(0, |manifest| manifest.end()))
     }
 
-    fn failure(&self) -> MutexGuard<'_, Option<RoundError>> {
-        self.failure.lock().expect("no code that holds this lock panics")
-    }
-
     /// Records the failure of a step, so that the round can continue with the next one. A failure of the log counts
     /// before those of the store.
     pub(super) fn step<T>(&self, result: Result<T, RoundError>) -> Option<T> {
         let note = |error: RoundError| {
-            let mut failure = self.failure();
+            let mut failure = self.failure.lock();
             if matches!(
                 (&*failure, &error),
                 (None, _) | (Some(RoundError::Remote(_) | RoundError::Flaw(_)), RoundError::Log(_))
@@ -213,7 +209,7 @@ impl Round<'_> {
 
     /// Returns whether a step has failed.
     fn report(&self) -> bool {
-        let (partition, logs, failure) = (self.partition, self.logs, self.failure().take());
+        let (partition, logs, failure) = (self.partition, self.logs, self.failure.lock().take());
         let (topic, index) = (&partition.topic, partition.id.partition);
         deleted_files::remove_later(&logs.host, &logs.log_dirs, partition, self.settings.file_delete_delay);
         if partition.role_and_epoch() != self.role {

@@ -88,12 +88,12 @@ impl FetchSessions {
     }
 
     fn has(&self, id: i32) -> bool {
-        self.cache().sessions.contains_key(&id)
+        self.cache.lock().sessions.contains_key(&id)
     }
 
     /// Checks the invariants that hold between operations.
     fn check(&self) {
-        let cache = self.cache();
+        let cache = self.cache.lock();
         assert!(cache.sessions.len() <= self.slots);
         assert_eq!(cache.by_use.len(), cache.sessions.len());
         assert!(cache.evictable_by_all.is_subset(&cache.evictable_by_followers));
@@ -406,7 +406,7 @@ fn many_threads_leave_the_cache_in_order() {
             (random >> 33) % sides
         };
         for _ in 0..3000 {
-            let known = shared.lock().expect("unpoisoned").last().copied();
+            let known = shared.lock().last().copied();
             let (id, epoch) = known.filter(|_| roll(3) > 0).unwrap_or((0, 0));
             let first = roll(5) as i32;
             let mut request = request(id, epoch, many(first..first + roll(5) as i32));
@@ -414,9 +414,9 @@ fn many_threads_leave_the_cache_in_order() {
             request.forgotten = many(0..roll(4) as i32).into_iter().map(|a| (a.topic, a.partition)).collect();
             let (error, id, _) = sessions.fetch(request, |_| partition_data(first.into(), b"x"));
             if error == ErrorCode::None && id != 0 {
-                shared.lock().expect("unpoisoned").push((id, next_epoch(epoch)));
+                shared.lock().push((id, next_epoch(epoch)));
             } else {
-                shared.lock().expect("unpoisoned").pop();
+                shared.lock().pop();
             }
         }
     };

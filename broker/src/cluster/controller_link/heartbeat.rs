@@ -198,7 +198,7 @@ fn unreachable(link: &ControllerLink, has_response: bool) -> String {
         false => "no controller responds",
     };
     let addresses: BTreeSet<String> =
-        link.known().values().map(|known| known.target.name().to_string()).collect();
+        link.lines.lock().values().map(|known| known.target.name().to_string()).collect();
     let addresses = addresses.into_iter().collect::<Vec<_>>().join(", ");
     format!(
         "no controller could be reached to register this broker: {why} (asked: {addresses}). If controllers have new addresses, \

@@ -9,10 +9,10 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use host::Fs;
+use host::{Fs, Mutex};
 use metadata::{Image, Partition as Registered};
 use protocol::Str;
 use protocol::ids::{Offset, PartitionId};
@@ -56,34 +56,30 @@ struct State {
 }
 
 impl Adoptions {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no code that holds this lock panics")
-    }
-
     /// Returns false if the partition waits for another adoption.
     pub fn request(&self, id: PartitionId, adoption: Adoption) -> bool {
-        let requested = &mut self.state().requested;
+        let requested = &mut self.0.lock().requested;
         requested.retain(|_, other| !other.done.is_closed());
         !requested.contains_key(&id) && requested.insert(id, adoption).is_none()
     }
 
     /// Returns false if the adoption has begun.
     pub fn cancel(&self, id: PartitionId) -> bool {
-        self.state().requested.remove(&id).is_some()
+        self.0.lock().requested.remove(&id).is_some()
     }
 
     fn take_due(&self, id: PartitionId, leader_epoch: i32) -> Option<Adoption> {
-        let requested = &mut self.state().requested;
+        let requested = &mut self.0.lock().requested;
         requested.get(&id).filter(|adoption| adoption.leader_epoch <= leader_epoch)?;
         requested.remove(&id).filter(|adoption| !adoption.done.is_closed())
     }
 
     pub(super) fn unopened(&self, id: PartitionId) -> Option<std::ops::Range<i64>> {
-        self.state().unopened.get(&id).cloned()
+        self.0.lock().unopened.get(&id).cloned()
     }
 
     pub(super) fn forget(&self, id: PartitionId) {
-        self.state().unopened.remove(&id);
+        self.0.lock().unopened.remove(&id);
     }
 }
 
@@ -122,7 +118,7 @@ impl Replicas {
             .run_slow(move |fs| job_dir.files.reinstate(fs, &from, (&name, id.partition), id.topic_id));
         let renamed = job.await?;
         renamed.map_err(AdoptionError::Rename)?;
-        self.adoptions.state().unopened.insert(id, offsets.clone());
+        self.adoptions.0.lock().unopened.insert(id, offsets.clone());
         self.log_dirs.add_found(&topic, id.partition, dir);
         tracing::warn!(%topic, partition = id.partition, from = %stray.display(), ?offsets, "adopted a stray log");
         Ok(())

@@ -15,7 +15,6 @@ use crate::errors::Coded;
 use crate::partition::read_set::Limits;
 use crate::partition::waiters::{Isolation, Parked};
 use crate::partition::{Offsets, ParkGuard, ReadError, ReadRequest, Tier};
-use crate::share_partitions::lock;
 
 /// Limits the reads of one attempt that find only markers, aborted records, or records that other members take first.
 const READS_MAX: usize = 16;
@@ -70,7 +69,7 @@ impl Queue {
     /// Starts to renew the lease if the request needs that, and returns how long to wait for it. A partition that is
     /// new in its session always gets a write, which fails if an operator has changed the offsets.
     pub(crate) fn request_lease(&self, request: &Request<'_>, is_new: bool) -> Option<Instant> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let time = if is_new { request.arrived + LEASE } else { request.arrived };
         let has_records =
             || self.wanted(&state, &self.partition.offsets(), ONE_RECORD, request.settings).is_some();
@@ -99,7 +98,7 @@ impl Queue {
     /// Skips deleted records, and returns the offsets to read for a request.
     fn plan(self: &Arc<Self>, request: &Request<'_>) -> Result<Option<Range<i64>>, ErrorCode> {
         let offsets = self.check_open()?;
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if let Some(machine) =
             state.machine.as_mut().filter(|machine| machine.start_offset() < offsets.log_start.0)
         {
@@ -152,7 +151,7 @@ impl Queue {
         (mut list, inner_gaps): (BatchList, Vec<Range<i64>>),
         request: &Request<'_>,
     ) -> Option<Delivered> {
-        let (settings, state) = (request.settings, &mut *lock(&self.state));
+        let (settings, state) = (request.settings, &mut *self.state.lock());
         let machine = state.machine.as_mut()?;
         if settings.delay_ms > 0 {
             state.delay.truncate(&mut list, machine.end_offset(), settings.delay_ms, self.clock());
@@ -215,7 +214,7 @@ impl Queue {
 
     /// Wakes a fetch when records are appended or become available.
     pub(crate) fn park(&self, parked: &Arc<Parked>, settings: &DeliverySettings) -> Option<ParkGuard> {
-        let fetches = &mut lock(&self.state).fetches;
+        let fetches = &mut self.state.lock().fetches;
         if fetches.len() == fetches.capacity() {
             fetches.retain(|fetch| fetch.strong_count() > 0);
         }
@@ -229,7 +228,7 @@ impl Queue {
             // The last attempt waits for a download, or ended at `READS_MAX`.
             return Some(if wanted.start < self.partition.local_start().0 { DOWNLOAD_CHECK_MS } else { 1 });
         }
-        let (_, visible_ms) = lock(&self.state).delay.hidden(request.settings.delay_ms, self.clock())?;
+        let (_, visible_ms) = self.state.lock().delay.hidden(request.settings.delay_ms, self.clock())?;
         Some(visible_ms.saturating_sub(self.now_ms()))
     }
 }

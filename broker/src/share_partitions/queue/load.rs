@@ -13,7 +13,6 @@ use super::task::{QueueTask, RETRY_WAIT, client_error};
 use crate::errors::Coded;
 use crate::partition::OffsetQuery;
 use crate::partition::waiters::Isolation;
-use crate::share_partitions::lock;
 
 impl QueueTask {
     pub(super) async fn load(&self) -> Result<(), ErrorCode> {
@@ -30,7 +29,7 @@ impl QueueTask {
         queue.check_open()?;
         let machine = SharePartition::load(&stored, &self.settings(), queue.now_ms());
         {
-            let mut state = lock(&queue.state);
+            let mut state = queue.state.lock();
             (state.machine, state.state_epoch) = (Some(machine), stored.state_epoch);
         }
         queue.timer_due.notify_one();

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Queue;
-use crate::share_partitions::lock;
 
 const WAIT_MIN: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -32,16 +31,16 @@ impl Queue {
         self: &Arc<Self>,
         read: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
-        let wait = (2 * std::mem::take(&mut lock(&self.state).slow_reads.took)).clamp(WAIT_MIN, WAIT_MAX);
+        let wait = (2 * std::mem::take(&mut self.state.lock().slow_reads.took)).clamp(WAIT_MIN, WAIT_MAX);
         let mut read = Box::pin(read);
         if let Ok(result) = self.clock().timeout(wait, &mut read).await {
             return Some(result);
         }
-        lock(&self.state).slow_reads.running += 1;
+        self.state.lock().slow_reads.running += 1;
         let (queue, given_up) = (Arc::clone(self), self.clock().now());
         self.logs.host.spawn_isolated("slow share read", async move {
             read.await;
-            let mut state = lock(&queue.state);
+            let mut state = queue.state.lock();
             state.slow_reads.running -= 1;
             state.slow_reads.took = wait + (queue.clock().now() - given_up);
             state.wake_fetches();

@@ -16,8 +16,8 @@ use protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
 use super::{Queue, WriteResult, complete};
+use crate::share_partitions::SharePartitions;
 use crate::share_partitions::dead_letters::WriteError;
-use crate::share_partitions::{SharePartitions, lock};
 
 pub(super) const RETRY_WAIT: Duration = Duration::from_millis(100);
 const DEAD_LETTER_RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -79,7 +79,7 @@ impl QueueTask {
                 continue;
             };
             let result = self.write(change, &mut written).await.map_err(client_error);
-            lock(&queue.state).lease.end_write(result.is_ok(), queue.clock().now());
+            queue.state.lock().lease.end_write(result.is_ok(), queue.clock().now());
             match result {
                 Ok(()) => self.mark_stored(version),
                 Err(ErrorCode::CoordinatorNotAvailable) => queue.clock().sleep(RETRY_WAIT).await,
@@ -96,7 +96,7 @@ impl QueueTask {
     async fn write(&self, change: ShareState, written: &mut (i64, i32)) -> WriteResult {
         let (queue, coordinator) = (&self.queue, &self.shares.state);
         let progress = (change.start_offset, change.delivery_complete_count);
-        let may_be_stale = lock(&queue.state).may_be_stale;
+        let may_be_stale = queue.state.lock().may_be_stale;
         if may_be_stale {
             // A group that was deleted and created again repeats its state epochs, so they do not fence this write.
             let stored = Box::pin(coordinator.summary(&queue.key)).await?;
@@ -106,7 +106,7 @@ impl QueueTask {
             {
                 return Err(ErrorCode::FencedStateEpoch);
             }
-            lock(&queue.state).may_be_stale = false;
+            queue.state.lock().may_be_stale = false;
         }
         coordinator.write(&queue.key, change).await?;
         *written = progress;
@@ -115,7 +115,7 @@ impl QueueTask {
 
     /// The next write and the acknowledgements that wait for it, if one is needed.
     fn begin_write(&self) -> Option<(ShareState, Version, Vec<oneshot::Sender<WriteResult>>)> {
-        let mut state = lock(&self.queue.state);
+        let mut state = self.queue.state.lock();
         let machine = state.machine.as_ref()?;
         if machine.is_stored() && !state.lease.is_requested() {
             complete(std::mem::take(&mut state.acknowledgements), Ok(()));
@@ -146,7 +146,7 @@ impl QueueTask {
             queue.lock_timeouts.inc_by(timed_out.unwrap_or(0) as u64);
             self.shares.close_if_unused(queue);
             let wait_ms = {
-                let mut state = lock(&queue.state);
+                let mut state = queue.state.lock();
                 state.delay.sample(offsets.log_end.0, settings.delay_ms, queue.clock());
                 let deadline_ms = state.machine.as_ref().and_then(SharePartition::deadline_ms);
                 state.timer_ms = deadline_ms.unwrap_or(i64::MAX).clamp(now_ms, now_ms + CHECK_INTERVAL_MS);
@@ -176,7 +176,7 @@ impl QueueTask {
             let Err((topic, error)) = Box::pin(self.write_and_archive(&letters)).await else {
                 backoff.reset();
                 is_retry = false;
-                lock(&queue.state).obstacle = Str::default();
+                queue.state.lock().obstacle = Str::default();
                 continue;
             };
             // The first failure is usually a leader election.
@@ -187,7 +187,7 @@ impl QueueTask {
             queue.clock().sleep(backoff.next_wait()).await;
             // This write fails and ends the retries if the group was deleted.
             let now = queue.clock().now();
-            lock(&queue.state).lease.request(now, now);
+            queue.state.lock().lease.request(now, now);
             queue.write_due.notify_one();
         }
     }
@@ -195,7 +195,7 @@ impl QueueTask {
     fn report_dead_letter_failure(&self, reason: &str, warnings: &WarningLimiter) {
         let queue = &self.queue;
         let obstacle = Str::from(format!("dead letters cannot be written to {reason}"));
-        let previous = std::mem::replace(&mut lock(&queue.state).obstacle, obstacle.clone());
+        let previous = std::mem::replace(&mut queue.state.lock().obstacle, obstacle.clone());
         if previous != obstacle {
             warnings.reset();
         }

@@ -1,9 +1,8 @@
 //! Tests of the registry client.
 
-use std::sync::Mutex;
-
 use bytes::Bytes;
 use futures_util::FutureExt;
+use host::Mutex;
 use hyper::Response;
 use schemas::Origin;
 
@@ -18,7 +17,7 @@ fn registry(
     let client = RegistryClient::local(move |request| {
         let path = request.uri().to_string();
         let found = respond(&path);
-        seen.lock().unwrap().push(path);
+        seen.lock().push(path);
         let status = if found.is_some() { 200 } else { 404 };
         let body = found.unwrap_or_else(|| json!({ "error_code": 40401, "message": "Not here" }));
         std::future::ready(Response::builder().status(status).body(Bytes::from(body.to_string())).unwrap())
@@ -50,7 +49,7 @@ fn references_are_loaded_once_in_their_context_with_dependencies_first() {
     let resolved = now(client.load(SchemaId::Number(7), Some(":.c:other"))).unwrap();
     assert!(resolved.references.iter().map(|reference| &reference.name).eq(["C", "B"]));
     resolved.parse(Origin::Stored).unwrap();
-    assert_eq!(paths.lock().unwrap().len(), 4);
+    assert_eq!(paths.lock().len(), 4);
 }
 
 #[test]
@@ -71,7 +70,7 @@ fn a_subject_stays_one_segment_of_the_path() {
     for subject in ["", ".", ".."] {
         assert!(matches!(now(client.delete_config(Some(subject))), Err(RegistryError::InvalidRequest(_))));
     }
-    assert_eq!(*paths.lock().unwrap(), ["/subjects/..%2Fa%20b%3Fpermanent%3Dtrue%23%C3%BC"]);
+    assert_eq!(*paths.lock(), ["/subjects/..%2Fa%20b%3Fpermanent%3Dtrue%23%C3%BC"]);
 }
 
 #[test]

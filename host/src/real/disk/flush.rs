@@ -14,13 +14,13 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar};
 use std::time::Instant;
 
 use tokio::sync::oneshot;
 
 use super::{SLOW_FROM, SLOW_THREADS_MAX, start_thread};
-use crate::File;
+use crate::{File, Mutex};
 
 /// Files of one directory that are synced at the same time, unless syncs are slow.
 pub(super) const FLUSH_THREADS_MAX: usize = 4;
@@ -57,7 +57,7 @@ impl Flushes {
 
     /// Requests a sync of `file` that starts no earlier than this call.
     pub(super) fn push(self: &Arc<Flushes>, file: File, waiter: Waiter) {
-        let mut state = self.state.lock().expect("the lock is never poisoned");
+        let mut state = self.state.lock();
         if let Some(error) = &state.failed {
             // The caller may have stopped waiting.
             let _ = waiter.send(Err(copy(error)));
@@ -82,12 +82,12 @@ impl Flushes {
     }
 
     pub(super) fn close(&self) {
-        self.state.lock().expect("the lock is never poisoned").closed = true;
+        self.state.lock().closed = true;
         self.wake.notify_all();
     }
 
     fn work(self: &Arc<Flushes>) {
-        let mut state = self.state.lock().expect("the lock is never poisoned");
+        let mut state = self.state.lock();
         loop {
             let State { waiting, syncing, .. } = &*state;
             let next = waiting.iter().position(|(file, _)| !syncing.iter().any(|s| s.is_same(file)));
@@ -97,7 +97,7 @@ impl Flushes {
                 drop(state);
                 let began = Instant::now();
                 let result = failed.unwrap_or_else(|| (self.sync_file)(&file));
-                state = self.state.lock().expect("the lock is never poisoned");
+                state = self.state.lock();
                 if let Err(error) = &result {
                     state.failed = Some(copy(error));
                 }

@@ -1,6 +1,6 @@
 //! Runs one job per item on several threads and returns when all have finished.
 
-use std::sync::Mutex;
+use crate::Mutex;
 
 /// Runs `job` for each item on up to `threads` threads, including the caller's. Results are in item order. A panic in a
 /// job is propagated to the caller after all threads have ended.
@@ -14,7 +14,7 @@ pub(super) fn run<I: Send, T: Send>(
         return items.into_iter().map(job).collect();
     }
     let waiting = Mutex::new(items.into_iter().enumerate());
-    let next = || waiting.lock().expect("the lock is never poisoned").next();
+    let next = || waiting.lock().next();
     let work = || {
         let mut done = Vec::new();
         while let Some((at, item)) = next() {

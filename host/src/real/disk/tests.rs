@@ -241,7 +241,7 @@ fn gated() -> Gated {
         counter.fetch_add(1, Ordering::SeqCst);
         begins.send(()).unwrap();
         // The lock is held while waiting, so later syncs block on it, which is harmless.
-        let outcome = gate.lock().unwrap().recv_timeout(LIMIT);
+        let outcome = gate.lock().recv_timeout(LIMIT);
         outcome.expect("the test opens the gate")
     });
     let disk = RealDisk::syncing_with(flushes, OnPanic::Continues);
@@ -349,7 +349,7 @@ fn after_a_slow_job_the_queued_lanes_run_side_by_side_and_each_in_order() {
         let order = Arc::clone(&order);
         disk.queue(disk.handle.shared.lock(), lane, move |_| {
             job();
-            order.lock().unwrap().push(number);
+            order.lock().push(number);
         })
     };
     drop(queue(None, 0, Box::new(move || thread::sleep(gate.recv().unwrap()))));
@@ -360,5 +360,5 @@ fn after_a_slow_job_the_queued_lanes_run_side_by_side_and_each_in_order() {
     let last = queue(None, 4, Box::new(|| ()));
     open.send(SLOW_FROM).unwrap();
     wait(last).unwrap();
-    assert_eq!(*order.lock().unwrap(), [0, 1, 2, 3, 4]);
+    assert_eq!(*order.lock(), [0, 1, 2, 3, 4]);
 }

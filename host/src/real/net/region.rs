@@ -16,7 +16,7 @@ mod tests;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use rustix::fs::{Advice, Mode, OFlags};
@@ -26,7 +26,7 @@ use tokio::net::TcpStream;
 
 use crate::fs::FileKind;
 use crate::real::watchdog;
-use crate::{Chunk, FileRegion};
+use crate::{Chunk, FileRegion, Mutex};
 
 /// The number of bytes probed and sent per step.
 const STEP_BYTES: u64 = 1 << 20;
@@ -202,12 +202,12 @@ pub(crate) struct Buffers {
 impl Buffers {
     /// A buffer of `BUFFER_BYTES`.
     pub(super) fn take(&self) -> Vec<u8> {
-        let free = self.free.lock().expect("the lock is never poisoned").pop();
+        let free = self.free.lock().pop();
         free.unwrap_or_else(|| vec![0; BUFFER_BYTES])
     }
 
     pub(super) fn give_back(&self, buffer: Vec<u8>) {
-        let mut free = self.free.lock().expect("the lock is never poisoned");
+        let mut free = self.free.lock();
         if buffer.len() == BUFFER_BYTES && free.len() < BUFFERS_MAX {
             free.push(buffer);
         }

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::{Accepting, Network};
 use crate::net::{BoxFuture, ListenerKind, NetSource, ReadKind, WriteKind};
 use crate::sim::executor::{Executor, Life, NodeId};
 use crate::sim::pipe::{PipeReader, PipeWriter, pipe_pair};
-use crate::{Listener, ReadHalf, SocketOptions, Stream, WriteHalf};
+use crate::{Listener, Mutex, ReadHalf, SocketOptions, Stream, WriteHalf};
 
 /// Connections that wait to be accepted, per listener.
 const BACKLOG: usize = 1024;
@@ -39,7 +39,7 @@ impl SimNet {
         if !self.is_alive() {
             return Err(io::ErrorKind::NetworkDown.into());
         }
-        let mut state = self.network.lock();
+        let mut state = self.network.state.lock();
         while port == 0
             || (address.ends_with(":0") && state.listeners.contains_key(&format!("{host}:{port}")))
         {
@@ -60,8 +60,8 @@ impl SimNet {
     /// Connects if the address has a listener. The listener's side is queued immediately; data is subject to latency.
     fn connect_now(&self, address: &str) -> io::Result<Stream> {
         let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-        let accepting = self.network.lock().listeners.get(address).cloned().ok_or_else(refused)?;
-        let mut accepting = accepting.lock().expect("the lock is never poisoned");
+        let accepting = self.network.state.lock().listeners.get(address).cloned().ok_or_else(refused)?;
+        let mut accepting = accepting.lock();
         let life = accepting.life.ok_or_else(refused)?;
         if !self.network.executor.is_alive(life) || accepting.waiting.len() >= BACKLOG {
             return Err(refused());
@@ -71,7 +71,7 @@ impl SimNet {
         self.network.add_link(life.node, self.life.node, far.1.side());
         let far_port = address.rsplit_once(':').and_then(|(_, p)| p.parse().ok()).unwrap_or(0);
         let there = socket_address(life.node, far_port);
-        let here = socket_address(self.life.node, self.network.lock().port());
+        let here = socket_address(self.life.node, self.network.state.lock().port());
         accepting.waiting.push_back((stream(far, here, there), here));
         if let Some(waker) = accepting.waker.take() {
             waker.wake();
@@ -81,10 +81,10 @@ impl SimNet {
 
     /// Whether packets can travel to this address and back. A connection to an unknown name is refused immediately.
     fn reaches(&self, address: &str) -> bool {
-        let state = self.network.lock();
+        let state = self.network.state.lock();
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let listening = state.listeners.get(address);
-        let life = listening.and_then(|l| l.lock().expect("the lock is never poisoned").life);
+        let life = listening.and_then(|l| l.lock().life);
         let there = life.map(|life| life.node).or_else(|| state.names.get(host).copied());
         there.is_none_or(|there| state.is_open(self.life.node, there) && state.is_open(there, self.life.node))
     }
@@ -143,7 +143,7 @@ pub(crate) struct SimListener {
 impl SimListener {
     pub(crate) async fn accept(&mut self) -> io::Result<(Stream, SocketAddr)> {
         std::future::poll_fn(|cx| {
-            let mut accepting = self.accepting.lock().expect("the lock is never poisoned");
+            let mut accepting = self.accepting.lock();
             match accepting.waiting.pop_front() {
                 Some(accepted) => Poll::Ready(Ok(accepted)),
                 None => {
@@ -163,13 +163,13 @@ impl SimListener {
 impl Drop for SimListener {
     fn drop(&mut self) {
         if let Some(network) = self.network.upgrade() {
-            let mut state = network.lock();
+            let mut state = network.state.lock();
             if state.listeners.get(&self.name).is_some_and(|l| Arc::ptr_eq(l, &self.accepting)) {
                 state.listeners.remove(&self.name);
             }
         }
         let waiting = {
-            let mut accepting = self.accepting.lock().expect("the lock is never poisoned");
+            let mut accepting = self.accepting.lock();
             accepting.life = None;
             std::mem::take(&mut accepting.waiting)
         };

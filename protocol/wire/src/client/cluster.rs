@@ -7,10 +7,10 @@
 //! caller must set producer ids and sequence numbers to avoid duplicates from retries.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use host::{Backoff, Host, Instant};
+use host::{Backoff, Host, Instant, Mutex};
 use protocol::bounds::{CLIENT_RETRY_MAX, CLIENT_RETRY_WAIT_MAX, CLIENT_RETRY_WAIT_MIN};
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -188,16 +188,16 @@ impl Cluster {
     }
 
     pub(super) fn coordinator_refuses_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.inner.coordinator_refuses_since.lock().expect("the lock is not poisoned")
+        self.inner.coordinator_refuses_since.lock()
     }
 
     pub fn view(&self) -> Arc<View> {
-        Arc::clone(&self.inner.view.lock().expect("the lock is not poisoned"))
+        Arc::clone(&self.inner.view.lock())
     }
 
     /// Drops the cached metadata and keeps the connections.
     pub fn forget_metadata(&self) {
-        *self.inner.view.lock().expect("the lock is not poisoned") = Arc::default();
+        *self.inner.view.lock() = Arc::default();
     }
 
     pub(super) fn clock(&self) -> &host::Clock {
@@ -289,7 +289,7 @@ impl Cluster {
     }
 
     fn remember(&self, response: &MetadataResponse, all_topics: bool) {
-        let mut slot = self.inner.view.lock().expect("the lock is not poisoned");
+        let mut slot = self.inner.view.lock();
         let mut view = if all_topics { View::default() } else { View::clone(&slot) };
         view.cluster_id = response.cluster_id.as_ref().map(Str::detached);
         let addresses = response.brokers.iter().map(|b| (b.node_id, format!("{}:{}", b.host, b.port)));

@@ -8,12 +8,12 @@
 
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Host, ReadHalf, Stream, Task, WriteHalf};
+use host::{Host, Mutex, ReadHalf, Stream, Task, WriteHalf};
 use protocol::bounds::{
     CLIENT_REQUESTS_IN_FLIGHT_MAX, CLIENT_RESPONSE_BYTES_IN_FLIGHT_MAX, RESPONSE_BYTES_MAX,
 };
@@ -303,7 +303,7 @@ pub(crate) fn decode_body<R: Request>(version: i16, body: Bytes) -> Result<R::Re
 
 impl State {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().expect("the lock is not poisoned")
+        self.queue.lock()
     }
 
     /// Rejects further requests. Keeps the first reason.
@@ -329,17 +329,13 @@ impl Drop for Guard<'_> {
         self.state.end("closed");
         self.incoming.close();
         let error = closed_error(&self.state.peer, &self.state.end_reason());
-        let sent = std::mem::take(&mut *lock(self.waiting));
+        let sent = std::mem::take(&mut *self.waiting.lock());
         let queued = std::iter::from_fn(|| self.incoming.try_recv().ok()).filter_map(|o| o.waiting);
         for waiting in sent.into_iter().chain(queued) {
             // The caller may have stopped waiting.
             let _ = waiting.response.send(Err(error.clone()));
         }
     }
-}
-
-fn lock(waiting: &Mutex<VecDeque<Waiting>>) -> MutexGuard<'_, VecDeque<Waiting>> {
-    waiting.lock().expect("the lock is not poisoned")
 }
 
 async fn run(
@@ -383,7 +379,7 @@ async fn read_responses(
             Ok(None) => return "the peer closed it".to_owned(),
             Err(error) => return error.to_string(),
         };
-        let Some(first) = lock(waiting).pop_front() else {
+        let Some(first) = waiting.lock().pop_front() else {
             return "received a response without a pending request".to_owned();
         };
         let mut input = Decoder::new(frame.payload);
@@ -397,11 +393,11 @@ async fn read_responses(
                     "received a response with correlation id {other}; expected {}",
                     first.correlation_id
                 );
-                lock(waiting).push_front(first);
+                waiting.lock().push_front(first);
                 return reason;
             }
             Err(error) => {
-                lock(waiting).push_front(first);
+                waiting.lock().push_front(first);
                 return format!("cannot decode a response header: {error}");
             }
         }
@@ -419,7 +415,7 @@ async fn write_requests(
         let mut next = Some(first);
         while let Some(mut outgoing) = next {
             chunks.append(&mut outgoing.frame.chunks);
-            lock(waiting).extend(outgoing.waiting);
+            waiting.lock().extend(outgoing.waiting);
             next = incoming.try_recv().ok();
         }
         if let Err(error) = write.write_chunks(&mut chunks).await {

@@ -1,9 +1,9 @@
 //! Sends requests to the coordinator of a group or transactional id, and looks it up again when it moves.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use host::Mutex;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{FindCoordinatorRequest, OffsetFetchRequest};
 use protocol::{ApiKey, ErrorCode, Request, Str};
@@ -58,10 +58,6 @@ impl Coordinator {
         Coordinator { cluster: cluster.clone(), key_type, key: key.clone(), known: Mutex::default() }
     }
 
-    fn known(&self) -> MutexGuard<'_, Option<(i32, Node)>> {
-        self.known.lock().expect("the lock is not poisoned")
-    }
-
     /// Runs `attempt` with the coordinator's node, and again after a retriable error. Also returns the broker id.
     pub async fn with_retries<T, F>(&self, attempt: impl Fn(Node) -> F) -> Result<(i32, T), ClusterError>
     where
@@ -72,12 +68,12 @@ impl Coordinator {
             KeyType::Transaction => self.cluster.retry_from(TRANSACTION_RETRY_WAIT_MIN),
         };
         loop {
-            let known = self.known().clone();
+            let known = self.known.lock().clone();
             let (broker_id, node) = match known {
                 Some(known) => known,
                 None => self.cluster.find_coordinator(self.key_type, &self.key).await?,
             };
-            *self.known() = Some((broker_id, node.clone()));
+            *self.known.lock() = Some((broker_id, node.clone()));
             let error = match attempt(node).await {
                 Ok(result) => {
                     *self.cluster.coordinator_refuses_since() = None;
@@ -86,7 +82,7 @@ impl Coordinator {
                 Err(error) => error,
             };
             if error.code() != Some(ErrorCode::ConcurrentTransactions) {
-                *self.known() = None;
+                *self.known.lock() = None;
             }
             if !retry.wait_for_coordinator(&error).await {
                 return Err(error);

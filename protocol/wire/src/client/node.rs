@@ -504,7 +504,7 @@ impl Session {
 pub struct Pool {
     host: Host,
     options: NodeOptions,
-    nodes: Arc<std::sync::Mutex<BTreeMap<String, Node>>>,
+    nodes: Arc<host::Mutex<BTreeMap<String, Node>>>,
 }
 
 impl Pool {
@@ -514,7 +514,7 @@ impl Pool {
 
     /// The node at `host:port`. Nothing is connected yet.
     pub fn node(&self, address: &str) -> Node {
-        let mut nodes = self.nodes.lock().expect("the lock is not poisoned");
+        let mut nodes = self.nodes.lock();
         if let Some(node) = nodes.get(address) {
             return node.clone();
         }
@@ -525,6 +525,6 @@ impl Pool {
 
     /// Removes the nodes whose address `keep` rejects. Their connections close when they are no longer in use.
     pub fn retain(&self, mut keep: impl FnMut(&str) -> bool) {
-        self.nodes.lock().expect("the lock is not poisoned").retain(|address, _| keep(address));
+        self.nodes.lock().retain(|address, _| keep(address));
     }
 }

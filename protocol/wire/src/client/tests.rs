@@ -156,7 +156,7 @@ fn a_node_uses_the_newest_common_version() {
         );
         assert!(matches!(session.version(ApiKey::JoinGroup), Err(CallError::NoVersion { .. })));
         node.call(&MetadataRequest::default()).await.unwrap();
-        assert_eq!(desk.contexts.lock().unwrap()[0].software().unwrap().name, "weir");
+        assert_eq!(desk.contexts.lock()[0].software().unwrap().name, "weir");
     });
 }
 
@@ -166,10 +166,9 @@ fn api_versions_is_retried_in_the_version_of_an_older_server() {
     let host = world.host();
     let calls = async move {
         let (near, far) = host.net().pair();
-        let near = std::sync::Mutex::new(Some(near));
+        let near = host::Mutex::new(Some(near));
         let connect: super::Connect = Arc::new(move || {
-            let stream =
-                near.lock().unwrap().take().ok_or_else(|| std::io::ErrorKind::ConnectionRefused.into());
+            let stream = near.lock().take().ok_or_else(|| std::io::ErrorKind::ConnectionRefused.into());
             Box::pin(async move { stream })
         });
         let node = Node::new(&host, Target::Through("old".into(), connect), NodeOptions::default());

@@ -1,9 +1,8 @@
 //! Lets a time-out grow after it has expired, so that a peer that is slow but alive is eventually heard.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use host::Instant;
+use host::{Instant, Mutex};
 
 /// One doubling is undone after each such period without a time-out. A success undoes nothing, because quick requests
 /// would then starve slow ones.
@@ -17,12 +16,8 @@ pub struct TimeoutGrowth {
 }
 
 impl TimeoutGrowth {
-    fn state(&self) -> MutexGuard<'_, (u32, Instant)> {
-        self.state.lock().expect("the lock is not poisoned")
-    }
-
     fn doublings(&self, now: Instant) -> u32 {
-        let (doublings, at) = *self.state();
+        let (doublings, at) = *self.state.lock();
         let periods = now.saturating_since(at).as_secs() / MEMORY.as_secs();
         doublings.saturating_sub(u32::try_from(periods).unwrap_or(u32::MAX))
     }
@@ -35,7 +30,7 @@ impl TimeoutGrowth {
     /// Records an expired time-out.
     pub fn timed_out(&self, doublings_max: u32, now: Instant) {
         let doublings = doublings_max.min(self.doublings(now) + 1);
-        *self.state() = (doublings, now);
+        *self.state.lock() = (doublings, now);
     }
 }
 

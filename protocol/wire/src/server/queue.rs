@@ -10,11 +10,10 @@
 //! memory.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use host::{Clock, Instant};
+use host::{Clock, Instant, Mutex};
 use protocol::ApiKey;
 
 use crate::BoxFuture;
@@ -99,13 +98,9 @@ impl ResponseQueue {
         ResponseQueue { state: Mutex::new(state), responses_max, bytes_max }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is not poisoned")
-    }
-
     /// Queues the response to the newest request. The caller must have waited for `room`.
     pub(super) fn push(&self, request: RequestInfo, reply: EncodedReply) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let number = state.first + state.slots.len() as u64;
         state.slots.push_back(Slot::Waiting);
         state.settle(number, request, request.ordered_at, reply);
@@ -113,33 +108,33 @@ impl ResponseQueue {
 
     /// Closes the connection after all earlier responses are written.
     pub(super) fn push_close(&self, reason: String) {
-        self.lock().slots.push_back(Slot::Close(reason));
+        self.state.lock().slots.push_back(Slot::Close(reason));
     }
 
     pub(super) fn set_foreign(&self, is_foreign: bool) {
-        self.lock().is_foreign = is_foreign;
+        self.state.lock().is_foreign = is_foreign;
     }
 
     /// Whether the connection is closed because the peer speaks another protocol.
     pub(super) fn is_foreign(&self) -> bool {
-        self.lock().is_foreign
+        self.state.lock().is_foreign
     }
 
     /// Marks the end of the queue. The writer stops after the last response.
     pub(super) fn close(&self) {
-        self.lock().is_closed = true;
+        self.state.lock().is_closed = true;
     }
 
     /// The peer has closed its side. As in Kafka, it gets the responses that are ready. Pending ones are dropped,
     /// because the peer may be gone.
     pub(super) fn half_close(&self) {
-        self.lock().is_half_closed = true;
+        self.state.lock().is_half_closed = true;
     }
 
     /// Waits until another request may be dispatched.
     pub(super) async fn room(&self) {
         std::future::poll_fn(|_| {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.reader_waits = !self.has_room(&state);
             if state.reader_waits { Poll::Pending } else { Poll::Ready(()) }
         })
@@ -152,27 +147,27 @@ impl ResponseQueue {
 
     /// Whether the reader is waiting and the queue has room again.
     pub(super) fn can_resume(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.reader_waits && self.has_room(&state)
     }
 
     pub(super) fn set_handling(&self, is_handling: bool) {
-        self.lock().is_handling = is_handling;
+        self.state.lock().is_handling = is_handling;
     }
 
     pub(super) fn set_writing(&self, is_writing: bool) {
-        self.lock().is_writing = is_writing;
+        self.state.lock().is_writing = is_writing;
     }
 
     /// Whether the connection is waiting for the peer to read or send.
     pub(super) fn is_peers_turn(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.is_writing || (!state.is_handling && state.slots.is_empty())
     }
 
     /// Polls the pending responses.
     pub(super) fn poll_pending(&self, cx: &mut Context<'_>, clock: &Clock) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         // A completed future may add another one, so the search starts again.
         while let Some((number, request, reply)) = state.next_completed(cx) {
             state.settle(number, request, clock.now(), reply);
@@ -181,7 +176,7 @@ impl ResponseQueue {
 
     /// The writer's next action, or None if it must wait.
     pub(super) fn next(&self) -> Option<Next> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if matches!(state.slots.front(), None | Some(Slot::Waiting)) {
             let is_done = state.is_half_closed || (state.is_closed && state.slots.is_empty());
             return is_done.then_some(Next::Drained);
@@ -201,7 +196,7 @@ impl ResponseQueue {
 
     /// Subtracts written responses from the memory count.
     pub(super) fn written(&self, memory_bytes: usize) {
-        self.lock().memory_bytes -= memory_bytes;
+        self.state.lock().memory_bytes -= memory_bytes;
     }
 }
 

@@ -50,7 +50,7 @@ fn responses_are_sent_in_request_order() {
 #[test]
 fn the_next_request_waits_for_the_ordered_part_only() {
     let site = Site::new(1, |_| {});
-    *site.desk.ordered_part.lock().unwrap() = Duration::from_secs(1);
+    *site.desk.ordered_part.lock() = Duration::from_secs(1);
     let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
     site.run(async move {
         let mut raw = raw.await;
@@ -59,7 +59,7 @@ fn the_next_request_waits_for_the_ordered_part_only() {
         assert_eq!(raw.id().await, Some(0));
         desk.commits.add_permits(1);
         assert_eq!((raw.id().await, raw.id().await), (Some(1), Some(2)));
-        let seen = desk.seen.lock().unwrap().clone();
+        let seen = desk.seen.lock().clone();
         assert!(seen[1].1 - seen[0].1 >= Duration::from_secs(1));
         assert!(seen[2].1 - seen[1].1 < Duration::from_millis(100), "Later does not hold up the next one");
     });
@@ -258,12 +258,12 @@ fn api_versions_returns_the_table_and_records_the_software() {
         let frame = raw.frame().await.unwrap();
         let response = ApiVersionsResponse::decode(&mut Decoder::new(frame.slice(4..)), 4).unwrap();
         assert_eq!((response.error_code, response.api_keys.len()), (ErrorCode::InvalidRequest.code(), 0));
-        let context = desk.contexts.lock().unwrap()[0].clone();
+        let context = desk.contexts.lock()[0].clone();
         assert_eq!(context.software().unwrap().name, "apache-kafka-java");
         assert_eq!(context.client_id.as_deref(), Some("test"));
         assert_eq!(context.principal.to_string(), "User:ANONYMOUS");
         assert_eq!(context.listener().name, "PLAINTEXT");
-        desk.contexts.lock().unwrap().clear();
+        desk.contexts.lock().clear();
         drop(raw);
         context.closed().await;
     });
@@ -311,7 +311,7 @@ fn reading_pauses_at_the_limit_of_pending_responses() {
 #[test]
 fn a_client_that_never_reads_is_bounded_and_closed() {
     let site = Site::new(1, |_| {});
-    *site.desk.records.lock().unwrap() = Records::from(Bytes::from(vec![1; 1 << 20]));
+    *site.desk.records.lock() = Records::from(Bytes::from(vec![1; 1 << 20]));
     let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
     let response_bytes_max =
         protocol::bounds::PENDING_RESPONSE_BYTES_MAX + protocol::bounds::WRITE_BYTES_MAX + (4 << 20);
@@ -376,7 +376,7 @@ fn a_slow_frame_times_out() {
 #[test]
 fn a_throttled_connection_gets_its_response_immediately_and_is_read_later() {
     let site = Site::new(1, |_| {});
-    *site.desk.throttle.lock().unwrap() = Duration::from_secs(2);
+    *site.desk.throttle.lock() = Duration::from_secs(2);
     let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
     site.run(async move {
         let mut raw = raw.await;

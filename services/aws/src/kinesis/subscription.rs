@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use admin::streams::Position;
 use axum::body::Body;
 use bytes::{BufMut, Bytes};
 use crc_fast::CrcAlgorithm::Crc32IsoHdlc;
-use host::Instant;
+use host::{Instant, Mutex};
 use metadata::Image;
 use metadata::documents::DocumentKind;
 use prometheus::IntGauge;
@@ -27,7 +27,7 @@ use super::{record_list, records, stop_dry_run};
 use crate::error::{ApiError, Kind, Result};
 use crate::listener::encoding::Encoding;
 use crate::request::{Api, Reply, Request};
-use crate::streams::{Cursor, Limits, Page, Stream, Streams, lock};
+use crate::streams::{Cursor, Limits, Page, Stream, Streams};
 use crate::user::User;
 
 pub(crate) const SUBSCRIPTION_LIFETIME: Duration = Duration::from_secs(300);
@@ -67,7 +67,7 @@ impl Subscriptions {
     }
 
     fn add(&self, key: Key, now: Instant) -> Result<Arc<Notify>> {
-        let (mut running, replaced) = (lock(&self.running), Arc::<Notify>::default());
+        let (mut running, replaced) = (self.running.lock(), Arc::<Notify>::default());
         match running.get(&key) {
             Some((start, _)) if now < *start + TAKE_OVER_AFTER => {
                 return Kind::InUse.fail("Another active subscription exists for this consumer and shard");
@@ -84,7 +84,7 @@ impl Subscriptions {
     }
 
     fn watch(&self, key: (Principal, Uuid, i32)) -> Arc<Watch> {
-        let mut watches = lock(&self.watches);
+        let mut watches = self.watches.lock();
         watches.retain(|_, watch| watch.strong_count() > 0);
         let watch = watches.get(&key).and_then(Weak::upgrade).unwrap_or_default();
         watches.insert(key, Arc::downgrade(&watch));
@@ -112,7 +112,8 @@ impl Drop for Subscription {
             &self.streams.subscriptions,
             (self.stream.topic.id, self.consumer.name.clone(), self.cursor.shard),
         );
-        lock(&all.running)
+        all.running
+            .lock()
             .extract_if(key.clone()..=key, |_, (_, it)| Arc::ptr_eq(it, &self.replaced))
             .for_each(drop);
         all.count.dec();

@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use gateway::Links;
-use host::{Clock, Instant};
+use host::{Clock, Instant, Mutex};
 use protocol::{ApiKey, Uuid};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wire::Principal;
 use wire::client::Node;
 
-use super::{Stream, lock};
+use super::Stream;
 use crate::error::{Kind, Result};
 use crate::listener::ListenerConfig;
 use crate::user::User;
@@ -66,7 +66,7 @@ impl Leaders {
     pub(super) async fn wait_for_turn(&self, leader: i32, key: ApiKey) -> Result<OwnedSemaphorePermit> {
         let count = if key == ApiKey::Fetch { FETCHES_MAX } else { OTHER_CALLS_MAX };
         let turns = Arc::clone(
-            lock(&self.turns).entry((leader, key)).or_insert_with(|| Arc::new(Semaphore::new(count))),
+            self.turns.lock().entry((leader, key)).or_insert_with(|| Arc::new(Semaphore::new(count))),
         );
         let turn = self.clock.timeout(BROKER_WAIT, turns.acquire_owned()).await.ok().and_then(|it| it.ok());
         turn.ok_or_else(|| Kind::Unavailable.error(format!("Too many requests wait for broker {leader}")))
@@ -77,7 +77,7 @@ impl Leaders {
         let endpoint = image.cluster.broker(leader).and_then(|broker| broker.listener(&self.listener));
         let endpoint = endpoint.ok_or_else(|| Kind::Unavailable.error("The shard has no leader"))?;
         let key = (user.principal.clone(), user.address, format!("{}:{}", endpoint.host, endpoint.port));
-        let (mut idle, now) = (lock(&self.idle), self.clock.now());
+        let (mut idle, now) = (self.idle.lock(), self.clock.now());
         while idle.pop_back_if(|(.., since)| *since + IDLE_TIME < now).is_some() {}
         let node = match idle.iter().position(|(own, ..)| *own == key).and_then(|at| idle.remove(at)) {
             Some((_, node, _)) => node,
@@ -87,7 +87,7 @@ impl Leaders {
     }
 
     pub(super) fn release(&self, Lease { key, node }: Lease) {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         idle.push_front((key, node, self.clock.now()));
         idle.truncate(IDLE_MAX);
     }
@@ -97,7 +97,7 @@ impl Leaders {
         if throttle_ms <= 0 {
             return self.release(lease);
         }
-        let (mut all, now) = (lock(&self.throttled_until), self.clock.now());
+        let (mut all, now) = (self.throttled_until.lock(), self.clock.now());
         all.retain(|_, until| *until > now);
         all.insert(
             (lease.key.0, stream.topic.id, key),
@@ -106,7 +106,7 @@ impl Leaders {
     }
 
     pub(super) fn check_quota(&self, user: &User, stream: &Stream, key: ApiKey) -> Result<()> {
-        match lock(&self.throttled_until).get(&(user.principal.clone(), stream.topic.id, key)) {
+        match self.throttled_until.lock().get(&(user.principal.clone(), stream.topic.id, key)) {
             Some(until) if *until > self.clock.now() => Kind::Throttled.fail(format!(
                 "Rate exceeded for stream {}: {} has used up a quota",
                 stream.name(),

@@ -8,13 +8,14 @@
 mod external;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::registry::{Deleted, RegistryClient, RegistryError, Resolved, Version};
 use axum::http::{Request, Response, StatusCode};
 use bytes::Bytes;
 use futures_util::FutureExt;
+use host::Mutex;
 use schemas::framing::SchemaId;
 use schemas::{Origin, Schema};
 use serde_json::json;
@@ -137,7 +138,7 @@ impl Lookups {
         if references.len() > REFERENCES_MAX || size_bytes > SOURCE_BYTES_MAX {
             return Err("the schema is too large".to_owned());
         }
-        let lock = || self.parsed.lock().expect("no code that holds this lock panics");
+        let lock = || self.parsed.lock();
         let is_same = |other: &Resolved| other.definition == *definition && other.references == *references;
         if let Some((_, schema)) = lock().iter().find(|(other, _)| is_same(other)) {
             return Ok(Arc::clone(schema));

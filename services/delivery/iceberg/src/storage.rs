@@ -1,10 +1,10 @@
 //! Reads and writes the files of a table. A location comes from a catalog or a file, so each one is checked.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use bucket::{Bucket, Condition};
 use bytes::Bytes;
+use host::Mutex;
 
 use crate::metadata::Metadata;
 use crate::{Environment, Error};
@@ -80,7 +80,7 @@ impl Storage {
     }
 
     fn open(&self, root: &str) -> Result<Bucket, Error> {
-        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = self.buckets.lock_anyway();
         if let Some(bucket) = buckets.get(root) {
             return Ok(bucket.clone());
         }

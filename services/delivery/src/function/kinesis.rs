@@ -3,11 +3,12 @@
 //! **Invariant:** a batch has one shard, and starts after the offsets of all its ancestors are committed.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use admin::streams::{NO_KEY, Position, Shard, ShardMap, partition_key, shard_id};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use host::Mutex;
 use serde_json::{Value, json};
 use wire::client::Cluster;
 
@@ -49,10 +50,6 @@ impl Stream {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is not poisoned")
-    }
-
     pub(super) fn region(&self) -> &str {
         self.arn.split(':').nth(3).unwrap_or(REGION)
     }
@@ -63,11 +60,11 @@ impl Stream {
         cluster: &Cluster,
         record: &Record,
     ) -> Result<Arc<ShardMap>, TaskError> {
-        let (known, (partition, _)) = (Arc::clone(&self.state().map), record.position_in_topic());
+        let (known, (partition, _)) = (Arc::clone(&self.state.lock().map), record.position_in_topic());
         let fetched = ShardMap::fetch(cluster, &self.topic, partition, &known).await;
         let fetched =
             fetched.map_err(|why| TaskError::Unavailable(format!("cannot read the shards: {why}")))?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(map) = fetched.filter(|map| map.version >= state.map.version) {
             *state = State { map: Arc::new(map), ready: BTreeSet::new() };
         }
@@ -83,7 +80,7 @@ impl Stream {
     ) -> Result<usize, TaskError> {
         let map = self.refresh(cluster, &records[0]).await?;
         let Some(shard) = map.shard_at(records[0].partition, records[0].offset) else { return Ok(0) };
-        if !shard.parents.is_empty() && !self.state().ready.contains(&shard.number) {
+        if !shard.parents.is_empty() && !self.state.lock().ready.contains(&shard.number) {
             let committed = cluster.committed_offsets(&group.into()).await?;
             // The task itself passes the records of one partition in order.
             let is_finished = |(partition, end): (i32, i64)| {
@@ -95,13 +92,13 @@ impl Stream {
             if !map.ends_of_ancestors(shard).into_iter().all(is_finished) {
                 return Ok(0);
             }
-            self.state().ready.insert(shard.number);
+            self.state.lock().ready.insert(shard.number);
         }
         Ok(records.partition_point(|record| record.offset < map.readable_end(shard)).max(1))
     }
 
     pub(super) fn places(&self, records: &[Record]) -> Vec<Place> {
-        let (map, unknown) = (Arc::clone(&self.state().map), Shard::default());
+        let (map, unknown) = (Arc::clone(&self.state.lock().map), Shard::default());
         let mut last: Option<&Shard> = None;
         let place = |record: &Record| {
             let (partition, offset) = record.position_in_topic();

@@ -1,12 +1,12 @@
 //! A pass: the batches of one partition that run at the same time, until each of their records is finished.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::producer::partition_for_key;
 use futures_util::future::{BoxFuture, join_all};
-use host::Backoff;
+use host::{Backoff, Mutex};
 use tokio::sync::watch;
 
 use super::event::RECORDS_BYTES_MAX;
@@ -67,10 +67,6 @@ pub(crate) struct Outcome {
 /// The pass has ended before its records were finished.
 pub(crate) struct Stopped;
 
-fn lock(progress: &Mutex<Vec<Progress>>) -> MutexGuard<'_, Vec<Progress>> {
-    progress.lock().expect("the lock is not poisoned")
-}
-
 fn first_of(records: &[Record]) -> Option<(i64, i64)> {
     records.first().map(|record| (record.offset, record.timestamp_ms))
 }
@@ -117,11 +113,12 @@ impl Pass {
 
     /// The offset and the timestamp of the first record that is not finished.
     pub(crate) fn unfinished(&self) -> Option<(i64, i64)> {
-        lock(&self.progress).iter().filter_map(|batch| batch.unfinished).min()
+        self.progress.lock().iter().filter_map(|batch| batch.unfinished).min()
     }
 
     pub(crate) fn waits_for_parents(&self) -> bool {
-        lock(&self.progress)
+        self.progress
+            .lock()
             .iter()
             .filter(|batch| batch.unfinished.is_some())
             .map(|batch| batch.waits_for_parents)
@@ -130,7 +127,7 @@ impl Pass {
     }
 
     pub(crate) fn error(&self) -> Option<TaskError> {
-        lock(&self.progress).iter().find_map(|batch| batch.error.clone())
+        self.progress.lock().iter().find_map(|batch| batch.error.clone())
     }
 }
 
@@ -179,9 +176,9 @@ impl Run {
                 parts.push(records);
             }
             let unfinished = parts.last().and_then(|part| first_of(part));
-            lock(&self.progress)[self.index].unfinished = unfinished;
+            self.progress.lock()[self.index].unfinished = unfinished;
         }
-        lock(&self.progress)[self.index].error = None;
+        self.progress.lock()[self.index].error = None;
         Ok(self.outcome)
     }
 
@@ -192,7 +189,7 @@ impl Run {
         let group = function.group.get().cloned().unwrap_or_else(|| function.definition.group());
         loop {
             let ready = stream.ready_count(&function.client.cluster, &group, records).await;
-            lock(&self.progress)[self.index].waits_for_parents = matches!(ready, Ok(0));
+            self.progress.lock()[self.index].waits_for_parents = matches!(ready, Ok(0));
             match ready {
                 Ok(0) => self.pause(PARENT_POLL_INTERVAL).await?,
                 Ok(count) => return Ok(count),
@@ -222,7 +219,7 @@ impl Run {
             if records.is_empty() {
                 return Ok(());
             }
-            lock(&self.progress)[self.index].unfinished = first_of(records);
+            self.progress.lock()[self.index].unfinished = first_of(records);
             // A service manager may have sent its signal to the handler too.
             if *self.stops.borrow() {
                 return Err(Stopped);
@@ -254,7 +251,7 @@ impl Run {
         request_id: &str,
         records: &[Record],
     ) -> Result<Result<Reply, TaskError>, Stopped> {
-        let (function, has_failed) = (&self.function, lock(&self.progress)[self.index].error.is_some());
+        let (function, has_failed) = (&self.function, self.progress.lock()[self.index].error.is_some());
         let permits = async {
             (function.repeated_calls.acquire_many(has_failed.into()).await, function.calls.acquire().await)
         };
@@ -313,7 +310,7 @@ impl Run {
 
     /// Returns the offset of the batch if the error is new.
     fn report(&self, error: &TaskError) -> Option<i64> {
-        let progress = &mut lock(&self.progress)[self.index];
+        let progress = &mut self.progress.lock()[self.index];
         let (offset, _) = progress.unfinished.unwrap_or_default();
         let before = progress.error.replace(error.after(&format!("the batch at offset {offset} has failed")));
         (before != progress.error).then_some(offset)

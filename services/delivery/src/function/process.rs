@@ -5,8 +5,9 @@
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use host::Mutex;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 use tokio::sync::watch;
 
@@ -20,7 +21,7 @@ struct Group(Mutex<Option<Pid>>);
 
 impl Group {
     fn kill(&self) {
-        let mut leader = self.0.lock().expect("the lock is not poisoned");
+        let mut leader = self.0.lock();
         let _ = leader.take().map(|leader| kill_process_group(leader, Signal::KILL));
     }
 }

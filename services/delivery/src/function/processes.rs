@@ -4,12 +4,11 @@
 
 use std::ffi::OsString;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use host::Host;
+use host::{Host, Mutex};
 
 use super::event::function_arn;
 use super::mapping::call_timeout;
@@ -70,10 +69,6 @@ impl Processes {
         })
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<Runtime>> {
-        self.idle.lock().expect("the lock is not poisoned")
-    }
-
     /// The process writes directly to this one's output, so that its volume costs no memory here.
     fn command(&self, api: &RuntimeApi) -> Command {
         let mut command = Command::new(&self.program);
@@ -121,7 +116,7 @@ impl Processes {
 
     /// A process that has ended between two calls is replaced without an error.
     async fn take(&self) -> Result<Runtime, Failure> {
-        let idle = self.idle().pop();
+        let idle = self.idle.lock().pop();
         if let Some(runtime) = idle
             && let Ok(runtime) = self.until_ready(runtime, self.timeout).await
         {
@@ -135,7 +130,7 @@ impl Processes {
 
 impl Handler for Processes {
     fn test(&self) -> BoxFuture<'_, Result<(), Failure>> {
-        Box::pin(async move { self.take().await.map(|runtime| self.idle().push(runtime)) })
+        Box::pin(async move { self.take().await.map(|runtime| self.idle.lock().push(runtime)) })
     }
 
     fn call<'a>(&'a self, request_id: &'a str, event: Bytes) -> BoxFuture<'a, Result<Bytes, CallError>> {
@@ -153,7 +148,7 @@ impl Handler for Processes {
                     return Err(CallError::Failed(format!("the handler timed out after {timeout:?} (--call-timeout)")));
                 }
             };
-            self.idle().push(runtime);
+            self.idle.lock().push(runtime);
             result.map_err(|error| CallError::Failed(error.to_string()))
         })
     }

@@ -3,13 +3,13 @@
 //! **Invariant:** a call takes only the first response that has its request id.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use host::Host;
+use host::{Host, Mutex};
 use hyper::{HeaderMap, Method, StatusCode};
 use tokio::sync::{Notify, oneshot};
 use web::{Listener, ListenerOptions};
@@ -109,7 +109,7 @@ impl RuntimeApi {
             .body(Body::from(event))
             .expect("the values are ASCII");
         {
-            let mut state = self.shared.state();
+            let mut state = self.shared.state.lock();
             state.running = Some(request_id.to_owned());
             let _ = state.waiting.take().map(|waiting| waiting.send(response));
         }
@@ -118,7 +118,7 @@ impl RuntimeApi {
 
     async fn until<T>(&self, take: fn(&mut State) -> Option<T>) -> T {
         loop {
-            if let Some(taken) = take(&mut self.shared.state()) {
+            if let Some(taken) = take(&mut self.shared.state.lock()) {
                 return taken;
             }
             self.shared.has_changed.notified().await;
@@ -163,10 +163,6 @@ async fn read_body(body: Body) -> Result<Bytes, RuntimeError> {
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is not poisoned")
-    }
-
     /// A web page could otherwise take an event away, or read it under a name that resolves to loopback.
     fn is_from_browser(headers: &HeaderMap) -> bool {
         headers.contains_key("origin")
@@ -198,7 +194,7 @@ impl Shared {
             }
             (&Method::POST, ["init", "error"]) => {
                 let body = read_body(body).await.unwrap_or_default();
-                self.state().init_error = Some(describe_error(&head.headers, &body));
+                self.state.lock().init_error = Some(describe_error(&head.headers, &body));
                 self.has_changed.notify_one();
                 accepted()
             }
@@ -213,7 +209,7 @@ impl Shared {
     async fn next(&self) -> Response {
         let (waiting, event) = oneshot::channel();
         {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if state.running.take().is_some() {
                 state.result = Some(Err(RuntimeError::NoResponse));
             }
@@ -227,7 +223,7 @@ impl Shared {
     }
 
     fn finish(&self, request_id: &str, result: Result<Bytes, RuntimeError>, response: Response) -> Response {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.running.take_if(|running| running == request_id).is_none() {
             if !std::mem::replace(&mut state.has_warned, true) {
                 tracing::warn!(

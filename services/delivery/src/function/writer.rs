@@ -1,12 +1,11 @@
 //! Writes the output and the failure records of a function to a topic.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::consumer::Connections;
 use client::producer::{NewRecord, Producer, ProducerOptions, partition_for_key};
-use host::Instant;
+use host::{Instant, Mutex};
 use protocol::Str;
 use protocol::batch::RecordHeader;
 
@@ -63,17 +62,13 @@ impl Writer {
         Writer { kafka, topic: topic.into(), state: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is not poisoned")
-    }
-
     pub(super) async fn partitions(&self) -> Result<i32, TaskError> {
         let now = self.kafka.host.clock().now();
-        if let Some((count, _)) = self.state().partitions.filter(|(_, expires_at)| now < *expires_at) {
+        if let Some((count, _)) = self.state.lock().partitions.filter(|(_, expires_at)| now < *expires_at) {
             return Ok(count);
         }
         let count = Box::pin(describe(&self.kafka, &self.topic)).await?.1.max(1);
-        self.state().partitions = Some((count, now + METADATA_AGE_MAX));
+        self.state.lock().partitions = Some((count, now + METADATA_AGE_MAX));
         Ok(count)
     }
 
@@ -90,7 +85,7 @@ impl Writer {
 
     /// Return it with `keep` unless it has failed. Brokers remember each producer for a day.
     pub(crate) async fn take_producer(&self) -> Result<Producer, TaskError> {
-        let idle = self.state().idle.pop();
+        let idle = self.state.lock().idle.pop();
         let options = ProducerOptions { stops_at_failure: true, ..producer_options() };
         match idle {
             Some(producer) => Ok(producer),
@@ -99,7 +94,7 @@ impl Writer {
     }
 
     pub(crate) fn keep(&self, producer: Producer) {
-        self.state().idle.push(producer);
+        self.state.lock().idle.push(producer);
     }
 
     /// Writes without a transaction. After an error, some of the records may be written.

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::deliveries::{Description, Refusal, TRIAL_ROWS_MAX, TRIAL_TIME_MAX, Trial, Try, reply};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use host::Host;
+use host::{Host, Mutex};
 use hyper::{Request, Response};
 use metadata::Image;
 use metadata::deliveries::{self, Delivery, OWNER, group_of};
@@ -150,7 +150,7 @@ impl Dispatcher {
         let (image, id) = ((self.context.image)(), self.context.broker_id);
         let live = image.cluster.brokers().filter(|broker| !broker.fenced).collect::<Vec<_>>();
         if live.iter().map(|broker| broker.id).min() != Some(id) {
-            *self.board() = Board::default();
+            *self.board.lock_anyway() = Board::default();
             return Err(Refusal::Unavailable(format!("broker {id} is not the dispatcher of deliveries")));
         }
         Ok(Facts {
@@ -158,10 +158,6 @@ impl Dispatcher {
             brokers: live.iter().filter(|it| !it.in_controlled_shutdown).map(|it| it.id).collect(),
             runs_on_brokers: self.context.runs_on_brokers,
         })
-    }
-
-    fn board(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }
 
@@ -179,7 +175,7 @@ impl Dispatcher {
     fn describe_all(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Description>, Refusal> {
         let (facts, clock) = (self.facts()?, self.context.host.clock());
         let wanted: Vec<_> = facts.deliveries.values().filter(|it| is_wanted(&it.name)).collect();
-        let mut board = self.board();
+        let mut board = self.board.lock_anyway();
         board.update(&facts, clock.now());
         Ok(wanted.into_iter().map(|it| board.describe(it, clock.now(), clock.wall_ms())).collect())
     }
@@ -252,7 +248,7 @@ impl Dispatcher {
         let (worker_id, is_leaving) = (poll.worker_id, poll.is_leaving);
         let running: Vec<Job> = poll.reports.iter().map(|(job, _)| job.clone()).collect();
         let (mut jobs, is_steady) = {
-            let mut board = self.board();
+            let mut board = self.board.lock_anyway();
             board.apply_poll(poll, clock.now());
             board.update(&facts, clock.now());
             (board.jobs_of(worker_id), board.is_steady(worker_id, &facts))
@@ -270,7 +266,7 @@ impl Dispatcher {
                 () = clock.sleep(if is_steady { POLL_WAIT } else { POLL_WAIT_WHILE_CHANGING }) => {}
             }
             facts = self.facts()?;
-            let mut board = self.board();
+            let mut board = self.board.lock_anyway();
             board.update(&facts, clock.now());
             jobs = board.jobs_of(worker_id);
         }

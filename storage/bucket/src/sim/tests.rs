@@ -124,7 +124,7 @@ fn a_slow_upload_continues_in_a_store_that_detects_stalls() {
     simulate(|store, bucket, _| async move {
         store.set_faults(Faults { delay_min: HOUR, delay_max: HOUR, ..Faults::default() });
         assert!(bucket.upload("a").await.is_err());
-        store.state().detects_stalls = true;
+        store.0.lock_anyway().detects_stalls = true;
         bucket.upload("a").await.unwrap().finish().await.unwrap();
     });
 }

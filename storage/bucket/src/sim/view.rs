@@ -35,7 +35,7 @@ fn failure() -> StoreError {
 
 impl View {
     fn plan(&self, operation: Operation, key: &str, special: &[Fault]) -> Plan {
-        let mut state = self.store.state();
+        let mut state = self.store.0.lock_anyway();
         drop(state.steps.send(Step { node: self.node, operation, key: key.to_owned() }));
         let outage = state.outage.or(state.outages_of_nodes.get(&self.node).copied());
         let is_refused =
@@ -71,7 +71,7 @@ impl View {
     }
 
     async fn stay_silent(&self) -> StoreError {
-        let reset_after = self.store.state().faults.reset_after;
+        let reset_after = self.store.0.lock_anyway().faults.reset_after;
         match reset_after {
             Some(duration) => self.clock.sleep(duration).await,
             None => std::future::pending().await,
@@ -83,7 +83,7 @@ impl View {
         self.admit(plan).await?;
         self.clock.sleep(plan.request_delay).await;
         let result = {
-            let objects = &mut self.store.state().objects;
+            let objects = &mut self.store.0.lock_anyway().objects;
             objects.apply_until(self.clock.now());
             read(objects)
         };
@@ -101,7 +101,7 @@ impl View {
         self.admit(&plan).await?;
         let arrival = self.clock.now() + plan.request_delay;
         let written = {
-            let mut state = self.store.state();
+            let mut state = self.store.0.lock_anyway();
             if let (Some(Fault::Partial), Write::Delete(keys)) = (plan.fault, &mut write) {
                 keys.retain(|_| state.entropy.below(2) == 0);
             }
@@ -113,7 +113,7 @@ impl View {
             (plan.fault != Some(Fault::Late)).then(|| state.objects.send(write, arrival))
         };
         self.clock.sleep_until(arrival).await;
-        self.store.state().objects.apply_until(arrival);
+        self.store.0.lock_anyway().objects.apply_until(arrival);
         self.respond(&plan).await?;
         let version = written.ok_or_else(failure)?.await.expect("the write was applied")?;
         match plan.fault {
@@ -135,7 +135,7 @@ impl ObjectStore for View {
     }
 
     fn detects_stalls(&self) -> bool {
-        self.store.state().detects_stalls
+        self.store.0.lock_anyway().detects_stalls
     }
 
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Object> {
@@ -143,7 +143,7 @@ impl ObjectStore for View {
             let plan = self.plan(Operation::Get, key, &[Fault::Partial]);
             let mut object = self.read(&plan, |objects| objects.get(key, range)).await??;
             if plan.fault == Some(Fault::Partial) {
-                let length = self.store.state().entropy.below(object.bytes.len().max(1) as u64);
+                let length = self.store.0.lock_anyway().entropy.below(object.bytes.len().max(1) as u64);
                 object.bytes.truncate(length as usize);
             }
             Ok(object)

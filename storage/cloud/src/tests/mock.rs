@@ -1,13 +1,14 @@
 //! A store on loopback that speaks enough of S3, Google's XML API and Azure, and misbehaves on request.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
+use host::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -87,7 +88,7 @@ impl Mock {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap()
+        self.state.lock()
     }
 
     pub(super) fn intercept(&self, interceptor: impl FnMut(&Parts) -> Option<Response> + Send + 'static) {

@@ -107,21 +107,18 @@ fn rules(dice: &mut Dice, sabotage: Sabotage) -> CleaningRules {
 }
 
 impl Life<'_> {
-    fn history(&self) -> std::sync::MutexGuard<'_, History> {
-        self.history.lock().expect("unpoisoned")
-    }
-
     fn append(&mut self) -> Result<(), Failed> {
         let producer = [None, Some(5), Some(6), Some(7)][self.dice.below(4) as usize];
         let is_transactional = producer.is_some_and(|id| id < 7);
         let (base, now_ms) = {
-            let history = self.history();
+            let history = self.history.lock();
             (history.end, history.now_ms)
         };
         let mut options = BatchOptions { transactional: is_transactional, ..BatchOptions::default() };
         let count = 1 + self.dice.below(4) as i32;
         if let Some(id) = producer {
-            let next = self.history().sequences.get(&id).and_then(|known| known.values().last().copied());
+            let next =
+                self.history.lock().sequences.get(&id).and_then(|known| known.values().last().copied());
             let next = next.map_or(0, |last| last + 1);
             (options.producer_id, options.producer_epoch, options.base_sequence) = (ProducerId(id), 0, next);
         }
@@ -138,7 +135,7 @@ impl Life<'_> {
         }
         {
             // A crash may lose the write; the test finds out after the restart.
-            let mut history = self.history();
+            let mut history = self.history.lock();
             history.entries.extend((base..).zip(entries));
             if let Some(id) = producer {
                 let (last, sequence) = (base + i64::from(count) - 1, options.base_sequence + count - 1);
@@ -153,7 +150,7 @@ impl Life<'_> {
     fn end_transaction(&mut self) -> Result<(), Failed> {
         let (id, commit) = (5 + self.dice.below(2) as i64, self.dice.below(2) == 0);
         let marker = {
-            let mut history = self.history();
+            let mut history = self.history.lock();
             let marker = history.end;
             let of_it = |entry: &&mut Entry| entry.producer == Some(id) && entry.ended.is_none();
             history.entries.values_mut().filter(of_it).for_each(|entry| entry.ended = Some((marker, commit)));
@@ -167,14 +164,14 @@ impl Life<'_> {
     fn flush(&mut self) -> Result<(), Failed> {
         self.log.flush(self.fs)?;
         let end = self.log.log_end_offset();
-        self.history().flushed_end = end.0;
+        self.history.lock().flushed_end = end.0;
         self.log.set_high_watermark(end);
         Ok(())
     }
 
     /// Starts a cleaning, or advances it by a few steps.
     fn clean(&mut self) -> Result<(), Failed> {
-        let now_ms = self.history().now_ms;
+        let now_ms = self.history.lock().now_ms;
         let Some(mut cleaning) = self.cleaning.take() else {
             let lags = CleaningLags { min_ms: 0, max_ms: i64::MAX };
             let found = self.log.cleanable(self.fs, lags, now_ms)?;
@@ -183,7 +180,7 @@ impl Life<'_> {
                 self.cleaning = Some(self.log.begin_cleaning(self.fs, &found, rules, now_ms)?);
                 // The retention of every tombstone that this cleaning may see starts now.
                 let horizon_ms = now_ms + DELETE_RETENTION_MS;
-                let mut history = self.history();
+                let mut history = self.history.lock();
                 let seen = history.entries.values_mut().filter(|entry| entry.value.is_none());
                 seen.for_each(|entry| entry.horizon_ms = entry.horizon_ms.min(horizon_ms));
             }
@@ -209,7 +206,7 @@ impl Life<'_> {
             }
             CleaningStep::Done(to) => {
                 self.log.finish_cleaning(to);
-                let mut history = self.history();
+                let mut history = self.history.lock();
                 (history.cleaned_to, history.cleanings) = (to.0, history.cleanings + 1);
                 return Ok(());
             }
@@ -219,10 +216,10 @@ impl Life<'_> {
     }
 
     fn advance_start(&mut self) -> Result<(), Failed> {
-        let (start, end) = (self.history().log_start, self.log.high_watermark().0);
+        let (start, end) = (self.history.lock().log_start, self.log.high_watermark().0);
         let to = start.max(start + (end - start) * self.dice.below(30) as i64 / 100);
         self.log.advance_log_start(self.fs, Offset(to), Authority::DeleteRecords)?;
-        self.history().log_start = to;
+        self.history.lock().log_start = to;
         Ok(())
     }
 
@@ -235,7 +232,7 @@ impl Life<'_> {
             18 => self.advance_start(),
             19 | 20 => {
                 let passed_ms = self.dice.below(600) as i64;
-                self.history().now_ms += passed_ms;
+                self.history.lock().now_ms += passed_ms;
                 Ok(())
             }
             21 => {
@@ -244,7 +241,7 @@ impl Life<'_> {
                 left.iter().try_for_each(|left| self.fs.remove_file(left))?;
                 Ok(())
             }
-            22 => check(self.fs, &mut self.log, &self.history.lock().expect("unpoisoned")),
+            22 => check(self.fs, &mut self.log, &self.history.lock()),
             _ => self.clean(),
         }
     }
@@ -355,7 +352,7 @@ fn live(world: &World, node: &Node, history: &Shared, sabotage: Sabotage, forget
             forget(fs, ".unflushed")?;
         }
         let files = {
-            let history = shared.lock().expect("unpoisoned");
+            let history = shared.lock();
             let recovery_point = history.recovery_point;
             // The cleaner's checkpoint may be lost.
             let cleaned_to = if dice.below(4) > 0 { history.cleaned_to } else { 0 };
@@ -363,7 +360,7 @@ fn live(world: &World, node: &Node, history: &Shared, sabotage: Sabotage, forget
         };
         let mut log = Log::open(fs, &files, &config, 0)?;
         {
-            let mut history = shared.lock().expect("unpoisoned");
+            let mut history = shared.lock();
             let end = log.log_end_offset().0;
             assert!(end >= history.flushed_end, "{end}, and {} was flushed", history.flushed_end);
             history.cut(end);
@@ -376,7 +373,7 @@ fn live(world: &World, node: &Node, history: &Shared, sabotage: Sabotage, forget
             life.step()?;
             if life.dice.below(2) == 0 {
                 let recovery_point = life.log.recovery_point().0;
-                life.history().recovery_point = recovery_point;
+                life.history.lock().recovery_point = recovery_point;
             }
         }
         Ok(())
@@ -420,7 +417,7 @@ fn run_seed(seed: u64, sabotage: Sabotage) -> usize {
         node.restart();
     }
     live(&world, &node, &history, sabotage, true);
-    history.lock().expect("unpoisoned").cleanings
+    history.lock().cleanings
 }
 
 #[test]

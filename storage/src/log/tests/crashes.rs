@@ -87,15 +87,11 @@ type Failed = Box<dyn std::error::Error>;
 type Done = Result<(), Failed>;
 
 impl Life<'_> {
-    fn model(&self) -> std::sync::MutexGuard<'_, Model> {
-        self.model.lock().expect("unpoisoned")
-    }
-
     /// A batch with the next tag. It has a sequence number if `producer` is set.
     fn batch(&mut self, producer: Option<i64>, transactional: bool) -> Batch {
         let count = 1 + self.dice.below(4) as i32;
         let size = self.dice.below(120) as usize;
-        let mut model = self.model();
+        let mut model = self.model.lock();
         let tag = model.operations_done;
         let mut options = BatchOptions { transactional, ..BatchOptions::default() };
         if let Some(id) = producer {
@@ -113,12 +109,12 @@ impl Life<'_> {
     }
 
     fn append(&mut self, batch: Batch) -> Done {
-        let (end, epoch) = self.model().end_and_epoch();
+        let (end, epoch) = self.model.lock().end_and_epoch();
         let stored = Stored::new(batch.clone(), end, epoch);
-        self.model().in_flight = InFlight { appended: vec![stored.clone()], cut_to: None };
+        self.model.lock().in_flight = InFlight { appended: vec![stored.clone()], cut_to: None };
         let appended = self.log.append_own(self.fs, batch, LeaderEpoch(epoch), 0, &self.config)?;
         assert_eq!((appended.first_offset.0, appended.duplicate), (end, false));
-        let mut model = self.model();
+        let mut model = self.model.lock();
         model.batches.push(stored);
         model.in_flight = InFlight::default();
         Ok(())
@@ -127,29 +123,29 @@ impl Life<'_> {
     /// Several batches of a leader in one append, with a gap before them.
     fn follow(&mut self) -> Done {
         let gap = self.dice.below(4) as i64;
-        let mut base = self.model().end() + gap;
+        let mut base = self.model.lock().end() + gap;
         let mut appended = Vec::new();
         for _ in 0..=self.dice.below(6) {
             let batch = self.batch(None, false);
-            let (_, epoch) = self.model().end_and_epoch();
+            let (_, epoch) = self.model.lock().end_and_epoch();
             let stored = Stored::new(batch, base, epoch);
             base = stored.next() + self.dice.below(2) as i64;
             appended.push(stored);
         }
         let records: Vec<u8> = appended.iter().flat_map(|s| s.bytes.to_vec()).collect();
-        self.model().in_flight = InFlight { appended: appended.clone(), cut_to: None };
-        let epoch = LeaderEpoch(self.model().epoch);
+        self.model.lock().in_flight = InFlight { appended: appended.clone(), cut_to: None };
+        let epoch = LeaderEpoch(self.model.lock().epoch);
         self.log
             .append_as_follower(self.fs, Bytes::from(records), epoch, 0, &self.config)?
             .expect("whole batches");
-        self.model().batches.extend(appended);
+        self.model.lock().batches.extend(appended);
         Ok(())
     }
 
     fn flush(&mut self) -> Done {
         if self.sabotage == Sabotage::NoFlush {
-            let end = self.model().end();
-            self.model().flushed_end = end;
+            let end = self.model.lock().end();
+            self.model.lock().flushed_end = end;
             return Ok(());
         }
         let flush = self.log.prepare_flush(self.fs)?;
@@ -162,32 +158,32 @@ impl Life<'_> {
         self.log.finish_flush(&flush, result)?;
         assert_eq!(self.log.recovery_point(), flush.end());
         let flushed = flush.end().0;
-        self.model().flushed_end = flushed;
+        self.model.lock().flushed_end = flushed;
         Ok(())
     }
 
     fn cut(&mut self) -> Done {
-        let (start, end) = self.model().bounds();
+        let (start, end) = self.model.lock().bounds();
         let to = start + (end - start) * (40 + self.dice.below(60) as i64) / 100;
-        self.model().in_flight = InFlight { appended: Vec::new(), cut_to: Some(to) };
+        self.model.lock().in_flight = InFlight { appended: Vec::new(), cut_to: Some(to) };
         self.log.truncate_to(self.fs, Offset(to), Authority::UncleanElection)?;
-        self.model().cut(to);
-        let end = self.model().end();
+        self.model.lock().cut(to);
+        let end = self.model.lock().end();
         assert_eq!(self.log.log_end_offset().0, end);
         Ok(())
     }
 
     fn advance_start(&mut self) -> Done {
-        let (start, end) = self.model().bounds();
+        let (start, end) = self.model.lock().bounds();
         let to = start + (end - start) * self.dice.below(50) as i64 / 100;
         self.log.advance_log_start(self.fs, Offset(to), Authority::DeleteRecords)?;
-        self.model().log_start = to.max(start);
+        self.model.lock().log_start = to.max(start);
         Ok(())
     }
 
     fn reopen(&mut self) -> Done {
         self.log.close(self.fs)?;
-        let (log_start_offset, end) = self.model().bounds();
+        let (log_start_offset, end) = self.model.lock().bounds();
         let files = LogFiles { log_start_offset, recovery_point: end, ..files(true) };
         self.log = loop {
             match Log::open(self.fs, &files, &self.config, 0) {
@@ -198,22 +194,22 @@ impl Life<'_> {
         // A log whose records are all below its start has no epoch, so it is scanned.
         let is_read_again = self.log.recovered_bytes() > 0 && end > log_start_offset;
         assert!(!is_read_again, "after a stop in order nothing is read again");
-        self.model().flushed_end = end;
+        self.model.lock().flushed_end = end;
         self.is_reopened = true;
         Ok(())
     }
 
     fn step(&mut self) -> Done {
-        self.model().operations_done += 1;
+        self.model.lock().operations_done += 1;
         match self.dice.below(24) {
             0 | 1 => self.flush()?,
             2 => self.log.roll(self.fs)?,
             3 => self.cut()?,
             4 => self.advance_start()?,
             5 => self.reopen()?,
-            6 => self.model().epoch += 1,
+            6 => self.model.lock().epoch += 1,
             7 | 8 => self.follow()?,
-            9 => check(self.fs, &mut self.log, &self.model.lock().expect("unpoisoned"))?,
+            9 => check(self.fs, &mut self.log, &self.model.lock())?,
             10 | 11 => {
                 let (commit, id) = (self.dice.below(2) == 0, 5 + self.dice.below(2) as i64);
                 self.append(end_transaction_batch(commit, ProducerId(id), 0, 1, 1))?;
@@ -229,14 +225,14 @@ impl Life<'_> {
                 self.append(batch)?;
             }
         }
-        self.model().in_flight = InFlight::default();
+        self.model.lock().in_flight = InFlight::default();
         Ok(())
     }
 
     /// After an error that leaves the log online, the operation had no effect or a partial one.
     fn settle(&mut self) {
         let (start, end) = (self.log.log_start_offset().0, self.log.log_end_offset().0);
-        let mut model = self.model();
+        let mut model = self.model.lock();
         let in_flight = std::mem::take(&mut model.in_flight);
         model.batches.extend(in_flight.appended);
         model.batches.retain(|batch| batch.next() <= end);
@@ -254,13 +250,13 @@ fn reopen_after_crash<'a>(fs: &'a Fs, model: Shared, boot: &Boot) -> Result<Life
     // The log dir itself is made durable by `LogDir::open`.
     fs.create_dir_all(Path::new("/d"))?;
     fs.sync_dir(Path::new("/"))?;
-    let log_start_offset = model.lock().expect("unpoisoned").log_start;
+    let log_start_offset = model.lock().log_start;
     let files = LogFiles { log_start_offset, recovery_point: boot.recovery_point, ..files(false) };
     let config = config(boot.preallocate);
     let mut log = Log::open(fs, &files, &config, 0)?;
     let found = read_all(fs, &mut log)?;
     {
-        let mut model = model.lock().expect("unpoisoned");
+        let mut model = model.lock();
         let in_flight = std::mem::take(&mut model.in_flight);
         let certain = if boot.is_forgetful { model.flushed_end } else { model.end() };
         let end = log.log_end_offset().0;
@@ -329,11 +325,11 @@ fn live(world: &World, node: &Node, model: &Shared, boot: Boot) -> (i64, bool) {
             Ok(life) => life,
             Err(error) => return expect_injected(&error),
         };
-        known.lock().expect("unpoisoned").1 = true;
+        known.lock().1 = true;
         for _ in 0..operations {
             let done = life.step();
             // Checkpoints are periodic, so one may precede a truncation and exceed the log end.
-            let (now, mut known) = (life.log.recovery_point().0, known.lock().expect("unpoisoned"));
+            let (now, mut known) = (life.log.recovery_point().0, known.lock());
             if life.dice.below(2) == 0 || std::mem::take(&mut life.is_reopened) {
                 known.0 = now;
             }
@@ -349,7 +345,7 @@ fn live(world: &World, node: &Node, model: &Shared, boot: Boot) -> (i64, bool) {
     // A job returns no result if its node crashes.
     let ended = world.block_on(Duration::from_secs(3600), async move { opened.run(life_in_job).await });
     assert!(ended.is_ok(), "{ended:?}");
-    *point.lock().expect("unpoisoned")
+    *point.lock()
 }
 
 /// Runs one log through several restarts.

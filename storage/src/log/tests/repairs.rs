@@ -175,10 +175,10 @@ fn sim_a_crash_during_a_repair_loses_no_intact_batch() {
             let other = if is_exact { 12 } else { 6 };
             let patch = patch(fs, &mut log, &mut [zeroed(fs, "b-0", other, other)], false);
             fs.sync_dir(Path::new("/")).expect("synced");
-            shared.lock().expect("unpoisoned").replace((log, patch)).is_none()
+            shared.lock().replace((log, patch)).is_none()
         };
         run(Box::new(prepare)).expect("prepared");
-        let (mut log, first) = prepared.lock().expect("unpoisoned").take().expect("prepared");
+        let (mut log, first) = prepared.lock().take().expect("prepared");
         node.crash_after_operations(operations);
         ends[usize::from(run(Box::new(move |fs| apply(fs, &mut log, first).is_ok())) == Ok(true))] += 1;
         node.crash(if operations % 3 == 0 { CrashKind::Process } else { CrashKind::Power });

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use bucket::StoreError;
@@ -129,16 +128,12 @@ pub(super) fn blocks_in(
 }
 
 impl RemoteLog {
-    fn findings(&self) -> MutexGuard<'_, Findings> {
-        self.findings.lock().expect("no code that holds this lock panics")
-    }
-
     /// Stands for the manifest among the suspects.
     pub const MANIFEST: &str = "manifest";
 
     /// Records that a segment may be damaged.
     pub fn suspect(&self, segment_name: &str) {
-        let suspects = &mut self.findings().suspects;
+        let suspects = &mut self.findings.lock().suspects;
         if suspects.len() < FINDINGS_MAX && suspects.insert(segment_name.to_owned()) {
             self.suspected.notify_one();
         }
@@ -150,12 +145,12 @@ impl RemoteLog {
     }
 
     pub fn take_suspects(&self) -> BTreeSet<String> {
-        std::mem::take(&mut self.findings().suspects)
+        std::mem::take(&mut self.findings.lock().suspects)
     }
 
     /// The flaw that a recent check has found in these offsets of a segment.
     pub fn known_flaw(&self, segment: &RemoteSegment, offsets: &Range<i64>) -> Option<Flaw> {
-        let (flaw, until) = self.findings().flaws.get(&segment.name).cloned()?;
+        let (flaw, until) = self.findings.lock().flaws.get(&segment.name).cloned()?;
         let overlaps = flaw.offsets.iter().any(|own| own.start < offsets.end && offsets.start < own.end);
         (overlaps && self.store.host.clock().now() < until).then_some(flaw)
     }
@@ -176,7 +171,7 @@ impl RemoteLog {
         // A disk that hangs must not keep the memory that the checks of other disks need.
         let flaw = replica.disk().unless_stalled(Box::pin(check)).await.ok_or(DiskGone)??;
         let now = self.store.host.clock().now();
-        let flaws = &mut self.findings().flaws;
+        let flaws = &mut self.findings.lock().flaws;
         flaws.retain(|name, (known, until)| {
             let Range { start, end } = known.span();
             let is_checked = scope.downloaded.start <= start && end <= scope.downloaded.end;

@@ -4,13 +4,12 @@
 //! at the end, because partitions that are added later must not wait. The receipts in the bucket then identify the
 //! source.
 
-use std::sync::Mutex;
-
 use admin::configs::{self, EntityKind};
 use admin::offsets::{self, LATEST};
 use admin::topics;
 use admin::words::format_bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use host::Mutex;
 use protocol::{Str, Uuid};
 use tiered::TopicEntry;
 use tiered::backup::{Settings, is_in_bucket, is_tiered};
@@ -53,7 +52,7 @@ struct Meter(Mutex<(Progress, u64)>, u64);
 
 impl Meter {
     fn add(&self, bytes: u64) {
-        let (progress, done) = &mut *self.0.lock().expect("no code that holds this lock panics");
+        let (progress, done) = &mut *self.0.lock();
         *done += bytes;
         progress.set(*done / 1_000_000, self.1.div_ceil(1_000_000), format_bytes(*done));
     }

@@ -237,9 +237,9 @@ fn buffers_are_reused_and_their_number_is_limited() {
         buffers.give_back(vec![0; BUFFER_BYTES]);
     }
     buffers.give_back(Vec::new());
-    assert_eq!(buffers.free.lock().unwrap().len(), BUFFERS_MAX);
+    assert_eq!(buffers.free.lock().len(), BUFFERS_MAX);
     assert_eq!(buffers.take().len(), BUFFER_BYTES);
-    assert_eq!(buffers.free.lock().unwrap().len(), BUFFERS_MAX - 1);
+    assert_eq!(buffers.free.lock().len(), BUFFERS_MAX - 1);
 }
 
 #[test]

@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use host::Mutex;
 use host::sim::World;
 use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -103,11 +104,11 @@ async fn find_coordinator(
 
 async fn produce(broker: Arc<Broker>, _: Context, request: ProduceRequest) -> Reply<ProduceResponse> {
     assert_eq!(request.topic_data[0].topic_id, TOPIC_ID);
-    let failure = broker.shared.failures.lock().unwrap().pop_front();
+    let failure = broker.shared.failures.lock().pop_front();
     let mut response = PartitionProduceResponse::default();
     match failure.map_or_else(|| broker.leads(), Err) {
         Ok(()) => {
-            let mut log = broker.shared.log.lock().unwrap();
+            let mut log = broker.shared.log.lock();
             response.base_offset = log.len() as i64;
             log.push(request.topic_data[0].partition_data[0].records.as_ref().unwrap().to_bytes().unwrap());
         }
@@ -127,7 +128,7 @@ async fn fetch(broker: Arc<Broker>, _: Context, request: FetchRequest) -> Reply<
     let mut response = PartitionData::default();
     match broker.leads() {
         Ok(()) => {
-            let log = broker.shared.log.lock().unwrap();
+            let log = broker.shared.log.lock();
             response.high_watermark = log.len() as i64;
             response.records =
                 Some(Records::from(log.get(wanted.fetch_offset as usize).cloned().unwrap_or_default()));
@@ -145,7 +146,7 @@ async fn list_offsets(
     request: ListOffsetsRequest,
 ) -> Reply<ListOffsetsResponse> {
     let wanted = &request.topics[0].partitions[0];
-    let end = broker.shared.log.lock().unwrap().len() as i64;
+    let end = broker.shared.log.lock().len() as i64;
     let mut response = ListOffsetsPartitionResponse {
         offset: if wanted.timestamp == -1 { end } else { 0 },
         ..Default::default()
@@ -237,9 +238,9 @@ fn retriable_errors_are_retried_and_others_are_returned() {
     let done = world.block_on(Duration::from_secs(600), async move {
         let topic = Str::from("t");
         let records = Records::from(Bytes::from_static(b"x"));
-        inner.failures.lock().unwrap().extend([ErrorCode::NotEnoughReplicas, ErrorCode::KafkaStorageError]);
+        inner.failures.lock().extend([ErrorCode::NotEnoughReplicas, ErrorCode::KafkaStorageError]);
         cluster.produce_batch(&topic, 0, records.clone(), -1).await.unwrap();
-        inner.failures.lock().unwrap().push_back(ErrorCode::MessageTooLarge);
+        inner.failures.lock().push_back(ErrorCode::MessageTooLarge);
         let refused = cluster.produce_batch(&topic, 0, records.clone(), -1).await.unwrap_err();
         assert_eq!(refused.code(), Some(ErrorCode::MessageTooLarge));
         assert_eq!(refused.to_string(), "MESSAGE_TOO_LARGE for t-0");
@@ -255,7 +256,7 @@ fn retriable_errors_are_retried_and_others_are_returned() {
     assert_eq!(done, Ok(()));
     let took = world.now();
     assert!((Duration::from_secs(55)..Duration::from_secs(75)).contains(&took), "{took:?}");
-    assert_eq!(shared.log.lock().unwrap().len(), 1);
+    assert_eq!(shared.log.lock().len(), 1);
 }
 
 #[test]

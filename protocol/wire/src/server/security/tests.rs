@@ -94,7 +94,7 @@ fn authenticated(site: &Site, mechanism: &str, jaas: &str) -> Option<(String, bo
         ..Default::default()
     };
     site.run(async move { node.call(&versions).await.ok() })?;
-    let cx = site.desk.contexts.lock().unwrap().last().unwrap().clone();
+    let cx = site.desk.contexts.lock().last().unwrap().clone();
     Some((cx.principal.to_string(), cx.allowed(Operation::Alter, Resource::CLUSTER)))
 }
 

@@ -6,13 +6,13 @@
 //! Authentication waits for the keys, because many clients do not retry after their token is rejected.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use host::{Clock, Instant};
+use host::{Clock, Instant, Mutex};
 use protocol::config::SecurityProtocol;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
@@ -72,15 +72,11 @@ enum PublicKey {
 
 impl std::fmt::Debug for TokenKeys {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "TokenKeys({})", self.lock().keys.len())
+        write!(f, "TokenKeys({})", self.0.state.lock().keys.len())
     }
 }
 
 impl TokenKeys {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().expect("no code that holds this lock panics")
-    }
-
     /// Replaces the keys by a JSON Web Key Set (RFC 7517). Keys that cannot sign tokens are left out.
     ///
     /// # Errors
@@ -92,7 +88,7 @@ impl TokenKeys {
         if keys.is_empty() {
             return Err(KeySetError::NoSigningKey);
         }
-        self.lock().keys = Arc::new(keys);
+        self.0.state.lock().keys = Arc::new(keys);
         self.0.fetches.send_modify(|count| *count += 1);
         Ok(())
     }
@@ -114,7 +110,7 @@ impl TokenKeys {
     }
 
     fn has(&self, key_id: Option<&str>) -> bool {
-        self.lock().keys.iter().any(|key| key_id.is_none() || key.id.as_deref() == key_id)
+        self.0.state.lock().keys.iter().any(|key| key_id.is_none() || key.id.as_deref() == key_id)
     }
 
     /// Waits until the key is available or the attempt to fetch it has failed.
@@ -129,7 +125,7 @@ impl TokenKeys {
         // The token is rejected in the same way after a time-out and after a failed fetch.
         let _ = clock.timeout(KEY_WAIT_MAX, fetches.changed()).await;
         if let Some(id) = key_id.filter(|id| !self.has(Some(id))) {
-            let mut state = self.lock();
+            let mut state = self.0.state.lock();
             if state.absent.len() >= ABSENT_MAX {
                 state.absent.remove(0);
             }
@@ -138,7 +134,7 @@ impl TokenKeys {
     }
 
     fn is_absent(&self, key_id: &str, now: Instant) -> bool {
-        let mut state = self.lock();
+        let mut state = self.0.state.lock();
         state.absent.retain(|(_, since)| now - *since < ABSENT_FOR);
         state.absent.iter().any(|(absent, _)| absent == key_id)
     }
@@ -150,7 +146,7 @@ impl TokenKeys {
         signed: &[u8],
         signature: &[u8],
     ) -> Result<(), TokenError> {
-        let keys = Arc::clone(&self.lock().keys);
+        let keys = Arc::clone(&self.0.state.lock().keys);
         let mut named = keys.iter().filter(|key| key_id.is_none() || key.id.as_deref() == key_id).peekable();
         if named.peek().is_none() {
             return Err(TokenError::UnknownKey(key_id.unwrap_or_default().to_owned()));

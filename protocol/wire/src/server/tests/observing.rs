@@ -1,7 +1,6 @@
 //! Tests that an observer receives each response once, with its timings.
 
-use std::sync::Mutex;
-
+use host::Mutex;
 use protocol::{ApiKey, ErrorTally};
 
 use super::*;
@@ -27,23 +26,14 @@ struct Note {
 
 impl Observer for Notes {
     fn closed(&self, _: &Peer) {
-        *self.closed.lock().unwrap() += 1;
+        *self.closed.lock() += 1;
     }
 
     fn responded(&self, request: &CompletedRequest<'_>) {
         let CompletedRequest { key, version, local, remote, queued, .. } = *request;
         let bytes = (request.request_bytes, request.response_bytes);
         let (no_errors, errors) = (request.errors.none, request.errors.others.clone());
-        self.responses.lock().unwrap().push(Note {
-            key,
-            version,
-            bytes,
-            local,
-            remote,
-            queued,
-            no_errors,
-            errors,
-        });
+        self.responses.lock().push(Note { key, version, bytes, local, remote, queued, no_errors, errors });
     }
 }
 
@@ -57,7 +47,7 @@ fn watched() -> (Arc<Notes>, Site) {
 #[test]
 fn the_time_of_a_request_is_reported_by_phase() {
     let (notes, site) = watched();
-    *site.desk.ordered_part.lock().unwrap() = Duration::from_secs(2);
+    *site.desk.ordered_part.lock() = Duration::from_secs(2);
     let (raw, desk) = (site.raw(), Arc::clone(&site.desk));
     let (produce, metadata) = (produce_request(0, -1), metadata_request(1));
     let lengths = (produce.len() as u64, metadata.len() as u64);
@@ -72,7 +62,7 @@ fn the_time_of_a_request_is_reported_by_phase() {
         // The server sees the end a little later.
         desk.host.clock().sleep(Duration::from_secs(1)).await;
     });
-    let reported = notes.responses.lock().unwrap().clone();
+    let reported = notes.responses.lock().clone();
     let [produce, metadata] = &reported[..] else { panic!("two responses: {reported:?}") };
     let is_about = |duration: Duration, s: u64| (duration.as_secs_f64() - s as f64).abs() < 0.5;
     assert_eq!((produce.key, produce.version, produce.bytes.0), (ApiKey::Produce, 9, lengths.0));
@@ -86,7 +76,7 @@ fn the_time_of_a_request_is_reported_by_phase() {
         "{reported:?}"
     );
     assert!(reported.iter().all(|note| note.bytes.1 > 0));
-    assert_eq!(*notes.closed.lock().unwrap(), 1);
+    assert_eq!(*notes.closed.lock(), 1);
 }
 
 #[test]
@@ -98,7 +88,7 @@ fn a_request_without_a_response_is_also_reported() {
         raw.send([produce_request(0, 0), produce_request(1, 1)].concat()).await;
         assert_eq!(raw.id().await, Some(1));
     });
-    let reported = notes.responses.lock().unwrap().clone();
+    let reported = notes.responses.lock().clone();
     assert_eq!(reported.len(), 2);
     assert_eq!(reported[0].bytes.1, 0);
 }
@@ -114,7 +104,7 @@ fn the_error_codes_of_a_response_are_counted() {
         raw.send([fetch_request(0), crate::testing::request(1, 3, &versions)].concat()).await;
         assert_eq!((raw.id().await, raw.id().await), (Some(0), Some(1)));
     });
-    let reported = notes.responses.lock().unwrap().clone();
+    let reported = notes.responses.lock().clone();
     assert_eq!(
         (reported[0].key, reported[0].no_errors, reported[0].errors.as_slice()),
         (ApiKey::Fetch, 2, &[][..])
@@ -136,7 +126,7 @@ impl Auditor for Book {
     }
 
     fn completed(&self, context: &Context, body: Bytes, errors: &ErrorTally) {
-        self.0.lock().unwrap().push((context.key, body.len(), errors.none));
+        self.0.lock().push((context.key, body.len(), errors.none));
     }
 
     fn refused(&self, _: &Context, _: Operation, _: Resource<'_>) {}
@@ -155,10 +145,10 @@ fn a_request_is_audited_once_it_has_its_response() {
         let mut raw = raw.await;
         raw.send([produce_request(0, -1), metadata_request(1)].concat()).await;
         desk.host.clock().sleep(Duration::from_secs(1)).await;
-        assert!(reported.0.lock().unwrap().is_empty(), "nothing has come of it yet");
+        assert!(reported.0.lock().is_empty(), "nothing has come of it yet");
         desk.commits.add_permits(1);
         assert_eq!((raw.id().await, raw.id().await), (Some(0), Some(1)));
     });
-    let reported = book.0.lock().unwrap().clone();
+    let reported = book.0.lock().clone();
     assert!(matches!(reported[..], [(ApiKey::Produce, 1.., _)]), "{reported:?}");
 }

@@ -120,7 +120,7 @@ fn a_file_region_goes_to_the_socket() {
         let file = runtime.block_on(desk.host.disk(dir.path()).run(job)).unwrap();
         let region = Region { source: Arc::new(file), position: 10, length: 2_500_000 };
         let chunks = vec![Chunk::Region(region), Chunk::Bytes(Bytes::from_static(b"end"))];
-        *desk.records.lock().unwrap() = Records::from(chunks);
+        *desk.records.lock() = Records::from(chunks);
         let mut stream = connect(server);
         for id in 0..3 {
             stream.write_all(&fetch_request(id)).unwrap();

@@ -4,14 +4,13 @@
 //! describe, or about a schema that only such subjects have. This is checked for each request, also for a cached one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use axum::http::{Method, Request, StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use host::Instant;
+use host::{Instant, Mutex};
 use percent_encoding::percent_decode_str;
 use protocol::ErrorCode;
 use protocol::config::Configs;
@@ -145,7 +144,7 @@ impl External {
             return fetch(&self.visit, target).await;
         }
         let (cache, now) = (self.visit.shared::<Cache>(), self.visit.host().clock().now());
-        let lock = || cache.0.lock().expect("no code that holds this lock panics");
+        let lock = || cache.0.lock();
         if let Some((_, reply)) = lock().get(target).filter(|(expiry, _)| *expiry > now) {
             return reply.clone();
         }
