@@ -11,6 +11,8 @@ mod cycles;
 mod deletions;
 #[path = "tidy/log_targets.rs"]
 mod log_targets;
+#[path = "tidy/string_errors.rs"]
+mod string_errors;
 #[path = "tidy/structure.rs"]
 mod structure;
 #[path = "tidy/words.rs"]

@@ -1,10 +1,11 @@
-//! Rejects modules of the coordinators that import each other in a cycle.
+//! Rejects cycles between the top-level directories, and between the modules of the coordinators.
 //!
-//! The check compares the modules that have the same parent, each together with its submodules. A module may use the
+//! The second check compares the modules that have the same parent, each together with its submodules. A module may use the
 //! items that its parent defines, because the methods of one type are often spread over several files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::structure::{Crate, crates, dependencies};
 use super::{production_files, read, root, without_tests};
 
 const SOURCES: &str = "broker/coordinator/src/";
@@ -65,18 +66,34 @@ fn cyclic_imports(sources: &[(&str, String)]) -> Vec<String> {
             edges.extend(to.filter(|to| *to != from).map(|to| (from, to)));
         }
     }
+    in_cycles(edges.iter().map(|(from, to)| (from.join("/"), to.join("/"))).collect())
+}
+
+/// The edges that remain after those that cannot be part of a cycle are removed.
+fn in_cycles(mut edges: BTreeSet<(String, String)>) -> Vec<String> {
     loop {
         let before = edges.clone();
         edges.retain(|(from, to)| {
             before.iter().any(|it| it.1 == *from) && before.iter().any(|it| it.0 == *to)
         });
         if edges == before {
-            return edges
-                .iter()
-                .map(|(from, to)| format!("{} -> {}", from.join("/"), to.join("/")))
-                .collect();
+            return edges.iter().map(|(from, to)| format!("{from} -> {to}")).collect();
         }
     }
+}
+
+#[test]
+fn top_level_directories_have_no_cycle() {
+    let (crates, mut edges) = (crates(), BTreeSet::new());
+    let top = |one: &Crate| one.dir.split('/').next().unwrap().to_owned();
+    for user in &crates {
+        let names = dependencies(&read(&root().join(&user.dir).join("Cargo.toml")));
+        let used = crates.iter().filter(|one| names.contains(&one.name) && top(one) != top(user));
+        edges.extend(used.map(|used| (top(user), top(used))));
+    }
+    assert_eq!(in_cycles(edges.clone()), [""; 0]);
+    edges.insert(("services".to_owned(), "tools".to_owned()));
+    assert!(in_cycles(edges).contains(&"node -> services".to_owned()), "a cycle is found");
 }
 
 #[test]

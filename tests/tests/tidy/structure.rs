@@ -28,7 +28,7 @@ const NOT_HANDLERS: &[&str] = &[
 
 pub(super) struct Crate {
     level: u8,
-    name: String,
+    pub(super) name: String,
     pub(super) dir: String,
 }
 
@@ -87,7 +87,7 @@ fn crates_depend_downwards_only() {
     assert!(!broker.contains(&"controller".to_owned()), "only the wire joins broker and controller");
 }
 
-fn dependencies(manifest: &str) -> Vec<String> {
+pub(super) fn dependencies(manifest: &str) -> Vec<String> {
     let mut inside = false;
     let mut names = Vec::new();
     for line in manifest.lines() {
@@ -217,4 +217,25 @@ fn each_handler_file_has_one_row_in_the_dispatch_table() {
             assert_eq!(rows_of(&table, module), 1, "rows of {dir}{module}.rs in dispatch.rs");
         }
     }
+}
+
+#[test]
+fn the_architecture_names_all_global_state() {
+    let of_row =
+        |row: Vec<String>| quoted(&row[0]).into_iter().map(move |name| (quoted(&row[1]).remove(0), name));
+    let listed: BTreeSet<_> = table("| name | file | scope |").into_iter().flat_map(of_row).collect();
+    let mut found = BTreeSet::new();
+    for file in production_files() {
+        for (_, line) in without_tests(&read(&root().join(&file))) {
+            let mut words =
+                line.split([' ', ':']).filter(|word| !word.is_empty() && !word.starts_with("pub"));
+            // A task-local value has no initializer.
+            let can_change = !line.contains('=')
+                || ["Mutex", "RwLock", "OnceLock", "Cell", "Atomic"].iter().any(|it| line.contains(it));
+            if words.next() == Some("static") && can_change {
+                found.insert((file.clone(), words.next().unwrap().to_owned()));
+            }
+        }
+    }
+    assert_eq!(found, listed);
 }
