@@ -106,12 +106,12 @@ def cold(system, scale):
     with Cluster(system) as cluster:
         topic, count = cluster.new_topic(), int(2e6 * scale)
         cluster.load("produce", topic=topic, count=count)
-        for _ in range(2):
+        for read in ("first", "second"):
             cluster.evict(topic)
             got = cluster.load("consume", topic=topic, count=count)
-        yield "CPU s per GB", got["cpu_s"] / (2 * scale)
+            yield f"{read} read: CPU s per GB", got["cpu_s"] / (2 * scale)
+            yield f"{read} read: MB/s", got["mb_per_s"]
         yield "floor: CPU s per GB of `sendfile`", plain_send_cpu_s(cluster.evict(topic)) / (2 * scale)
-        yield "MB/s", got["mb_per_s"]
 
 
 def backlog(system, scale):
