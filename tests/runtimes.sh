@@ -17,6 +17,7 @@
 #   tests/runtimes.sh old-kafka ZOOKEEPER-FILE FILE   becomes a Kafka 2.1 with its ZooKeeper
 #   tests/runtimes.sh java ARG...        java with Kafka's jars on its class path
 #   tests/runtimes.sh python ARG...      python with the clients of Python
+#   tests/runtimes.sh nextest ARG...     cargo-nextest, which is installed first if necessary
 #   tests/runtimes.sh promtool ARG...    the rule tester of Prometheus
 #   tests/runtimes.sh s3 DIR PORT        becomes an S3 server (MinIO) for AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
 #   tests/runtimes.sh s3-curl ARG...     curl that signs its requests with these variables
@@ -36,6 +37,8 @@ clients=$cache/clients
 # Earlier Java clients: one from 2021, and those with share consumers.
 JAVA_CLIENT_VERSIONS=(2.8.1 4.2.0 4.3.1)
 MINIO_VERSION=2025.01.20.14.49.07
+NEXTEST_VERSION=0.9.132
+nextest=$cache/nextest-$NEXTEST_VERSION
 AVRO_VERSION=1.12.2
 avro_jars=$cache/avro-$AVRO_VERSION
 serializers=$here/clients/serializers
@@ -134,6 +137,20 @@ fetch_kafka() {
   echo "$kafka_artifacts" > "$jars/.done"
 }
 
+# Each JVM would otherwise unpack and verify the same classes. A JVM ignores an archive that does not fit it.
+archive_kafka_classes() {
+  [ ! "$jars/classes.jsa" -nt "$jars/.done" ] || return 0
+  say "archiving Kafka's classes, so that its JVMs start faster"
+  local file
+  {
+    cat "$(dirname "$(realpath "$(command -v java)")")/../lib/classlist" || true
+    for file in "$jars"/libs/{kafka,scala-library,jackson-core,jackson-databind,argparse}*.jar; do
+      jar tf "$file" | sed -n '/-/d; s/\.class$//p'
+    done
+  } > "$jars/classes.txt"
+  java -Xshare:dump -XX:SharedClassListFile="$jars/classes.txt" -XX:SharedArchiveFile="$jars/classes.jsa" -cp "$jars/libs/*" >/dev/null
+}
+
 # Its own ZooKeeper does not run on a Java of today; 3.5.9 does.
 fetch_old_kafka() {
   [ -e "$old_jars/.done" ] && return
@@ -165,6 +182,15 @@ fetch_promtool() (
 )
 
 promtool_path() { PATH=$PATH:$cache/promtool type -P promtool; }
+
+fetch_nextest() {
+  [ ! -x "$nextest/bin/cargo-nextest" ] || return 0
+  say "installing cargo-nextest, which runs the tests"
+  if command -v micromamba >/dev/null; then
+    micromamba create --quiet --yes --prefix "$nextest" --channel conda-forge "cargo-nextest=$NEXTEST_VERSION" >&2 && return
+  fi
+  (cd / && cargo install --quiet --locked --debug --root "$nextest" "cargo-nextest@$NEXTEST_VERSION")
+}
 
 # Debian has no S3 server.
 fetch_minio() {
@@ -295,7 +321,7 @@ run_handler() {
 install_all() {
   local step failed=()
   set +e
-  for step in install_packages fetch_kafka fetch_old_kafka fetch_java_clients fetch_avro fetch_python_clients \
+  for step in install_packages fetch_nextest fetch_kafka archive_kafka_classes fetch_old_kafka fetch_java_clients fetch_avro fetch_python_clients \
     fetch_javascript_clients build_go_client build_go_serializers build_handlers fetch_minio fetch_promtool; do
     (set -e; "$step")
     [ $? = 0 ] || failed+=("$step")
@@ -345,9 +371,32 @@ run_serializers() {
   esac
 }
 
+# Compiles a program of one file once, and prints the directory of its classes.
+compiled() { # SOURCE CLASS-PATH
+  local classes new
+  classes=$cache/classes/$({ echo "$2"; cat "$1"; } | sha256sum | cut -c-32)
+  if [ ! -d "$classes" ]; then
+    mkdir -p "$cache/classes"
+    new=$(mktemp -d "$classes.XXXXXX")
+    javac -J-XX:TieredStopAtLevel=1 -encoding UTF-8 -proc:none -cp "$2" -d "$new" "$1" > "$new/output" 2>&1 || { cat "$new/output" >&2; exit 1; }
+    # Another test may have been faster.
+    mv -T "$new" "$classes" 2>/dev/null || rm -r "$new"
+  fi
+  echo "$classes"
+}
+
+# Benchmarks set JVM_TUNING, and get neither the archive nor the options for short runs.
 jvm() {
-  exec java ${KAFKA_HEAP:--Xms64m -Xmx384m} ${JVM_TUNING--XX:TieredStopAtLevel=1 -XX:+UseSerialGC} -Xshare:auto \
-    -Dorg.slf4j.simpleLogger.defaultLogLevel="${LOGLEVEL:-warn}" -cp "${class_path:-$jars/libs/*}" "$@"
+  local path=${class_path:-$jars/libs/*} archive=()
+  if [ -z "${class_path:-}${JVM_TUNING+set}" ] && [ -e "$jars/classes.jsa" ]; then
+    archive=(-XX:SharedArchiveFile="$jars/classes.jsa" -Xlog:disable)
+  fi
+  if [[ $1 == *.java ]]; then
+    path+=:$(compiled "$1" "$path")
+    set -- "$(basename "$1" .java)" "${@:2}"
+  fi
+  exec java ${KAFKA_HEAP:--Xms64m -Xmx384m} ${JVM_TUNING--XX:TieredStopAtLevel=1 -XX:+UseSerialGC} -Xshare:auto "${archive[@]}" \
+    -Dorg.slf4j.simpleLogger.defaultLogLevel="${LOGLEVEL:-warn}" -cp "$path" "$@"
 }
 
 kafka_tool() {
@@ -398,10 +447,11 @@ case ${1:-} in
     exec java -Xms64m -Xmx384m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dzookeeper.jmx.log4j.disable=true -Dzookeeper.admin.enableServer=false \
       -Dorg.slf4j.simpleLogger.defaultLogLevel=warn -cp "$old_jars/libs/*" "$here/tests/migration/mirror/OldKafka.java" "$2" "$3"
     ;;
+  nextest) fetch_nextest; exec "$nextest/bin/cargo-nextest" "$@" ;;
   promtool) shift; exec "$(promtool_path)" "$@" ;;
   s3) s3_server "$2" "$3" ;;
   s3-curl) shift; s3_curl "$@" ;;
   java) shift; jvm "$@" ;;
   python) shift; exec "$clients/python/bin/python" "$@" ;;
-  *) sed -n '2,23p' "$0" >&2; exit 2 ;;
+  *) sed -n '2,24p' "$0" >&2; exit 2 ;;
 esac
