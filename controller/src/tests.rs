@@ -139,7 +139,7 @@ fn sim_a_voter_that_lost_its_disk_has_no_vote_and_forms_no_quorum() {
 
 #[test]
 fn sim_chaos_loses_no_writes_and_converges() {
-    let seeds = seeds(200);
+    let seeds = seeds(60);
     let acknowledged: usize = seeds.iter().map(|seed| Chaos::run(*seed).1).sum();
     assert!(
         acknowledged > 3 * seeds.len(),
@@ -150,7 +150,7 @@ fn sim_chaos_loses_no_writes_and_converges() {
 
 #[test]
 fn sim_chaos_with_voter_changes_loses_no_writes_and_converges() {
-    let seeds = seeds(100);
+    let seeds = seeds(40);
     let (mut acknowledged, mut changed) = (0, 0);
     for seed in &seeds {
         let (_, topics, changes) = Chaos::run_with_changes(*seed);

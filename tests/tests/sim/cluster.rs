@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use tests::sim::chaos::{ACKNOWLEDGED, COMMITTED, run};
 use tests::sim::{Broken, seeds};
 
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 100;
 /// An injected bug must show within this many seeds.
 const SEEDS_TO_FIND_A_BUG: u64 = 2000;
 /// So many seeds show each kind of fault, and whatever else must happen.

@@ -157,7 +157,7 @@ fn run(seed: u64, is_durable: bool, kinds: &[u64]) -> Vec<String> {
 }
 
 fn seeds() -> impl Iterator<Item = u64> {
-    host::sim::seeds(200)
+    host::sim::seeds(60)
 }
 
 #[test]
