@@ -62,7 +62,12 @@ fn a_cut_over_does_not_disrupt_producers_and_groups_that_moved_earlier() {
                 Err(load.said().notes.iter().map(|(_, note)| format!("{note}\n")).collect())
             }
         });
-        std::thread::sleep(Duration::from_secs(2));
+        let reads_more = || {
+            let position = || load.polled().values().sum::<i64>();
+            let before = position();
+            WAIT.until("the consumers read 200 more records", || position() >= before + 200);
+        };
+        reads_more();
         let from_then = Instant::now();
         let cutover = || weir_json(&here, &["mirror", "cutover", "live", "--from", &from, "--topic", topic]);
         let report = std::thread::scope(|scope| {
@@ -76,7 +81,7 @@ fn a_cut_over_does_not_disrupt_producers_and_groups_that_moved_earlier() {
         });
         let cut_over = Instant::now();
         WAIT.until("producers go on", || load.is_acknowledged_since(cut_over, PARTITIONS));
-        std::thread::sleep(Duration::from_secs(2));
+        reads_more();
         let silence = load::silence(&load.said(), from_then, Instant::now());
         eprintln!("{topic}: longest time without an acknowledgement {silence:?}; {report}");
         check(&here, topic, &mut load);

@@ -1,8 +1,6 @@
 //! Tests groups and producers that move to the target before the cut-over. A group must consume each record once, and
 //! the cut-over must not disrupt clients.
 
-use std::time::Duration;
-
 use super::{WAIT, await_round_of_offsets, is_copied, source_file};
 use tests::command::{weir, weir_json, weir_with_input};
 use tests::process::{Node, runtimes};
@@ -72,11 +70,10 @@ fn producers_on_the_target_continue_while_writes_to_the_source_are_denied() {
     WAIT.until("the topic is copied", || is_copied(&here, "m", 1));
     let write = |to: &str| weir_with_input(to, &["produce", "orders"], "one more\n");
     let (written, done) = std::thread::scope(|scope| {
-        let cutover = scope.spawn(|| {
-            std::thread::sleep(Duration::from_millis(500));
-            weir(&here, &["mirror", "cutover", "m", "--from", &from, "--deny-writes"])
-        });
-        let mut written = 0;
+        let mut written = 3;
+        (0..written).for_each(|_| drop(write(&here).out()));
+        let cutover =
+            scope.spawn(|| weir(&here, &["mirror", "cutover", "m", "--from", &from, "--deny-writes"]));
         while !cutover.is_finished() {
             let output = write(&here);
             assert_eq!(output.code, 0, "record {written}: {}", output.err);
