@@ -84,9 +84,9 @@ async fn ask_for_voters(access: &PeerAccess, config: &ControllerConfig) -> Vec<(
     };
     let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
     let mut candidates = BTreeSet::from_iter(config.joining.bootstrap_servers.iter().cloned());
-    let mut asked = BTreeSet::new();
+    let mut tried = BTreeSet::new();
     while let Some(address) = candidates.pop_first() {
-        asked.insert(address.clone());
+        tried.insert(address.clone());
         let Ok(response) = Peer::new(access, address).request(&request, RESPONSE_WAIT).await else {
             continue;
         };
@@ -98,7 +98,7 @@ async fn ask_for_voters(access: &PeerAccess, config: &ControllerConfig) -> Vec<(
         if !voters.is_empty() {
             return members.filter(|(id, _)| voters.contains(id)).collect();
         }
-        candidates.extend(members.map(|(_, address)| address).filter(|address| !asked.contains(address)));
+        candidates.extend(members.map(|(_, address)| address).filter(|address| !tried.contains(address)));
     }
     Vec::new()
 }

@@ -1,4 +1,4 @@
-//! Why a change that this broker has asked of the controller was not made.
+//! Why a change that this broker has requested from the controller was not made.
 
 use protocol::{DecodeError, ErrorCode, Str};
 use wire::client::CallError;
