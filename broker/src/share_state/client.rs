@@ -37,7 +37,11 @@ impl StateClient {
         security: Option<ClientSecurity>,
         metrics: &Metrics,
     ) -> StateClient {
-        let kind = ShareStates { logs: logs.clone(), metrics: Arc::clone(&metrics.share_state) };
+        let kind = ShareStates {
+            logs: logs.clone(),
+            security: security.clone(),
+            metrics: Arc::clone(&metrics.share_state),
+        };
         StateClient {
             coordinator: Arc::new(ShareCoordinator::new(kind, logs)),
             logs: logs.clone(),

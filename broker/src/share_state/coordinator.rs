@@ -11,6 +11,7 @@ use coordinator::share_state::{
 use protocol::ErrorCode;
 use protocol::batch::Compression;
 use protocol::config::Configs;
+use wire::client::ClientSecurity;
 
 use crate::coordinators::{Coordinator, Kind, ShardSettings, response_of};
 use crate::metrics::ShareStateMetrics;
@@ -23,6 +24,7 @@ pub(crate) type ShareCoordinator = Coordinator<ShareStates>;
 /// The `Kind` of the share coordinator.
 pub struct ShareStates {
     pub(super) logs: LocalLogs,
+    pub(super) security: Option<ClientSecurity>,
     pub(super) metrics: Arc<ShareStateMetrics>,
 }
 
@@ -74,12 +76,18 @@ impl ShareCoordinator {
     /// Queues the call immediately. `key` is the text form of its key.
     pub fn call(self: &Arc<Self>, key: &str, call: StateCall) -> impl Future<Output = StateResult> + use<> {
         let (this, kind, start) = (Arc::clone(self), call.kind, self.kind().logs.host.clock().now());
+        let confirmation =
+            (kind == CallKind::Read).then(|| Box::pin(self.confirmation(key, self.kind().security.as_ref())));
         let pending = match self.initializes_unknown_topic(&call) && self.coordinates(key) {
             true => Err(ErrorCode::UnknownTopicOrPartition),
             false => self.submit(key, |ticket| StateOperation::Call(call, ticket)),
         };
         async move {
             let result = response_of(pending).await?;
+            // Missing state is fatal for consumers, and a replaced shard lacks what its successor has initialized.
+            if let (Err(ErrorCode::InvalidRequest), Some(confirmation)) = (&result, confirmation) {
+                confirmation.await?;
+            }
             if kind == CallKind::Write {
                 this.kind().metrics.written(this.kind().logs.host.clock().now() - start);
             }
