@@ -3,19 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::acls::{self, Acl, Acls, Authorizer, Reason, Requester};
+use protocol::ErrorCode;
 use protocol::access::{Operation, PatternType, Permission, Principal, Resource, ResourceType};
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::{
-    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse, DescribeConfigsRequest,
-};
-use protocol::{ErrorCode, Str};
+use protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse};
 
 use crate::client::Client;
+use crate::configs::{EntityKind, describe_request};
 use crate::error::{check, check_resource};
 use crate::{AdminError, ErrorKind};
-
-/// Kafka's `ConfigResource.Type` of a broker.
-const BROKER: i8 = 4;
 
 /// The names of an ACL's numeric codes.
 pub struct AclNames {
@@ -145,13 +140,7 @@ pub async fn rules(client: &Client) -> Result<Authorizer, AdminError> {
 
 async fn rules_of_broker(client: &Client, broker: i32) -> Result<Authorizer, AdminError> {
     let names = ["authorizer.class.name", "super.users", "allow.everyone.if.no.acl.found"];
-    let resource = DescribeConfigsResource {
-        resource_type: BROKER,
-        resource_name: Str::from(broker.to_string()),
-        configuration_keys: Some(names.iter().map(|name| Str::from_static(name)).collect()),
-        ..Default::default()
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let request = describe_request(EntityKind::Broker, [broker.to_string().into()], &names);
     let mut settings = BTreeMap::new();
     for result in client.call_broker(broker, &request).await?.results {
         check_resource(&format!("broker {broker}"), result.error_code, result.error_message.as_ref())?;

@@ -4,23 +4,20 @@
 
 use std::collections::BTreeMap;
 
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{
-    DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
+    DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
     ListPartitionReassignmentsRequest, MetadataRequest,
 };
 use protocol::{ErrorCode, Str};
 use wire::client::NamedPartition;
 
 use crate::client::Client;
+use crate::configs::{EntityKind, describe_request};
 use crate::error::{check, check_about, check_resource};
 use crate::{AdminError, ErrorKind};
-
-/// Kafka's `ConfigResource.Type.TOPIC`.
-const TOPIC: i8 = 2;
 
 /// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -314,16 +311,7 @@ async fn min_isrs(client: &Client, topics: Vec<Str>) -> Result<BTreeMap<Str, usi
     if topics.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let resource = |name: Str| DescribeConfigsResource {
-        resource_type: TOPIC,
-        resource_name: name,
-        configuration_keys: Some(vec![Str::from_static("min.insync.replicas")]),
-        ..Default::default()
-    };
-    let request = DescribeConfigsRequest {
-        resources: topics.into_iter().map(resource).collect(),
-        ..Default::default()
-    };
+    let request = describe_request(EntityKind::Topic, topics, &["min.insync.replicas"]);
     let response = client.cluster.call_any(&request, true).await?;
     let mut found = BTreeMap::new();
     for result in response.results {

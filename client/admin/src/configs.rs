@@ -109,16 +109,10 @@ pub fn word(kind: EntityKind) -> &'static str {
 pub async fn describe_configs(
     client: &Client,
     entity: &Entity,
-    keys: Option<Vec<Str>>,
+    keys: &[&str],
 ) -> Result<Vec<DescribeConfigsResult>, AdminError> {
-    let resource = DescribeConfigsResource {
-        resource_type: entity.resource_type(),
-        resource_name: entity.resource_name(),
-        configuration_keys: keys,
-        ..Default::default()
-    };
-    let request =
-        DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, ..Default::default() };
+    let mut request = describe_request(entity.kind, [entity.resource_name()], keys);
+    request.include_synonyms = true;
     let response = match entity.broker()? {
         Some(id) => client.call_broker(id, &request).await?,
         None => client.call(&request).await?,
@@ -126,20 +120,18 @@ pub async fn describe_configs(
     Ok(response.results)
 }
 
-/// Which of these configs are set dynamically on the topic or broker.
-pub async fn own(
+/// The configs that are set dynamically on the entity itself: those in `keys`, or all if it is empty.
+pub(crate) async fn own(
     client: &Client,
     kind: EntityKind,
     name: &str,
-    configs: &[&'static str],
-) -> Result<Vec<Str>, AdminError> {
+    keys: &[&str],
+) -> Result<Vec<DescribeConfigsResourceResult>, AdminError> {
     let entity = Entity { kind, name: name.to_owned() };
-    let keys = configs.iter().map(|name| Str::from_static(name)).collect();
     let mut found = Vec::new();
-    for result in describe_configs(client, &entity, Some(keys)).await? {
+    for result in describe_configs(client, &entity, keys).await? {
         check_resource(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
-        let is_own = |c: &DescribeConfigsResourceResult| OWN_SOURCES.contains(&c.config_source);
-        found.extend(result.configs.into_iter().filter(is_own).map(|c| c.name));
+        found.extend(result.configs.into_iter().filter(|c| OWN_SOURCES.contains(&c.config_source)));
     }
     Ok(found)
 }
@@ -150,14 +142,8 @@ pub async fn set_values(
     kind: EntityKind,
     name: &str,
 ) -> Result<BTreeMap<String, Option<String>>, AdminError> {
-    let entity = Entity { kind, name: name.to_owned() };
-    let mut found = BTreeMap::new();
-    for result in describe_configs(client, &entity, None).await? {
-        check_resource(&entity.to_string(), result.error_code, result.error_message.as_ref())?;
-        let own = result.configs.into_iter().filter(|c| OWN_SOURCES.contains(&c.config_source));
-        found.extend(own.map(|c| (c.name.to_string(), c.value.map(|value| value.to_string()))));
-    }
-    Ok(found)
+    let configs = own(client, kind, name, &[]).await?.into_iter();
+    Ok(configs.map(|c| (c.name.to_string(), c.value.map(|value| value.to_string()))).collect())
 }
 
 /// The names of all entities of a kind that exists only as configs.
@@ -258,6 +244,22 @@ pub async fn send(
         check_about(&entity.to_string(), &what, result.error_code, result.error_message.as_ref())?;
     }
     Ok(())
+}
+
+/// A request for the configs `keys` of each entity, or for all its configs if `keys` is empty.
+pub fn describe_request(
+    kind: EntityKind,
+    names: impl IntoIterator<Item = Str>,
+    keys: &[&str],
+) -> DescribeConfigsRequest {
+    let keys = (!keys.is_empty()).then(|| keys.iter().copied().map(Str::from).collect());
+    let resource = |resource_name| DescribeConfigsResource {
+        resource_type: type_of(kind),
+        resource_name,
+        configuration_keys: keys.clone(),
+        ..Default::default()
+    };
+    DescribeConfigsRequest { resources: names.into_iter().map(resource).collect(), ..Default::default() }
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ const TOPIC_DESCRIPTIONS: &str = include_str!("settings/topic_descriptions.txt")
 
 /// The settings that differ from the default come first.
 pub(crate) async fn read(visit: &Visit, entity: &Entity) -> Result<Vec<Setting>, Problem> {
-    let mut result = configs::describe_configs(visit.client(), entity, None).await?.pop().unwrap_or_default();
+    let mut result = configs::describe_configs(visit.client(), entity, &[]).await?.pop().unwrap_or_default();
     ClusterError::check(
         || "cannot read the settings".to_owned(),
         result.error_code,

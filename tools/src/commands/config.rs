@@ -6,7 +6,6 @@ use admin::configs::{
     APPEND, DEFAULT_CONFIG, DELETE, Entity, EntityKind, SET, SUBTRACT, alterable, describe_configs, effects,
     every_entity, send, source, word,
 };
-use protocol::Str;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use serde_json::{Value, json};
@@ -50,9 +49,9 @@ async fn describe(
     let columns =
         ["entity", "name", "config", "value", "source", "type", "sensitive", "read_only", "synonyms"];
     let mut output = Output::new(&columns).only_in_json(4);
+    let keys: Vec<&str> = only.iter().map(String::as_str).collect();
     for entity in &entities {
-        let keys = (!only.is_empty()).then(|| only.iter().map(|name| Str::from(name.as_str())).collect());
-        for result in describe_configs(client, entity, keys).await? {
+        for result in describe_configs(client, entity, &keys).await? {
             if let Err(why) =
                 check_code(&entity.to_string(), result.error_code, result.error_message.as_ref())
             {
@@ -76,7 +75,7 @@ async fn describe(
 pub(super) async fn described(
     client: &Client,
     entity: &Entity,
-    keys: Option<Vec<Str>>,
+    keys: &[&str],
 ) -> Result<Vec<DescribeConfigsResourceResult>, String> {
     let result = describe_configs(client, entity, keys).await?.pop().unwrap_or_default();
     check_code(

@@ -23,7 +23,7 @@ use admin::configs::{Entity, EntityKind};
 use admin::wait_limit::WaitLimit;
 use bucket::Bucket;
 use cloud::StoreSettings;
-use protocol::{InternalTopic, Str, Uuid};
+use protocol::{InternalTopic, Uuid};
 use tiered::Layout;
 
 use super::config::described;
@@ -60,10 +60,8 @@ impl Destination {
         let metadata = client.metadata(None).await?;
         let broker = metadata.brokers.first().ok_or("the cluster has no live broker")?;
         let entity = Entity { kind: EntityKind::Broker, name: broker.node_id.to_string() };
-        let keys = [ENABLE, URL, ENDPOINT, REGION, RETENTION, STORE_ID, WEAK_CERTIFICATES, PENDING]
-            .map(Str::from_static)
-            .to_vec();
-        let settings: BTreeMap<String, String> = match described(client, &entity, Some(keys)).await {
+        let keys = [ENABLE, URL, ENDPOINT, REGION, RETENTION, STORE_ID, WEAK_CERTIFICATES, PENDING];
+        let settings: BTreeMap<String, String> = match described(client, &entity, &keys).await {
             Ok(configs) => {
                 configs.into_iter().filter_map(|c| Some((c.name.to_string(), c.value?.to_string()))).collect()
             }

@@ -13,11 +13,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, check_code};
+use admin::configs::{EntityKind, describe_request};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use protocol::messages::{CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest};
 use protocol::{ErrorCode, Str};
 
 use super::plan::Flow;
@@ -93,14 +93,7 @@ impl Wanted {
 
 /// Describes all configs of the topics. Omits topics with an error.
 async fn describe(client: &Client, names: &[Str]) -> Result<Vec<DescribeConfigsResult>, String> {
-    let resource = |name: &Str| DescribeConfigsResource {
-        resource_type: TOPIC,
-        resource_name: name.clone(),
-        configuration_keys: None,
-        ..Default::default()
-    };
-    let request =
-        DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..Default::default() };
+    let request = describe_request(EntityKind::Topic, names.iter().cloned(), &[]);
     let mut topics = client.call(&request).await?.results;
     topics.retain(|topic| {
         let what = format!("cannot describe the configs of topic {}", topic.resource_name);

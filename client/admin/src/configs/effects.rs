@@ -7,9 +7,9 @@ mod grace_period;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::ErrorCode;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
-use protocol::{ErrorCode, Str};
 
 use super::{APPEND, DELETE, DYNAMIC_TOPIC_CONFIG, Entity, EntityKind, SUBTRACT, describe_configs, send};
 use crate::client::Client;
@@ -113,8 +113,7 @@ async fn rules(
     entity: &Entity,
     changes: &[AlterableConfig],
 ) -> Result<Option<(Rules, Rules)>, AdminError> {
-    let keys = Some(OF_TOPICS.map(Str::from_static).to_vec());
-    let present = describe_configs(client, entity, keys).await?.pop().unwrap_or_default();
+    let present = describe_configs(client, entity, &OF_TOPICS).await?.pop().unwrap_or_default();
     if present.error_code == ErrorCode::UnknownTopicOrPartition.code() {
         return Ok(None);
     }
@@ -241,6 +240,7 @@ async fn of_disabled_tiering(client: &Client, topic: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use protocol::Str;
     use protocol::messages::describe_configs_response::DescribeConfigsSynonym;
 
     use super::super::SET;

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use protocol::messages::DescribeConfigsRequest;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::{ErrorCode, Str};
 
 use super::{GroupType, Listed};
 use crate::client::Client;
+use crate::configs::{EntityKind, describe_request};
 
-const GROUP: i8 = 32;
 /// Kafka's `ConfigSource.DYNAMIC_GROUP_CONFIG`.
 const SET_BY_GROUP: i8 = 8;
 const ISOLATION_LEVEL: &str = "share.isolation.level";
@@ -21,17 +19,11 @@ pub async fn missing_here(client: &Client, source: &Client, groups: &[Listed]) -
     let has_settings = |group: &&Listed| {
         group.kind.as_ref().is_some_and(|kind| !kind.eq_ignore_ascii_case(GroupType::Classic.name()))
     };
-    let resource = |group: &Listed| DescribeConfigsResource {
-        resource_type: GROUP,
-        resource_name: Str::from(group.name.as_str()),
-        configuration_keys: None,
-        ..Default::default()
-    };
-    let resources: Vec<_> = groups.iter().filter(has_settings).map(resource).collect();
-    if resources.is_empty() {
+    let names = groups.iter().filter(has_settings).map(|group| Str::from(group.name.as_str()));
+    let request = describe_request(EntityKind::Group, names, &[]);
+    if request.resources.is_empty() {
         return Vec::new();
     }
-    let request = DescribeConfigsRequest { resources, ..Default::default() };
     let there = match source.call(&request).await {
         Ok(response) => response.results,
         Err(why) => return vec![unreadable("groups", why.full_message())],

@@ -169,7 +169,7 @@ async fn clear_one(
     configs: &[&'static str],
 ) -> Result<bool, AdminError> {
     let own = configs::own(client, kind, name, configs).await?;
-    let changes: Vec<(&str, Option<&str>)> = own.iter().map(|name| (name.as_str(), None)).collect();
+    let changes: Vec<(&str, Option<&str>)> = own.iter().map(|config| (config.name.as_str(), None)).collect();
     if !changes.is_empty() {
         configs::change(client, kind, name, &changes).await?;
     }

@@ -11,15 +11,13 @@ use std::collections::BTreeSet;
 use coordinator::Ending;
 use metadata::mirrors::TOPIC_MIRROR;
 use protocol::Str;
-use protocol::messages::DescribeConfigsRequest;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_producers_response::ProducerState;
 use wire::client::NamedPartition;
 
 use super::coordinators;
 use super::open::{self, OpenTransactions};
 use crate::client::{Client, no_such_partition, topic_and_partitions};
-use crate::configs::{EntityKind, type_of};
+use crate::configs::{EntityKind, describe_request};
 use crate::error::check_about;
 use crate::{AdminError, ErrorKind};
 
@@ -128,16 +126,7 @@ async fn examine(
 
 /// Those of the topics that a mirror writes.
 async fn copies(client: &Client, topics: BTreeSet<Str>) -> Result<BTreeSet<Str>, AdminError> {
-    let resource = |resource_name| DescribeConfigsResource {
-        resource_type: type_of(EntityKind::Topic),
-        resource_name,
-        configuration_keys: Some(vec![Str::from_static(TOPIC_MIRROR)]),
-        ..Default::default()
-    };
-    let request = DescribeConfigsRequest {
-        resources: topics.into_iter().map(resource).collect(),
-        ..Default::default()
-    };
+    let request = describe_request(EntityKind::Topic, topics, &[TOPIC_MIRROR]);
     let mut copies = BTreeSet::new();
     for result in client.cluster.call_any(&request, true).await?.results {
         let topic = format!("topic {}", result.resource_name);

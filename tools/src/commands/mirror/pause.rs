@@ -3,23 +3,16 @@
 use std::time::Duration;
 
 use admin::client::Client;
+use admin::configs::{EntityKind, describe_request};
+use admin::each_broker;
 use admin::wait_limit::WaitLimit;
-use admin::{configs, each_broker};
-use protocol::Str;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use protocol::messages::DescribeConfigsResponse;
 
 const USUAL_WAIT: Duration = Duration::from_secs(30);
 
 /// Returns when every live broker reports that the mirror is paused.
 pub(super) async fn wait(client: &Client, wait_limit: WaitLimit, name: &str) -> Result<(), String> {
-    let resource = DescribeConfigsResource {
-        resource_type: configs::MIRROR,
-        resource_name: Str::from(name),
-        configuration_keys: Some(vec![Str::from("paused")]),
-        ..Default::default()
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let request = describe_request(EntityKind::Mirror, [name.into()], &["paused"]);
     let clock = client.host.clock();
     let deadline = WaitLimit { timeout: wait_limit.timeout.or(Some(USUAL_WAIT)) }.deadline(clock.now());
     loop {

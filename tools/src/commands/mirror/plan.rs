@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, check_code, to_message};
+use admin::configs::{DYNAMIC_TOPIC_CONFIG, EntityKind, describe_request};
 use admin::groups::{self, Listed};
 use admin::mirrors::{Known, known, source, transactions};
 use admin::offsets::EARLIEST;
 use metadata::acls::all_entries;
 use metadata::{Mirror, schema_validation};
 use protocol::messages::create_topics_request::CreatableTopic;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{
-    CreateTopicsRequest, DescribeClientQuotasRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
+    CreateTopicsRequest, DescribeClientQuotasRequest, DescribeLogDirsRequest,
     DescribeUserScramCredentialsRequest, ListTransactionsRequest,
 };
 use protocol::{ApiKey, ErrorCode, Str, config};
@@ -24,9 +24,6 @@ use crate::output::Output;
 
 /// The number of bytes fetched to measure the source's throughput.
 const SAMPLE_BYTES: i32 = 16 << 20;
-const TOPIC: i8 = 2;
-/// Kafka's `ConfigSource.DYNAMIC_TOPIC_CONFIG`.
-const SET_BY_TOPIC: i8 = 1;
 
 pub(super) async fn run(client: &Client, args: MirrorCreateArgs) -> Result<Output, String> {
     let values =
@@ -236,14 +233,8 @@ async fn configs_left_out(
     source: &Client,
     topics: &[&MetadataResponseTopic],
 ) -> Result<Vec<String>, String> {
-    let resource = |topic: &&MetadataResponseTopic| DescribeConfigsResource {
-        resource_type: TOPIC,
-        resource_name: topic.name.clone().unwrap_or_default(),
-        configuration_keys: None,
-        ..Default::default()
-    };
-    let request =
-        DescribeConfigsRequest { resources: topics.iter().map(resource).collect(), ..Default::default() };
+    let names = topics.iter().map(|topic| topic.name.clone().unwrap_or_default());
+    let request = describe_request(EntityKind::Topic, names, &[]);
     let mut left_out: BTreeMap<Str, BTreeSet<Str>> = BTreeMap::new();
     let mut validated = Vec::new();
     let (defaults, mut inherited) = (retention_defaults(client).await.unwrap_or_default(), BTreeSet::new());
@@ -251,11 +242,11 @@ async fn configs_left_out(
         if ErrorCode::from_code(topic.error_code) != ErrorCode::None {
             continue;
         }
-        for config in topic.configs.iter().filter(|config| config.config_source != SET_BY_TOPIC) {
+        for config in topic.configs.iter().filter(|config| config.config_source != DYNAMIC_TOPIC_CONFIG) {
             let (name, there) = (config.name.as_str(), config.value.as_deref().unwrap_or_default());
             inherited.extend(defaults.get(name).filter(|here| *here != there).map(|here| format!("topics inherit {name}={there} at the source, but their copies would inherit {here}; first change the default of this cluster")));
         }
-        let set = topic.configs.iter().filter(|config| config.config_source == SET_BY_TOPIC);
+        let set = topic.configs.iter().filter(|config| config.config_source == DYNAMIC_TOPIC_CONFIG);
         let is_on = |name: &str| set.clone().any(|c| c.name == *name && c.value.as_deref() == Some("true"));
         validated.extend(schema_validation::switches().any(is_on).then(|| topic.resource_name.detached()));
         for config in set.filter(|c| config::topic().get(&c.name).is_none() || c.name.starts_with("remote."))

@@ -69,7 +69,7 @@ pub(super) async fn run(
     for key in partitions {
         if !compacted.contains_key(&key.0) {
             let topic = Entity { kind: EntityKind::Topic, name: key.0.to_string() };
-            let policy = described(client, &topic, Some(vec![Str::from_static(CLEANUP_POLICY)])).await?.pop();
+            let policy = described(client, &topic, &[CLEANUP_POLICY]).await?.pop();
             let policy = policy.and_then(|it| it.value).unwrap_or_default();
             compacted.insert(key.0.clone(), policy.as_str().contains("compact"));
         }

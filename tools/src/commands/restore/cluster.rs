@@ -344,7 +344,7 @@ async fn add_settings(
     settings: &Settings,
     remarks: &mut Remarks,
 ) -> Result<(), String> {
-    let mut present = described(client, entity, None).await?;
+    let mut present = described(client, entity, &[]).await?;
     present.retain(|config| DYNAMIC_SOURCES.contains(&config.config_source));
     let mut changes = Vec::new();
     for (name, value) in settings.iter().filter(|(name, _)| is_restored(name)) {

@@ -9,16 +9,14 @@
 //! a change. One partition can serve as many groups as fifty, but on a single broker.
 
 use admin::client::{Client, check_code, to_message};
+use admin::configs::{DYNAMIC_TOPIC_CONFIG, EntityKind, describe_request};
 use admin::offsets::LATEST;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::metadata_response::MetadataResponseTopic;
-use protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-};
+use protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest};
 use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic, Str};
 use serde_json::Value;
 use wire::client::NamedPartition;
@@ -28,9 +26,6 @@ use crate::output::Output;
 
 /// Kafka's `ConfigResource.Type`.
 const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-/// The value of Kafka's `ConfigSource` for topic overrides.
-const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
 /// The actual and the required configuration of an internal topic.
 struct Shape {
@@ -74,7 +69,7 @@ pub(super) async fn run(client: &Client, dry_run: bool) -> Result<Output, String
 /// Adds a note to another command's output for each internal topic that needs a repair.
 pub(crate) async fn advise(client: &Client, output: &mut Output) {
     let names = InternalTopic::ALL.map(|topic| Str::from_static(topic.name()));
-    let request = describe(TOPIC, &names, &[CLEANUP_POLICY]);
+    let request = describe_request(EntityKind::Topic, names, &[CLEANUP_POLICY]);
     // The note is optional, so errors are ignored. A topic that does not exist has no configs.
     let Ok(response) = client.cluster.call_any(&request, true).await else { return };
     for result in &response.results {
@@ -89,17 +84,6 @@ pub(crate) async fn advise(client: &Client, output: &mut Output) {
             ));
         }
     }
-}
-
-fn describe(resource_type: i8, names: &[Str], configs: &[&str]) -> DescribeConfigsRequest {
-    let keys: Vec<Str> = configs.iter().map(|name| Str::from(*name)).collect();
-    let resource = |name: &Str| DescribeConfigsResource {
-        resource_type,
-        resource_name: name.clone(),
-        configuration_keys: (!keys.is_empty()).then(|| keys.clone()),
-        ..Default::default()
-    };
-    DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..Default::default() }
 }
 
 impl Shape {
@@ -122,7 +106,7 @@ impl Shape {
         let number = |name: &str| {
             setting(name).parse::<i32>().map_err(|_| format!("the broker does not report its setting {name}"))
         };
-        let response = client.call(&describe(TOPIC, &[name], &[])).await?;
+        let response = client.call(&describe_request(EntityKind::Topic, [name], &[])).await?;
         let own = response.results.first().ok_or("the DescribeConfigs response for the topic is empty")?;
         check_code(
             &format!("cannot describe the configs of topic {}", internal.name()),
@@ -255,8 +239,8 @@ async fn server_settings(
     let name = topic.name.as_deref().unwrap_or_default();
     let leader = topic.partitions.iter().map(|p| p.leader_id).find(|id| *id >= 0);
     let leader = leader.ok_or_else(|| format!("topic {name} has no leader"))?;
-    let response =
-        client.call_broker(leader, &describe(BROKER, &[Str::from(leader.to_string())], &[])).await?;
+    let request = describe_request(EntityKind::Broker, [leader.to_string().into()], &[]);
+    let response = client.call_broker(leader, &request).await?;
     let result =
         response.results.into_iter().next().ok_or("the DescribeConfigs response for the broker is empty")?;
     check_code(

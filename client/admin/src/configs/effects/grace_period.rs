@@ -1,6 +1,5 @@
 //! Warns about a change that shortens the time for which deleted data stays in the bucket.
 
-use protocol::Str;
 use protocol::messages::describe_configs_response::DescribeConfigsSynonym;
 use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
@@ -51,10 +50,7 @@ async fn shortened_ms(
     let mut shortened = Vec::new();
     for name in names {
         let broker = Entity { kind: EntityKind::Broker, name };
-        let mut result = describe_configs(client, &broker, Some(vec![Str::from_static(NAME)]))
-            .await?
-            .pop()
-            .unwrap_or_default();
+        let mut result = describe_configs(client, &broker, &[NAME]).await?.pop().unwrap_or_default();
         check_about(
             &broker.to_string(),
             "cannot read the settings",

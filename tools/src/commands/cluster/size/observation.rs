@@ -4,13 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, check_code};
-use admin::configs::{EntityKind, type_of};
+use admin::configs::{EntityKind, describe_request};
 use admin::log_dirs::log_dirs_of;
 use admin::offsets::{self, EARLIEST, EARLIEST_LOCAL, LATEST, Offsets};
 use admin::{Remarks, groups};
 use protocol::Str;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::{DescribeConfigsRequest, MetadataResponse};
+use protocol::messages::MetadataResponse;
 use wire::client::NamedPartition;
 
 use super::load::Load;
@@ -148,17 +147,10 @@ fn records_per_interval(log_start: i64, marks: &[i64]) -> Vec<f64> {
 
 async fn retentions(client: &Client, keys: &[NamedPartition]) -> Result<BTreeMap<Str, Retention>, String> {
     let names = ["cleanup.policy", "retention.ms", "retention.bytes", "remote.storage.enable"];
-    let resource = |key: &&NamedPartition| DescribeConfigsResource {
-        resource_type: type_of(EntityKind::Topic),
-        resource_name: key.0.clone(),
-        configuration_keys: Some(names.map(Str::from_static).into()),
-        ..Default::default()
-    };
     let topics: Vec<_> = keys.iter().filter(|key| key.1 == 0).collect();
     let mut retentions = BTreeMap::new();
     for chunk in topics.chunks(TOPICS_PER_REQUEST_MAX) {
-        let request =
-            DescribeConfigsRequest { resources: chunk.iter().map(resource).collect(), ..Default::default() };
+        let request = describe_request(EntityKind::Topic, chunk.iter().map(|key| key.0.clone()), &names);
         for result in client.call(&request).await?.results {
             let what = format!("cannot read the configs of topic {}", result.resource_name);
             check_code(&what, result.error_code, result.error_message.as_ref())?;
