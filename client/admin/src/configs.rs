@@ -53,11 +53,6 @@ pub struct Entity {
 }
 
 impl Entity {
-    /// Kafka's `ConfigResource.Type`.
-    fn resource_type(&self) -> i8 {
-        type_of(self.kind)
-    }
-
     fn resource_name(&self) -> Str {
         if self.is_all_brokers() { Str::default() } else { Str::from(self.name.as_str()) }
     }
@@ -85,6 +80,7 @@ impl std::fmt::Display for Entity {
     }
 }
 
+/// Kafka's `ConfigResource.Type`.
 pub fn type_of(kind: EntityKind) -> i8 {
     match kind {
         EntityKind::Topic => 2,
@@ -160,8 +156,7 @@ pub async fn change(
     changes: &[(&str, Option<&str>)],
 ) -> Result<(), AdminError> {
     let entity = Entity { kind, name: name.to_owned() };
-    let operation = |value: &Option<&str>| if value.is_some() { SET } else { DELETE };
-    let configs = changes.iter().map(|(name, value)| alterable(name, operation(value), *value)).collect();
+    let configs = changes.iter().map(|(name, value)| set_or_delete(name, *value)).collect();
     send(client, &entity, configs, false).await
 }
 
@@ -215,23 +210,19 @@ pub fn alterable(name: &str, config_operation: i8, value: Option<&str>) -> Alter
     }
 }
 
+/// The change that sets a config, or deletes it if there is no value.
+pub fn set_or_delete(name: &str, value: Option<&str>) -> AlterableConfig {
+    alterable(name, if value.is_some() { SET } else { DELETE }, value)
+}
+
 pub async fn send(
     client: &Client,
     entity: &Entity,
     configs: Vec<AlterableConfig>,
     dry_run: bool,
 ) -> Result<(), AdminError> {
-    let resource = AlterConfigsResource {
-        resource_type: entity.resource_type(),
-        resource_name: entity.resource_name(),
-        configs,
-        ..Default::default()
-    };
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![resource],
-        validate_only: dry_run,
-        ..Default::default()
-    };
+    let mut request = alter_request(entity.kind, [(entity.resource_name(), configs)]);
+    request.validate_only = dry_run;
     let response = match entity.broker()? {
         Some(id) => {
             client.metadata(Some(&[])).await?;
@@ -260,6 +251,20 @@ pub fn describe_request(
         ..Default::default()
     };
     DescribeConfigsRequest { resources: names.into_iter().map(resource).collect(), ..Default::default() }
+}
+
+pub fn alter_request(
+    kind: EntityKind,
+    changes: impl IntoIterator<Item = (Str, Vec<AlterableConfig>)>,
+) -> IncrementalAlterConfigsRequest {
+    let resource = |(resource_name, configs)| AlterConfigsResource {
+        resource_type: type_of(kind),
+        resource_name,
+        configs,
+        ..Default::default()
+    };
+    let resources = changes.into_iter().map(resource).collect();
+    IncrementalAlterConfigsRequest { resources, ..Default::default() }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::text_file;
 use serde::{Deserialize, Serialize};
 
-use crate::configs::{DELETE, Entity, EntityKind, SET, alterable, effects};
+use crate::configs::{Entity, EntityKind, SET, alterable, effects, set_or_delete};
 use crate::service::{
     self, ApplyRevision, DeleteConfiguration, ListConfigurations, ReadRevision, StoreRevision,
 };
@@ -157,9 +157,7 @@ pub async fn compare(
 /// Changes nothing. The notes include the records that would be deleted. None plans the removal of the applied revision.
 pub async fn plan(client: &Client, revision: Option<&RevisionId>) -> Result<Plan, AdminError> {
     let mut plan = service::send(client, &ApplyRevision { revision: revision.cloned(), token: None }).await?;
-    let change = |it: &SettingChange| {
-        alterable(&it.name, if it.after.is_some() { SET } else { DELETE }, it.after.as_deref())
-    };
+    let change = |it: &SettingChange| set_or_delete(&it.name, it.after.as_deref());
     let mut parts =
         vec![(EntityKind::Broker, "default", plan.changes.iter().map(change).collect::<Vec<_>>())];
     for (topic, values) in &plan.topics {

@@ -17,7 +17,7 @@ pub use self::messages::{
     Changes, Counts, Describe, Description, Gap, LastError, Outcome, Preview, Refusal, State,
     TaskDescription, Trial, Try, reply,
 };
-use crate::configs::{DELETE, SET, alterable};
+use crate::configs::{SET, alterable, set_or_delete};
 use crate::error::check_about;
 use crate::{AdminError, Call, Client, ErrorKind};
 
@@ -55,9 +55,8 @@ pub async fn try_out(
 
 /// Changes the definition if it still has this version, which is 0 for a new delivery.
 pub async fn store(client: &Client, name: &str, version: u64, changes: &Changes) -> Result<(), AdminError> {
-    let operation = |value: &Option<String>| if value.is_some() { SET } else { DELETE };
     let mut configs: Vec<_> =
-        changes.iter().map(|(name, value)| alterable(name, operation(value), value.as_deref())).collect();
+        changes.iter().map(|(name, value)| set_or_delete(name, value.as_deref())).collect();
     configs.push(alterable(PREVIOUS_VERSION, SET, Some(&version.to_string())));
     let (resource_type, resource_name) = (ResourceType::DELIVERY.0, Str::from(name));
     let resources =

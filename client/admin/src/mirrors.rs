@@ -13,13 +13,12 @@ use metadata::Mirror;
 use protocol::messages::describe_log_dirs_response::SourceStatus;
 use protocol::messages::{
     DescribeLogDirsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    incremental_alter_configs_request,
 };
 use protocol::{ErrorCode, Str, config};
 use wire::client::NamedPartition;
 
 use crate::client::Client;
-use crate::configs::{self, DELETE, EntityKind, SET};
+use crate::configs::{self, EntityKind};
 use crate::error::check_resource;
 use crate::offsets::{self, LATEST};
 use crate::wait_limit::{Deadline, retried};
@@ -270,19 +269,6 @@ fn topic_changes(
     topics: &BTreeSet<Str>,
     configs: &[(&'static str, Option<&str>)],
 ) -> IncrementalAlterConfigsRequest {
-    let config =
-        |(name, value): &(&'static str, Option<&str>)| incremental_alter_configs_request::AlterableConfig {
-            name: Str::from_static(name),
-            config_operation: if value.is_some() { SET } else { DELETE },
-            value: value.map(Str::from),
-            ..Default::default()
-        };
-    let resource = |topic: &Str| incremental_alter_configs_request::AlterConfigsResource {
-        resource_type: configs::type_of(EntityKind::Topic),
-        resource_name: topic.clone(),
-        configs: configs.iter().map(config).collect(),
-        ..Default::default()
-    };
-    let resources = topics.iter().map(resource).collect();
-    IncrementalAlterConfigsRequest { resources, ..Default::default() }
+    let changes: Vec<_> = configs.iter().map(|(name, value)| configs::set_or_delete(name, *value)).collect();
+    configs::alter_request(EntityKind::Topic, topics.iter().map(|topic| (topic.clone(), changes.clone())))
 }

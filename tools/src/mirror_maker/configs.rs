@@ -13,25 +13,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, check_code};
-use admin::configs::{EntityKind, describe_request};
+use admin::configs::{DELETE, EntityKind, SET, alter_request, alterable, describe_request};
+use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
-use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest};
+use protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use protocol::{ErrorCode, Str};
 
 use super::plan::Flow;
 use super::topics::remote;
 
-/// `ConfigResource.Type` of a topic.
-const TOPIC: i8 = 2;
 /// Kafka's `ConfigSource`.
 const SET_BY_TOPIC: i8 = 1;
 const SET_IN_FILE: i8 = 4;
 const DEFAULT: i8 = 5;
-/// Kafka's `AlterConfigOp.OpType`.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 /// The maximum number of topics per request.
 const AT_ONCE: usize = 200;
 /// These configs would make a Weir topic a read-only mirror.
@@ -76,17 +71,11 @@ impl Wanted {
 
     /// The changes for a target topic that has the overrides `own` and supports the configs in `known`.
     fn changes(&self, own: &BTreeMap<Str, Str>, known: &BTreeSet<Str>) -> Vec<AlterableConfig> {
-        let config = |name: &Str, config_operation, value: Option<&Str>| AlterableConfig {
-            name: name.clone(),
-            config_operation,
-            value: value.cloned(),
-            ..Default::default()
-        };
         let set =
             self.set.iter().filter(|(name, value)| known.contains(*name) && own.get(*name) != Some(*value));
         let gone = own.keys().filter(|name| self.unset.contains(*name));
-        set.map(|(name, value)| config(name, SET, Some(value)))
-            .chain(gone.map(|name| config(name, DELETE, None)))
+        set.map(|(name, value)| alterable(name, SET, Some(value)))
+            .chain(gone.map(|name| alterable(name, DELETE, None)))
             .collect()
     }
 }
@@ -196,14 +185,7 @@ async fn alter(target: &Client, mut changes: Changes) -> Result<Changes, String>
     if changes.is_empty() {
         return Ok(changes);
     }
-    let resource = |(topic, configs): &(Str, Vec<AlterableConfig>)| AlterConfigsResource {
-        resource_type: TOPIC,
-        resource_name: topic.clone(),
-        configs: configs.clone(),
-        ..Default::default()
-    };
-    let resources = changes.iter().map(resource).collect();
-    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    let request = alter_request(EntityKind::Topic, changes.clone());
     let mut refused = BTreeSet::new();
     for topic in target.call(&request).await?.responses {
         let what = format!("topic {}", topic.resource_name);

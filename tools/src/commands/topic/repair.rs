@@ -9,23 +9,19 @@
 //! a change. One partition can serve as many groups as fifty, but on a single broker.
 
 use admin::client::{Client, check_code, to_message};
-use admin::configs::{DYNAMIC_TOPIC_CONFIG, EntityKind, describe_request};
+use admin::configs::{DYNAMIC_TOPIC_CONFIG, EntityKind, SET, alter_request, alterable, describe_request};
 use admin::offsets::LATEST;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::metadata_response::MetadataResponseTopic;
-use protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest};
+use protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic, Str};
 use serde_json::Value;
 use wire::client::NamedPartition;
 
 use crate::commands::partition::reassign;
 use crate::output::Output;
-
-/// Kafka's `ConfigResource.Type`.
-const TOPIC: i8 = 2;
 
 /// The actual and the required configuration of an internal topic.
 struct Shape {
@@ -173,18 +169,8 @@ impl Shape {
     }
 
     async fn correct_configs(&self, client: &Client) -> Result<(), String> {
-        let config = |(name, _, needed): &(&'static str, String, String)| AlterableConfig {
-            name: Str::from_static(name),
-            value: Some(Str::from(needed.as_str())),
-            ..Default::default()
-        };
-        let resource = AlterConfigsResource {
-            resource_type: TOPIC,
-            resource_name: Str::from_static(self.internal.name()),
-            configs: self.configs.iter().map(config).collect(),
-            ..Default::default()
-        };
-        let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+        let changes = self.configs.iter().map(|(name, _, needed)| alterable(name, SET, Some(needed)));
+        let request = alter_request(EntityKind::Topic, [(self.internal.name().into(), changes.collect())]);
         let response = client.call(&request).await?;
         let what = format!("the configs of topic {} were not corrected", self.internal.name());
         response.responses.iter().try_for_each(|r| check_code(&what, r.error_code, r.error_message.as_ref()))

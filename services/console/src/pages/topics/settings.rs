@@ -1,6 +1,6 @@
 //! The settings of a topic with their origin, and the form that changes one.
 
-use admin::configs::{self, DELETE, DYNAMIC_TOPIC_CONFIG, Entity, EntityKind, SET, effects};
+use admin::configs::{self, DYNAMIC_TOPIC_CONFIG, Entity, EntityKind, effects};
 use protocol::access::Operation;
 use protocol::config;
 
@@ -56,8 +56,7 @@ pub(super) async fn edit(visit: Visit) -> Outcome {
             Ok(new_value) => new_value,
             Err(problem) => return page.form(fields(&visit, &setting), async { Err(problem) }).await,
         };
-    let new_value = new_value.as_deref();
-    let changes = vec![configs::alterable(name, if new_value.is_some() { SET } else { DELETE }, new_value)];
+    let changes = vec![configs::set_or_delete(name, new_value.as_deref())];
     if visit.is_post() && !visit.is_confirmed() {
         let warnings = Box::pin(effects::of_change(visit.client(), &entity, &changes)).await;
         if !warnings.is_empty() {
