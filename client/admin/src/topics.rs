@@ -36,24 +36,9 @@ pub async fn create_or_validate(
     configs: &[(&str, &str)],
     validate_only: bool,
 ) -> Result<CreatableTopicResult, AdminError> {
-    let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
-        name: Str::from(name.trim()),
-        value: Some(Str::from(value.trim())),
-        ..Default::default()
-    };
-    let topic = CreatableTopic {
-        name: Str::from(name),
-        num_partitions: partitions,
-        replication_factor: replicas,
-        configs: configs.iter().map(config).collect(),
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: client.timeout_ms(),
-        validate_only,
-        ..Default::default()
-    };
+    let configs = configs.iter().map(|(name, value)| (name.trim(), value.trim()));
+    let mut request = create_request(client, vec![creatable(name, partitions, replicas, configs)]);
+    request.validate_only = validate_only;
     let response = client.call(&request).await?;
     let topic = format!("topic {name}");
     let Some(created) = response.topics.into_iter().next() else {
@@ -68,6 +53,26 @@ pub async fn create_or_validate(
         created.error_message.as_ref(),
     )?;
     Ok(created)
+}
+
+/// A topic in a CreateTopics request.
+pub fn creatable<'a>(
+    name: &str,
+    num_partitions: i32,
+    replication_factor: i16,
+    configs: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> CreatableTopic {
+    let config = |(name, value)| CreatableTopicConfig {
+        name: Str::from(name),
+        value: Some(Str::from(value)),
+        ..Default::default()
+    };
+    let configs = configs.into_iter().map(config).collect();
+    CreatableTopic { name: name.into(), num_partitions, replication_factor, configs, ..Default::default() }
+}
+
+pub fn create_request(client: &Client, topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
+    CreateTopicsRequest { topics, timeout_ms: client.timeout_ms(), ..Default::default() }
 }
 
 /// Adds partitions until the topic has `partitions` of them.
@@ -121,18 +126,8 @@ pub async fn delete_records(
     let mut failures = BTreeMap::new();
     let by_leader = client.cluster.by_leader::<()>(keys, true, &mut failures).await;
     failures.into_values().try_for_each(|result| result)?;
-    let partition = |(_, index): &NamedPartition| DeleteRecordsPartition {
-        partition_index: *index,
-        offset: before[index],
-        ..Default::default()
-    };
     for (leader, led) in by_leader.into_values() {
-        let partitions = led.iter().map(partition).collect();
-        let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic { name: name.clone(), partitions, ..Default::default() }],
-            timeout_ms: client.timeout_ms(),
-            ..Default::default()
-        };
+        let request = delete_records_request(client, name, &led, |index| before[&index]);
         let response = leader.node.call(&request).await?;
         for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let partition = format!("{name}-{}", result.partition_index);
@@ -145,4 +140,21 @@ pub async fn delete_records(
         }
     }
     Ok(())
+}
+
+/// A request that deletes the records of partitions of one topic, each up to the offset that `before` returns.
+pub fn delete_records_request(
+    client: &Client,
+    name: &str,
+    partitions: &[NamedPartition],
+    before: impl Fn(i32) -> i64,
+) -> DeleteRecordsRequest {
+    let partition = |(_, index): &NamedPartition| DeleteRecordsPartition {
+        partition_index: *index,
+        offset: before(*index),
+        ..Default::default()
+    };
+    let partitions = partitions.iter().map(partition).collect();
+    let topic = DeleteRecordsTopic { name: name.into(), partitions, ..Default::default() };
+    DeleteRecordsRequest { topics: vec![topic], timeout_ms: client.timeout_ms(), ..Default::default() }
 }

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, check_code};
 use admin::configs::{DELETE, EntityKind, SET, alter_request, alterable, describe_request};
+use admin::topics::create_request;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -115,12 +116,7 @@ pub(super) async fn without_refused(
 ) -> Result<CreatableTopic, String> {
     for config in std::mem::take(&mut topic.configs) {
         let tried = CreatableTopic { configs: vec![config.clone()], ..topic.clone() };
-        let request = CreateTopicsRequest {
-            topics: vec![tried],
-            timeout_ms: target.timeout_ms(),
-            validate_only: true,
-            ..Default::default()
-        };
+        let request = CreateTopicsRequest { validate_only: true, ..create_request(target, vec![tried]) };
         let result = target.call_controller(&request).await?.topics.pop().unwrap_or_default();
         if ErrorCode::from_code(result.error_code) != ErrorCode::InvalidConfig {
             topic.configs.push(config);

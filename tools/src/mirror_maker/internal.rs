@@ -1,16 +1,14 @@
 //! Creates, writes and reads the internal topics of MirrorMaker.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
 use admin::client::{Client, check_code, to_message};
 use admin::offsets::{EARLIEST, LATEST};
+use admin::topics::{creatable, create_request};
 use bytes::Bytes;
 use client::consumer::{Epochs, PartitionReader, Step};
 use protocol::batch::{BatchBuilder, BatchOptions, Record};
-use protocol::messages::CreateTopicsRequest;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::{ErrorCode, Records, Str, Uuid};
 use wire::client::FetchOptions;
 
@@ -39,37 +37,12 @@ pub(super) async fn ensure(
     if metadata.topics.iter().any(|topic| topic.name.as_deref() == Some(name)) {
         return Ok(());
     }
-    let compacted = CreatableTopicConfig {
-        name: Str::from_static("cleanup.policy"),
-        value: Some(Str::from_static("compact")),
-        ..Default::default()
-    };
-    let topic = CreatableTopic {
-        name: Str::from(name),
-        num_partitions: partitions,
-        replication_factor: replicas.min(i16::try_from(metadata.brokers.len()).unwrap_or(i16::MAX)),
-        configs: vec![compacted],
-        ..Default::default()
-    };
-    create(client, vec![topic]).await?.into_values().next().map_or(Ok(()), Err)
-}
-
-/// Creates topics and returns the errors. An existing topic is not an error.
-pub(super) async fn create(
-    client: &Client,
-    topics: Vec<CreatableTopic>,
-) -> Result<BTreeMap<Str, String>, String> {
-    let request = CreateTopicsRequest { topics, timeout_ms: client.timeout_ms(), ..Default::default() };
-    let mut refused = BTreeMap::new();
-    for topic in client.call_controller(&request).await?.topics {
-        let what = format!("topic {}", topic.name);
-        if ErrorCode::from_code(topic.error_code) != ErrorCode::TopicAlreadyExists
-            && let Err(why) = check_code(&what, topic.error_code, topic.error_message.as_ref())
-        {
-            refused.insert(topic.name.detached(), why);
-        }
-    }
-    Ok(refused)
+    let replicas = replicas.min(i16::try_from(metadata.brokers.len()).unwrap_or(i16::MAX));
+    let topic = creatable(name, partitions, replicas, [("cleanup.policy", "compact")]);
+    let response = client.call_controller(&create_request(client, vec![topic])).await?;
+    // Another process may have created the topic in the meantime.
+    let mut results = response.topics.iter().filter(|t| t.error_code != ErrorCode::TopicAlreadyExists.code());
+    results.try_for_each(|t| check_code(&format!("topic {}", t.name), t.error_code, t.error_message.as_ref()))
 }
 
 /// A record of an internal topic.

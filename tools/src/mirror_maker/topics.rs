@@ -5,10 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin::client::{Client, check_code};
+use admin::topics::{creatable, create_request};
+use protocol::messages::CreatePartitionsRequest;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::metadata_response::MetadataResponseTopic;
-use protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest};
 use protocol::{ErrorCode, Str, Uuid};
 use wire::client::NamedPartition;
 
@@ -97,20 +98,11 @@ impl Topics {
                 tracing::info!(configs = ?unknown, "the target does not support these configs; creating topics without them");
             }
         }
-        let config = |(name, value): (&Str, &Str)| CreatableTopicConfig {
-            name: name.clone(),
-            value: Some(value.clone()),
-            ..Default::default()
-        };
         let is_known = |(name, _): &(&Str, &Str)| known.as_ref().is_none_or(|known| known.contains(*name));
         let topic = |(name, count): &(Str, usize)| {
-            Some(CreatableTopic {
-                name: remote(flow, name),
-                num_partitions: i32::try_from(*count).ok()?,
-                replication_factor: flow.replicas,
-                configs: configs.get(name)?.set.iter().filter(is_known).map(config).collect(),
-                ..Default::default()
-            })
+            let set = configs.get(name)?.set.iter().filter(is_known);
+            let set = set.map(|(name, value)| (name.as_str(), value.as_str()));
+            Some(creatable(&remote(flow, name), i32::try_from(*count).ok()?, flow.replicas, set))
         };
         let topics: Vec<CreatableTopic> = missing.iter().filter_map(topic).collect();
         let mut created = Vec::new();
@@ -203,8 +195,7 @@ async fn create(
     topics: Vec<CreatableTopic>,
     created: &mut Vec<(Str, usize)>,
 ) -> Result<Vec<RefusedTopic>, String> {
-    let request =
-        CreateTopicsRequest { topics: topics.clone(), timeout_ms: target.timeout_ms(), ..Default::default() };
+    let request = create_request(target, topics.clone());
     let mut results: BTreeMap<Str, (ErrorCode, String)> = BTreeMap::new();
     for topic in target.call_controller(&request).await?.topics {
         let code = ErrorCode::from_code(topic.error_code);

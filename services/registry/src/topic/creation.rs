@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use host::Instant;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::ErrorCode;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::{CreateTopicsRequest, MetadataRequest};
-use protocol::{ErrorCode, Str};
 
 use super::TOPIC;
 use crate::{RegistryContext, RegistryError};
@@ -73,17 +72,6 @@ fn request(replication_factor: i16) -> CreateTopicsRequest {
         // Records elsewhere carry an acknowledged id, so it must survive a power loss.
         ("weir.flush.on.acknowledge", "true"),
     ];
-    let config = |(name, value)| CreatableTopicConfig {
-        name: Str::from_static(name),
-        value: Some(Str::from_static(value)),
-        ..Default::default()
-    };
-    let topic = CreatableTopic {
-        name: TOPIC,
-        num_partitions: 1,
-        replication_factor,
-        configs: configs.map(config).into(),
-        ..Default::default()
-    };
+    let topic = admin::topics::creatable(&TOPIC, 1, replication_factor, configs);
     CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() }
 }

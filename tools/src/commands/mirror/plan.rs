@@ -9,7 +9,6 @@ use admin::mirrors::{Known, known, source, transactions};
 use admin::offsets::EARLIEST;
 use metadata::acls::all_entries;
 use metadata::{Mirror, schema_validation};
-use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{
     CreateTopicsRequest, DescribeClientQuotasRequest, DescribeLogDirsRequest,
@@ -273,12 +272,7 @@ async fn configs_left_out(
 
 /// The rules for deleting records that a new topic would get. Nothing is created.
 async fn retention_defaults(client: &Client) -> Option<BTreeMap<String, String>> {
-    let topic = CreatableTopic {
-        name: Str::from_static("weir-mirror-plan"),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    };
+    let topic = admin::topics::creatable("weir-mirror-plan", 1, 1, []);
     let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, ..Default::default() };
     let configs = client.call(&request).await.ok()?.topics.pop()?.configs?;
     let rules = configs

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use admin::client::{Client, check_code, to_message};
 use admin::moment;
 use admin::offsets::{EARLIEST, LATEST, MAX_TIMESTAMP};
+use admin::topics::delete_records_request;
 use protocol::Str;
-use protocol::messages::DeleteRecordsRequest;
-use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use serde_json::Value;
 use wire::client::{ClusterError, NamedPartition};
 
@@ -36,21 +35,7 @@ pub(super) async fn delete(
     let by_leader = client.cluster.by_leader(keys, false, &mut responses).await;
     let mut output = Output::new(&["topic", "partition", "log_start_offset"]);
     for (leader, led) in by_leader.into_values() {
-        let partition = |(_, index): &NamedPartition| DeleteRecordsPartition {
-            partition_index: *index,
-            offset,
-            ..Default::default()
-        };
-        let topic = DeleteRecordsTopic {
-            name: Str::from(name),
-            partitions: led.iter().map(partition).collect(),
-            ..Default::default()
-        };
-        let request = DeleteRecordsRequest {
-            topics: vec![topic],
-            timeout_ms: client.timeout_ms(),
-            ..Default::default()
-        };
+        let request = delete_records_request(client, name, &led, |_| offset);
         let response = leader.node.call(&request).await.map_err(to_message)?;
         for p in response.topics.iter().flat_map(|t| &t.partitions) {
             match check_code(&format!("{name}-{}", p.partition_index), p.error_code, None) {

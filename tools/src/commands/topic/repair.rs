@@ -11,11 +11,11 @@
 use admin::client::{Client, check_code, to_message};
 use admin::configs::{DYNAMIC_TOPIC_CONFIG, EntityKind, SET, alter_request, alterable, describe_request};
 use admin::offsets::LATEST;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use admin::topics::{creatable, create_request};
+use protocol::messages::DeleteTopicsRequest;
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::metadata_response::MetadataResponseTopic;
-use protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 use protocol::{CLEANUP_POLICY, ErrorCode, InternalTopic, Str};
 use serde_json::Value;
 use wire::client::NamedPartition;
@@ -192,23 +192,10 @@ impl Shape {
             .responses
             .iter()
             .try_for_each(|r| check_code(&what, r.error_code, r.error_message.as_ref()))?;
-        let config = |(name, _, needed): &(&'static str, String, String)| CreatableTopicConfig {
-            name: Str::from_static(name),
-            value: Some(Str::from(needed.as_str())),
-            ..Default::default()
-        };
-        let topic = CreatableTopic {
-            name: name.clone(),
-            num_partitions: self.partitions_needed,
-            replication_factor: i16::try_from(self.replicas_needed).unwrap_or(i16::MAX),
-            configs: self.configs.iter().map(config).collect(),
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest {
-            topics: vec![topic],
-            timeout_ms: client.timeout_ms(),
-            ..Default::default()
-        };
+        let configs = self.configs.iter().map(|(name, _, needed)| (*name, needed.as_str()));
+        let replicas = i16::try_from(self.replicas_needed).unwrap_or(i16::MAX);
+        let topic = creatable(&name, self.partitions_needed, replicas, configs);
+        let request = create_request(client, vec![topic]);
         let response = client.call(&request).await?;
         // A group may have triggered its creation in the meantime, with the same configuration.
         let mut refused =

@@ -13,11 +13,10 @@ use admin::client::{Client, check_code};
 use admin::cluster_state::{self, ClusterState};
 use admin::offsets::{self, EARLIEST, LATEST};
 use admin::reassignments;
+use admin::topics::{creatable, create_request};
 use admin::wait_limit::WaitLimit;
-use protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
-use protocol::messages::{AlterReplicaLogDirsRequest, CreateTopicsRequest};
+use protocol::messages::AlterReplicaLogDirsRequest;
+use protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use protocol::{ErrorCode, InternalTopic, Str, bounds};
 
 use super::{ADOPT, Stray};
@@ -161,24 +160,9 @@ async fn create_topics(client: &Client, steps: &[Step]) -> Result<(), String> {
             broker_ids: vec![*brokers.get(&partition_index).unwrap_or(of_last)],
             ..Default::default()
         };
-        let config = |(name, value)| CreatableTopicConfig {
-            name: Str::from_static(name),
-            value: Some(Str::from_static(value)),
-            ..Default::default()
-        };
-        let topic = CreatableTopic {
-            name: name.clone(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: (0..=*last).map(assignment).collect(),
-            configs: KEEP_EVERYTHING.map(config).into(),
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest {
-            topics: vec![topic],
-            timeout_ms: client.timeout_ms(),
-            ..Default::default()
-        };
+        let mut topic = creatable(name, -1, -1, KEEP_EVERYTHING);
+        topic.assignments = (0..=*last).map(assignment).collect();
+        let request = create_request(client, vec![topic]);
         for created in client.call(&request).await?.topics {
             check_code(
                 &format!("topic {name} was not created"),
