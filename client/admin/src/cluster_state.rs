@@ -17,7 +17,7 @@ use wire::client::NamedPartition;
 use crate::client::Client;
 use crate::configs::{EntityKind, describe_request};
 use crate::error::{check, check_about, check_resource};
-use crate::{AdminError, ErrorKind};
+use crate::{AdminError, ErrorKind, by_key};
 
 /// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -333,10 +333,7 @@ pub async fn log_dirs_with(
     broker: i32,
     keys: impl IntoIterator<Item = &NamedPartition>,
 ) -> Result<DescribeLogDirsResponse, AdminError> {
-    let mut topics: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
-    for (topic, index) in keys {
-        topics.entry(topic.clone()).or_default().push(*index);
-    }
+    let topics = by_key(keys.into_iter().cloned());
     let topic = |(topic, partitions)| DescribableLogDirTopic { topic, partitions, ..Default::default() };
     let topics = Some(topics.into_iter().map(topic).collect());
     client.call_broker(broker, &DescribeLogDirsRequest { topics, ..Default::default() }).await

@@ -1,15 +1,12 @@
 //! Requests leader elections.
 
-use std::collections::BTreeMap;
-
-use protocol::Str;
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use wire::client::NamedPartition;
 
-use crate::AdminError;
 use crate::client::Client;
 use crate::error::check;
+use crate::{AdminError, by_key};
 
 /// Kafka's `ElectionType`.
 #[derive(Clone, Copy, Debug)]
@@ -37,10 +34,7 @@ pub async fn request_elections(
 }
 
 fn by_topic(wanted: &[NamedPartition]) -> Vec<TopicPartitions> {
-    let mut topics: BTreeMap<Str, Vec<i32>> = Default::default();
-    for (topic, index) in wanted {
-        topics.entry(topic.clone()).or_default().push(*index);
-    }
+    let topics = by_key(wanted.iter().cloned());
     let topic = |(topic, partitions)| TopicPartitions { topic, partitions, ..Default::default() };
     topics.into_iter().map(topic).collect()
 }

@@ -7,6 +7,7 @@ use protocol::messages::DescribeLogDirsResponse;
 use protocol::messages::describe_log_dirs_response::DescribeLogDirsPartition;
 use wire::client::NamedPartition;
 
+use crate::by_key;
 use crate::client::Client;
 use crate::cluster_state::log_dirs_with;
 use crate::words::format_bytes;
@@ -123,10 +124,7 @@ pub async fn read(
     client: &Client,
     wanted: &BTreeSet<(i32, NamedPartition)>,
 ) -> BTreeMap<(i32, NamedPartition), ReplicaSize> {
-    let mut by_broker: BTreeMap<i32, Vec<&NamedPartition>> = BTreeMap::new();
-    for (broker, key) in wanted {
-        by_broker.entry(*broker).or_default().push(key);
-    }
+    let by_broker = by_key(wanted.iter().map(|(broker, key)| (*broker, key)));
     let requests: Vec<_> =
         by_broker.iter().map(|(broker, keys)| log_dirs_with(client, *broker, keys.clone())).collect();
     let responses = join_all(requests).await;

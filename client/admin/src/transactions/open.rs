@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use protocol::Str;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::ProducerState;
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -13,7 +12,7 @@ use wire::client::{ClusterError, NamedPartition, Node};
 use crate::client::Client;
 use crate::error::check_about;
 use crate::wait_limit::retried;
-use crate::{AdminError, ErrorKind};
+use crate::{AdminError, ErrorKind, by_key};
 
 const PARTITIONS_PER_REQUEST: usize = 500;
 
@@ -70,10 +69,7 @@ async fn describe_at_leaders(client: &Client, partitions: &[NamedPartition]) -> 
 }
 
 async fn describe_producers(leader: &Node, partitions: &[NamedPartition], responses: &mut Responses) {
-    let mut topics: BTreeMap<Str, Vec<i32>> = BTreeMap::new();
-    for (topic, index) in partitions {
-        topics.entry(topic.clone()).or_default().push(*index);
-    }
+    let topics = by_key(partitions.iter().cloned());
     let topic = |(name, partition_indexes)| TopicRequest { name, partition_indexes, ..Default::default() };
     let request =
         DescribeProducersRequest { topics: topics.into_iter().map(topic).collect(), ..Default::default() };

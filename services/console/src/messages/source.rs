@@ -270,10 +270,7 @@ fn explain(operation: &str, error: ClusterError) -> String {
 /// Adds one note to the page for each reason why partitions are missing.
 pub(crate) fn report_missing(visit: &Visit, failures: &BTreeMap<i32, String>) {
     const NAMED_MAX: usize = 10;
-    let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (partition, why) in failures {
-        by_reason.entry(why).or_default().push(partition.to_string());
-    }
+    let by_reason = admin::by_key(failures.iter().map(|(index, why)| (why.as_str(), index.to_string())));
     for (why, partitions) in by_reason {
         let what = match partitions.len() {
             1 => format!("Partition {}", partitions[0]),

@@ -218,8 +218,7 @@ async fn left_out(
         groups.filter(|group| mirror.has_group(&group.name)).partition(Listed::has_positions);
     notes.push(format!("{} groups would be copied with their offsets", copied.len()));
     notes.extend(groups::settings::missing_here(client, source, &copied).await);
-    let mut by_protocol: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    others.iter().for_each(|group| by_protocol.entry(group.protocol()).or_default().push(&group.name));
+    let by_protocol = admin::by_key(others.iter().map(|group| (group.protocol(), &group.name)));
     notes.extend(by_protocol.into_iter().map(|(protocol, names)| {
         format!("{} groups with protocol {protocol} would not be copied, e.g. {}", names.len(), names[0])
     }));

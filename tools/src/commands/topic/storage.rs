@@ -79,12 +79,8 @@ async fn read_reports(
     client: &Client,
     replicas: Vec<(i32, NamedPartition)>,
 ) -> Vec<(i32, NamedPartition, DescribeLogDirsPartition)> {
-    let mut by_broker: BTreeMap<i32, Vec<NamedPartition>> = BTreeMap::new();
-    for (broker, key) in replicas {
-        by_broker.entry(broker).or_default().push(key);
-    }
     let mut reports = Vec::new();
-    for (broker, keys) in by_broker {
+    for (broker, keys) in admin::by_key(replicas) {
         // A broker that hangs or has just failed must not block the command.
         let Ok(response) = client.aside(log_dirs_with(client, broker, &keys)).await else { continue };
         reports.extend(replicas_in(&response).map(|(key, report)| (broker, key, report.clone())));

@@ -77,13 +77,8 @@ pub(super) async fn show(visit: Visit) -> Outcome {
 
 /// The sizes on the leaders. They are unknown without the permission DESCRIBE on the cluster.
 async fn sizes(visit: &Visit, topic: &Topic) -> BTreeMap<i32, ReplicaSize> {
-    let mut by_leader: BTreeMap<i32, Vec<NamedPartition>> = BTreeMap::new();
-    for partition in topic.partitions.iter().filter(|partition| partition.leader_id >= 0) {
-        by_leader
-            .entry(partition.leader_id)
-            .or_default()
-            .push((topic.name.clone(), partition.partition_index));
-    }
+    let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
+    let by_leader = admin::by_key(led.map(|it| (it.leader_id, (topic.name.clone(), it.partition_index))));
     let send_to_leader = |(leader, keys): (i32, Vec<NamedPartition>)| async move {
         visit.part("Partition sizes", log_dirs_with(visit.client(), leader, &keys)).await
     };

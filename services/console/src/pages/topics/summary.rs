@@ -25,10 +25,7 @@ pub(super) struct Count {
 
 /// Counts the messages of partitions, each given with its leader. Leaves out those whose leader does not respond.
 pub(super) async fn count(visit: &Visit, partitions: Vec<(i32, NamedPartition)>) -> BTreeMap<Str, Count> {
-    let mut by_leader: BTreeMap<i32, Vec<NamedPartition>> = BTreeMap::new();
-    for (leader, key) in partitions.into_iter().filter(|(leader, _)| *leader >= 0) {
-        by_leader.entry(leader).or_default().push(key);
-    }
+    let by_leader = admin::by_key(partitions.into_iter().filter(|(leader, _)| *leader >= 0));
     let read = |(leader, keys): (i32, Vec<NamedPartition>)| async move {
         let node = visit.client().broker(leader)?;
         let starts = node.list_offsets(&keys, EARLIEST, false).await?;

@@ -19,11 +19,7 @@ use crate::output::Output;
 use crate::progress::Progress;
 
 fn by_broker(wanted: &[Placed]) -> BTreeMap<i32, Vec<&Placed>> {
-    let mut brokers: BTreeMap<i32, Vec<&Placed>> = BTreeMap::new();
-    for placed in wanted {
-        brokers.entry(placed.broker).or_default().push(placed);
-    }
-    brokers
+    admin::by_key(wanted.iter().map(|placed| (placed.broker, placed)))
 }
 
 /// Requests the target directories. Fails at the first rejected replica.
