@@ -64,6 +64,12 @@ impl Output {
         }
     }
 
+    /// An output with one row, from the name and the value of each column.
+    pub fn single(cells: &[(&'static str, Value)]) -> Output {
+        let (columns, row): (Vec<_>, _) = cells.iter().cloned().unzip();
+        Output { rows: vec![row], ..Output::new(&columns) }
+    }
+
     /// An output with summary fields. In JSON, the rows are in the field `rows_name`.
     pub fn about(
         rows_name: &'static str,

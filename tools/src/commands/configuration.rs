@@ -20,8 +20,7 @@ pub async fn run(client: Client, command: ConfigurationCommand) -> Result<Output
         ConfigurationCommand::Store { name, file, description } => {
             let (number, notes) =
                 configurations::store(&client, &name, &description.unwrap_or_default(), read(&file)?).await?;
-            let mut output = Output::new(&["name", "revision"]);
-            output.row(vec![name.into(), number.into()]);
+            let mut output = Output::single(&[("name", name.into()), ("revision", number.into())]);
             notes.into_iter().for_each(|note| output.note(note));
             Ok(output)
         }
@@ -43,9 +42,7 @@ pub async fn run(client: Client, command: ConfigurationCommand) -> Result<Output
         ConfigurationCommand::Rollback { execute } => apply(&client, catalog.previous()?, execute).await,
         ConfigurationCommand::Delete { name } => {
             configurations::delete(&client, &name).await?;
-            let mut output = Output::new(&["deleted"]);
-            output.row(vec![name.into()]);
-            Ok(output)
+            Ok(Output::single(&[("deleted", name.into())]))
         }
     }
 }

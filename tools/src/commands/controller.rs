@@ -97,9 +97,7 @@ async fn unregister(client: &Client, id: i32) -> Result<Output, String> {
     let response =
         client.call(&UnregisterControllerRequest { controller_id: id, ..Default::default() }).await?;
     check_code(&what, response.error_code, response.error_message.as_ref())?;
-    let mut output = Output::new(&["node", "unregistered"]);
-    output.row(vec![id.into(), true.into()]);
-    Ok(output)
+    Ok(Output::single(&[("node", id.into()), ("unregistered", true.into())]))
 }
 
 fn parsed(directory_id: Option<String>) -> Result<Option<Uuid>, String> {
@@ -171,9 +169,7 @@ async fn add(
     };
     let response = client.call(&request).await?;
     check_code(&format!("controller {id}"), response.error_code, response.error_message.as_ref())?;
-    let mut output = Output::new(&["added", "directory_id"]);
-    output.row(vec![id.into(), directory.to_string().into()]);
-    Ok(output)
+    Ok(Output::single(&[("added", id.into()), ("directory_id", directory.to_string().into())]))
 }
 
 async fn remove(client: &Client, id: i32, directory_id: Option<String>) -> Result<Output, String> {
@@ -189,9 +185,7 @@ async fn remove(client: &Client, id: i32, directory_id: Option<String>) -> Resul
     };
     let response = client.call(&request).await?;
     check_code(&format!("controller {id}"), response.error_code, response.error_message.as_ref())?;
-    let mut output = Output::new(&["removed", "directory_id"]);
-    output.row(vec![id.into(), directory.to_string().into()]);
-    Ok(output)
+    Ok(Output::single(&[("removed", id.into()), ("directory_id", directory.to_string().into())]))
 }
 
 #[cfg(test)]

@@ -58,8 +58,7 @@ async fn execute(client: &Client, limit: WaitLimit, command: DeliveryCommand) ->
         }
         DeliveryCommand::Delete { name } => {
             let (before, notes) = operations::delete(client, &name).await?;
-            let mut output = Output::new(&["delivery", "deleted"]);
-            output.row(vec![name.into(), true.into()]);
+            let mut output = Output::single(&[("delivery", name.into()), ("deleted", true.into())]);
             output.remarks.notes = notes;
             output.note(format!("the dead-letter topic {} was not deleted", before.dead_letter_topic()));
             if before.settings.contains_key("transform") {

@@ -50,9 +50,7 @@ pub async fn run(client: Client, wait_limit: WaitLimit, command: MirrorCommand) 
         MirrorCommand::Delete { name } => {
             settings_of(&client, &name).await?;
             delete(&client, &name).await?;
-            let mut output = Output::new(&["mirror", "deleted"]);
-            output.row(vec![name.into(), true.into()]);
-            Ok(output)
+            Ok(Output::single(&[("mirror", name.into()), ("deleted", true.into())]))
         }
         MirrorCommand::Cutover(args) => cut_over(&client, wait_limit, args).await,
         MirrorCommand::Run(args) => {
@@ -158,9 +156,7 @@ async fn delete(client: &Client, name: &str) -> Result<(), String> {
 
 async fn set_paused(client: &Client, name: String, is_paused: bool) -> Result<Output, String> {
     mirrors::set_paused(client, &name, is_paused).await?;
-    let mut output = Output::new(&["mirror", "paused"]);
-    output.row(vec![name.into(), is_paused.into()]);
-    Ok(output)
+    Ok(Output::single(&[("mirror", name.into()), ("paused", is_paused.into())]))
 }
 
 async fn list(client: &Client) -> Result<Output, String> {

@@ -15,7 +15,6 @@ use protocol::messages::{
     CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
     RenewDelegationTokenRequest,
 };
-use serde_json::Value;
 
 use crate::cli::TokenCommand;
 use crate::output::Output;
@@ -33,7 +32,7 @@ pub async fn run(client: Client, command: TokenCommand) -> Result<Output, String
                 RenewDelegationTokenRequest { hmac: bytes_of(&hmac)?, renew_period_ms, ..Default::default() };
             let response = client.call_controller(&request).await?;
             check_code("cannot renew the token", response.error_code, None)?;
-            Ok(one("expires_ms", response.expiry_timestamp_ms.into()))
+            Ok(Output::single(&[("expires_ms", response.expiry_timestamp_ms.into())]))
         }
         TokenCommand::Expire { hmac } => {
             let expiry_time_period_ms = -1;
@@ -44,15 +43,9 @@ pub async fn run(client: Client, command: TokenCommand) -> Result<Output, String
             };
             let response = client.call(&request).await?;
             check_code("cannot expire the token", response.error_code, None)?;
-            Ok(one("expired", hmac.into()))
+            Ok(Output::single(&[("expired", hmac.into())]))
         }
     }
-}
-
-fn one(column: &'static str, value: Value) -> Output {
-    let mut output = Output::new(&[column]);
-    output.row(vec![value]);
-    output
 }
 
 fn bytes_of(hmac: &str) -> Result<Bytes, String> {

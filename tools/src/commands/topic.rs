@@ -201,9 +201,7 @@ async fn eligible_leaders(client: &Client, mut names: Vec<Str>) -> Result<Eligib
 
 async fn alter(client: &Client, name: &str, partitions: i32) -> Result<Output, String> {
     topics::grow(client, name, partitions).await?;
-    let mut output = Output::new(&["topic", "partitions"]);
-    output.row(vec![name.into(), partitions.into()]);
-    Ok(output)
+    Ok(Output::single(&[("topic", name.into()), ("partitions", partitions.into())]))
 }
 
 async fn delete(client: &Client, names: &[String]) -> Result<Output, String> {

@@ -158,13 +158,11 @@ async fn abort_hanging(
     start_offset: i64,
 ) -> Result<Output, String> {
     let producer_id = hanging::abort(client, (topic.clone(), index), start_offset).await?;
-    let mut output = Output::new(&["topic", "partition", "start_offset", "producer_id", "aborted"]);
-    output.row(vec![
-        topic.as_str().into(),
-        index.into(),
-        start_offset.into(),
-        producer_id.into(),
-        true.into(),
-    ]);
-    Ok(output)
+    Ok(Output::single(&[
+        ("topic", topic.as_str().into()),
+        ("partition", index.into()),
+        ("start_offset", start_offset.into()),
+        ("producer_id", producer_id.into()),
+        ("aborted", true.into()),
+    ]))
 }

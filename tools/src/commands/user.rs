@@ -62,9 +62,7 @@ async fn set(
 }
 
 async fn delete(client: &Client, name: &str) -> Result<Output, String> {
-    let mut output = Output::new(&["deleted"]);
-    output.row(vec![users::delete(client, name).await?.into()]);
-    Ok(output)
+    Ok(Output::single(&[("deleted", users::delete(client, name).await?.into())]))
 }
 
 async fn key(client: &Client, command: KeyCommand) -> Result<Output, String> {
@@ -81,17 +79,15 @@ async fn key(client: &Client, command: KeyCommand) -> Result<Output, String> {
             let secret = secret_file.as_deref().map(read_password).transpose()?;
             let given = id.zip(secret.map(|secret| secret.trim().to_owned()));
             let (id, secret) = access_keys::create(client, pasted::name(&user), given).await?;
-            output = Output::new(&["user", "access_key_id", "secret_access_key"]);
-            output.row(vec![
-                pasted::name(&user).into(),
-                id.into(),
-                secret_file.map_or(secret, |_| "as given".to_owned()).into(),
+            output = Output::single(&[
+                ("user", pasted::name(&user).into()),
+                ("access_key_id", id.into()),
+                ("secret_access_key", secret_file.map_or(secret, |_| "as given".to_owned()).into()),
             ]);
         }
         KeyCommand::Delete { id } => {
             access_keys::delete(client, pasted::name(&id)).await?;
-            output = Output::new(&["deleted"]);
-            output.row(vec![id.into()]);
+            output = Output::single(&[("deleted", id.into())]);
         }
     }
     Ok(output)
