@@ -229,7 +229,7 @@ fn explain_topic(name: &str, code: ErrorCode) -> AdminError {
     error.about(topic)
 }
 
-pub(crate) fn no_such_partition(topic: &str, index: i32) -> AdminError {
+pub fn no_such_partition(topic: &str, index: i32) -> AdminError {
     AdminError::new(ErrorKind::NotFound, format!("topic {topic} has no partition {index}"))
         .about(format!("{topic}-{index}"))
         .with_advice(&format!("; see `weir topic describe {topic}`"))

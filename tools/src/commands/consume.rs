@@ -9,7 +9,7 @@ pub(crate) mod share;
 
 use ::client::ClientError;
 use ::client::consumer::{Connections, Consumer, ConsumerOptions, Event, OffsetReset, start_offsets};
-use admin::client::{Client, to_message};
+use admin::client::{Client, no_such_partition, to_message};
 use admin::offsets::{LATEST, Offsets};
 use protocol::{ErrorCode, Str};
 use wire::client::NamedPartition;
@@ -52,10 +52,7 @@ async fn without_group(
     if let Some(one) = args.partition {
         partitions.retain(|(_, index)| *index == one);
         if partitions.is_empty() {
-            return Err(format!(
-                "topic {0} has no partition {one}; see `weir topic describe {0}`",
-                args.topic
-            ));
+            return Err(no_such_partition(&args.topic, one).into());
         }
     }
     let mut consumer = Consumer::new(connections(client), options(args));

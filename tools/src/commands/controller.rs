@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin::client::{Client, check_code};
-use admin::quorum::describe_quorum;
+use admin::quorum::{describe_quorum, metadata_log};
 use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::describe_quorum_response::{Listener as Listening, ReplicaState};
 use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, UnregisterControllerRequest};
@@ -41,10 +41,8 @@ struct Quorum {
 impl Quorum {
     async fn describe(client: &Client) -> Result<Quorum, String> {
         let response = describe_quorum(client).await?;
+        let partition = metadata_log(&response)?.clone();
         let listeners = response.nodes.into_iter().map(|node| (node.node_id, node.listeners)).collect();
-        let partition =
-            response.topics.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
-        let partition = partition.ok_or("the DescribeQuorum response is empty")?;
         Ok(Quorum {
             leader: partition.leader_id,
             end_offset: partition.high_watermark,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::client::{Client, check_code, topic_and_partitions};
+use admin::client::{Client, check_code, no_such_partition, topic_and_partitions};
 use admin::cluster_state::{ClusterState, PartitionState};
 use admin::elections::{Election, request_elections};
 use admin::wait_limit::WaitLimit;
@@ -50,9 +50,7 @@ async fn read(client: &Client, named: &[String], detail: Detail) -> Result<Clust
     for (topic, partitions) in &wanted {
         let absent = partitions.iter().flatten().find(|index| state.partition(topic, **index).is_none());
         if let Some(absent) = absent {
-            return Err(format!(
-                "topic {topic} has no partition {absent}; see `weir topic describe {topic}`"
-            ));
+            return Err(no_such_partition(topic, *absent).into());
         }
     }
     let is_wanted = |p: &PartitionState| {

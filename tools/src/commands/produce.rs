@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, ErrorKind, IsTerminal};
 
 use admin::Client;
-use admin::client::to_message;
+use admin::client::{no_such_partition, to_message};
 use client::ClientError;
 use client::producer::{Acks, NewRecord, Partitioner, Producer, ProducerOptions, Ticket};
 use protocol::Str;
@@ -53,8 +53,7 @@ pub async fn run(client: Client, registry: Settings, args: ProduceArgs) -> Resul
     let partitions = client.topic(&args.topic).await?.partitions;
     let partition_count = partitions.len();
     if let Some(partition) = args.partition.filter(|p| !(0..partition_count as i32).contains(p)) {
-        let topic = &args.topic;
-        return Err(format!("topic {topic} has no partition {partition}; see `weir topic describe {topic}`"));
+        return Err(no_such_partition(&args.topic, partition).into());
     }
     let first = partitions.iter().find(|p| p.partition_index == args.partition.unwrap_or(0));
     reach_any_broker(&client, first.map(|p| p.leader_id)).await?;

@@ -153,11 +153,7 @@ struct Node {
 
 impl Node {
     fn address(&self, port: u16) -> String {
-        if self.host.contains(':') {
-            format!("[{}]:{port}", self.host)
-        } else {
-            format!("{}:{port}", self.host)
-        }
+        protocol::config::address_of(&self.host, port)
     }
 
     fn controller_port(&self) -> u16 {

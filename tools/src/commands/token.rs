@@ -54,8 +54,7 @@ fn bytes_of(hmac: &str) -> Result<Bytes, String> {
 }
 
 fn principal(text: &str) -> Result<Principal, String> {
-    let text = pasted::name(text);
-    Principal::parse(text).ok_or_else(|| format!("invalid principal {text:?}; did you mean User:{text}?"))
+    Ok(admin::acls::principal_of(pasted::name(text))?)
 }
 
 const COLUMNS: [&str; 7] = ["token_id", "owner", "requester", "renewers", "expires_ms", "ends_ms", "hmac"];

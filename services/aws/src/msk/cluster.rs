@@ -54,18 +54,11 @@ pub(super) fn bootstrap_brokers(request: &Request) -> BTreeMap<String, String> {
     let mut brokers: Vec<_> = image.cluster.brokers().collect();
     brokers.sort_by_key(|broker| broker.fenced);
     for listener in client_listeners(request, &image) {
-        let address = |it: &Endpoint| {
-            if it.host.contains(':') {
-                format!("[{}]:{}", it.host, it.port)
-            } else {
-                format!("{}:{}", it.host, it.port)
-            }
-        };
         let addresses: Vec<_> = brokers
             .iter()
             .filter_map(|it| it.listener(&listener.name))
             .take(BOOTSTRAP_BROKERS_MAX)
-            .map(address)
+            .map(|it| protocol::config::address_of(&it.host, it.port))
             .collect();
         for kind in kinds_of(request, &image, listener) {
             let free = ["", "Public"]

@@ -7,12 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin::client::{Client, check_code};
 use admin::mirrors::fence;
 use metadata::Acl;
+use protocol::Str;
 use protocol::access::ResourceType;
+use protocol::messages::AlterClientQuotasRequest;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use protocol::messages::{
-    AlterClientQuotasRequest, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
-};
-use protocol::{ErrorCode, Str};
 
 use super::connect_source;
 use crate::cli::MirrorAccessArgs;
@@ -122,10 +120,8 @@ fn entries(changes: &[(&Quota, bool)]) -> Vec<EntryData> {
 }
 
 async fn quotas(client: &Client) -> Result<BTreeSet<Quota>, String> {
-    let response = client.call(&DescribeClientQuotasRequest::default()).await?;
-    check_code("cannot list quotas", response.error_code, response.error_message.as_ref())?;
     let mut quotas = BTreeSet::new();
-    for entry in response.entries.unwrap_or_default() {
+    for entry in admin::quotas::describe(client).await? {
         let mut entity: Vec<_> =
             entry.entity.iter().map(|part| (part.entity_type.detached(), part.entity_name.clone())).collect();
         entity.sort();
@@ -138,11 +134,7 @@ async fn quotas(client: &Client) -> Result<BTreeSet<Quota>, String> {
 
 /// The SCRAM users of a cluster.
 async fn users(client: &Client) -> Result<BTreeSet<Str>, String> {
-    let response =
-        client.call(&DescribeUserScramCredentialsRequest { users: None, ..Default::default() }).await?;
-    check_code("cannot list users", response.error_code, response.error_message.as_ref())?;
-    let known = response.results.into_iter().filter(|user| user.error_code == ErrorCode::None.code());
-    Ok(known.map(|user| user.user.detached()).collect())
+    Ok(admin::users::list(client).await?.iter().map(|user| user.user.detached()).collect())
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use admin::configs::{DYNAMIC_TOPIC_CONFIG, EntityKind, describe_request};
 use admin::groups::{self, Listed};
 use admin::mirrors::{Known, known, source, transactions};
 use admin::offsets::EARLIEST;
+use admin::replica_sizes::{ReplicaSize, replicas_in};
 use metadata::acls::all_entries;
 use metadata::{Mirror, schema_validation};
 use protocol::messages::metadata_response::MetadataResponseTopic;
@@ -146,13 +147,8 @@ async fn sizes(
             response.error_code,
             None,
         )?;
-        for topic in response.results.into_iter().flat_map(|dir| dir.topics) {
-            for p in topic.partitions.iter().filter(|p| !p.is_future_key) {
-                let key = (topic.name.detached(), p.partition_index);
-                if led.contains(&key) {
-                    sizes.insert(key, admin::replica_sizes::ReplicaSize::of(p).total_bytes() as i64);
-                }
-            }
+        for ((topic, index), replica) in replicas_in(&response).filter(|(key, _)| led.contains(key)) {
+            sizes.insert((topic.detached(), index), ReplicaSize::of(replica).total_bytes() as i64);
         }
     }
     Ok(sizes)

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use admin::client::Client;
-use admin::cluster_state::{ClusterState, PartitionState};
+use admin::cluster_state::{ClusterState, PartitionState, registered};
 use admin::reassignments::throttle::{self, Throttle};
 use admin::reassignments::{self, Assignment, alter, refuse_down};
 use admin::replica_sizes::{self, MoveCost};
@@ -148,10 +148,7 @@ async fn planned(
     state: &ClusterState,
     args: &ReassignArgs,
 ) -> Result<(Assignment, Vec<Placed>), String> {
-    let known = |ids: &[i32]| match ids.iter().find(|id| !state.brokers.contains_key(id)) {
-        Some(id) => Err(format!("broker {id} is not registered; see `weir broker list`")),
-        None => Ok(()),
-    };
+    let known = |ids: &[i32]| ids.iter().try_for_each(|id| registered(state, *id).map(drop));
     if let Some(path) = &args.file {
         let file = file::read(client, path).await?;
         let plan = file::assignment(&file)?;
@@ -196,8 +193,7 @@ pub(crate) async fn replicate(client: &Client, topic: &str, replicas: usize) -> 
     let (keys, current): (Vec<NamedPartition>, Vec<Vec<i32>>) =
         settled.filter(|(_, present)| present.len() < replicas).unzip();
     let new = plan::plan(&current, &candidates, Some(replicas))?;
-    let targets: Vec<_> = keys.into_iter().zip(new.into_iter().map(Some)).collect();
-    match alter(client, &targets).await?.into_values().next() {
+    match reassignments::start(client, &keys.into_iter().zip(new).collect()).await?.into_values().next() {
         Some(why) => Err(why.into()),
         None => Ok(()),
     }

@@ -8,7 +8,7 @@
 //! The partition count determines where the offsets of a group are stored, so the coordinator would not find them after
 //! a change. One partition can serve as many groups as fifty, but on a single broker.
 
-use admin::client::{Client, check_code, to_message};
+use admin::client::{Client, check_code};
 use admin::configs::{DYNAMIC_TOPIC_CONFIG, EntityKind, SET, alter_request, alterable, describe_request};
 use admin::offsets::LATEST;
 use admin::topics::{creatable, create_request};
@@ -251,9 +251,7 @@ async fn is_unused(
 ) -> Result<bool, String> {
     let key = |index: i32| -> NamedPartition { (Str::from_static(internal.name()), index) };
     let keys: Vec<NamedPartition> = topic.partitions.iter().map(|p| key(p.partition_index)).collect();
-    let ends = client.cluster.offsets_for(keys, LATEST).await;
-    let ends: Result<Vec<i64>, _> = ends.into_values().collect();
-    Ok(ends.map_err(to_message)?.iter().all(|end| *end == 0))
+    Ok(admin::offsets::at(client, &keys, LATEST).await?.values().all(|end| *end == 0))
 }
 
 #[cfg(test)]

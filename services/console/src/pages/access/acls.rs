@@ -6,6 +6,7 @@ use metadata::acls::{Acl, WILDCARD};
 use protocol::access::{Operation, PatternType, Permission, Resource, ResourceType};
 
 use super::{failed_page, tabbed_page};
+use crate::cells::names;
 use crate::html::form::Field;
 use crate::prelude::*;
 
@@ -25,10 +26,7 @@ pub(super) async fn list(visit: Visit) -> Outcome {
     let mut table = Table::new(&visit, "ACLs", entries.into_iter().map(|acl| (acls::in_short(&acl), acl)))
         .filter(|(text, _)| text)
         .empty("There are no ACLs.")
-        .column(
-            Column::new("Principal", |(_, acl): &Row| widgets::name(&acl.principal))
-                .sorted(|a, b| a.1.principal.cmp(&b.1.principal)),
-        )
+        .column(names("Principal", |(_, acl): &Row| &acl.principal))
         .column(Column::new("Permission", |(_, acl): &Row| permission(acl)))
         .column(Column::new("Operation", |(_, acl): &Row| html! { (AclNames::of(acl).operation) }))
         .column(Column::new("Resource", |(_, acl): &Row| resource(acl)).sorted(|a, b| a.1.cmp(&b.1)))

@@ -7,6 +7,7 @@ use protocol::messages::alter_client_quotas_request::EntityData;
 use protocol::messages::describe_client_quotas_response::{EntryData, ValueData};
 
 use super::{failed_page, tabbed_page};
+use crate::cells::names;
 use crate::html::form::Field;
 use crate::prelude::*;
 
@@ -39,10 +40,7 @@ pub(super) async fn list(visit: Visit) -> Outcome {
     let mut table = Table::new(&visit, "Quotas", entries.into_iter().flat_map(rows))
         .filter(|row| &row.label)
         .empty("There are no quotas.")
-        .column(
-            Column::new("Applies to", |row: &Row| widgets::name(&row.label))
-                .sorted(|a, b| a.label.cmp(&b.label)),
-        )
+        .column(names("Applies to", |row: &Row| &row.label))
         .column(Column::new("Quota", |row: &Row| html! { code { (row.quota.key.as_str()) } }))
         .column(
             Column::number("Limit", |row: &Row| limit(&row.quota))
