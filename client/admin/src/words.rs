@@ -16,9 +16,17 @@ pub fn format_bytes(bytes: u64) -> String {
 /// Lists the first few items and counts the rest.
 pub fn name_some(all: impl ExactSizeIterator<Item = String>) -> String {
     const NAMED_MAX: usize = 3;
-    let more = all.len().saturating_sub(NAMED_MAX);
-    let first = all.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
-    if more == 0 { first } else { format!("{first} and {more} more") }
+    list_at_most(all, NAMED_MAX)
+}
+
+/// Lists the first names and counts the others.
+pub fn list_at_most(names: impl IntoIterator<Item = impl ToString>, names_max: usize) -> String {
+    let mut names = names.into_iter();
+    let first: Vec<String> = names.by_ref().take(names_max).map(|name| name.to_string()).collect();
+    match names.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
 }
 
 /// 90000 as 90 s, 300000 as 5 min.

@@ -190,10 +190,5 @@ async fn fence(cluster: &Client, id: &Str) -> Result<(), ClientError> {
 
 /// The first few names, for a message.
 pub fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String {
-    let mut names = names.into_iter();
-    let some: Vec<String> = names.by_ref().take(NAMES_MAX).map(|name| name.to_string()).collect();
-    match names.count() {
-        0 => some.join(", "),
-        more => format!("{} and {more} more", some.join(", ")),
-    }
+    crate::words::list_at_most(names, NAMES_MAX)
 }

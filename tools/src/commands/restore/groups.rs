@@ -162,7 +162,7 @@ async fn commit(
         format!(
             "group {id} keeps the offsets that it has committed in this cluster: {}. If its consumers started before its \
              offsets were restored, they have skipped or repeated records; see `weir group reset-offsets`",
-            report::some_of(&kept.iter().map(String::as_str).collect::<Vec<_>>())
+            report::some_of(&kept)
         )
     }))
 }

@@ -187,7 +187,6 @@ pub(super) fn note_omissions(
         ("--ignore-topic names topics that did not exist at the point", unknown),
     ];
     for (text, names) in notes.into_iter().filter(|(_, names)| !names.is_empty()) {
-        let names: Vec<&str> = names.into_iter().map(String::as_str).collect();
         remarks.note(format!("{text}: {}", report::some_of(&names)));
     }
 }

@@ -106,11 +106,8 @@ fn note_later_records<'a>(output: &mut Output, receipts: impl Iterator<Item = &'
 }
 
 /// The first names, and the number of the others.
-pub(super) fn some_of(names: &[&str]) -> String {
-    match names.len() {
-        0..=NAMES_MAX => names.join(", "),
-        all => format!("{} and {} more", names[..NAMES_MAX].join(", "), all - NAMES_MAX),
-    }
+pub(super) fn some_of(names: impl IntoIterator<Item = impl ToString>) -> String {
+    admin::words::list_at_most(names, NAMES_MAX)
 }
 
 /// Names the missing and the damaged objects. They make a dry run fail.

@@ -59,7 +59,7 @@ pub(super) async fn restore(
     let names: BTreeSet<&str> =
         saved.iter().map(|user| user.name.as_str()).filter(|name| kept.contains(name)).collect();
     if !names.is_empty() {
-        let names = report::some_of(&names.into_iter().collect::<Vec<_>>());
+        let names = report::some_of(names);
         remarks.note(format!("these users exist already and keep their passwords: {names}"));
     }
     let credential = |user: &SavedUser| ScramCredentialUpsertion {
