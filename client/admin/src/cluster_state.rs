@@ -152,19 +152,16 @@ impl ClusterState {
         ClusterState::of(client, brokers, topics).await
     }
 
-    /// Reads all topics without `min.insync.replicas`. That is faster, and needs no permission to describe configs.
-    pub async fn without_configs(client: &Client) -> Result<ClusterState, AdminError> {
-        let brokers = brokers(client).await?;
-        Ok(ClusterState::new(brokers, &client.metadata(None).await?.topics, &BTreeMap::new()))
-    }
-
-    /// Like `without_configs`, for the given topics, which must exist.
-    pub async fn named_without_configs(
+    /// Reads the named topics, which must exist, or all topics, without `min.insync.replicas`. That is faster, and
+    /// needs no permission to describe configs.
+    pub async fn without_configs(
         client: &Client,
-        names: &[String],
+        names: Option<&[String]>,
     ) -> Result<ClusterState, AdminError> {
-        let (brokers, topics) = (brokers(client).await?, client.metadata(Some(names)).await?.topics);
-        check_topics(&topics)?;
+        let (brokers, topics) = (brokers(client).await?, client.metadata(names).await?.topics);
+        if names.is_some() {
+            check_topics(&topics)?;
+        }
         Ok(ClusterState::new(brokers, &topics, &BTreeMap::new()))
     }
 

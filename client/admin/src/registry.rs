@@ -4,6 +4,7 @@
 
 pub mod diff;
 mod error;
+mod message_indexes;
 mod model;
 mod references;
 mod transport;
@@ -20,6 +21,7 @@ use schemas::framing::SchemaId;
 use serde_json::{Value, json};
 
 pub use error::{RegistryError, codes};
+pub use message_indexes::split_indexes;
 pub use model::{
     Definition, Deleted, SchemaReference, SubjectVersion, Verdict, Version, VersionName, context_prefix,
     qualified, unqualified,

@@ -42,10 +42,9 @@ async fn read(client: &Client, named: &[String], detail: Detail) -> Result<Clust
     let topics: BTreeSet<&String> = wanted.iter().map(|(topic, _)| topic).collect();
     let topics: Vec<String> = topics.into_iter().cloned().collect();
     let names = (!named.is_empty()).then_some(topics.as_slice());
-    let mut state = match (detail, names) {
-        (Detail::MinIsr, _) => ClusterState::read(client, names, None).await?,
-        (Detail::Metadata, Some(names)) => ClusterState::named_without_configs(client, names).await?,
-        (Detail::Metadata, None) => ClusterState::without_configs(client).await?,
+    let mut state = match detail {
+        Detail::MinIsr => ClusterState::read(client, names, None).await?,
+        Detail::Metadata => ClusterState::without_configs(client, names).await?,
     };
     for (topic, partitions) in &wanted {
         let absent = partitions.iter().flatten().find(|index| state.partition(topic, **index).is_none());

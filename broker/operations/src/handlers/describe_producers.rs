@@ -4,6 +4,7 @@ mod comparison;
 mod lost_objects;
 mod stored_batches;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use broker::errors::Coded;
@@ -11,7 +12,9 @@ use metadata::{Image, topic_name};
 use protocol::ErrorCode;
 use protocol::Str;
 use protocol::ids::PartitionId;
-use protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
+use protocol::messages::describe_producers_response::{
+    DamagedRange, PartitionResponse, ProducerState, TopicResponse,
+};
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use wire::{Context, Operation, Reply, Resource};
 
@@ -87,4 +90,14 @@ async fn find(
         current_txn_start_offset: producer.transaction_first_offset.unwrap_or(-1),
     };
     Ok(producers.into_iter().map(state).collect())
+}
+
+fn damaged_range(offsets: &Range<i64>, file: &str, state: &'static str) -> DamagedRange {
+    DamagedRange {
+        first_offset: offsets.start,
+        last_offset: offsets.end - 1,
+        file: Str::from(file),
+        state: Str::from_static(state),
+        ..Default::default()
+    }
 }

@@ -51,18 +51,8 @@ impl Move {
 }
 
 /// `topics` are `orders` or `orders:0,2`. Without topics, the plan covers all partitions that have an offset, except
-/// those of repartition topics.
+/// those of repartition topics. It also returns the names of these topics.
 pub async fn plan(
-    client: &Client,
-    group: &Described,
-    topics: &[String],
-    place: Place,
-) -> Result<Moves, AdminError> {
-    Ok(plan_with_omitted(client, group, topics, place).await?.0)
-}
-
-/// Also returns the repartition topics that the plan omits.
-pub async fn plan_with_omitted(
     client: &Client,
     group: &Described,
     topics: &[String],

@@ -123,21 +123,12 @@ impl Encoding {
                 else {
                     return Ok(Some(id.frame(&payload)));
                 };
-                let is_protobuf = schema.format() == schemas::Format::Protobuf;
-                let (indexes, body) =
-                    payload.split_at(if is_protobuf { indexes_length(&payload) } else { 0 });
+                let (indexes, body) = admin::registry::split_indexes(schema.format(), &payload);
                 header.value = Some(id.frame(indexes).into());
                 body.into()
             }
         }))
     }
-}
-
-/// The size of the message indexes that start a Protobuf payload: a count below 64, and as many numbers.
-fn indexes_length(payload: &[u8]) -> usize {
-    let count = payload.first().map_or(0, |count| usize::from(count / 2));
-    let mut ends = payload.iter().enumerate().filter(|(_, byte)| **byte < 0x80);
-    ends.nth(count).map_or(0, |(at, _)| at + 1)
 }
 
 #[cfg(test)]

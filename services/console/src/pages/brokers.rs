@@ -132,7 +132,7 @@ impl Brokers {
         let brokers = cluster_state::brokers(client).await?;
         let sees_disks = visit.may_on_cluster(Operation::Describe);
         let (state, dirs, controllers, history) = tokio::join!(
-            visit.part("Replicas", ClusterState::without_configs(client)),
+            visit.part("Replicas", ClusterState::without_configs(client, None)),
             async { if sees_disks { visit.part("Disks", disks(visit)).await } else { None } },
             Controllers::read(visit),
             History::read(client, queries),

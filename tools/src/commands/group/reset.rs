@@ -71,7 +71,7 @@ async fn one_group(
     if args.share && group.kind != kind {
         return Err(format!("group {name} is a {} group; omit --share", group.kind.name()));
     }
-    let (moves, omitted) = reset::plan_with_omitted(client, &group, &args.topics, place).await?;
+    let (moves, omitted) = reset::plan(client, &group, &args.topics, place).await?;
     if !omitted.is_empty() {
         let names: Vec<&str> = omitted.iter().map(|name| name.as_str()).collect();
         output.note(format!(

@@ -1,6 +1,6 @@
 //! Encodes keys and values that are given as JSON, with registered schemas.
 
-use admin::registry::{Deleted, Version, VersionName};
+use admin::registry::{Deleted, Version, VersionName, split_indexes};
 use host::Host;
 use protocol::batch::RecordHeader;
 use schemas::framing::{KEY_HEADER, SchemaId, VALUE_HEADER};
@@ -122,37 +122,12 @@ impl Part {
     ) -> Result<Vec<u8>, String> {
         let json = str::from_utf8(json).map_err(|_| "it is not UTF-8")?;
         let payload = self.schema.encode(json, self.style, self.message.as_deref());
-        let mut payload = payload.map_err(|error| error.to_string())?;
+        let payload = payload.map_err(|error| error.to_string())?;
         if matches!(self.id, SchemaId::Number(_)) {
             return Ok(self.id.frame(&payload));
         }
-        let body = payload.split_off(if self.schema.format() == Format::Protobuf {
-            indexes_bytes(&payload)
-        } else {
-            0
-        });
-        headers.push(RecordHeader { key: header.into(), value: Some(self.id.frame(&payload).into()) });
-        Ok(body)
-    }
-}
-
-/// The size of the message indexes in front of a Protobuf payload: a count and that many numbers, as zigzag varints.
-/// The count has one byte, because messages are nested at most 32 levels deep.
-fn indexes_bytes(payload: &[u8]) -> usize {
-    let count = payload.first().map_or(0, |count| usize::from(count / 2));
-    let mut ends = payload.iter().enumerate().filter(|(_, byte)| **byte < 0x80);
-    ends.nth(count).map_or(0, |(at, _)| at + 1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn message_indexes_end_after_their_count_of_numbers() {
-        for (payload, bytes) in [(&b"\0\x08\x07"[..], 1), (b"\x02\x02\x08", 2), (b"\x04\x80\x01\x00\x08", 4)]
-        {
-            assert_eq!(indexes_bytes(payload), bytes);
-        }
+        let (indexes, body) = split_indexes(self.schema.format(), &payload);
+        headers.push(RecordHeader { key: header.into(), value: Some(self.id.frame(indexes).into()) });
+        Ok(body.into())
     }
 }

@@ -8,7 +8,6 @@ use broker::Broker;
 use broker::partition::Partition;
 use broker::partition::comparison::{Counterpart, Finding, Sum, Summary};
 use bytes::Bytes;
-use protocol::Str;
 use protocol::messages::describe_producers_response::{DamagedRange, PartitionResponse};
 use protocol::stored_batches::{DIGEST, LIST_RECORDS};
 
@@ -32,12 +31,8 @@ pub(super) async fn compare(
         return Err((protocol::ErrorCode::KafkaStorageError, failure.clone()));
     }
     let range = |finding: &Finding| DamagedRange {
-        first_offset: finding.offsets.start,
-        last_offset: finding.offsets.end - 1,
-        file: finding.object.clone().into(),
-        state: Str::from_static(finding.state),
         detail: finding.detail.clone().into(),
-        ..Default::default()
+        ..super::damaged_range(&finding.offsets, &finding.object, finding.state)
     };
     Ok(PartitionResponse {
         checked_bytes: i64::try_from(report.read_bytes).unwrap_or(i64::MAX),

@@ -7,12 +7,13 @@ use std::time::Duration;
 use broker::Broker;
 use broker::partition::{Partition, Role};
 use broker::replication::peers::Peers;
-use protocol::messages::describe_producers_response::{DamagedRange, PartitionResponse};
+use protocol::ErrorCode;
+use protocol::messages::describe_producers_response::PartitionResponse;
 use protocol::stored_batches::{DAMAGED, DISCARDED};
-use protocol::{ErrorCode, Str};
 use tiered::batch_actions::{DISCARD_LOST_FORCED, FIND_LOST};
 use tiered::{FlawKind, RemoteError, missing_in};
 
+use super::damaged_range;
 use crate::tiering::{OtherReplicas, check_store};
 
 /// One request searches for about this long. The client continues with another.
@@ -39,20 +40,10 @@ pub(super) async fn serve(
         damage: lost
             .map_err(|error| failed(error.to_string()))?
             .iter()
-            .map(|lost| range(lost, "", DISCARDED))
+            .map(|lost| damaged_range(lost, "", DISCARDED))
             .collect(),
         ..Default::default()
     })
-}
-
-fn range(offsets: &Range<i64>, key: &str, state: &'static str) -> DamagedRange {
-    DamagedRange {
-        first_offset: offsets.start,
-        last_offset: offsets.end - 1,
-        file: Str::from(key),
-        state: Str::from_static(state),
-        ..Default::default()
-    }
 }
 
 /// Searches the offsets that only the bucket has. Their end is the `log_end_offset` of the response.
@@ -95,7 +86,7 @@ async fn find(
         flaw.offsets.iter_mut().for_each(|own| own.end = own.end.min(response.log_end_offset));
         // The leader's next round repairs the other offsets.
         let lost = missing_in(&others, segment, &flaw.offsets).await?;
-        response.damage.extend(lost.iter().map(|lost| range(lost, &flaw.key, DAMAGED)));
+        response.damage.extend(lost.iter().map(|lost| damaged_range(lost, &flaw.key, DAMAGED)));
     }
     Ok(response)
 }

@@ -14,7 +14,7 @@ use protocol::stored_batches::{
     COMPARE, COMPARE_BUCKET, COPY, DAMAGED, DIGEST, DISCARD, DISCARD_FORCED, DISCARDED, LIST_BATCHES,
     LIST_RECORDS, REPAIRED, VERIFY,
 };
-use protocol::{ErrorCode, Str, Uuid};
+use protocol::{ErrorCode, Uuid};
 use storage::{CheckPoint, Damage, Depth};
 use tiered::batch_actions::{DISCARD_LOST, DISCARD_LOST_FORCED, FIND_LOST};
 use wire::{Context, Operation, Resource};
@@ -126,13 +126,7 @@ fn failed(error: impl std::fmt::Display) -> Refusal {
 }
 
 fn range(damage: &Damage, state: &'static str) -> DamagedRange {
-    DamagedRange {
-        first_offset: damage.offsets.start,
-        last_offset: damage.offsets.end - 1,
-        file: damage.file.to_string_lossy().into_owned().into(),
-        state: Str::from_static(state),
-        ..Default::default()
-    }
+    super::damaged_range(&damage.offsets, &damage.file.to_string_lossy(), state)
 }
 
 async fn verify(

@@ -56,7 +56,7 @@ pub(super) async fn start(visit: Visit) -> Outcome {
     if bytes_per_second == Some(0) {
         return Err(Problem::invalid("The limit must be greater than 0."));
     }
-    let mut state = ClusterState::without_configs(visit.client()).await?;
+    let mut state = ClusterState::without_configs(visit.client(), None).await?;
     state.add_reassignments(visit.client()).await?;
     let outdated =
         || Problem::invalid("Nothing was moved, because partitions have changed. Open the plan again.");

@@ -138,7 +138,8 @@ fn place(visit: &Visit) -> Result<Place, String> {
 async fn preview(visit: &Visit, group: &Described) -> Result<Markup, String> {
     let topics = selection(visit).await?;
     let place = place(visit)?;
-    let Some(moves) = visit.part("Preview", reset::plan(visit.client(), group, &topics, place)).await else {
+    let plan = reset::plan(visit.client(), group, &topics, place);
+    let Some((moves, _)) = visit.part("Preview", plan).await else {
         return Ok(Markup::default());
     };
     if moves.is_empty() {

@@ -75,12 +75,7 @@ pub(super) async fn until_done(
         is_in_time = deadline.pause(clock, clock.now() - begun).await;
     };
     drop(progress);
-    let now = seen(client, targets, &still).await?;
-    let mut output = Output::new(COLUMNS);
-    for (key, target) in targets {
-        output.row(row_of(before, &now, key, target, still.contains(key)));
-        refuse_otherwise(&mut output, &now, key, target, still.contains(key));
-    }
+    let mut output = report(client, before, targets, &still).await?;
     if !still.is_empty() {
         output.failure(format!(
             "{} of {} partitions are still moving after {} s: the reassignment continues; follow it with \
@@ -144,12 +139,7 @@ pub(super) async fn moving(
         true => BTreeSet::new(),
         false => under_way.iter().map(|(key, _)| key.clone()).collect(),
     };
-    let now = seen(client, targets, &still).await?;
-    let mut output = Output::new(COLUMNS);
-    for (key, target) in targets {
-        output.row(row_of(state, &now, key, target, still.contains(key)));
-        refuse_otherwise(&mut output, &now, key, target, still.contains(key));
-    }
+    let mut output = report(client, state, targets, &still).await?;
     if targets.is_empty() {
         output.note("nothing is being reassigned");
     }
@@ -168,39 +158,33 @@ fn note_down_brokers(output: &mut Output, state: &ClusterState, still: &BTreeSet
     }
 }
 
-fn row_of(
+/// One row for each target. A partition that has stopped moving on other brokers than planned is a failure.
+async fn report(
+    client: &Client,
     before: &ClusterState,
-    now: &ClusterState,
-    key: &NamedPartition,
-    target: &[i32],
-    is_moving: bool,
-) -> Vec<serde_json::Value> {
-    let replicas = before.partition(&key.0, key.1).map(stays).unwrap_or_default();
-    let word = match now.partition(&key.0, key.1) {
-        _ if is_moving => MOVING,
-        Some(p) if p.replicas == target => DONE,
-        Some(_) => OTHERWISE,
-        None => DELETED,
-    };
-    row(key, &replicas, target, word)
-}
-
-/// Reports a partition that does not match the plan and is not moving.
-fn refuse_otherwise(
-    output: &mut Output,
-    now: &ClusterState,
-    key: &NamedPartition,
-    target: &[i32],
-    is_moving: bool,
-) {
-    let Some(PartitionState { replicas, .. }) = now.partition(&key.0, key.1) else { return };
-    if !is_moving && replicas != target {
-        output.failure(format!(
-            "partition {}-{} is on brokers {replicas:?} instead of {target:?} and is not moving: the plan \
-             was not executed, was cancelled or was replaced by another plan",
-            key.0, key.1
-        ));
+    targets: &Assignment,
+    still: &BTreeSet<NamedPartition>,
+) -> Result<Output, String> {
+    let now = seen(client, targets, still).await?;
+    let mut output = Output::new(COLUMNS);
+    for (key, target) in targets {
+        let word = match now.partition(&key.0, key.1) {
+            _ if still.contains(key) => MOVING,
+            Some(p) if p.replicas == *target => DONE,
+            Some(PartitionState { replicas, .. }) => {
+                output.failure(format!(
+                    "partition {}-{} is on brokers {replicas:?} instead of {target:?} and is not moving: \
+                     the plan was not executed, was cancelled or was replaced by another plan",
+                    key.0, key.1
+                ));
+                OTHERWISE
+            }
+            None => DELETED,
+        };
+        let replicas = before.partition(&key.0, key.1).map(stays).unwrap_or_default();
+        output.row(row(key, &replicas, target, word));
     }
+    Ok(output)
 }
 
 async fn leaders(client: &Client, targets: &Assignment) -> Result<BTreeMap<NamedPartition, i32>, String> {
