@@ -42,12 +42,6 @@ pub struct RegistryClient {
     transport: Arc<Transport>,
 }
 
-impl std::fmt::Debug for RegistryClient {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str("RegistryClient")
-    }
-}
-
 /// Reading.
 impl RegistryClient {
     /// As prefixes of subjects, such as `:.staging:`. That of the default context is empty.

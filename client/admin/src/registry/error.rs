@@ -8,11 +8,8 @@ use schemas::SchemaError;
 pub mod codes {
     pub const SUBJECT_NOT_FOUND: i64 = 40401;
     pub const VERSION_NOT_FOUND: i64 = 40402;
-    pub const SCHEMA_NOT_FOUND: i64 = 40403;
     pub const SUBJECT_SOFT_DELETED: i64 = 40404;
     pub const VERSION_SOFT_DELETED: i64 = 40406;
-    pub const INVALID_SCHEMA: i64 = 42201;
-    pub const NOT_PERMITTED: i64 = 42205;
     pub const REFERENCED: i64 = 42206;
 }
 
