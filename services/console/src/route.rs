@@ -22,7 +22,7 @@ pub(crate) enum Content {
 }
 
 pub(crate) struct Route {
-    method: Method,
+    methods: &'static [Method],
     /// A path, in which `{name}` matches one segment.
     pattern: &'static str,
     content: Content,
@@ -36,7 +36,7 @@ impl Route {
     {
         let handler: Handler = Box::new(move |visit| Box::pin(page(visit)));
         let content = Content::Page { handler, form_bytes_max: FORM_BYTES_MAX };
-        Route { method: Method::GET, pattern, content }
+        Route { methods: &[Method::GET], pattern, content }
     }
 
     /// The target of a form. Only pages of the console can submit it.
@@ -44,7 +44,15 @@ impl Route {
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
-        Route { method: Method::POST, ..Route::get(pattern, page) }
+        Route { methods: &[Method::POST], ..Route::get(pattern, page) }
+    }
+
+    /// A page that shows a form and is also its target.
+    pub(crate) fn form<F>(pattern: &'static str, page: fn(Visit) -> F) -> Route
+    where
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        Route { methods: &[Method::GET, Method::POST], ..Route::get(pattern, page) }
     }
 
     /// For a form that contains a message or a list of partitions.
@@ -64,7 +72,7 @@ impl Route {
     }
 
     pub(crate) fn asset(path: &'static str, media_type: &'static str, text: &'static str) -> Route {
-        Route { method: Method::GET, pattern: path, content: Content::Asset { media_type, text } }
+        Route { methods: &[Method::GET], pattern: path, content: Content::Asset { media_type, text } }
     }
 
     /// The values of the pattern's placeholders, if the path matches.
@@ -87,7 +95,7 @@ impl Route {
 
 /// Finds the matching route with the fewest placeholders.
 pub(crate) fn find<'a>(routes: &'a [Route], method: &Method, path: &str) -> Option<(&'a Content, Pairs)> {
-    let routes = routes.iter().filter(|route| route.method == method);
+    let routes = routes.iter().filter(|route| route.methods.contains(method));
     let matching = routes.filter_map(|route| Some((&route.content, route.captures(path)?)));
     matching.min_by_key(|(_, captures)| captures.len())
 }

@@ -13,21 +13,15 @@ use crate::prelude::*;
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/users", users::list),
-        Route::get("/users/new", users::create),
-        Route::post("/users/new", users::create),
-        Route::get("/users/password", users::change_password),
-        Route::post("/users/password", users::change_password),
-        Route::get("/users/delete", users::delete),
-        Route::post("/users/delete", users::delete),
+        Route::form("/users/new", users::create),
+        Route::form("/users/password", users::change_password),
+        Route::form("/users/delete", users::delete),
         Route::get("/acls", acls::list),
-        Route::get("/acls/new", acls::create),
-        Route::post("/acls/new", acls::create),
-        Route::get("/acls/delete", acls::delete),
-        Route::post("/acls/delete", acls::delete),
+        Route::form("/acls/new", acls::create),
+        Route::form("/acls/delete", acls::delete),
         Route::get("/acls/check", check::show),
         Route::get("/quotas", quotas::list),
-        Route::get("/quotas/set", quotas::set),
-        Route::post("/quotas/set", quotas::set),
+        Route::form("/quotas/set", quotas::set),
     ]
 }
 

@@ -27,7 +27,7 @@ const EVENTS: [(&str, &str, Tone); 5] = [
 ];
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/audit", show), Route::post("/audit", show)]
+    vec![Route::form("/audit", show)]
 }
 
 async fn show(visit: Visit) -> Outcome {

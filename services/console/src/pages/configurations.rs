@@ -16,14 +16,10 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/configurations/history", history),
         Route::get("/configurations/show", show),
         Route::get("/configurations/compare", compare),
-        Route::get("/configurations/store", changes::store),
-        Route::post("/configurations/store", changes::store),
-        Route::get("/configurations/apply", changes::apply),
-        Route::post("/configurations/apply", changes::apply),
-        Route::get("/configurations/rollback", changes::roll_back),
-        Route::post("/configurations/rollback", changes::roll_back),
-        Route::get("/configurations/delete", changes::delete),
-        Route::post("/configurations/delete", changes::delete),
+        Route::form("/configurations/store", changes::store),
+        Route::form("/configurations/apply", changes::apply),
+        Route::form("/configurations/rollback", changes::roll_back),
+        Route::form("/configurations/delete", changes::delete),
     ]
 }
 

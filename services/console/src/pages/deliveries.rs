@@ -15,13 +15,10 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/deliveries/{name}", show),
         Route::post("/deliveries/{name}/pause", changes::pause),
         Route::post("/deliveries/{name}/resume", changes::resume),
-        Route::get("/deliveries/{name}/resend", changes::resend),
-        Route::post("/deliveries/{name}/resend", changes::resend),
+        Route::form("/deliveries/{name}/resend", changes::resend),
         Route::post("/deliveries/{name}/cancel-resend", changes::cancel_resend),
-        Route::get("/deliveries/{name}/reset", changes::reset),
-        Route::post("/deliveries/{name}/reset", changes::reset),
-        Route::get("/deliveries/{name}/delete", changes::delete),
-        Route::post("/deliveries/{name}/delete", changes::delete),
+        Route::form("/deliveries/{name}/reset", changes::reset),
+        Route::form("/deliveries/{name}/delete", changes::delete),
     ]
 }
 

@@ -32,8 +32,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/groups/reset", reset::apply).with_large_form(),
         Route::get("/groups/delete", delete::show),
         Route::post("/groups/delete", delete::apply),
-        Route::get("/groups/delete-offsets", delete::offsets),
-        Route::post("/groups/delete-offsets", delete::offsets),
+        Route::form("/groups/delete-offsets", delete::offsets),
         Route::style(drawing::STYLE, include_str!("../../assets/topology.css")),
     ]
 }

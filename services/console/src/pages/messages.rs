@@ -33,16 +33,13 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::script(LIST_SCRIPT, include_str!("../../assets/messages.js")),
         Route::script(CONTROLS_SCRIPT, include_str!("../../assets/messages.controls.js")),
-        Route::get("/topics/{topic}", list),
-        Route::post("/topics/{topic}", list),
+        Route::form("/topics/{topic}", list),
         Route::get("/topics/{topic}/messages/{partition}/{offset}", detail::show),
         Route::get("/topics/{topic}/messages/{partition}/{offset}/{part}", detail::download),
-        Route::get("/topics/{topic}/export", export::download),
-        Route::post("/topics/{topic}/export", export::download),
+        Route::form("/topics/{topic}/export", export::download),
         Route::get("/topics/{topic}/produce", produce::page),
         Route::post("/topics/{topic}/produce", produce::page).with_large_form(),
-        Route::get("/topics/{topic}/copy", copy::page),
-        Route::post("/topics/{topic}/copy", copy::page),
+        Route::form("/topics/{topic}/copy", copy::page),
     ]
 }
 

@@ -24,12 +24,9 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/schemas/register", changes::register).with_large_form(),
         Route::get("/schemas/subjects/{subject}/register", changes::register),
         Route::post("/schemas/subjects/{subject}/register", changes::register).with_large_form(),
-        Route::get("/schemas/compatibility", changes::global_level),
-        Route::post("/schemas/compatibility", changes::global_level),
-        Route::get("/schemas/subjects/{subject}/compatibility", changes::subject_level),
-        Route::post("/schemas/subjects/{subject}/compatibility", changes::subject_level),
-        Route::get("/schemas/subjects/{subject}/delete", changes::delete),
-        Route::post("/schemas/subjects/{subject}/delete", changes::delete),
+        Route::form("/schemas/compatibility", changes::global_level),
+        Route::form("/schemas/subjects/{subject}/compatibility", changes::subject_level),
+        Route::form("/schemas/subjects/{subject}/delete", changes::delete),
     ]
 }
 

@@ -18,20 +18,16 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/topics", list::show),
         // A topic can have the name "new".
-        Route::get("/topic/new", changes::create),
-        Route::post("/topic/new", changes::create),
+        Route::form("/topic/new", changes::create),
         Route::get("/topics/{topic}/partitions", partitions::show),
         Route::get("/topics/{topic}/consumers", consumers),
         Route::get("/topics/{topic}/summary", summary::show),
         Route::get("/topics/{topic}/empty", empty::page),
         Route::post("/topics/{topic}/empty", empty::page).with_large_form(),
-        Route::get("/topics/{topic}/add-partitions", changes::add_partitions),
-        Route::post("/topics/{topic}/add-partitions", changes::add_partitions),
+        Route::form("/topics/{topic}/add-partitions", changes::add_partitions),
         Route::get("/topics/{topic}/settings", settings::show),
-        Route::get("/topics/{topic}/settings/{setting}", settings::edit),
-        Route::post("/topics/{topic}/settings/{setting}", settings::edit),
-        Route::get("/topics/{topic}/delete", changes::delete),
-        Route::post("/topics/{topic}/delete", changes::delete),
+        Route::form("/topics/{topic}/settings/{setting}", settings::edit),
+        Route::form("/topics/{topic}/delete", changes::delete),
     ]
 }
 
