@@ -1,17 +1,13 @@
 //! AddRaftVoter (key 80, KIP-853), forwarded to the active controller.
 
-use std::sync::Arc;
-
-use broker::Broker;
+use protocol::ErrorCode;
 use protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
-use protocol::{Decoder, ErrorCode};
-use wire::{Body, Context, Reply};
 
-use crate::handlers::forwarding::{self, Forwarded};
+use crate::handlers::forwarding::Forwarded;
 
-pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
+pub fn forward() -> Forwarded<AddRaftVoterRequest> {
     // No need to wait for this broker's image: DescribeQuorum is also forwarded to the controller.
-    forwarding::forward(broker, cx, body, Forwarded { refuse, is_visible: |_, _, _| true })
+    Forwarded { refuse, is_visible: |_, _, _| true }
 }
 
 fn refuse(_: &AddRaftVoterRequest, error: ErrorCode, _version: i16) -> AddRaftVoterResponse {

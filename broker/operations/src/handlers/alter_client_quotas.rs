@@ -1,22 +1,18 @@
 //! AlterClientQuotas (key 49, KIP-546), forwarded to the controller.
 
-use std::sync::Arc;
-
-use broker::Broker;
 use metadata::Image;
 use metadata::quotas::Entity;
+use protocol::ErrorCode;
 use protocol::messages::alter_client_quotas_request::{
     EntityData as RequestEntity, EntryData as RequestEntry,
 };
 use protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use protocol::{Decoder, ErrorCode};
-use wire::{Body, Context, Reply};
 
-use crate::handlers::forwarding::{self, Forwarded};
+use crate::handlers::forwarding::Forwarded;
 
-pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
-    forwarding::forward(broker, cx, body, Forwarded { refuse, is_visible })
+pub fn forward() -> Forwarded<AlterClientQuotasRequest> {
+    Forwarded { refuse, is_visible }
 }
 
 fn refuse(request: &AlterClientQuotasRequest, error: ErrorCode, _version: i16) -> AlterClientQuotasResponse {

@@ -1,22 +1,18 @@
 //! AlterPartitionReassignments (key 45, KIP-455), forwarded to the controller.
 
-use std::sync::Arc;
-
-use broker::Broker;
 use protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 use protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
-use protocol::{Decoder, ErrorCode, Str};
+use protocol::{ErrorCode, Str};
 use security::denial;
-use wire::{Body, Context, Reply};
 
-use crate::handlers::forwarding::{self, Forwarded};
+use crate::handlers::forwarding::Forwarded;
 
-pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
+pub fn forward() -> Forwarded<AlterPartitionReassignmentsRequest> {
     // The response confirms only that the reassignment has started.
-    forwarding::forward(broker, cx, body, Forwarded { refuse, is_visible: |_, _, _| true })
+    Forwarded { refuse, is_visible: |_, _, _| true }
 }
 
 fn refuse(

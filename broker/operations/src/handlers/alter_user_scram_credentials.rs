@@ -1,19 +1,16 @@
 //! AlterUserScramCredentials (key 51, KIP-554), forwarded to the controller.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use broker::Broker;
 use metadata::Image;
 use protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
-use protocol::{Decoder, ErrorCode, Str};
-use wire::{Body, Context, Reply};
+use protocol::{ErrorCode, Str};
 
-use crate::handlers::forwarding::{self, Forwarded};
+use crate::handlers::forwarding::Forwarded;
 
-pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
-    forwarding::forward(broker, cx, body, Forwarded { refuse, is_visible })
+pub fn forward() -> Forwarded<AlterUserScramCredentialsRequest> {
+    Forwarded { refuse, is_visible }
 }
 
 fn refuse(

@@ -1,19 +1,15 @@
 //! CreatePartitions (key 37), forwarded to the controller.
 
-use std::sync::Arc;
-
-use broker::Broker;
 use metadata::Image;
+use protocol::ErrorCode;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
-use protocol::{Decoder, ErrorCode};
-use wire::{Body, Context, Reply};
 
-use crate::handlers::forwarding::{self, Forwarded};
+use crate::handlers::forwarding::Forwarded;
 
-pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
-    forwarding::forward(broker, cx, body, Forwarded { refuse, is_visible })
+pub fn forward() -> Forwarded<CreatePartitionsRequest> {
+    Forwarded { refuse, is_visible }
 }
 
 fn refuse(request: &CreatePartitionsRequest, error: ErrorCode, _version: i16) -> CreatePartitionsResponse {

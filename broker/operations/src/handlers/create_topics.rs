@@ -1,18 +1,14 @@
 //! CreateTopics (key 19), forwarded to the controller.
 
-use std::sync::Arc;
-
-use broker::Broker;
 use metadata::Image;
+use protocol::ErrorCode;
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use protocol::{Decoder, ErrorCode};
-use wire::{Body, Context, Reply};
 
-use crate::handlers::forwarding::{self, Forwarded};
+use crate::handlers::forwarding::Forwarded;
 
-pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
-    forwarding::forward(broker, cx, body, Forwarded { refuse, is_visible })
+pub fn forward() -> Forwarded<CreateTopicsRequest> {
+    Forwarded { refuse, is_visible }
 }
 
 fn refuse(request: &CreateTopicsRequest, error: ErrorCode, _version: i16) -> CreateTopicsResponse {

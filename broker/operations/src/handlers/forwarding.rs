@@ -14,15 +14,25 @@ use bytes::Bytes;
 use metadata::Image;
 use protocol::header::decode_response_header;
 use protocol::{Decoder, Encoder, ErrorCode, Message, Request, bounds};
-use wire::{Body, Context, Reply};
+use wire::{Api, Body, Context, Reply};
 
 /// The API-specific parts of forwarding.
 #[derive(Clone, Copy)]
-pub(super) struct Forwarded<R: Request> {
+pub struct Forwarded<R: Request> {
     /// Builds the error response if the controller returned no response.
     pub(super) refuse: fn(&R, ErrorCode, i16) -> R::Response,
     /// Whether an image contains the change that the response reports.
     pub(super) is_visible: fn(&R, &R::Response, &Image) -> bool,
+}
+
+impl<R: Request> Forwarded<R> {
+    /// The row of an API that the broker forwards without checks of its own.
+    pub(crate) fn row(self) -> Api<Broker> {
+        let Forwarded { refuse, is_visible } = self;
+        Api::raw(R::KEY, move |broker, cx, body| async move {
+            forward(broker, cx, body, Forwarded { refuse, is_visible })
+        })
+    }
 }
 
 /// The part of a request that this broker has handled or rejected. Only the rest is forwarded.

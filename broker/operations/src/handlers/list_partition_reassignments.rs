@@ -1,22 +1,18 @@
 //! ListPartitionReassignments (key 46, KIP-455), forwarded because the controller has the latest state.
 
-use std::sync::Arc;
-
-use broker::Broker;
 use protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 use protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
-use protocol::{Decoder, ErrorCode, Str};
+use protocol::{ErrorCode, Str};
 use security::denial;
-use wire::{Body, Context, Reply};
 
-use crate::handlers::forwarding::{self, Forwarded};
+use crate::handlers::forwarding::Forwarded;
 
-pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
+pub fn forward() -> Forwarded<ListPartitionReassignmentsRequest> {
     // The request is read-only, so there is no change to wait for.
-    forwarding::forward(broker, cx, body, Forwarded { refuse, is_visible: |_, _, _| true })
+    Forwarded { refuse, is_visible: |_, _, _| true }
 }
 
 fn refuse(

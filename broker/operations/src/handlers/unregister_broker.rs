@@ -1,18 +1,14 @@
 //! UnregisterBroker (key 64, KIP-500), forwarded to the controller.
 
-use std::sync::Arc;
-
-use broker::Broker;
 use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
-use protocol::{Decoder, ErrorCode, Str};
+use protocol::{ErrorCode, Str};
 use security::denial;
-use wire::{Body, Context, Reply};
 
-use crate::handlers::forwarding::{self, Forwarded};
+use crate::handlers::forwarding::Forwarded;
 
-pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
+pub fn forward() -> Forwarded<UnregisterBrokerRequest> {
     // Another broker is being removed. As in Kafka, clients may still see it briefly.
-    forwarding::forward(broker, cx, body, Forwarded { refuse, is_visible: |_, _, _| true })
+    Forwarded { refuse, is_visible: |_, _, _| true }
 }
 
 fn refuse(_: &UnregisterBrokerRequest, error: ErrorCode, _version: i16) -> UnregisterBrokerResponse {

@@ -1,18 +1,14 @@
 //! UpdateFeatures (key 57, KIP-584), forwarded to the controller.
 
-use std::sync::Arc;
-
-use broker::Broker;
 use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-use protocol::{Decoder, ErrorCode, Str};
+use protocol::{ErrorCode, Str};
 use security::denial;
-use wire::{Body, Context, Reply};
 
-use crate::handlers::forwarding::{self, Forwarded};
+use crate::handlers::forwarding::Forwarded;
 
-pub async fn forward(broker: Arc<Broker>, cx: Context, body: Decoder) -> Reply<Body> {
+pub fn forward() -> Forwarded<UpdateFeaturesRequest> {
     // ApiVersions reports the finalized levels with their epoch, so a client can detect when they apply here.
-    forwarding::forward(broker, cx, body, Forwarded { refuse, is_visible: |_, _, _| true })
+    Forwarded { refuse, is_visible: |_, _, _| true }
 }
 
 fn refuse(_: &UpdateFeaturesRequest, error: ErrorCode, _version: i16) -> UpdateFeaturesResponse {
