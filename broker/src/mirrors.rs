@@ -179,12 +179,6 @@ impl Mirrors {
     }
 }
 
-impl std::fmt::Debug for Mirrors {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Mirrors({:?})", self.0.lock().keys().collect::<Vec<_>>())
-    }
-}
-
 /// Runs until the broker stops.
 pub async fn run(mirrors: &Mirrors, context: Arc<MirrorContext>) {
     let follow = |image: &Image| mirrors.follow(&context, image);

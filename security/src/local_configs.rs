@@ -163,12 +163,6 @@ impl LocalConfigs {
     }
 }
 
-impl std::fmt::Debug for LocalConfigs {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "LocalConfigs({})", self.0.settings.node_id)
-    }
-}
-
 /// A resource with its error code and message.
 type Taken = (ConfigResource, i16, Option<Str>);
 

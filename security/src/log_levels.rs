@@ -141,12 +141,6 @@ fn is_logger(name: &str, crates: &[&str]) -> bool {
             && parts.all(is_module)
 }
 
-impl std::fmt::Debug for LogLevels {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "LogLevels({})", self.filter(&self.changed.lock()))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;

@@ -419,11 +419,5 @@ fn last_of_each(requested: Vec<PartitionRequest>) -> Vec<PartitionRequest> {
     unique
 }
 
-impl std::fmt::Debug for FetchSessions {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "FetchSessions({} of {})", self.len(), self.slots)
-    }
-}
-
 #[cfg(test)]
 mod tests;

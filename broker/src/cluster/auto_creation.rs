@@ -126,9 +126,7 @@ impl AutoCreation {
         request: &CreateTopicsRequest,
     ) -> Result<CreateTopicsResponse, ChangeError> {
         let Some(cx) = client else {
-            let code_of =
-                |response: &CreateTopicsResponse| response.topics.first().map_or(0, |t| t.error_code);
-            return self.link.call_once(request, code_of).await.map_err(ChangeError::from);
+            return self.link.call_once(request).await.map_err(ChangeError::from);
         };
         let version = *ApiKey::CreateTopics.stable_versions().end();
         let mut body = Encoder::new();

@@ -301,10 +301,6 @@ impl ControllerLink {
         self.broker_epoch.load(Ordering::SeqCst)
     }
 
-    pub fn directory_ids(&self) -> &[Uuid] {
-        &self.identity.log_dirs
-    }
-
     /// Whether the metadata up to `end_offset` contains this broker's registration.
     pub fn knows_registration(&self, end_offset: i64) -> bool {
         let epoch = self.broker_epoch();
@@ -358,17 +354,16 @@ impl ControllerLink {
         Ok(response)
     }
 
-    /// Sends a request once, as this broker. If `code_of` finds NOT_CONTROLLER, the response is still returned, and the
+    /// Sends a request once, as this broker. After NOT_CONTROLLER, the response is still returned, and the
     /// next call tries another controller.
-    pub async fn call_once<R: Request>(
-        &self,
-        request: &R,
-        code_of: impl Fn(&R::Response) -> i16,
-    ) -> Result<R::Response, CallError> {
+    pub async fn call_once<R: Request>(&self, request: &R) -> Result<R::Response, CallError> {
         let id = self.active();
         let lines = self.lines(id);
         let response = self.unless_replaced(id, lines.own.call(request)).await?;
-        if code_of(&response) == ErrorCode::NotController.code() {
+        // Encoding finds the error codes of any response.
+        let mut encoded = protocol::Encoder::new();
+        let _ = protocol::Message::encode(&response, &mut encoded, *R::VERSIONS.end());
+        if encoded.take_errors().others.iter().any(|(code, _)| *code == ErrorCode::NotController.code()) {
             self.is_not_active(id, None);
         }
         Ok(response)

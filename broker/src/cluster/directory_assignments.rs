@@ -53,7 +53,7 @@ impl DirectoryAssignments {
                 if sent.is_empty() {
                     break;
                 }
-                let response = link.call_once(&request(&link, &sent), |response| response.error_code).await;
+                let response = link.call_once(&request(&link, &sent)).await;
                 match response {
                     Ok(response) if is_final(&response) => self.settle(&sent),
                     Ok(response) => {

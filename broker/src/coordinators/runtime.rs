@@ -267,9 +267,3 @@ impl<K: Kind> Coordinator<K> {
         }
     }
 }
-
-impl<K: Kind> std::fmt::Debug for Coordinator<K> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} ({} shards)", K::NAME, self.shards.lock().len())
-    }
-}

@@ -379,9 +379,3 @@ fn subscription_id(metrics: &[String], interval_ms: i32, id: Uuid) -> i32 {
     let hash = (halves >> 32) as i32 ^ halves as i32;
     crc32c::crc32c(text.as_bytes()) as i32 ^ hash
 }
-
-impl std::fmt::Debug for Telemetry {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Telemetry({} clients)", self.state.lock().instances.len())
-    }
-}

@@ -72,11 +72,8 @@ impl AccessSync {
         let entries = changed_quotas(changed.chain(gone.map(|key| (key, None))));
         for some in entries.chunks(ENTRIES_PER_REQUEST_MAX) {
             let request = AlterClientQuotasRequest { entries: some.to_vec(), ..Default::default() };
-            let code_of = |response: &protocol::messages::AlterClientQuotasResponse| {
-                response.entries.first().map_or(0, |entry| entry.error_code)
-            };
             let link = &copying.context.link;
-            let response = link.call_once(&request, code_of).await?;
+            let response = link.call_once(&request).await?;
             for entry in response.entries {
                 check_done(entry.error_code, entry.error_message.as_ref(), "a quota")?;
             }
@@ -111,10 +108,7 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), SyncErro
         let creations = some.iter().map(|acl| acl.creation()).collect();
         let request =
             CreateAclsRequest { creations, mirror: copying.mirror.name.clone(), ..Default::default() };
-        let code_of = |response: &protocol::messages::CreateAclsResponse| {
-            response.results.first().map_or(0, |result| result.error_code)
-        };
-        let response = link.call_once(&request, code_of).await?;
+        let response = link.call_once(&request).await?;
         for result in response.results {
             check_done(result.error_code, result.error_message.as_ref(), "an ACL")?;
         }
@@ -122,10 +116,7 @@ async fn take_over_acls(copying: &Copying, image: &Image) -> Result<(), SyncErro
     for some in gone.chunks(ENTRIES_PER_REQUEST_MAX) {
         let filters = some.iter().map(|acl| acl.exact_filter()).collect();
         let request = DeleteAclsRequest { filters, ..Default::default() };
-        let code_of = |response: &protocol::messages::DeleteAclsResponse| {
-            response.filter_results.first().map_or(0, |result| result.error_code)
-        };
-        let response = link.call_once(&request, code_of).await?;
+        let response = link.call_once(&request).await?;
         for result in response.filter_results {
             check_done(result.error_code, result.error_message.as_ref(), "an ACL")?;
         }

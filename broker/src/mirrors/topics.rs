@@ -147,8 +147,7 @@ async fn request_topics(
 ) -> Result<CreateTopicsResponse, SyncError> {
     let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
     let request = CreateTopicsRequest { topics, timeout_ms, ..Default::default() };
-    let code_of = |response: &CreateTopicsResponse| response.topics.first().map_or(0, |t| t.error_code);
-    copying.context.link.call_once(&request, code_of).await.map_err(SyncError::from)
+    copying.context.link.call_once(&request).await.map_err(SyncError::from)
 }
 
 /// Creates empty local topics for the missing copies.
@@ -245,10 +244,7 @@ async fn extend(
     }
     let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
     let request = CreatePartitionsRequest { topics, timeout_ms, ..Default::default() };
-    let code_of = |response: &protocol::messages::CreatePartitionsResponse| {
-        response.results.first().map_or(0, |t| t.error_code)
-    };
-    let response = copying.context.link.call_once(&request, code_of).await?;
+    let response = copying.context.link.call_once(&request).await?;
     for topic in response.results {
         let error = (topic.error_code, topic.error_message.as_ref());
         note_refusal(refused, &topic.name, "cannot add partitions in this cluster", error);
@@ -283,10 +279,7 @@ async fn delete_former(
     tracing::info!(mirror = %copying.mirror.name, topics = topics.len(), "recreating copies of topics that were recreated at the mirror source");
     let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
     let request = DeleteTopicsRequest { topics, timeout_ms, ..Default::default() };
-    let code_of = |response: &protocol::messages::DeleteTopicsResponse| {
-        response.responses.first().map_or(0, |t| t.error_code)
-    };
-    copying.context.link.call_once(&request, code_of).await.map(drop).map_err(SyncError::from)
+    copying.context.link.call_once(&request).await.map(drop).map_err(SyncError::from)
 }
 
 /// The config overrides of source topics. A topic that cannot be described is marked as refused and omitted.
@@ -369,10 +362,7 @@ async fn compare_configs(
             continue;
         }
         let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
-        let code_of = |response: &protocol::messages::IncrementalAlterConfigsResponse| {
-            response.responses.first().map_or(0, |resource| resource.error_code)
-        };
-        let response = copying.context.link.call_once(&request, code_of).await?;
+        let response = copying.context.link.call_once(&request).await?;
         for resource in response.responses {
             let error = (resource.error_code, resource.error_message.as_ref());
             note_refusal(refused, &resource.resource_name, "cannot copy the topic's configs", error);

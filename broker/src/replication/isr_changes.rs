@@ -145,6 +145,6 @@ pub async fn raise_leader_epoch(link: &ControllerLink, partition: &Partition, ep
     let request =
         AlterPartitionRequest { broker_id, broker_epoch, topics: vec![topic], ..Default::default() };
     // The metadata shows the result. The caller retries if the epoch stays too low.
-    let response = link.call_once(&request, |response| response.error_code).await;
+    let response = link.call_once(&request).await;
     tracing::debug!(topic = %partition.topic, partition = partition.id.partition, epoch, "answer" = ?response, "raising the leader epoch");
 }

@@ -279,9 +279,3 @@ impl Fetcher {
         }
     }
 }
-
-impl std::fmt::Debug for ReplicaFetchers {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "ReplicaFetchers({} partitions)", self.lock().assigned.len())
-    }
-}

@@ -16,7 +16,7 @@ use protocol::batch::{Batch, BatchError, NO_TIMESTAMP};
 use protocol::config::Value;
 use protocol::messages::create_topics_request::CreatableTopicConfig;
 use protocol::messages::produce_request::PartitionProduceData;
-use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, ProduceRequest};
+use protocol::messages::{CreateTopicsRequest, ProduceRequest};
 use protocol::{ErrorCode, Str, bounds};
 use tokio::sync::Semaphore;
 use wire::client::ClientSecurity;
@@ -175,10 +175,8 @@ impl DeadLetterWriter {
         });
         let timeout_ms = bounds::FORWARD_TIMEOUT.as_millis() as i32;
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms, ..Default::default() };
-        let code_of =
-            |response: &CreateTopicsResponse| response.topics.first().map_or(0, |topic| topic.error_code);
-        let response = self.link.call_once(&request, code_of).await?;
-        let error = ErrorCode::from_code(code_of(&response));
+        let response = self.link.call_once(&request).await?;
+        let error = ErrorCode::from_code(response.topics.first().map_or(0, |topic| topic.error_code));
         if !matches!(error, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
             return Err(ChangeError::Refused { code: error, message: None });
         }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use broker::Broker;
 use gateway::Links;
-use protocol::messages::CreateTopicsResponse;
 use registry::{ListenerConfig, Registry, RegistryContext, Threads};
 use security::{HttpUsers, REGISTRY_CLIENT_ID, REGISTRY_LISTENER};
 
@@ -36,11 +35,7 @@ pub fn registry_of(broker: &Arc<Broker>, threads: Threads) -> Option<Arc<Registr
         is_ready: Box::new(move || weak.upgrade().is_some_and(|broker| broker.is_ready())),
         create_topics: Box::new(move |request| {
             let link = Arc::clone(&link);
-            let code_of =
-                |response: &CreateTopicsResponse| response.topics.first().map_or(0, |it| it.error_code);
-            Box::pin(
-                async move { link.call_once(&request, code_of).await.map_err(|error| error.to_string()) },
-            )
+            Box::pin(async move { link.call_once(&request).await.map_err(|error| error.to_string()) })
         }),
         replication_factor: config.server.int("offsets.topic.replication.factor") as i16,
         authorizer: security::rules(&config.properties())

@@ -12,7 +12,7 @@ use broker::settings::config::BrokerConfig;
 use host::{Host, WarningLimiter};
 use metadata::Endpoint;
 use protocol::batch::{BatchBuilder, BatchOptions};
-use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use protocol::messages::CreateTopicsRequest;
 use protocol::{ErrorCode, Records, Str, bounds};
 use security::NumberedLine;
 use wire::client::{ClientSecurity, Cluster, ClusterOptions, NodeOptions};
@@ -104,10 +104,8 @@ async fn create(context: &AuditContext<'_>, topic: &Str) -> Result<i32, PublishE
     let shape = auto_creation::shape(&context.metadata.current(), &context.config.server, topic);
     let (count, timeout_ms) = (shape.num_partitions, bounds::FORWARD_TIMEOUT.as_millis() as i32);
     let request = CreateTopicsRequest { topics: vec![shape], timeout_ms, ..Default::default() };
-    let code_of =
-        |response: &CreateTopicsResponse| response.topics.first().map_or(0, |topic| topic.error_code);
-    let response = context.link.call_once(&request, code_of).await?;
-    match ErrorCode::from_code(code_of(&response)) {
+    let response = context.link.call_once(&request).await?;
+    match ErrorCode::from_code(response.topics.first().map_or(0, |topic| topic.error_code)) {
         ErrorCode::None => Ok(count),
         // Another node created it first; it will appear in the metadata soon.
         code => Err(PublishError::Creation(code)),

@@ -123,7 +123,7 @@ fn the_log_dir_of_a_replica_is_reported_to_the_controller() {
         let lies_in: Vec<_> =
             rig.broker.replicas.all().iter().map(|partition| partition.place().directory_id).collect();
         assert_eq!(response, lies_in);
-        let dirs = rig.broker.link.directory_ids();
+        let dirs = &rig.broker.link.identity.log_dirs;
         assert!(dirs.len() == 2 && dirs.iter().all(|dir| response.contains(dir)), "both are used");
     });
 }

@@ -1,8 +1,8 @@
 //! Changes a config in the name of this broker.
 
 use metadata::ResourceType;
+use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use protocol::{ErrorCode, Str};
 
 use super::ControllerLink;
@@ -25,15 +25,11 @@ impl ControllerLink {
             ..Default::default()
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-        let code_of = |response: &IncrementalAlterConfigsResponse| {
-            response
-                .responses
-                .first()
-                .map_or(ErrorCode::UnknownServerError.code(), |result| result.error_code)
-        };
-        let response = self.call_once(&request, code_of).await?;
+        let response = self.call_once(&request).await?;
         let message = response.responses.first().and_then(|result| result.error_message.as_ref());
-        match ErrorCode::from_code(code_of(&response)) {
+        match ErrorCode::from_code(
+            response.responses.first().map_or(ErrorCode::UnknownServerError.code(), |it| it.error_code),
+        ) {
             ErrorCode::None => Ok(()),
             code => Err(ChangeError::Refused { code, message: message.cloned() }),
         }
