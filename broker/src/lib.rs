@@ -3,7 +3,6 @@
 //! Start with `broker.rs`. See the table of modules in `ARCHITECTURE.md` for their roles and allowed dependencies.
 //!
 //! **Invariant:** the broker uses the controller only through the wire protocol.
-#![allow(clippy::needless_update)] // Messages grow with Kafka: a field that is new must not break the build.
 
 mod broker;
 pub mod clients;

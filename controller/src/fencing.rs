@@ -53,11 +53,11 @@ pub(crate) async fn run(node: Arc<Node>) {
         begin(&node);
         while node.active().here && node.active().epoch == epoch {
             let now = node.host.clock().now();
-            let silent = node.liveness().expire(now);
+            let silent = node.liveness.lock().expire(now);
             for (broker, broker_epoch) in silent {
                 fence(&node, broker, broker_epoch).await;
             }
-            let next = node.liveness().next_deadline().unwrap_or(now + IDLE).min(now + IDLE);
+            let next = node.liveness.lock().next_deadline().unwrap_or(now + IDLE).min(now + IDLE);
             tokio::select! {
                 biased;
                 () = node.wake_fencing.notified() => {}
@@ -73,8 +73,8 @@ fn begin(node: &Arc<Node>) {
     let image = node.publisher.committed().image;
     let now = node.host.clock().now();
     let brokers = image.cluster.brokers().map(|b| (b.id, b.epoch, b.fenced));
-    node.liveness().begin(brokers, now);
-    *node.log_reports() = Default::default();
+    node.liveness.lock().begin(brokers, now);
+    *node.log_reports.lock() = Default::default();
     for broker in image.cluster.brokers().filter(|broker| !broker.fenced) {
         start_probe(node, (broker.id, broker.epoch), Suspicion::Failover);
     }
@@ -96,27 +96,27 @@ pub(crate) fn start_probe(node: &Arc<Node>, (id, epoch): (i32, i64), suspicion: 
 /// Ends with the broker's session at the latest.
 async fn probe(node: Arc<Node>, (id, epoch): (i32, i64), address: String, suspicion: Suspicion) {
     let clock = node.host.clock();
-    let (began, unreachable_max, mut hold) = (clock.now(), node.liveness().timeout() / 3, HOLD_MIN);
+    let (began, unreachable_max, mut hold) = (clock.now(), node.liveness.lock().timeout() / 3, HOLD_MIN);
     let reconnect_wait = match suspicion {
         Suspicion::Disconnected => bounds::CONTROLLER_RECONNECT_WAIT,
         // The brokers must first find this controller.
         Suspicion::Failover => bounds::CONTROLLER_PROBE_WAIT,
     };
-    while node.active().here && node.liveness().is_disconnected(id, epoch) {
+    while node.active().here && node.liveness.lock().is_disconnected(id, epoch) {
         let probed_at = clock.now();
         let deadline = match connect(&node, &address, unreachable_max, hold).await {
             Listener::Open => {
                 hold = (2 * hold).min(bounds::CONTROLLER_PROBE_WAIT);
                 continue;
             }
-            Listener::Gone { round_trip } if node.liveness().trusts_refusal(id, epoch) => {
+            Listener::Gone { round_trip } if node.liveness.lock().trusts_refusal(id, epoch) => {
                 tracing::info!(broker = id, %address, "connection to a broker was refused");
                 (began + reconnect_wait).max(clock.now() + RECONNECT_ROUND_TRIPS * round_trip)
             }
             _ if suspicion == Suspicion::Failover => return,
             Listener::Gone { .. } | Listener::Unreachable => probed_at + unreachable_max,
         };
-        node.liveness().is_missing(id, epoch, deadline);
+        node.liveness.lock().is_missing(id, epoch, deadline);
         node.wake_fencing.notify_one();
         return;
     }
@@ -160,6 +160,6 @@ async fn fence(node: &Node, broker: i32, epoch: i64) {
     if let Err(error) = fenced.await {
         tracing::info!(broker, %error, "failed to fence a broker whose session expired");
         // Retry later if this controller is still active.
-        node.liveness().watch(broker, epoch, node.host.clock().now());
+        node.liveness.lock().watch(broker, epoch, node.host.clock().now());
     }
 }

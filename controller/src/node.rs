@@ -1,8 +1,8 @@
 //! State shared by a controller's handlers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, MutexGuard};
 
 use host::{Host, Mutex};
 use openraft::async_runtime::WatchReceiver as _;
@@ -86,14 +86,6 @@ impl Node {
         *self.active.borrow()
     }
 
-    pub fn liveness(&self) -> MutexGuard<'_, Liveness> {
-        self.liveness.lock()
-    }
-
-    pub(crate) fn log_reports(&self) -> MutexGuard<'_, Reports> {
-        self.log_reports.lock()
-    }
-
     /// Runs a metadata operation and returns its result once it is committed and applied.
     pub async fn perform<A: Send + 'static>(
         &self,
@@ -136,7 +128,7 @@ impl Node {
         cx: &RequestContext,
     ) {
         let connection = cx.connection_id();
-        let is_new = self.liveness().record_contact(
+        let is_new = self.liveness.lock().record_contact(
             broker,
             epoch,
             connection,
@@ -148,7 +140,7 @@ impl Node {
             let closed = cx.closed();
             self.host.spawn("controller broker connection", async move {
                 closed.await;
-                let disconnected = node.liveness().closed(connection);
+                let disconnected = node.liveness.lock().closed(connection);
                 for broker in disconnected {
                     fencing::start_probe(&node, broker, Suspicion::Disconnected);
                 }

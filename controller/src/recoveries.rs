@@ -79,14 +79,14 @@ pub(crate) async fn report(node: &Node, (broker, broker_epoch): (i32, i64), logs
     let image = node.publisher.committed().image;
     let now = node.host.clock().now();
     let due = {
-        let mut reports = node.log_reports();
+        let mut reports = node.log_reports.lock();
         reports.replace(&image, (broker, broker_epoch), logs);
         reports.due(&image, broker, now)
     };
     if due.is_empty() {
         return;
     }
-    let has_session = |id: &i32| node.liveness().last_contact(*id, now) != Contact::Ended;
+    let has_session = |id: &i32| node.liveness.lock().last_contact(*id, now) != Contact::Ended;
     let connected: BTreeSet<i32> = image.cluster.brokers().map(|b| b.id).filter(has_session).collect();
     let decided = node.perform(move |context, _| Ok(decide::recover_partitions(context, &due, &connected)));
     // After an error, the next heartbeat tries again.
@@ -112,7 +112,7 @@ fn log_outcomes(node: &Node, outcomes: Vec<RecoveryOutcome>) {
             RecoveryOutcome::Waiting { .. } => {}
         }
     }
-    if partitions > 0 && node.log_reports().may_warn(node.host.clock().now()) {
+    if partitions > 0 && node.log_reports.lock().may_warn(node.host.clock().now()) {
         tracing::warn!(
             partitions, brokers = ?awaited,
             "partitions have no leader until these brokers report their logs; start or repair them, or stop waiting with `weir partition elect unclean`"

@@ -130,8 +130,12 @@ pub fn delete_acls(
             });
             continue;
         }
-        let found: Vec<_> =
-            context.image.acls.iter().filter(|(_, acl)| filter_of(filter).matches(acl)).collect();
+        let found: Vec<_> = context
+            .image
+            .acls
+            .iter()
+            .filter(|(_, acl)| acls::AclFilter::of_deletion(filter).matches(acl))
+            .collect();
         removed.extend(found.iter().map(|(id, _)| *id));
         let matching_acls = found.into_iter().map(|(_, acl)| matching(acl)).collect();
         filter_results.push(DeleteAclsFilterResult {
@@ -158,18 +162,6 @@ fn has_known_codes(filter: &DeleteAclsFilter) -> bool {
         && ([acls::ANY, acls::MATCH].contains(&pattern) || PatternType::from_code(pattern).is_some())
         && (filter.operation == acls::ANY || Operation::from_code(filter.operation).is_some())
         && (filter.permission_type == acls::ANY || Permission::from_code(filter.permission_type).is_some())
-}
-
-fn filter_of(filter: &DeleteAclsFilter) -> acls::AclFilter<'_> {
-    acls::AclFilter {
-        resource_type: filter.resource_type_filter,
-        resource_name: filter.resource_name_filter.as_deref(),
-        pattern_type: filter.pattern_type_filter,
-        principal: filter.principal_filter.as_deref(),
-        host: filter.host_filter.as_deref(),
-        operation: filter.operation,
-        permission_type: filter.permission_type,
-    }
 }
 
 fn matching(acl: &Acl) -> DeleteAclsMatchingAcl {

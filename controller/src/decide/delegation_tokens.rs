@@ -1,11 +1,11 @@
 //! Creates, renews and expires delegation tokens (KIP-48, KIP-373). Token secrets are handled elsewhere.
 
 use metadata::Record;
-use metadata::credentials::DelegationToken;
+use metadata::credentials::{DelegationToken, token_record};
 use protocol::access::Principal;
 use protocol::messages::{
-    CreateDelegationTokenRequest, CreateDelegationTokenResponse, DelegationTokenRecord,
-    ExpireDelegationTokenResponse, RemoveDelegationTokenRecord, RenewDelegationTokenResponse,
+    CreateDelegationTokenRequest, CreateDelegationTokenResponse, ExpireDelegationTokenResponse,
+    RemoveDelegationTokenRecord, RenewDelegationTokenResponse,
 };
 use protocol::{ErrorCode, Str};
 
@@ -65,20 +65,7 @@ pub fn create_delegation_token(
         token_id: token_id.clone(),
         ..Default::default()
     };
-    Ok(Decision { records: vec![record(&token_id, &token)], response })
-}
-
-fn record(token_id: &Str, token: &DelegationToken) -> Record {
-    Record::from(DelegationTokenRecord {
-        owner: token.owner.clone(),
-        requester: token.requester.clone(),
-        renewers: token.renewers.clone(),
-        issue_timestamp: token.issue_timestamp_ms,
-        max_timestamp: token.max_timestamp_ms,
-        expiration_timestamp: token.expiration_timestamp_ms,
-        token_id: token_id.clone(),
-        ..Default::default()
-    })
+    Ok(Decision { records: vec![token_record(&token_id, &token)], response })
 }
 
 fn found<'a>(context: &'a Context<'_>, token_id: &str) -> Result<&'a DelegationToken, Refusal> {
@@ -100,7 +87,10 @@ fn check_may_change(token: &DelegationToken, requester: &Principal) -> Result<()
 fn until(token_id: &Str, token: &DelegationToken, expires_ms: i64) -> (Vec<Record>, i64) {
     let expires_ms = token.max_timestamp_ms.min(expires_ms);
     (
-        vec![record(token_id, &DelegationToken { expiration_timestamp_ms: expires_ms, ..token.clone() })],
+        vec![token_record(
+            token_id,
+            &DelegationToken { expiration_timestamp_ms: expires_ms, ..token.clone() },
+        )],
         expires_ms,
     )
 }

@@ -25,7 +25,7 @@ pub async fn handle(
         // Renew the session before queueing, so that a long writer queue cannot fence a live broker.
         node.record_contact(id, epoch, request.current_metadata_offset, &cx);
     }
-    let facts = node.liveness().facts(id);
+    let facts = node.liveness.lock().facts(id);
     let now = node.host.clock().now();
     let quota_shares = {
         let mut quotas = node.cluster_quotas.lock();
@@ -38,7 +38,7 @@ pub async fn handle(
         Ok(((response, state), end_offset)) => {
             let (is_active, is_leaving) =
                 (state == BrokerState::Active, state == BrokerState::ControlledShutdown);
-            node.liveness().decided(id, is_active, is_leaving, end_offset);
+            node.liveness.lock().decided(id, is_active, is_leaving, end_offset);
             recoveries::report(&node, (id, epoch), logs).await;
             BrokerHeartbeatResponse { quota_shares, time_ms, ..response }
         }

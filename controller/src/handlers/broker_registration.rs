@@ -17,7 +17,7 @@ pub async fn handle(
     request: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
     let id = request.broker_id;
-    let contact = node.liveness().last_contact(id, node.host.clock().now());
+    let contact = node.liveness.lock().last_contact(id, node.host.clock().now());
     match node.perform(move |context, _| decide::register_broker(context, &request, contact)).await {
         Ok(response) => {
             node.record_contact(id, response.broker_epoch, -1, &cx);

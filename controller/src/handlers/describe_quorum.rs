@@ -133,7 +133,7 @@ fn brokers(node: &Node, committed: &Committed, with_directories: bool) -> impl I
     let now = clock.now();
     let now_ms = clock.wall_ms();
     let end_offset = committed.image.end_offset;
-    let followers: Vec<Follower> = node.liveness().followers(now).collect();
+    let followers: Vec<Follower> = node.liveness.lock().followers(now).collect();
     let cluster = committed.image.cluster.clone();
     followers.into_iter().map(move |follower| {
         let first_dir = cluster.broker(follower.id).and_then(|broker| broker.log_dirs.first().copied());

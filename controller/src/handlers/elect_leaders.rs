@@ -15,7 +15,7 @@ use crate::writer::Error;
 pub async fn handle(node: Arc<Node>, cx: Context, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let partitions = request.topic_partitions.clone().unwrap_or_default();
     let elected = if cx.allowed(Operation::Alter, Resource::CLUSTER) {
-        let recoveries = node.log_reports().recoveries.clone();
+        let recoveries = node.log_reports.lock().recoveries.clone();
         let decide = move |context: &decide::Context<'_>, _: &mut decide::Random<'_>| {
             if !request.topic_partitions.as_ref().is_some_and(Vec::is_empty) {
                 decide::in_time(request.timeout_ms)?;

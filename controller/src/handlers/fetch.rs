@@ -86,7 +86,7 @@ async fn fetch(node: &Node, partition: &FetchPartition, request: &FetchRequest) 
     if follower.replica_id >= 0 {
         let end_offset = node.publisher.committed().image.end_offset;
         let now = node.host.clock().now();
-        node.liveness().fetched(follower.replica_id, partition.fetch_offset, end_offset, now);
+        node.liveness.lock().fetched(follower.replica_id, partition.fetch_offset, end_offset, now);
     }
     wait(node, partition.fetch_offset, request.max_wait_ms).await;
     if node.active() != active {

@@ -21,7 +21,7 @@ pub async fn handle(
     };
     match forgotten {
         Ok(response) => {
-            node.liveness().forget(id);
+            node.liveness.lock().forget(id);
             response
         }
         Err(error) => {

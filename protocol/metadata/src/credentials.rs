@@ -72,6 +72,19 @@ pub struct DelegationTokens {
     tokens: BTreeMap<Str, DelegationToken>,
 }
 
+pub fn token_record(token_id: &Str, token: &DelegationToken) -> Record {
+    Record::from(DelegationTokenRecord {
+        owner: token.owner.clone(),
+        requester: token.requester.clone(),
+        renewers: token.renewers.clone(),
+        issue_timestamp: token.issue_timestamp_ms,
+        max_timestamp: token.max_timestamp_ms,
+        expiration_timestamp: token.expiration_timestamp_ms,
+        token_id: token_id.clone(),
+        ..Default::default()
+    })
+}
+
 impl DelegationTokens {
     pub fn is_empty(&self) -> bool {
         self.tokens.is_empty()
@@ -102,17 +115,6 @@ impl DelegationTokens {
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = Record> + '_ {
-        self.tokens.iter().map(|(id, token)| {
-            Record::from(DelegationTokenRecord {
-                owner: token.owner.clone(),
-                requester: token.requester.clone(),
-                renewers: token.renewers.clone(),
-                issue_timestamp: token.issue_timestamp_ms,
-                max_timestamp: token.max_timestamp_ms,
-                expiration_timestamp: token.expiration_timestamp_ms,
-                token_id: id.clone(),
-                ..DelegationTokenRecord::default()
-            })
-        })
+        self.tokens.iter().map(|(id, token)| token_record(id, token))
     }
 }

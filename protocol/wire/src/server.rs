@@ -216,12 +216,6 @@ impl Bound {
     }
 }
 
-impl std::fmt::Debug for Bound {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Bound({})", self.local_addr())
-    }
-}
-
 /// The state that all connections of a listener share.
 pub(crate) struct Inner {
     host: Host,
@@ -432,12 +426,6 @@ impl ServerHandle {
             }
             one_less.await;
         }
-    }
-}
-
-impl std::fmt::Debug for ServerHandle {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "ServerHandle({} on {})", self.inner.info.name, self.local_addr())
     }
 }
 

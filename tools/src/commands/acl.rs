@@ -329,16 +329,7 @@ fn removed(args: &AclChangeArgs) -> Result<Vec<DeleteAclsFilter>, String> {
 }
 
 fn matches(filter: &DeleteAclsFilter, acl: &Acl) -> bool {
-    let filter = acls::AclFilter {
-        resource_type: filter.resource_type_filter,
-        resource_name: filter.resource_name_filter.as_deref(),
-        pattern_type: filter.pattern_type_filter,
-        principal: filter.principal_filter.as_deref(),
-        host: filter.host_filter.as_deref(),
-        operation: filter.operation,
-        permission_type: filter.permission_type,
-    };
-    filter.matches(acl)
+    acls::AclFilter::of_deletion(filter).matches(acl)
 }
 
 async fn check(

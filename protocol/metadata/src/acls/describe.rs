@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::Str;
 use protocol::access::PatternType;
+use protocol::messages::delete_acls_request::DeleteAclsFilter;
 use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
@@ -27,6 +28,18 @@ pub struct AclFilter<'a> {
 }
 
 impl AclFilter<'_> {
+    pub fn of_deletion(filter: &DeleteAclsFilter) -> AclFilter<'_> {
+        AclFilter {
+            resource_type: filter.resource_type_filter,
+            resource_name: filter.resource_name_filter.as_deref(),
+            pattern_type: filter.pattern_type_filter,
+            principal: filter.principal_filter.as_deref(),
+            host: filter.host_filter.as_deref(),
+            operation: filter.operation,
+            permission_type: filter.permission_type,
+        }
+    }
+
     pub fn matches(&self, acl: &Acl) -> bool {
         let is = |wanted: i8, has: i8| wanted == ANY || wanted == has;
         let is_text = |wanted: Option<&str>, has: &Str| wanted.is_none_or(|wanted| *has == *wanted);
