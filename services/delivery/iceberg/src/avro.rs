@@ -60,7 +60,21 @@ impl Datum {
 }
 
 fn parse_schema(text: &str) -> Result<Schema, &'static str> {
-    Schema::parse(text, &[], Origin::Stored).map_err(|_| NO_SCHEMA)
+    let mut json = serde_json::from_str(text).map_err(|_| NO_SCHEMA)?;
+    name_fields_by_id(&mut json);
+    Schema::parse(&json.to_string(), &[], Origin::Stored).map_err(|_| NO_SCHEMA)
+}
+
+/// The escaped names of two partition fields can be equal, which Avro forbids.
+fn name_fields_by_id(json: &mut Json) {
+    if let Some(id) = json["field-id"].as_u64() {
+        json["name"] = format!("f{id}").into();
+    }
+    match json {
+        Json::Array(items) => items.iter_mut().for_each(name_fields_by_id),
+        Json::Object(members) => members.values_mut().for_each(name_fields_by_id),
+        _ => {}
+    }
 }
 
 fn field_id(field: &Field) -> Result<i32, &'static str> {
@@ -284,6 +298,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn fields_with_different_ids_may_have_the_same_name() {
+        let fields = [1, 2].map(|id| json!({"field-id": id, "name": "_1a", "type": "int"}));
+        assert!(parse_schema(&json!({"type": "record", "name": "r", "fields": fields}).to_string()).is_ok());
+    }
 
     fn records(file: &[u8]) -> Result<Vec<Datum>, &'static str> {
         let mut all = Vec::new();
