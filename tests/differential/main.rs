@@ -191,10 +191,10 @@ fn mode() -> String {
     std::env::var("DIFFERENTIAL").unwrap_or_default()
 }
 
-/// Whether a real Kafka runs: on request, or in CI.
-fn with_kafka() -> bool {
+/// Whether a real Kafka runs: on request, or in CI for random requests, whose responses are not recorded.
+fn with_kafka(has_stories: bool) -> bool {
     let wished = ["kafka", "record"].contains(&mode().as_str());
-    (wished || std::env::var_os("CI").is_some()) && runtimes::have("kafka")
+    (wished || has_stories && std::env::var_os("CI").is_some()) && runtimes::have("kafka")
 }
 
 /// The two sides, for the length of a test.
@@ -204,9 +204,9 @@ struct Sides {
 }
 
 impl Sides {
-    fn start(layout: Layout) -> Sides {
+    fn start(layout: Layout, has_stories: bool) -> Sides {
         std::thread::scope(|threads| {
-            let kafka = threads.spawn(|| with_kafka().then(|| peers::kafka(layout)));
+            let kafka = threads.spawn(|| with_kafka(has_stories).then(|| peers::kafka(layout)));
             let weir = peers::weir(layout, &[]);
             Sides { weir, kafka: kafka.join().expect("Kafka starts") }
         })
@@ -315,7 +315,7 @@ fn weir_responds_like_kafka() {
         return suite.record(&suite.play(&peers::kafka(suite.layout())));
     }
     let accepted = Accepted::read(&here().join("accepted.txt"));
-    let sides = Sides::start(suite.layout());
+    let sides = Sides::start(suite.layout(), suite.stories);
     let Found { weir, differences, mut faults } = play_beside_kafka(&suite, &sides, &accepted);
     if suite.stories {
         faults.extend(sides.play_stories(&accepted, None));
@@ -356,7 +356,7 @@ fn compare_with_kafka(folder: &'static str) {
         return suite.record(&suite.play(&peers::kafka(suite.layout())));
     }
     let accepted = Accepted::read(&here().join("accepted.txt"));
-    let sides = Sides::start(suite.layout());
+    let sides = Sides::start(suite.layout(), has_stories);
     let mut faults = play_beside_kafka(&suite, &sides, &accepted).faults;
     if has_stories {
         faults.extend(sides.play_stories(&accepted, Some(peers::USERS)));
