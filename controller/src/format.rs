@@ -370,7 +370,7 @@ mod tests {
                 drop(open(fs, wanted).expect("the copy repairs it"));
                 assert_eq!(fs.read_to_end(&meta).expect("it is there"), intact);
             }
-            fs.atomic_write(&wanted.metadata_dir.join(".meta.properties.copy"), &intact).expect("written");
+            fs.atomic_write(&wanted.metadata_dir.join("meta.properties.copy"), &intact).expect("written");
             for damaged in [&b""[..], b"version=1\ncluster.id=", &[0xff; 40]] {
                 fs.atomic_write(&wanted.metadata_dir.join("meta.properties"), damaged).expect("written");
                 let refused = open(fs, wanted).map(drop).expect_err("its identity is unknown").to_string();

@@ -1,7 +1,7 @@
 //! The log dirs of a broker: their owner, contents and failure state.
 //!
 //!     <log dir>/meta.properties                      version, cluster.id, node.id, directory.id
-//!              /.meta.properties.copy                its copy with a checksum
+//!              /meta.properties.copy                 its copy with a checksum
 //!              /.lock                                held while the broker runs
 //!              /.kafka_cleanshutdown                 written by a clean shutdown, removed at the next start
 //!              /dynamic-settings                     dynamic configs (the broker's `overridden_settings`)

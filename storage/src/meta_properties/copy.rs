@@ -1,7 +1,7 @@
 //! The checked copy of `meta.properties`, from which a start repairs that file. Kafka's format has no checksum.
 //!
 //! **Invariant:** an operator's edit is never undone. A file counts as damaged only if it is incomplete, or if it
-//! differs from the copy in one bit and the copy names this node.
+//! differs from the copy in one bit or a small part of the directory id, and the copy names this node.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use super::{META, MetaProperties};
 use crate::log_dirs::LogDirError;
 
 /// A line with the CRC-32C, and the bytes of the file.
-const COPY: &str = ".meta.properties.copy";
+const COPY: &str = "meta.properties.copy";
 
 impl MetaProperties {
     /// Copies the file of a directory that this node has accepted. A failure only costs the repair.
@@ -33,9 +33,15 @@ impl MetaProperties {
     }
 
     /// Restores a missing file. Operators remove it to format a directory again, so this is only for a node that could
-    /// not start otherwise.
+    /// not start otherwise. An emptied directory must not get its id back, which would vouch for its former records.
     pub fn restore(fs: &Fs, dir: &Path, node_id: i32) {
-        restore_if(fs, dir, node_id, |_| !fs.exists(&dir.join(META)));
+        let has_logs = || {
+            fs.list(dir)
+                .unwrap_or_default()
+                .iter()
+                .any(|name| name.contains('-') && fs.is_dir(&dir.join(name)))
+        };
+        restore_if(fs, dir, node_id, |_| !fs.exists(&dir.join(META)) && has_logs());
     }
 }
 
@@ -64,7 +70,15 @@ fn is_damaged(dir: &Path, found: &[u8], copy: &[u8]) -> bool {
     let changed_bits: u32 = found.iter().zip(copy).map(|(a, b)| (a ^ b).count_ones()).sum();
     let has_one_changed_bit = found.len() == copy.len() && changed_bits == 1;
     match MetaProperties::parse(dir, found) {
-        Ok(_) => has_one_changed_bit || found.len() < copy.len() && changed_bits == 0,
+        Ok(meta) => {
+            // A directory id that is replaced on purpose is random, and differs in about 64 bits.
+            let has_similar_id = |known: MetaProperties| {
+                (1..=24).contains(&(known.directory_id.0 ^ meta.directory_id.0).count_ones())
+            };
+            has_one_changed_bit
+                || found.len() < copy.len() && changed_bits == 0
+                || MetaProperties::parse(dir, copy).is_ok_and(has_similar_id)
+        }
         // The next release may write version 3, which differs from both known versions in one bit.
         Err(LogDirError::Version { found, .. }) => has_one_changed_bit && found != "3",
         Err(_) => true,
@@ -86,7 +100,10 @@ mod tests {
             found[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(is_damaged(&found), !found.starts_with(b"version=3"), "bit {bit}");
         }
-        for (old, new) in [("", ""), ("one", "two"), ("n=1", "n=2"), ("n=1", "n=4"), ("\n", "\r\n")] {
+        assert!(is_damaged(TEXT.replace("=AA", "=xy").as_bytes()));
+        for (old, new) in
+            [("", ""), ("AAAA", "q7Zk"), ("one", "two"), ("n=1", "n=2"), ("n=1", "n=4"), ("\n", "\r\n")]
+        {
             assert!(!is_damaged(TEXT.replace(old, new).as_bytes()), "{new}");
         }
     }

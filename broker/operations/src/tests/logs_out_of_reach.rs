@@ -72,7 +72,7 @@ fn identity(dir: &str) -> PathBuf {
 fn hide_identity(fs: &Fs, dir: &str) {
     fs.rename(&identity(dir), &Path::new(dir).join("hidden")).unwrap();
     fs.atomic_write(&identity(dir), b"").unwrap();
-    fs.remove_file(&Path::new(dir).join(".meta.properties.copy")).unwrap();
+    fs.remove_file(&Path::new(dir).join("meta.properties.copy")).unwrap();
 }
 
 fn give_identity_back(fs: &Fs, dir: &str) {

@@ -91,6 +91,23 @@ fn one_damaged_small_file_does_not_prevent_the_start() {
     }
 }
 
+#[test]
+fn only_a_directory_that_still_has_logs_gets_its_identity_back() {
+    on_disk(|fs| {
+        let path = Path::new("/other");
+        drop(LogDir::open(fs, path, "c", 1, Uuid(7)).expect("formatted"));
+        fs.remove_file(&path.join("meta.properties")).expect("removed");
+        for expected in [None, Some(Uuid(7))] {
+            MetaProperties::restore(fs, path, 1);
+            assert_eq!(
+                MetaProperties::read(fs, path).expect("readable").map(|meta| meta.directory_id),
+                expected
+            );
+            fs.create_dir_all(&path.join("t-0")).expect("made");
+        }
+    });
+}
+
 /// Two aborted transactions in one segment, whose index is damaged; everything is durable.
 fn with_damaged_txn_index(fs: &Fs) {
     let config = LogConfig::default();
