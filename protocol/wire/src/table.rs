@@ -109,6 +109,12 @@ impl<S: Send + Sync + 'static> Api<S> {
     }
 }
 
+impl<S> std::fmt::Debug for Api<S> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}-{}", self.key, self.versions.start(), self.versions.end())
+    }
+}
+
 fn addressed(context: &Context) -> Addressed {
     Addressed { key: context.key, version: context.version, correlation_id: context.correlation_id }
 }
