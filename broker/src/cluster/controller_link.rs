@@ -32,7 +32,7 @@ use protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest, AlterPartitionResponse,
     EnvelopeRequest,
 };
-use protocol::{ErrorCode, Request, Uuid, bounds};
+use protocol::{ErrorCode, Request, bounds};
 use tokio::sync::{Notify, watch};
 use wire::client::{CallError, ClientSecurity, Node, NodeOptions, Target};
 
