@@ -31,6 +31,15 @@ pub(crate) struct Cluster {
     pub(crate) dir: tempfile::TempDir,
 }
 
+/// A panic skips the report of a run, and the logs end with the directory.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let _ = std::io::Write::write_all(&mut std::io::stderr(), self.last_lines(20).as_bytes());
+        }
+    }
+}
+
 impl Cluster {
     /// Starts the cluster; this thread lives in its network from now on. With `has_two_dirs` brokers have two log dirs, each on a
     /// disk of its own, where there are disks.

@@ -100,8 +100,8 @@ pub(crate) fn all_power_lost(are_flushed: bool) -> Option<Outcome> {
         std::thread::sleep(Duration::from_secs(1));
         power_cut(&mut run.cluster, &BROKERS);
         run.cluster.heal();
-        // Without flushes, violations are expected and need no investigation.
-        Some(if are_flushed { run.end(0, &[]) } else { run.finish(0, &[]) })
+        // Without flushes, violations are expected and need no investigation. Clients may never recover.
+        Some(if are_flushed { run.end(0, &[]) } else { run.finish(0, &[], Duration::from_secs(5)) })
     });
     run.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
@@ -177,7 +177,7 @@ impl Run {
 
     /// Peace, checks, and what explains a failure.
     fn end(mut self, seed: u64, past: &[Past]) -> Outcome {
-        let mut outcome = self.finish(seed, past);
+        let mut outcome = self.finish(seed, past, Duration::MAX);
         if !outcome.broken.is_empty() {
             self.keep(seed, &outcome.report);
             outcome.logs = self.explained();
@@ -283,7 +283,7 @@ impl Run {
     }
 
     /// Peace, and everything is checked.
-    fn finish(&mut self, seed: u64, past: &[Past]) -> Outcome {
+    fn finish(&mut self, seed: u64, past: &[Past], client_wait_max: Duration) -> Outcome {
         self.cluster.heal();
         self.await_in_sync("the last fault");
         if let Some(transactions) = &mut self.transactions {
@@ -293,14 +293,14 @@ impl Run {
         if self.load.ended() > 0 {
             self.broken.push("a client has ended by itself".to_owned());
         }
-        if !self.load.stop_producing(STOPPED_WITHIN) {
+        if !self.load.stop_producing(STOPPED_WITHIN.min(client_wait_max)) {
             self.broken.push("a producer does not stop".to_owned());
         }
         let bootstrap = self.cluster.bootstrap();
         let kcat = |args: &[&str]| runtimes::kcat(&[args, &["-b", &bootstrap]].concat(), b"");
         let logs = load::read_logs(kcat, TOPIC, PARTITIONS);
-        self.load.await_readers(&logs, READ_WITHIN);
-        let late = self.load.end(READ_WITHIN);
+        self.load.await_readers(&logs, READ_WITHIN.min(client_wait_max));
+        let late = self.load.end(READ_WITHIN.min(client_wait_max));
         self.broken.extend(late);
         self.broken
             .extend(self.transactions.iter().flat_map(|transactions| transactions.check(&self.cluster)));
