@@ -269,27 +269,33 @@ fn a_bucket_without_its_newest_segment_serves_the_others_and_takes_it_back_or_gi
 
 #[test]
 fn a_comparison_with_the_bucket_repairs_the_manifest() {
-    simulate(ONE_BROKER, async move |case: Case| {
-        case.write(35).await;
-        let (key, before) = (tiered_logs::layout().partition(case.id).manifest(), case.manifest());
-        case.cluster.store.insert(&key, b"damaged".to_vec());
-        let topics =
-            vec![TopicRequest { name: TOPIC.into(), partition_indexes: vec![0], ..Default::default() }];
-        let mut request = DescribeProducersRequest {
-            topics,
-            batch_action: COMPARE_BUCKET,
-            from_offset: 0,
-            to_offset: i64::MAX,
-            ..Default::default()
-        };
-        let result = loop {
-            let result = case.node(11).call(&request).await.unwrap().topics.remove(0).partitions.remove(0);
-            request.continues = true;
-            if !result.is_running {
-                break result;
-            }
-        };
-        assert_eq!(Vec::from_iter(result.damage.iter().map(|range| range.state.as_str())), [REPAIRED]);
-        assert_eq!(case.manifest().segments, before.segments);
-    });
+    for is_outdated in [false, true] {
+        simulate(ONE_BROKER, async move |case: Case| {
+            case.write(15).await;
+            let key = tiered_logs::layout().partition(case.id).manifest();
+            let older = case.cluster.store.object(&key).unwrap();
+            case.write(20).await;
+            let before = case.manifest();
+            case.cluster.store.insert(&key, if is_outdated { older } else { "damaged".into() });
+            let topics =
+                vec![TopicRequest { name: TOPIC.into(), partition_indexes: vec![0], ..Default::default() }];
+            let mut request = DescribeProducersRequest {
+                topics,
+                batch_action: COMPARE_BUCKET,
+                from_offset: 0,
+                to_offset: i64::MAX,
+                ..Default::default()
+            };
+            let result = loop {
+                let result =
+                    case.node(11).call(&request).await.unwrap().topics.remove(0).partitions.remove(0);
+                request.continues = true;
+                if !result.is_running {
+                    break result;
+                }
+            };
+            assert_eq!(Vec::from_iter(result.damage.iter().map(|range| range.state.as_str())), [REPAIRED]);
+            assert_eq!(case.manifest().segments, before.segments);
+        });
+    }
 }

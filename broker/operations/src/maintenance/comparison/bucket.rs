@@ -49,7 +49,7 @@ impl Comparison<'_> {
             return if self.purpose == Purpose::Request { Err(Stop::NotLeader) } else { Ok(()) };
         }
         let remote_only = self.partition.offsets().log_start.0..self.partition.local_start().0;
-        let Some(manifest) = self.load_manifest(&remote, !remote_only.is_empty()).await? else {
+        let Some(manifest) = self.load_manifest(&remote, &remote_only).await? else {
             let detail = "the bucket has no manifest of the partition; restore its objects, or give up these offsets with \
                           `weir topic delete-records`".to_owned();
             let missing = Finding { offsets: remote_only, state: DAMAGED, object: String::new(), detail };
@@ -90,15 +90,16 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Lets the leader's next round rebuild a manifest that is damaged, or missing although it `is_needed`.
+    /// Lets the leader's next round rebuild a manifest that is damaged, missing or out of date.
     async fn load_manifest(
         &mut self,
         remote: &RemoteLog,
-        is_needed: bool,
+        remote_only: &Range<i64>,
     ) -> Result<Option<Arc<Manifest>>, Stop> {
-        let is_needed = is_needed || remote.manifest().is_some_and(|known| !known.segments.is_empty());
-        let is_lost = |loaded: &Result<Option<_>, RemoteError>| match loaded {
-            Ok(found) => found.is_none() && is_needed,
+        let needed_end = if remote_only.is_empty() { 0 } else { remote_only.end };
+        let needed_end = needed_end.max(remote.manifest().map_or(0, |known| known.end()));
+        let is_lost = |loaded: &Result<Option<(Arc<Manifest>, _)>, RemoteError>| match loaded {
+            Ok(found) => found.as_ref().map_or(0, |(manifest, _)| manifest.end()) < needed_end,
             Err(error) => matches!(error, RemoteError::Damaged { .. }),
         };
         let mut loaded = remote.load().await;
@@ -109,8 +110,10 @@ impl Comparison<'_> {
             clock.sleep(POLL_INTERVAL).await;
             self.pause(0).await?;
             loaded = remote.load().await;
-            if let Ok(Some((manifest, _))) = &loaded {
-                let detail = "the manifest in the bucket was damaged or missing".to_owned();
+            if let Ok(Some((manifest, _))) = &loaded
+                && !is_lost(&loaded)
+            {
+                let detail = "the manifest in the bucket was damaged, missing or out of date".to_owned();
                 let offsets = manifest.start()..manifest.end();
                 self.report.findings.push(Finding {
                     offsets,
