@@ -72,7 +72,8 @@ pub enum Error {
     #[error(
         "{0} is missing, so this node has lost its metadata log and its recorded vote. Remove meta.properties \
          and controller.started too, and format the directory again, so that the node joins with a new \
-         directory id. If no controller has the metadata, run `weir storage rebuild-metadata` instead"
+         directory id. If the other voters have no majority, run `weir controller force-quorum` on a controller that has \
+         the metadata. If no controller has the metadata, run `weir storage rebuild-metadata` instead"
     )]
     StoreMissing(PathBuf),
     #[error(

@@ -63,7 +63,7 @@ pub enum LogDirError {
     Io { dir: PathBuf, source: io::Error },
     #[error(
         "{} has no valid {name}, so the owner of the log dir is unknown: if it belongs to this node, remove \
-         the file; the next start recreates it and keeps the logs",
+         the file; the next start recreates it and keeps the logs, if cluster.id is set",
         file.display()
     )]
     Damaged { file: PathBuf, name: &'static str },

@@ -1,6 +1,6 @@
 //! The checked copy of `meta.properties`, from which a start repairs that file. Kafka's format has no checksum.
 //!
-//! **Invariant:** an operator's edit is never undone. A file counts as damaged only if it is incomplete, or if it
+//! **Invariant:** a file counts as damaged only if it is incomplete, or if it
 //! differs from the copy in one bit or a small part of the directory id, and the copy names this node.
 
 use std::path::Path;
@@ -80,7 +80,9 @@ fn is_damaged(dir: &Path, found: &[u8], copy: &[u8]) -> bool {
                 || MetaProperties::parse(dir, copy).is_ok_and(has_similar_id)
         }
         // The next release may write version 3, which differs from both known versions in one bit.
-        Err(LogDirError::Version { found, .. }) => has_one_changed_bit && found != "3",
+        Err(LogDirError::Version { found, .. }) => {
+            has_one_changed_bit && found != "3" || found.parse::<u32>().is_err()
+        }
         Err(_) => true,
     }
 }
