@@ -175,7 +175,15 @@ fn a_power_cut_loses_only_unsynced_data() {
 }
 
 /// A directory that the next run takes away if this one cannot.
+///
+/// This thread also gets its own mounts. A new mount namespace of another test would otherwise copy them, and keep a file
+/// system in its failed state across `power_on`.
+#[allow(unsafe_code)]
 pub(crate) fn directory() -> tempfile::TempDir {
+    // SAFETY: the call touches no memory, and concerns only this thread and what it starts.
+    if unsafe { libc::unshare(libc::CLONE_NEWNS) } == 0 {
+        let _ = run(command("mount", &["--make-rprivate", "/"]));
+    }
     let prefix = format!("{PREFIX}{}-", std::process::id());
     tempfile::Builder::new().prefix(&prefix).tempdir().expect("a temporary directory")
 }
