@@ -34,7 +34,8 @@ fn cluster() -> Vec<Node> {
 
 fn kcat(bootstrap: &str, args: &[&str]) -> Command {
     let mut command = Command::new("kcat");
-    command.args(["-b", bootstrap]).args(args);
+    // Otherwise it does not reconnect to an idle broker, and exits once it has seen each of them stop.
+    command.args(["-b", bootstrap, "-X", "enable.sparse.connections=false"]).args(args);
     command
 }
 
