@@ -26,7 +26,7 @@ use metadata::Record;
 use protocol::ids::METADATA_TOPIC;
 use protocol::properties;
 use protocol::{ClusterId, Uuid};
-use storage::MetaProperties;
+use storage::{LogDirError, MetaProperties};
 
 use crate::kv::{self, Kv, KvKind};
 use crate::raft::batches;
@@ -274,24 +274,18 @@ pub(crate) fn identity(fs: &Fs, wanted: &Wanted, has_store: bool) -> Result<(Clu
         fs.atomic_write(&path, text.as_bytes()).map_err(io)?;
         return Ok((cluster_id, wanted.new_directory_id));
     }
-    let bytes = if fs.exists(&path) { fs.read_to_end(&path).map_err(io)? } else { Vec::new() };
-    // Treat an unparsable file as empty: the error for a missing id explains the fix.
-    let read = properties::read(&bytes).unwrap_or_default();
-    let get = |name: &'static str| {
-        let found = read.iter().rfind(|property| property.name == name);
-        found.map(|p| p.value.trim()).ok_or_else(|| Error::Property { path: path.clone(), name })
-    };
-    let foreign =
-        |name, found: String, expected: String| Error::Foreign { path: path.clone(), name, found, expected };
-    if ![VERSION, TIERED_VERSION].contains(&get("version")?) {
-        return Err(Error::Version { path: path.clone(), found: get("version")?.to_owned() });
-    }
-    let cluster_id = ClusterId::from(get("cluster.id")?);
-    let directory_id = get("directory.id")?.parse();
-    let directory_id =
-        directory_id.map_err(|_| Error::Property { path: path.clone(), name: "directory.id" })?;
-    if get("node.id")? != wanted.node_id.to_string() {
-        return Err(foreign("node.id", get("node.id")?.to_owned(), wanted.node_id.to_string()));
+    let MetaProperties { cluster_id, node_id, directory_id } =
+        match MetaProperties::read(fs, &wanted.metadata_dir) {
+            Ok(Some(found)) => found,
+            Ok(None) => return Err(Error::Property { path, name: "version" }),
+            Err(LogDirError::Damaged { name, .. }) => return Err(Error::Property { path, name }),
+            Err(LogDirError::Version { found, .. }) => return Err(Error::Version { path, found }),
+            Err(error) => return Err(io(io::Error::other(error))),
+        };
+    let cluster_id = ClusterId::from(cluster_id.as_str());
+    let foreign = |name, found, expected| Error::Foreign { path, name, found, expected };
+    if node_id != wanted.node_id {
+        return Err(foreign("node.id", node_id.to_string(), wanted.node_id.to_string()));
     }
     match &wanted.cluster_id {
         Some(expected) if *expected != cluster_id => {

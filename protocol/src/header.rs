@@ -73,13 +73,6 @@ impl RequestHeader {
     }
 }
 
-/// Writes the header of a response.
-pub fn encode_response_header(out: &mut Encoder, key: ApiKey, version: i16, correlation_id: i32) {
-    let header = messages::ResponseHeader { correlation_id };
-    let written = header.encode(out, response_header_version(key, version));
-    assert!(written.is_ok(), "encoding a response header cannot fail");
-}
-
 /// Reads a response header and returns its correlation id. The body follows in `input`.
 pub fn decode_response_header(input: &mut Decoder, key: ApiKey, version: i16) -> Result<i32, DecodeError> {
     Ok(messages::ResponseHeader::decode(input, response_header_version(key, version))?.correlation_id)

@@ -13,6 +13,7 @@ mod clean_shutdown;
 mod cleaner;
 mod damage;
 mod deletion;
+mod index;
 mod index_file;
 mod leader_epochs;
 mod log;

@@ -9,60 +9,29 @@
 //! from its start, which is slow but correct.
 
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use host::{File, Fs};
+use host::Fs;
 
-use crate::index_file::{ENTRY_BYTES_MAX, IndexFile};
+use crate::index::{Index, IndexEntry};
 
-const ENTRY_BYTES: usize = 8;
+/// The relative offset and the position.
+type Entry = (u32, u32);
+pub(crate) type OffsetIndex = Index<Entry>;
 
-#[derive(Debug)]
-pub(crate) struct OffsetIndex {
-    base_offset: i64,
-    entries: IndexFile,
-    /// The last entry. None if the index is empty or not loaded yet.
-    last: Option<(u32, u32)>,
-    checked: bool,
-}
+impl IndexEntry for Entry {
+    const SUFFIX: &'static str = "index";
+    const BYTES: usize = 8;
 
-fn decode(bytes: &[u8]) -> (u32, u32) {
-    let half = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
-    (half(0), half(4))
+    fn decode(bytes: &[u8]) -> Entry {
+        let half = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
+        (half(0), half(4))
+    }
 }
 
 impl OffsetIndex {
-    pub(crate) fn new(dir: &Arc<Path>, base_offset: i64, exists: bool) -> OffsetIndex {
-        let entries = IndexFile::new(dir, base_offset, "index", ENTRY_BYTES, exists);
-        OffsetIndex { base_offset, entries, last: None, checked: !exists }
-    }
-
     /// Validates the file once. If it is invalid for a segment of `log_bytes`, treats it as empty and returns false.
     pub(crate) fn check(&mut self, fs: &Fs, log_bytes: u64) -> io::Result<bool> {
-        if self.checked {
-            return Ok(true);
-        }
-        let count = self.entries.count(fs)?;
-        let last = count.checked_sub(1).map(|n| self.decode_entry(fs, n)).transpose()?;
-        self.checked = true;
-        let Some(last) = last else { return Ok(true) };
-        // A segment that Kafka left open when it was killed has a tail of zeros.
-        if last.1 == 0 || u64::from(last.1) >= log_bytes {
-            self.entries = IndexFile::new(&self.dir(), self.base_offset, "index", ENTRY_BYTES, false);
-            return Ok(false);
-        }
-        self.last = Some(last);
-        Ok(true)
-    }
-
-    fn dir(&self) -> Arc<Path> {
-        Arc::from(self.path().parent().expect("an index path has a parent"))
-    }
-
-    fn decode_entry(&mut self, fs: &Fs, n: u64) -> io::Result<(u32, u32)> {
-        let bytes: [u8; ENTRY_BYTES_MAX] = self.entries.entry(fs, n)?;
-        Ok(decode(&bytes))
+        self.check_last(fs, |(_, position), _| (1..log_bytes).contains(&position.into()))
     }
 
     /// Adds an entry, unless it is out of order.
@@ -76,7 +45,7 @@ impl OffsetIndex {
             return Ok(());
         }
         self.last = Some((relative, position));
-        let mut entry = [0; ENTRY_BYTES];
+        let mut entry = [0; Entry::BYTES];
         entry[..4].copy_from_slice(&relative.to_be_bytes());
         entry[4..].copy_from_slice(&position.to_be_bytes());
         self.entries.push(fs, &entry)
@@ -101,8 +70,8 @@ impl OffsetIndex {
             None if self.checked => return Ok(None),
             _ => {}
         }
-        let (before, _) = self.entries.search(fs, |entry| decode(entry).0 <= relative)?;
-        Ok(before.map(|entry| absolute(decode(&entry))))
+        let (before, _) = self.entries.search(fs, |entry| Entry::decode(entry).0 <= relative)?;
+        Ok(before.map(|entry| absolute(Entry::decode(&entry))))
     }
 
     /// Durably removes all entries, and returns them.
@@ -110,7 +79,7 @@ impl OffsetIndex {
         let bytes = self.entries.all(fs)?;
         self.clear(fs)?;
         self.whole(fs)?.sync()?;
-        let entries = bytes.chunks_exact(ENTRY_BYTES).map(decode);
+        let entries = bytes.chunks_exact(Entry::BYTES).map(Entry::decode);
         Ok(entries
             .map(|(o, position)| (self.base_offset.saturating_add(o.into()), position.into()))
             .collect())
@@ -118,8 +87,8 @@ impl OffsetIndex {
 
     /// The last indexed batch position at or before `position`.
     pub(crate) fn batch_before(&mut self, fs: &Fs, position: u64) -> io::Result<u64> {
-        let (before, _) = self.entries.search(fs, |entry| u64::from(decode(entry).1) <= position)?;
-        Ok(before.map_or(0, |entry| decode(&entry).1.into()))
+        let (before, _) = self.entries.search(fs, |entry| u64::from(Entry::decode(entry).1) <= position)?;
+        Ok(before.map_or(0, |entry| Entry::decode(&entry).1.into()))
     }
 
     /// The last offset of the first indexed batch at or after `position`.
@@ -127,8 +96,8 @@ impl OffsetIndex {
         if self.last.is_none_or(|(_, last)| u64::from(last) < position) {
             return Ok(None);
         }
-        let (_, after) = self.entries.search(fs, |entry| u64::from(decode(entry).1) < position)?;
-        Ok(after.map(|entry| self.base_offset + i64::from(decode(&entry).0)))
+        let (_, after) = self.entries.search(fs, |entry| u64::from(Entry::decode(entry).1) < position)?;
+        Ok(after.map(|entry| self.base_offset + i64::from(Entry::decode(&entry).0)))
     }
 
     pub(crate) fn count(&mut self, fs: &Fs) -> io::Result<u64> {
@@ -144,46 +113,16 @@ impl OffsetIndex {
         offset: i64,
         position: u64,
     ) -> io::Result<Option<(i64, u64)>> {
-        let bytes = self.entries.all(fs)?;
-        let (mut keep, mut last) = (0, None);
-        for entry in bytes.chunks_exact(ENTRY_BYTES).map(decode) {
+        let base_offset = self.base_offset;
+        self.keep_while(fs, |last, entry| {
             let ascends = last.is_none_or(|(o, p)| o < entry.0 && p < entry.1) && entry.1 > 0;
-            let inside = self.base_offset + i64::from(entry.0) < offset && u64::from(entry.1) < position;
-            if !ascends || !inside {
-                break;
-            }
-            last = Some(entry);
-            keep += 1;
-        }
-        self.entries.truncate(fs, keep)?;
-        (self.last, self.checked) = (last, true);
-        Ok(last.map(|(o, p)| (self.base_offset + i64::from(o), u64::from(p))))
-    }
-
-    pub(crate) fn clear(&mut self, fs: &Fs) -> io::Result<()> {
-        (self.last, self.checked) = (None, true);
-        self.entries.truncate(fs, 0)
-    }
-
-    pub(crate) fn write_pending(&mut self, fs: &Fs) -> io::Result<()> {
-        self.entries.write_pending(fs)
-    }
-
-    /// Writes the buffered entries and returns the file.
-    pub(crate) fn whole(&mut self, fs: &Fs) -> io::Result<&File> {
-        self.entries.whole(fs)
-    }
-
-    pub(crate) fn release(&mut self) {
-        self.entries.release();
-    }
-
-    pub(crate) fn path(&self) -> PathBuf {
-        self.entries.path()
+            ascends && base_offset + i64::from(entry.0) < offset && u64::from(entry.1) < position
+        })?;
+        Ok(self.last.map(|(o, p)| (base_offset + i64::from(o), u64::from(p))))
     }
 
     /// Whether another entry would make the file larger than `segment.index.bytes`.
     pub(crate) fn is_full(&mut self, fs: &Fs, bytes_max: u64) -> io::Result<bool> {
-        Ok(self.count(fs)? >= bytes_max / ENTRY_BYTES as u64)
+        Ok(self.count(fs)? >= bytes_max / Entry::BYTES as u64)
     }
 }

@@ -8,59 +8,30 @@
 //! Invariant: entries ascend strictly by timestamp, and do not descend by offset.
 
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use host::{File, Fs};
+use host::Fs;
 
-use crate::index_file::{ENTRY_BYTES_MAX, IndexFile};
+use crate::index::{Index, IndexEntry};
 
-const ENTRY_BYTES: usize = 12;
+/// The timestamp and the relative offset.
+type Entry = (i64, u32);
+pub(crate) type TimeIndex = Index<Entry>;
 
-#[derive(Debug)]
-pub(crate) struct TimeIndex {
-    base_offset: i64,
-    entries: IndexFile,
-    /// The last entry. None if the index is empty or not loaded yet.
-    last: Option<(i64, u32)>,
-    checked: bool,
-}
+impl IndexEntry for Entry {
+    const SUFFIX: &'static str = "timeindex";
+    const BYTES: usize = 12;
 
-fn decode(bytes: &[u8]) -> (i64, u32) {
-    let (timestamp, offset) = bytes[..ENTRY_BYTES].split_at(8);
-    let timestamp = i64::from_be_bytes(timestamp.try_into().expect("eight bytes"));
-    (timestamp, u32::from_be_bytes(offset.try_into().expect("four bytes")))
+    fn decode(bytes: &[u8]) -> Entry {
+        let (timestamp, offset) = bytes[..Entry::BYTES].split_at(8);
+        let timestamp = i64::from_be_bytes(timestamp.try_into().expect("eight bytes"));
+        (timestamp, u32::from_be_bytes(offset.try_into().expect("four bytes")))
+    }
 }
 
 impl TimeIndex {
-    pub(crate) fn new(dir: &Arc<Path>, base_offset: i64, exists: bool) -> TimeIndex {
-        let entries = IndexFile::new(dir, base_offset, "timeindex", ENTRY_BYTES, exists);
-        TimeIndex { base_offset, entries, last: None, checked: !exists }
-    }
-
     /// Validates the file once. If it is invalid, treats it as empty and returns false.
     pub(crate) fn check(&mut self, fs: &Fs) -> io::Result<bool> {
-        if self.checked {
-            return Ok(true);
-        }
-        let count = self.entries.count(fs)?;
-        let last = count.checked_sub(1).map(|n| self.decode_entry(fs, n)).transpose()?;
-        self.checked = true;
-        let Some(last) = last else { return Ok(true) };
-        // A segment that Kafka left open when it was killed has a tail of zeros.
-        if last.0 < 0 || (count > 1 && last == (0, 0)) {
-            let path = self.path();
-            let dir = Arc::from(path.parent().expect("an index path has a parent"));
-            self.entries = IndexFile::new(&dir, self.base_offset, "timeindex", ENTRY_BYTES, false);
-            return Ok(false);
-        }
-        self.last = Some(last);
-        Ok(true)
-    }
-
-    fn decode_entry(&mut self, fs: &Fs, n: u64) -> io::Result<(i64, u32)> {
-        let bytes: [u8; ENTRY_BYTES_MAX] = self.entries.entry(fs, n)?;
-        Ok(decode(&bytes))
+        self.check_last(fs, |last, count| last.0 >= 0 && (count == 1 || last != (0, 0)))
     }
 
     /// Adds an entry, unless its timestamp is not above that of the last entry.
@@ -70,7 +41,7 @@ impl TimeIndex {
             return Ok(());
         }
         self.last = Some((timestamp, relative));
-        let mut entry = [0; ENTRY_BYTES];
+        let mut entry = [0; Entry::BYTES];
         entry[..8].copy_from_slice(&timestamp.to_be_bytes());
         entry[8..].copy_from_slice(&relative.to_be_bytes());
         self.entries.push(fs, &entry)
@@ -78,8 +49,8 @@ impl TimeIndex {
 
     /// The offset of the last entry below `timestamp`. All earlier records have smaller timestamps than `timestamp`.
     pub(crate) fn lookup(&mut self, fs: &Fs, timestamp: i64) -> io::Result<i64> {
-        let (before, _) = self.entries.search(fs, |entry| decode(entry).0 < timestamp)?;
-        Ok(self.base_offset + before.map_or(0, |entry| i64::from(decode(&entry).1)))
+        let (before, _) = self.entries.search(fs, |entry| Entry::decode(entry).0 < timestamp)?;
+        Ok(self.base_offset + before.map_or(0, |entry| i64::from(Entry::decode(&entry).1)))
     }
 
     /// The largest timestamp of the index, and its offset. Call `check` first.
@@ -89,45 +60,15 @@ impl TimeIndex {
 
     /// Keeps the leading entries that are in ascending order and before `offset`.
     pub(crate) fn keep_valid(&mut self, fs: &Fs, offset: i64) -> io::Result<()> {
-        let bytes = self.entries.all(fs)?;
-        let (mut keep, mut last) = (0, None);
-        for entry in bytes.chunks_exact(ENTRY_BYTES).map(decode) {
-            let ascends = last.is_none_or(|(t, o): (i64, u32)| t < entry.0 && o <= entry.1) && entry.0 >= 0;
-            if !ascends || self.base_offset + i64::from(entry.1) >= offset {
-                break;
-            }
-            last = Some(entry);
-            keep += 1;
-        }
-        self.entries.truncate(fs, keep)?;
-        (self.last, self.checked) = (last, true);
-        Ok(())
-    }
-
-    pub(crate) fn clear(&mut self, fs: &Fs) -> io::Result<()> {
-        (self.last, self.checked) = (None, true);
-        self.entries.truncate(fs, 0)
-    }
-
-    pub(crate) fn write_pending(&mut self, fs: &Fs) -> io::Result<()> {
-        self.entries.write_pending(fs)
-    }
-
-    /// Writes the buffered entries and returns the file.
-    pub(crate) fn whole(&mut self, fs: &Fs) -> io::Result<&File> {
-        self.entries.whole(fs)
-    }
-
-    pub(crate) fn release(&mut self) {
-        self.entries.release();
-    }
-
-    pub(crate) fn path(&self) -> PathBuf {
-        self.entries.path()
+        let base_offset = self.base_offset;
+        self.keep_while(fs, |last, entry| {
+            let ascends = last.is_none_or(|(t, o)| t < entry.0 && o <= entry.1) && entry.0 >= 0;
+            ascends && base_offset + i64::from(entry.1) < offset
+        })
     }
 
     /// Whether only the entry that closes a segment still fits into `segment.index.bytes`.
     pub(crate) fn is_full(&mut self, fs: &Fs, bytes_max: u64) -> io::Result<bool> {
-        Ok(self.entries.count(fs)? + 1 >= bytes_max / ENTRY_BYTES as u64)
+        Ok(self.entries.count(fs)? + 1 >= bytes_max / Entry::BYTES as u64)
     }
 }

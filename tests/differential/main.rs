@@ -1,7 +1,8 @@
 //! The differential suite sends the same requests to Apache Kafka 4.4.0 and Weir, and compares the responses.
 //!
-//! Plain `cargo test` compares with Kafka's recorded responses. `CI=true` or `DIFFERENTIAL=kafka` also runs a real
-//! Kafka. `DIFFERENTIAL=record` regenerates the recordings and `docs/reference/conformance.md`, and
+//! Plain `cargo test` compares with Kafka's recorded responses. `DIFFERENTIAL=kafka` also runs a real Kafka, and
+//! `CI=true` does so for the random requests.
+//! `DIFFERENTIAL=record` regenerates the recordings and `docs/reference/conformance.md`, and
 //! `DIFFERENTIAL=page` only the page. `SCENARIOS=word` selects the files and scenarios whose names contain that word,
 //! and `SCENARIOS=random` only the random requests. See the README for details.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::unwrap_used, unreachable_pub)]

@@ -5,6 +5,7 @@ pub(crate) mod classic;
 pub(crate) mod config;
 pub(crate) mod consumer;
 mod group;
+mod name_counts;
 pub(crate) mod offsets;
 pub(crate) mod operation;
 pub(crate) mod records;

@@ -37,6 +37,22 @@ impl FeatureRange {
     }
 }
 
+/// The listeners and features in the record of a broker or a controller, whose types differ only in their names.
+macro_rules! registered {
+    ($record:ident) => {{
+        let listeners = $record.end_points.iter().map(|e| Endpoint {
+            name: e.name.detached(),
+            host: e.host.detached(),
+            port: e.port,
+            security_protocol: e.security_protocol,
+        });
+        let features = $record.features.iter().map(|f| {
+            (f.name.detached(), FeatureRange { min: f.min_supported_version, max: f.max_supported_version })
+        });
+        (listeners.collect(), features.collect())
+    }};
+}
+
 /// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
@@ -100,30 +116,13 @@ impl Broker {
     }
 
     fn from_record(record: &RegisterBrokerRecord) -> Broker {
+        let (listeners, features) = registered!(record);
         Broker {
             id: record.broker_id,
             epoch: record.broker_epoch,
             incarnation_id: record.incarnation_id,
-            listeners: record
-                .end_points
-                .iter()
-                .map(|e| Endpoint {
-                    name: e.name.detached(),
-                    host: e.host.detached(),
-                    port: e.port,
-                    security_protocol: e.security_protocol,
-                })
-                .collect(),
-            features: record
-                .features
-                .iter()
-                .map(|f| {
-                    (
-                        f.name.detached(),
-                        FeatureRange { min: f.min_supported_version, max: f.max_supported_version },
-                    )
-                })
-                .collect(),
+            listeners,
+            features,
             rack: record.rack.as_ref().map(Str::detached),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
@@ -175,30 +174,8 @@ pub struct Controller {
 
 impl Controller {
     fn from_record(record: &RegisterControllerRecord) -> Controller {
-        Controller {
-            id: record.controller_id,
-            incarnation_id: record.incarnation_id,
-            listeners: record
-                .end_points
-                .iter()
-                .map(|e| Endpoint {
-                    name: e.name.detached(),
-                    host: e.host.detached(),
-                    port: e.port,
-                    security_protocol: e.security_protocol,
-                })
-                .collect(),
-            features: record
-                .features
-                .iter()
-                .map(|f| {
-                    (
-                        f.name.detached(),
-                        FeatureRange { min: f.min_supported_version, max: f.max_supported_version },
-                    )
-                })
-                .collect(),
-        }
+        let (listeners, features) = registered!(record);
+        Controller { id: record.controller_id, incarnation_id: record.incarnation_id, listeners, features }
     }
 
     fn to_record(&self) -> RegisterControllerRecord {

@@ -29,15 +29,7 @@ pub struct Retention {
 
 impl Log {
     /// Deletes expired segments, advances the log start, and returns the number of deleted segments. It does nothing
-    /// while older records are in tiered storage, because those must be deleted first.
-    ///
-    /// # Errors
-    /// When reading, writing or deleting fails. The log is then offline.
-    pub fn delete_old_segments(&mut self, fs: &Fs, retention: Retention, now_ms: i64) -> io::Result<usize> {
-        self.delete_unless_held(fs, retention, None, now_ms)
-    }
-
-    /// Like `delete_old_segments`, but it keeps what `hold` requires.
+    /// while older records are in tiered storage, because those must be deleted first. It keeps what `hold` requires.
     ///
     /// # Errors
     /// When reading, writing or deleting fails. The log is then offline.

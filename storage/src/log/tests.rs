@@ -469,17 +469,17 @@ fn segments_are_deleted_when_all_their_records_are_old_and_committed() {
         // The time of the first segment's newest record. A millisecond earlier, the segment has not expired.
         let newest_ms = 1000 * (bases[1] / 2 - 1) + 1;
         assert_eq!(
-            log.delete_old_segments(fs, old, newest_ms + 1_001).expect("done"),
+            log.delete_unless_held(fs, old, None, newest_ms + 1_001).expect("done"),
             0,
             "nothing is committed"
         );
         log.set_high_watermark(log.log_end_offset());
-        assert_eq!(log.delete_old_segments(fs, old, newest_ms + 1_000).expect("done"), 0);
-        assert_eq!(log.delete_old_segments(fs, old, newest_ms + 1_001).expect("done"), 1);
+        assert_eq!(log.delete_unless_held(fs, old, None, newest_ms + 1_000).expect("done"), 0);
+        assert_eq!(log.delete_unless_held(fs, old, None, newest_ms + 1_001).expect("done"), 1);
         assert_eq!(log.log_start_offset().0, bases[1]);
-        assert_eq!(log.delete_old_segments(fs, old, i64::MAX).expect("done"), bases.len() - 1);
+        assert_eq!(log.delete_unless_held(fs, old, None, i64::MAX).expect("done"), bases.len() - 1);
         assert_eq!((log.log_start_offset().0, log.log_end_offset().0, log.segment_count()), (240, 240, 1));
-        assert_eq!(log.delete_old_segments(fs, old, i64::MAX).expect("done"), 0, "an empty log stays");
+        assert_eq!(log.delete_unless_held(fs, old, None, i64::MAX).expect("done"), 0, "an empty log stays");
         assert_eq!(append(&mut log, fs, &batch(1, 1, 5), &config).first_offset.0, 240);
     });
 }
@@ -495,12 +495,12 @@ fn a_log_that_is_too_large_keeps_at_least_its_limit() {
         log.set_high_watermark(log.log_end_offset());
         let limit = |bytes| Retention { age_ms_max: None, size_bytes_max: Some(bytes) };
         let size = log.size_bytes();
-        assert_eq!(log.delete_old_segments(fs, limit(size), 1).expect("done"), 0);
+        assert_eq!(log.delete_unless_held(fs, limit(size), None, 1).expect("done"), 0);
         let first = log.segments[0].size_bytes;
-        assert_eq!(log.delete_old_segments(fs, limit(size - first + 1), 1).expect("done"), 0);
-        assert_eq!(log.delete_old_segments(fs, limit(size - first), 1).expect("done"), 1);
+        assert_eq!(log.delete_unless_held(fs, limit(size - first + 1), None, 1).expect("done"), 0);
+        assert_eq!(log.delete_unless_held(fs, limit(size - first), None, 1).expect("done"), 1);
         assert_eq!(log.size_bytes(), size - first);
-        assert!(log.delete_old_segments(fs, limit(0), 1).expect("done") > 1, "nothing need be kept");
+        assert!(log.delete_unless_held(fs, limit(0), None, 1).expect("done") > 1, "nothing need be kept");
         assert_eq!((log.size_bytes(), log.log_start_offset().0), (0, 240));
     });
 }

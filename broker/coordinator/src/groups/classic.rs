@@ -212,13 +212,7 @@ impl ClassicGroup {
 
     fn count(&mut self, member: &Member, by: isize) {
         let names: BTreeSet<&Str> = member.protocols.iter().map(|protocol| &protocol.name).collect();
-        for name in names {
-            let count = self.supported.entry(name.clone()).or_default();
-            *count = count.checked_add_signed(by).expect("a removed member was counted when it was added");
-            if *count == 0 {
-                self.supported.remove(name);
-            }
-        }
+        super::name_counts::add(&mut self.supported, names, by);
     }
 
     fn is_common(&self, protocol: &Str) -> bool {

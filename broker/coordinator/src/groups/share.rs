@@ -122,14 +122,4 @@ impl ShareGroup {
     fn subscribed_names(&self) -> impl Iterator<Item = &Str> {
         self.subscribed.keys()
     }
-
-    fn count_names(&mut self, names: &BTreeSet<Str>, by: isize) {
-        for name in names {
-            let count = self.subscribed.entry(name.clone()).or_default();
-            *count = count.checked_add_signed(by).expect("a removed member was counted when it was added");
-            if *count == 0 {
-                self.subscribed.remove(name);
-            }
-        }
-    }
 }

@@ -160,7 +160,7 @@ fn a_lookup_by_time_does_not_skip_a_damaged_batch() {
             assert_eq!((find(1020).expect("intact"), find(1200).expect("intact")), (Some(4), Some(40)));
             let retention = Retention { age_ms_max: Some(0), size_bytes_max: None };
             assert_eq!(
-                log.delete_old_segments(fs, retention, 1150).expect("checked"),
+                log.delete_unless_held(fs, retention, None, 1150).expect("checked"),
                 0,
                 "its time still counts"
             );

@@ -83,7 +83,7 @@ fn records_without_a_time_expire_by_that_of_their_file_on_each_replica_and_after
         for (clean, now_ms, are_left) in [(true, written_ms + 900, true), (false, written_ms + 2000, false)] {
             let mut log = open(fs, clean, &config);
             log.set_high_watermark(log.log_end_offset());
-            log.delete_old_segments(fs, retention, now_ms).expect("looked at");
+            log.delete_unless_held(fs, retention, None, now_ms).expect("looked at");
             assert_eq!(log.log_start_offset() < log.log_end_offset(), are_left, "{now_ms} - {written_ms}");
         }
     });
@@ -99,7 +99,8 @@ fn future_timestamps_are_reported_when_they_delay_retention() {
         log.set_high_watermark(log.log_end_offset());
         let written_ms = log.segments[0].modified_ms(fs).expect("a time");
         for (age_ms, has_warned) in [(0, false), (1000, false), (1001, true)] {
-            let deleted = log.delete_old_segments(fs, retention, written_ms + age_ms).expect("looked at");
+            let deleted =
+                log.delete_unless_held(fs, retention, None, written_ms + age_ms).expect("looked at");
             assert_eq!((deleted, log.segments[0].warned_of_future), (0, has_warned), "after {age_ms} ms");
         }
     });

@@ -54,7 +54,7 @@ fn a_log_without_remote_records_keeps_its_start_without_a_checkpoint() {
         log.delete_copied_segments(fs, Offset(30)).expect("deleted");
         let nothing = Retention { age_ms_max: Some(0), size_bytes_max: Some(0) };
         assert_eq!(
-            log.delete_old_segments(fs, nothing, i64::MAX).expect("checked"),
+            log.delete_unless_held(fs, nothing, None, i64::MAX).expect("checked"),
             0,
             "older records are remote"
         );

@@ -248,7 +248,7 @@ fn a_transaction_stays_open_when_retention_deletes_its_first_records() {
         leader.write((1, 0));
         leader.seal();
         let all = Retention { age_ms_max: None, size_bytes_max: Some(0) };
-        assert_eq!(leader.log.delete_old_segments(leader.fs, all, 1).expect("deleted"), 1);
+        assert_eq!(leader.log.delete_unless_held(leader.fs, all, None, 1).expect("deleted"), 1);
         leader.write((2, 0));
         leader.end((2, 0), true, 1);
         leader.write((1, 0));

@@ -20,6 +20,7 @@ use protocol::messages::{GroupKey, GroupValue};
 
 use super::member::{Member, PartitionEpochs, Partitions};
 use super::{ConsumerGroup, ResolvedRegex, SeenTopics};
+use crate::groups::name_counts;
 
 impl ConsumerGroup {
     /// Applies one record of this group. The shard handles the tombstone of the group itself.
@@ -38,8 +39,8 @@ impl ConsumerGroup {
                     member.set_metadata(value);
                     let instance = member.instance_id.clone();
                     let now = member.subscribed_topic_names.clone();
-                    self.count_names(&names, -1);
-                    self.count_names(&now, 1);
+                    name_counts::add(&mut self.subscribed, &names, -1);
+                    name_counts::add(&mut self.subscribed, &now, 1);
                     self.rename_instance(&key.member_id, former, instance);
                 }
                 _ => self.remove_member(&key.member_id),
@@ -109,21 +110,11 @@ impl ConsumerGroup {
         self.hidden_topics.remove(id);
         self.release(id, &member.assigned);
         self.release(id, &member.pending_revocation);
-        self.count_names(&member.subscribed_topic_names, -1);
+        name_counts::add(&mut self.subscribed, &member.subscribed_topic_names, -1);
         self.rename_instance(id, member.instance_id.clone(), None);
         if self.members.is_empty() {
             // An empty group gets no heartbeat that would replace this snapshot.
             self.seen_topics = SeenTopics::default();
-        }
-    }
-
-    fn count_names(&mut self, names: &BTreeSet<Str>, by: isize) {
-        for name in names {
-            let count = self.subscribed.entry(name.clone()).or_default();
-            *count = count.checked_add_signed(by).expect("a removed member was counted when it was added");
-            if *count == 0 {
-                self.subscribed.remove(name);
-            }
         }
     }
 

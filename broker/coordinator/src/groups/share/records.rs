@@ -24,6 +24,7 @@ use protocol::messages::{
 
 use super::{ShareGroup, StateTopics, Subscription};
 use crate::groups::consumer::Partitions;
+use crate::groups::name_counts;
 use crate::groups::records;
 use crate::groups::refusal::Refusal;
 use crate::groups::seen_topics::hash_of;
@@ -96,10 +97,10 @@ impl ShareGroup {
                     client_host: value.client_host.detached(),
                     topics: value.subscribed_topic_names.iter().map(Str::detached).collect(),
                 };
-                self.count_names(&subscription.topics, 1);
+                name_counts::add(&mut self.subscribed, &subscription.topics, 1);
                 let member = self.members.entry(key.member_id.detached()).or_default();
                 let former = std::mem::replace(&mut member.subscription, subscription);
-                self.count_names(&former.topics, -1);
+                name_counts::add(&mut self.subscribed, &former.topics, -1);
             }
             (_, Some(GroupValue::ShareGroupMetadata(value))) => {
                 (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);
@@ -133,7 +134,7 @@ impl ShareGroup {
             }
             (GroupKey::ShareGroupMemberMetadata(key), None) => {
                 if let Some(member) = self.members.remove(&key.member_id) {
-                    self.count_names(&member.subscription.topics, -1);
+                    name_counts::add(&mut self.subscribed, &member.subscription.topics, -1);
                 }
             }
             (GroupKey::ShareGroupTargetAssignmentMember(key), None) => {
