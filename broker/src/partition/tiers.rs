@@ -46,6 +46,8 @@ pub(super) struct Tiers {
     backup_set_aside_bytes: u64,
     /// True from a check that has found damage in the backup until the log is copied again.
     backup_damage: Option<watch::Sender<bool>>,
+    /// The directory of the generation that this broker has last completed.
+    backup_dir: Option<String>,
     discards: Vec<objects::BucketDiscard>,
 }
 
@@ -95,6 +97,7 @@ impl Tiers {
             error: None,
             backup_set_aside_bytes: 0,
             backup_damage: None,
+            backup_dir: None,
             discards: Vec::new(),
         }
     }

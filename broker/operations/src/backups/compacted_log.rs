@@ -78,6 +78,7 @@ impl LogCopy {
             round.measure_set_aside().await?;
         }
         let current = copy.active.last().expect("a generation was begun if there was none");
+        partition.set_backup_dir(&current.keys().dir);
         let coverage =
             Coverage { end_offset: current.manifest().end(), complete_ms: current.validity().complete_ms };
         Ok((copy, coverage))

@@ -29,6 +29,15 @@ impl Partition {
         self.state().tiers.backup_damage.get_or_insert_default().clone()
     }
 
+    /// The generation that must have a manifest. Another one without a manifest may just be unfinished.
+    pub fn backup_dir(&self) -> Option<String> {
+        self.state().tiers.backup_dir.clone()
+    }
+
+    pub fn set_backup_dir(&self, dir: &str) {
+        self.state().tiers.backup_dir = Some(dir.to_owned());
+    }
+
     /// Where the backup of this log is.
     pub fn generations(&self, layout: &tiered::Layout) -> Generations {
         match protocol::InternalTopic::of(&self.topic) {

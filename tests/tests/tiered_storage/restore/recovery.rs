@@ -177,3 +177,21 @@ fn a_damaged_backup_is_copied_again_and_lost_offsets_come_from_their_log() {
     assert_eq!(site.records("state", "-p 0"), records);
     assert_eq!(site.cli.rows("group describe billing", &["current_offset"]), json!([[1]]));
 }
+
+#[test]
+fn a_backup_whose_manifest_was_deleted_is_copied_again() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = Site::start(1, bucket.path(), &[CLUSTER_ID, QUICK]);
+    let site = Site::start(1, bucket.path(), &[OTHER_CLUSTER_ID]);
+    let state = lost.create("state", "-p 1 -c cleanup.policy=compact -c weir.remote.backup.enable=true");
+    lost.fill("state", 0, 2);
+    wait_for_point(&site, &moment());
+    let manifests = || files(&state).into_keys().filter(|path| path.to_str().unwrap().contains("manifest"));
+    std::fs::remove_file(manifests().next().unwrap()).unwrap();
+    lost.weir("partition verify state");
+    assert_eq!(manifests().count(), 1);
+    let records = lost.records("state", "-p 0");
+    drop(lost);
+    site.weir("cluster restore");
+    assert_eq!(site.records("state", "-p 0"), records);
+}

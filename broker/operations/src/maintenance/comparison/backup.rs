@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker::partition::Role;
 use tiered::backup::Generation;
-use tiered::{Flaw, FlawKind, RemoteLog, RemoteStore, Scope};
+use tiered::{Flaw, FlawKind, PartitionKeys, RemoteLog, RemoteStore, Scope};
 
 use super::bucket::{REPLACE_BYTES_PER_MS, REPLACE_WAIT, finding};
 use super::{Comparison, Stop};
@@ -18,8 +18,13 @@ impl Comparison<'_> {
         let backup = logs.settings(partition, &logs.metadata.current()).backup;
         let copies = partition.role() == Role::Leader && backup.is_some_and(|backup| !backup.is_restored);
         let Some(store) = logs.replicas.remote.as_ref().filter(|_| copies) else { return Ok(()) };
+        let completed = partition.backup_dir();
         let mut all = partition.generations(&store.layout).list(&store.bucket).await?;
-        all.retain(|one| one.manifest.is_some() && !one.is_set_aside());
+        all.retain(|one| one.manifest.is_some());
+        if let Some(dir) = completed.filter(|dir| all.iter().all(|one| one.keys.dir != *dir)) {
+            all.push(Generation { keys: PartitionKeys { dir }, leader_epoch: 0, manifest: None });
+        }
+        all.retain(|one| !one.is_set_aside());
         let Some(newest) = all.into_iter().max_by_key(Generation::begun_ms) else { return Ok(()) };
         let Some(flaw) = self.first_flaw(store, &newest).await? else { return Ok(()) };
         tracing::warn!(target: LOG_TARGET, topic = %partition.topic, partition = partition.id.partition, object = flaw.key, "an object of a backup is damaged; copying the log again");
