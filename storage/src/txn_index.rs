@@ -91,9 +91,10 @@ impl Checksum {
         Ok(both.map(|both| Checksum { length: (both >> 32) as u32, crc: both as u32 }))
     }
 
-    fn write(self, fs: &Fs, path: &Path) -> io::Result<()> {
+    fn write(self, fs: &Fs, path: &Path) -> io::Result<File> {
         let both = u64::from(self.length) << 32 | u64::from(self.crc);
-        fs.open(path, OpenMode::Create)?.write_all_at(&both.to_be_bytes(), 0)
+        let file = fs.open(path, OpenMode::Create)?;
+        file.write_all_at(&both.to_be_bytes(), 0).map(|()| file)
     }
 
     fn is_start_of(self, bytes: &[u8]) -> bool {
@@ -116,7 +117,7 @@ impl TxnIndex {
         self.dir.join(file_name(self.base_offset, "txncrc"))
     }
 
-    fn write_checksum(&mut self, fs: &Fs) -> io::Result<()> {
+    fn write_checksum(&mut self, fs: &Fs) -> io::Result<File> {
         let checksum = match self.checksum {
             Some(checksum) => checksum,
             None => Checksum::default().append(&fs.read_to_end(&self.path())?),
@@ -209,7 +210,7 @@ impl TxnIndex {
         let keep = self.count_valid(&self.entries(fs)?, offset);
         fs.open(&self.path(), OpenMode::ReadWrite)?.set_len((keep * ENTRY_BYTES) as u64)?;
         (self.dirty, self.checksum) = (true, None);
-        self.write_checksum(fs)
+        self.write_checksum(fs).map(drop)
     }
 
     /// Counts the leading entries that are valid, in order, and have a marker below `offset`.
@@ -261,7 +262,7 @@ impl TxnIndex {
             paths.iter().filter(|path| fs.exists(path)).try_for_each(|path| fs.remove_file(path))?;
         } else {
             fs.atomic_write(&self.path(), &entries)?;
-            self.write_checksum(fs)?;
+            self.write_checksum(fs)?.sync()?;
         }
         self.last_offset_max = aborted.last().map_or(-1, |last| last.last_offset);
         (self.exists, self.dirty, self.damaged) = (!aborted.is_empty(), false, false);
@@ -306,19 +307,16 @@ impl TxnIndex {
     }
 
     pub(crate) fn sync(&mut self, fs: &Fs) -> io::Result<()> {
-        if let Some(file) = self.unsynced(fs)? {
-            file.sync()?;
-            self.dirty = false;
-        }
+        self.unsynced(fs)?.iter().try_for_each(File::sync)?;
+        self.dirty = false;
         Ok(())
     }
 
-    /// The file, if it is not known to be durable. The caller syncs it, so this also writes the checksum.
-    pub(crate) fn unsynced(&mut self, fs: &Fs) -> io::Result<Option<File>> {
+    /// The file and its new checksum, if they are not known to be durable. An older checksum would not cover all entries.
+    pub(crate) fn unsynced(&mut self, fs: &Fs) -> io::Result<Vec<File>> {
         if !self.dirty || self.is_removed(fs) {
-            return Ok(None);
+            return Ok(Vec::new());
         }
-        self.write_checksum(fs)?;
-        fs.open(&self.path(), OpenMode::ReadWrite).map(Some)
+        Ok(vec![fs.open(&self.path(), OpenMode::ReadWrite)?, self.write_checksum(fs)?])
     }
 }

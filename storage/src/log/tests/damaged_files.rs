@@ -152,3 +152,35 @@ fn a_damaged_transaction_index_is_rebuilt_even_after_another_crash() {
     }
     assert!(ends.iter().all(|count| *count > 5), "some openings were cut short, others not: {ends:?}");
 }
+
+#[test]
+fn the_checksum_of_a_synced_transaction_index_survives_a_power_failure() {
+    use crate::txn_index::{AbortedTransaction, TxnIndex};
+    let index = |exists| TxnIndex::new(&Arc::from(Path::new("/d")), 0, exists);
+    for seed in 0..20 {
+        let world = World::new(seed);
+        let node = world.node("a");
+        let write = move |fs: &Fs| {
+            fs.create_dir_all(Path::new("/d")).expect("created");
+            let mut index = index(false);
+            let aborted =
+                AbortedTransaction { producer_id: 4, first_offset: 0, last_offset: 1, last_stable_offset: 2 };
+            index.append(fs, aborted).and_then(|_| index.sync(fs)).expect("written");
+            ["/d", "/"].iter().try_for_each(|dir| fs.sync_dir(Path::new(dir))).expect("synced");
+        };
+        let change_producer_id = move |fs: &Fs| {
+            let file = fs.open(&index(true).path(), host::OpenMode::ReadWrite).expect("it is there");
+            file.write_all_at(&[5], 9).expect("written");
+            assert!(index(true).find_damage(fs, true).expect("read"), "seed {seed}");
+        };
+        for job in [Box::new(write) as Box<dyn FnOnce(&Fs) + Send>, Box::new(change_producer_id)] {
+            let disk = node.host().disk(Path::new("/d"));
+            world
+                .block_on(Duration::from_secs(60), async move { disk.run(job).await })
+                .expect("it ends")
+                .expect("it runs");
+            node.crash(CrashKind::Power);
+            node.restart();
+        }
+    }
+}
