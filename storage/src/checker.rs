@@ -8,8 +8,8 @@
 //! | base offset | the batch overlaps a neighbour, or lies outside of its segment |
 //! | leader epoch | it differs from the log's list of epochs, although the epochs of both neighbours match that list |
 //!
-//! A base offset that moves within a gap of a compacted log cannot be detected. If a leader epoch differs, the list may
-//! be the damaged one. The repair decides that (`log/patch/epochs.rs`).
+//! Only other replicas reveal a base offset that moves within a gap of a compacted log. If a leader epoch differs, the
+//! list may be the damaged one. The repair decides that (`log/patch/epochs.rs`).
 //!
 //! After damage, the checker searches byte by byte for the next intact batch. A record may contain batches as its value,
 //! so a candidate must also fit what follows it.

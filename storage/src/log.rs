@@ -24,6 +24,7 @@ mod landmarks;
 mod list;
 mod lost_aborts;
 mod lost_markers;
+mod moved_batches;
 mod open;
 mod patch;
 mod placeholders;

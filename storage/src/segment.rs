@@ -286,7 +286,7 @@ impl Segment {
     }
 
     /// Drops what is cached about byte ranges of the file.
-    fn forget_positions(&mut self) {
+    pub(crate) fn forget_positions(&mut self) {
         (self.listed_end, self.listed, self.walked) = (None, 0..0, 0..0);
         self.inherited_bytes = self.inherited_bytes.min(self.size_bytes);
     }

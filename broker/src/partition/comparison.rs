@@ -170,6 +170,12 @@ impl Partition {
         Ok(is_done)
     }
 
+    /// Corrects the offsets of the batch with the record at `from`. Returns false if there is no room at `to`.
+    pub async fn move_batch(self: &Arc<Self>, from: i64, to: i64) -> io::Result<bool> {
+        let _turn = self.repair_turn().await;
+        self.mend(move |fs, log| log.move_batch(fs, from, to)).await
+    }
+
     /// Later records may still be truncated or aborted.
     fn comparable(&self, offsets: Range<i64>) -> Range<i64> {
         let (own, local_start) = (self.offsets(), self.local_start());

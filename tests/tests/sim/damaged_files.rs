@@ -16,7 +16,7 @@ use host::Fs;
 use host::sim::CrashKind;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::{DescribeProducersRequest, ElectLeadersRequest};
-use protocol::stored_batches::VERIFY;
+use protocol::stored_batches::{COMPARE, VERIFY};
 use tests::random::Random;
 use tests::sim::connections::{Connections, Endpoints};
 use tests::sim::invariants::{equal_logs, in_sync};
@@ -189,7 +189,8 @@ impl Run {
         self.sleep(2).await;
         // No start reads all records. The scrub finds a changed bit within days, and `verify` at once.
         if harm.path.ends_with(".log") && harm.kind != Kind::Deleted {
-            self.verify().await;
+            self.verify(VERIFY).await;
+            self.verify(COMPARE).await;
         }
         self.check().await
     }
@@ -218,18 +219,18 @@ impl Run {
         Ok(())
     }
 
-    async fn verify(&self) {
+    /// One of the steps of `weir partition verify`.
+    async fn verify(&self, batch_action: i8) {
         for broker in self.cluster.live_brokers().values() {
             let node = self.connections.client.node(broker.config.node_id).unwrap();
             for partition in broker.replicas.all() {
                 let (name, partition_indexes) = (partition.topic.clone(), vec![partition.id.partition]);
                 let topics = vec![TopicRequest { name, partition_indexes, ..Default::default() }];
-                let (batch_action, from_offset, to_offset) = (VERIFY, 0, i64::MAX);
                 let request = DescribeProducersRequest {
                     topics,
                     batch_action,
-                    from_offset,
-                    to_offset,
+                    from_offset: 0,
+                    to_offset: i64::MAX,
                     ..Default::default()
                 };
                 node.call(&request).await.unwrap();

@@ -3,12 +3,14 @@
 //!
 //! Each replica looks for what it lacks itself, and the repair inserts it. No replica changes another one.
 //!
-//! **Invariant:** a comparison never replaces or removes an intact batch. If intact copies disagree, it only reports.
+//! **Invariant:** a comparison never replaces or removes an intact batch. If intact copies disagree, it only reports,
+//! except about a base offset, which has no checksum (`moves`).
 
 mod backup;
 mod bucket;
 mod gaps;
 mod keys;
+mod moves;
 mod replicas;
 mod walk;
 

@@ -262,3 +262,24 @@ fn a_compacted_replica_whose_files_have_changed_since_its_shutdown_compares_itse
     case.cluster.world.run_for(15 * SECOND);
     assert!(case.offsets(12).contains(&3));
 }
+
+#[test]
+fn an_offset_that_has_moved_within_a_compacted_gap_is_corrected() {
+    let mut case = three_brokers(&[CHECKPOINTS], true);
+    case.write(8);
+    [1, 3].into_iter().for_each(|offset| case.overwrite(offset));
+    case.write(16);
+    case.cluster.world.run_for(5 * SECOND);
+    for wrong in [1_i64, 3] {
+        let (path, place) = case.places_in(12, "t-0")[&2].clone();
+        case.on_disk(12, move |fs| {
+            fs.open(&path, OpenMode::ReadWrite)
+                .unwrap()
+                .write_all_at(&wrong.to_be_bytes(), place.start)
+                .unwrap();
+        });
+        assert_eq!(case.compare(11), [format!("{DIFFERENT} {wrong}-{wrong}: broker 12 has other offsets")]);
+        assert_eq!(case.compare(12), [format!("{REPAIRED} 2-2: the record had the offset {wrong}")]);
+        assert_eq!(case.run(equal_logs::check(&case.cluster)), [""; 0]);
+    }
+}

@@ -15,7 +15,7 @@ use protocol::stored_batches::{DIFFERENT, MISSING, REPAIRED};
 use super::gaps::{finding, overlap};
 use super::keys::{Lacked, LackedKeys};
 use super::walk::{Other, Walk, add_offset};
-use super::{Comparison, Stop};
+use super::{Comparison, Stop, moves};
 
 /// A comparison follows each repair, because the inserted records may show that others are missing.
 const REPAIRS_MAX: usize = 3;
@@ -27,6 +27,8 @@ const SEARCH_EXTRA_BYTES: u64 = 64 << 20;
 struct Outcome {
     /// Offsets whose records this replica must get, each with the name of a copy that has them.
     lacked: Vec<(Range<i64>, String)>,
+    /// The right and the own offset of a record.
+    moved: Option<(i64, i64)>,
     differences: Vec<Finding>,
     omissions: Vec<String>,
 }
@@ -69,12 +71,12 @@ impl Comparison<'_> {
     pub(super) async fn compare_replicas(&mut self) -> Result<(), Stop> {
         let mut outcome = self.find_differences().await?;
         for _ in 0..REPAIRS_MAX {
-            if !self.insert(&outcome.lacked).await? {
+            if !self.move_back(outcome.moved).await? && !self.insert(&outcome.lacked).await? {
                 break;
             }
             outcome = self.find_differences().await?;
         }
-        let Outcome { lacked, differences, omissions } = outcome;
+        let Outcome { lacked, differences, omissions, .. } = outcome;
         let findings = &mut self.report.findings;
         for (offsets, source) in lacked {
             findings.retain(|known| known.state != REPAIRED || !overlap(&known.offsets, &offsets));
@@ -130,6 +132,7 @@ impl Comparison<'_> {
             (self.logs.host.clock().now() - began).as_millis() >= retention_ms.unsigned_abs().into();
         let cleaned_to =
             if is_slow { cleaned_to.max(self.partition.checkpoint().cleaned_to) } else { cleaned_to };
+        outcome.moved = moves::agreed(&others.iter().map(|other| &other.moves).collect::<Vec<_>>());
         let mut witnesses = Vec::new();
         for other in &others {
             let is_in_doubt = |all: &Vec<Lacked>| all.iter().any(|lacked| lacked.holders & other.bit != 0);

@@ -18,6 +18,7 @@ use protocol::messages::describe_producers_response::PartitionResponse;
 use protocol::stored_batches::{DIGEST, LIST_BATCHES, LIST_RECORDS};
 
 use super::keys::LackedKeys;
+use super::moves::{self, Moves};
 use super::{Comparison, Stop};
 
 /// The number of ranges of each kind that are kept for one other replica.
@@ -54,6 +55,7 @@ pub(super) struct Other {
     lacks_only_aborted: bool,
     /// The offsets at which both have a record, and what differs.
     pub(super) conflicts: Vec<(Range<i64>, &'static str)>,
+    pub(super) moves: Moves,
 }
 
 #[derive(Debug)]
@@ -120,6 +122,17 @@ impl Other {
         }
     }
 
+    fn compare_all(&mut self, own: &Summary<RecordSum>, others: &[RecordSum], keys: &mut Option<LackedKeys>) {
+        let moves = if keys.is_some() { moves::find(&own.entries, others) } else { Moves::new() };
+        for record in others {
+            match moves.contains_key(&record.offset) {
+                true => self.add_conflict(record, "offsets"),
+                false => self.compare(own.among(&record.span()).first(), record, keys.as_mut()),
+            }
+        }
+        self.moves.extend(moves.into_iter().take(RANGES_MAX - self.moves.len()));
+    }
+
     fn compare(&mut self, own: Option<&RecordSum>, other: &RecordSum, keys: Option<&mut LackedKeys>) {
         let what = match (own, keys) {
             (None, Some(keys)) if other.kind != RecordKind::Unkeyed || other.is_aborted => {
@@ -131,6 +144,10 @@ impl Other {
             (Some(own), _) if own.leader_epoch != other.leader_epoch => "leader epochs",
             (Some(_), _) => "aborted transactions",
         };
+        self.add_conflict(other, what);
+    }
+
+    fn add_conflict(&mut self, other: &RecordSum, what: &'static str) {
         let is_full = self.conflicts.len() >= RANGES_MAX;
         match self.conflicts.last_mut() {
             Some((last, kind)) if is_full || last.end == other.offset && *kind == what => {
@@ -199,7 +216,11 @@ impl Comparison<'_> {
                 let mut foreign = batches.iter().filter(is_foreign).map(|batch| &batch.offsets);
                 if let Some(first) = foreign.next() {
                     let last = foreign.next_back().unwrap_or(first);
-                    let narrowed = first.start.max(offsets.start)..last.end.min(offsets.end);
+                    // A batch with a damaged base offset is next to its right place.
+                    let start =
+                        own.among(&(offsets.start..first.start)).last().map_or(first, |it| &it.offsets).start;
+                    let end = own.among(&(last.end..offsets.end)).first().map_or(last, |it| &it.offsets).end;
+                    let narrowed = start.max(offsets.start)..end.min(offsets.end);
                     self.compare_records(other, narrowed, keys).await?;
                 }
             }
@@ -229,9 +250,7 @@ impl Comparison<'_> {
                 if own.offsets.end <= from {
                     return Err(std::io::Error::other("it was truncated during the comparison").into());
                 }
-                for record in records.among(&own.offsets) {
-                    other.compare(own.among(&record.span()).first(), record, keys.as_mut());
-                }
+                other.compare_all(&own, records.among(&own.offsets), keys);
                 from = own.offsets.end;
             }
         }
