@@ -13,8 +13,6 @@
 //! **Invariant:** applying a record cannot fail. A compacted log may contain a tombstone without its record, and may
 //! temporarily show two owners of a partition. The later record wins.
 
-use std::collections::BTreeSet;
-
 use protocol::Str;
 use protocol::messages::{GroupKey, GroupValue};
 
