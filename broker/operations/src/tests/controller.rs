@@ -7,7 +7,7 @@ use bytes::Bytes;
 use host::{Host, Mutex};
 use metadata::{Delta, Image, Record, features, record};
 use protocol::batch::{BatchBuilder, BatchOptions};
-use protocol::header::{RequestHeader, RequestPrefix, encode_response_header};
+use protocol::header::{RequestHeader, RequestPrefix, response_header_version};
 use protocol::ids::{LeaderEpoch, Offset};
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -268,7 +268,8 @@ impl TestController {
         let mut input = Decoder::new(request.request_data);
         let header = RequestHeader::decode(&mut input, key, prefix.version).unwrap();
         let mut out = Encoder::new();
-        encode_response_header(&mut out, key, header.version, header.correlation_id);
+        let response_header = protocol::messages::ResponseHeader { correlation_id: header.correlation_id };
+        response_header.encode(&mut out, response_header_version(key, header.version)).unwrap();
         match key {
             protocol::ApiKey::CreateTopics => {
                 let request = CreateTopicsRequest::decode(&mut input, header.version).unwrap();
