@@ -169,7 +169,7 @@ aws:
 
 # Deliveries write topics to data lakes, search indexes, databases and HTTP endpoints.
 deliveries:
-  # The URL prefixes to which they may write: ["s3://lake/"]. A change causes a rolling restart.
+  # The URL prefixes to which they may write: ["s3://lake/", "s3://hr/ users=User:bob"]. A change causes a rolling restart.
   allowedDestinations: []
   # A Secret with one key NAME.properties for each set of credentials that you grant to deliveries.
   credentialsSecret: ""
@@ -183,7 +183,7 @@ deliveries:
     # With workers, brokers run no deliveries.
     replicas: 0
     threads: 2
-    # The memory for batches. A task counts with twice its batch.bytes, 64Mi by default.
+    # The memory for batches. A task reserves 4Mi, and takes more while records wait.
     batchMemory: 512Mi
     resources:
       requests: {cpu: 500m, memory: 640Mi}

@@ -43,3 +43,17 @@ tests:
       - expr: count by (delivery) (ALERTS{alertname=~"DeliveryHasDeadLetters|DeliveryLostRecords",alertstate="firing"})
         eval_time: 2h
         exp_samples: [{labels: '{delivery="rises"}', value: 2}, {labels: '{delivery="first"}', value: 2}]
+
+  - name: problems alert for as long as they last
+    interval: 5m
+    input_series:
+      - {series: 'weir_delivery_waiting_dead_letters{job="weir",delivery="lasts"}', values: 1x24}
+      - {series: 'weir_delivery_waiting_dead_letters{job="weir",delivery="ended"}', values: 1x20 0x4}
+      - {series: 'weir_delivery_mostly_rejected{job="weir",delivery="lasts"}', values: 1x24}
+      - {series: 'weir_delivery_mostly_rejected{job="weir",delivery="ended"}', values: 1x20 0x4}
+      - {series: 'weir_delivery_maintenance_failing{job="weir",delivery="lasts"}', values: 1x24}
+      - {series: 'weir_delivery_maintenance_failing{job="weir",delivery="ended"}', values: 1x20 0x4}
+    promql_expr_test:
+      - expr: count by (delivery) (ALERTS{alertname=~"Delivery.*",alertstate="firing"})
+        eval_time: 2h
+        exp_samples: [{labels: '{delivery="lasts"}', value: 3}]

@@ -263,6 +263,39 @@ groups:
             They are in its dead-letter topic, with the reason in a header. `weir delivery describe
             {{ $labels.delivery }}` names the topic, and `weir delivery resend {{ $labels.delivery }}` sends them again.
 
+      - alert: DeliveryDeadLettersWait
+        expr: max by (namespace, job, delivery) (weir_delivery_waiting_dead_letters{job="weir"}) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: Delivery {{ $labels.delivery }} has {{ $value }} dead letters that were not handled.
+          description: >-
+            `weir delivery resend {{ $labels.delivery }}` sends them again, and `weir delivery dismiss
+            {{ $labels.delivery }}` marks them as handled.
+
+      - alert: DeliveryRejectsMostRecords
+        expr: max by (namespace, job, delivery) (weir_delivery_mostly_rejected{job="weir"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Delivery {{ $labels.delivery }} has rejected most records of a batch.
+          description: >-
+            The records or the destination may have changed. `weir delivery describe {{ $labels.delivery }}` shows the
+            reason.
+
+      - alert: DeliveryMaintenanceFails
+        expr: max by (namespace, job, delivery) (weir_delivery_maintenance_failing{job="weir"}) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: Delivery {{ $labels.delivery }} cannot maintain its table.
+          description: >-
+            Records are still delivered, but small files and snapshots accumulate. `weir delivery describe
+            {{ $labels.delivery }}` shows the reason.
+
       - alert: DeliveryLostRecords
         expr: >-
           max by (namespace, job, delivery) (increase(weir_delivery_lost_offsets_total{job="weir"}[1h])) > 0

@@ -106,6 +106,14 @@ tests:
           path: "spec.template.spec.containers[0].args"
           value: [delivery, apply, "--set=to=s3://lake/b", --set=topic=t, --force, "--", b]
       - notContains: {path: "spec.template.spec.containers[0].env", content: *secret}
+  - it: a definition can have a pattern, and a destination can be limited to users
+    set:
+      deliveries:
+        allowedDestinations: ["s3://*--table-s3", "s3://lake/ users=User:a;User:b credentials=c"]
+        definitions: {a: {settings: {topic.pattern: "t.*", to: "s3://lake/a"}}}
+    template: deliveries.yaml
+    asserts:
+      - contains: {path: "spec.template.spec.containers[0].args", content: "--set=topic.pattern=t.*"}
   - it: definitions need an allowed destination
     set: {deliveries.definitions: {a: {settings: {topic: t, to: "s3://lake/a"}}}}
     template: settings.yaml

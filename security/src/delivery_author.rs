@@ -3,12 +3,12 @@
 use metadata::deliveries::Author;
 use wire::{Context, Operation, Resource};
 
-/// Only a change that `names_owner` needs a permission on the cluster, so that others cause no audited refusal.
-pub fn delivery_author(cx: &Context, names_owner: bool, now_ms: i64) -> Author {
+/// It checks the permission on the cluster only if the request `changes_delivery`, because a refusal may be audited.
+pub fn delivery_author(cx: &Context, changes_delivery: bool, now_ms: i64) -> Author {
     Author {
         principal: (*cx.principal).clone(),
         address: cx.client_ip(),
-        is_administrator: names_owner && cx.allowed(Operation::Alter, Resource::CLUSTER),
+        is_administrator: changes_delivery && cx.allowed(Operation::Alter, Resource::CLUSTER),
         is_by_token: cx.is_by_token,
         now_ms,
     }

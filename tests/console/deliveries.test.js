@@ -22,9 +22,10 @@ const PAGE = '/deliveries/clicks';
 
 test('a delivery shows its status, and a stopped one appears on the overview', async () => {
   const page = await suite.open();
-  await shows(page, '/deliveries', /clicks\s+running\s+clicks\s+file:.*\s1\s*$/);
+  await shows(page, '/deliveries', /clicks\s+running\s+needs attention\s+clicks\s+file:.*\s1\s*$/);
   await assertAccessible(page, 'deliveries');
   assert.match(await follow(page, 'clicks'), /Dead letters\s+1\s.*User:ann.*broker 1\s+running.*<img>/s);
+  await shows(page, '/', /Deliveries have problems.*clicks is running: /s);
   const acl = '--allow-principal User:ann --topic clicks --operation read';
   await weir(`acl remove ${acl}`);
   await shows(page, '/', /Needs attention.*Deliveries are failing.*clicks is stopped: /s);
@@ -53,6 +54,16 @@ test('the owner pauses, resumes, resends, resets and deletes, and the audit page
   await choose(page, 'Resend dead letters');
   await submit(page, 'Resend');
   await shows(page, PAGE, /^(?!.*in progress).*Dead letters\s+\d/s);
+  await weir('delivery alter clicks --on-reject stop');
+  await weir('produce clicks', 'nor this\n');
+  await shows(page, PAGE, /Rejected messages/);
+  await assertAccessible(page, 'rejected messages');
+  assert.match(await follow(page, 'Skip'), /clicks:0:2/);
+  await submit(page, 'Skip');
+  await shows(page, PAGE, /2 dead letters wait/);
+  await choose(page, 'Dismiss dead letters');
+  await submit(page, 'Dismiss');
+  await shows(page, PAGE, /^(?!.*in progress).*Dead letters\s+0/s);
   await choose(page, 'Reset');
   const confirmed = { 'Type clicks to confirm': 'clicks' };
   assert.match(await submit(page, 'Reset', { 'Start at': 'soon', ...confirmed }), /must be earliest, latest or a time/);

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use broker::coordinators::{locate, response_of};
 use broker::group_coordinator::GroupCoordinator;
-use broker::replication::holds::Delivered;
+use broker::replication::holds::{Delivered, Reader};
 use broker::replication::local_logs::LocalLogs;
 use broker::replication::peers::Peers;
 use coordinator::{Fetch, GroupOperation};
 use futures_util::future::join_all;
-use metadata::deliveries::{Delivery, TOPIC, group_of};
+use metadata::deliveries::{Delivery, group_of};
 use metadata::{Image, Topic};
+use protocol::ids::PartitionId;
 use protocol::messages::OffsetFetchRequest;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::{InternalTopic, Str, bounds};
@@ -24,19 +25,22 @@ const LOG_TARGET: &str = "broker::delivery_offsets";
 const INTERVAL_MIN: Duration = Duration::from_millis(200);
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
 
-/// A delivery whose topic has replicas on this broker.
+/// A delivery whose topics have replicas on this broker.
 struct Query<'a> {
     delivery: Delivery,
     group: Str,
-    topic: &'a Topic,
-    partitions: Vec<i32>,
+    /// By name, with the partitions of those replicas.
+    topics: BTreeMap<Str, (&'a Topic, Vec<i32>)>,
 }
 
 impl Query<'_> {
-    fn result(&self, offsets: impl Iterator<Item = (i32, i64)>) -> (Str, Delivered) {
+    fn partition_id(&self, topic: &str, partition: i32) -> Option<PartitionId> {
+        Some(PartitionId { topic_id: self.topics.get(topic)?.0.id, partition })
+    }
+
+    fn result(&self, offsets: impl Iterator<Item = (PartitionId, i64)>) -> (Str, Delivered) {
         let offsets = offsets.filter(|(_, offset)| *offset >= 0).collect();
-        let delivered = Delivered { version: self.delivery.version(), topic_id: self.topic.id, offsets };
-        (self.delivery.name.clone(), delivered)
+        (self.delivery.name.clone(), Delivered { version: self.delivery.version(), offsets })
     }
 }
 
@@ -51,7 +55,7 @@ pub(crate) async fn run(logs: &LocalLogs, groups: &GroupCoordinator, security: O
             continue;
         }
         let (image, node_id) = (logs.metadata.applied(), logs.config.node_id);
-        let mut queries = by_coordinator(&image, node_id);
+        let mut queries = by_coordinator(&image, &logs.replicas.holds.readers(&image), node_id);
         let (own, mut fetched) = (queries.remove(&node_id).unwrap_or_default(), Vec::new());
         for query in &own {
             fetched.extend(fetch_local(groups, query).await);
@@ -65,42 +69,76 @@ pub(crate) async fn run(logs: &LocalLogs, groups: &GroupCoordinator, security: O
     }
 }
 
-fn by_coordinator(image: &Image, node_id: i32) -> BTreeMap<i32, Vec<Query<'_>>> {
-    let mut queries = BTreeMap::<i32, Vec<Query<'_>>>::new();
-    for delivery in Delivery::all(image) {
-        let group = Str::from(group_of(&delivery.name));
-        let Some(topic) = image.topics.by_name(delivery.value(TOPIC).trim()) else { continue };
+fn by_coordinator<'a>(
+    image: &'a Image,
+    readers: &[Arc<Reader>],
+    node_id: i32,
+) -> BTreeMap<i32, Vec<Query<'a>>> {
+    let with_partitions = |topic: &'a Arc<Topic>| {
         let local = topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&node_id));
         let partitions: Vec<i32> = local.map(|(index, _)| *index).collect();
-        if !partitions.is_empty()
+        (!partitions.is_empty()).then(|| (topic.name.clone(), (&**topic, partitions)))
+    };
+    let mut queries = BTreeMap::<i32, Vec<Query<'a>>>::new();
+    for reader in readers {
+        let group = Str::from(group_of(&reader.delivery.name));
+        let topics: BTreeMap<_, _> = match reader.selection.topic() {
+            Some(name) => image.topics.by_name(name).and_then(with_partitions).into_iter().collect(),
+            None => image
+                .topics
+                .iter()
+                .filter(|it| reader.selection.matches(&it.name))
+                .filter_map(with_partitions)
+                .collect(),
+        };
+        if !topics.is_empty()
             && let Some(location) = locate(image, InternalTopic::ConsumerOffsets, &group)
         {
-            queries.entry(location.leader).or_default().push(Query { delivery, group, topic, partitions });
+            queries.entry(location.leader).or_default().push(Query {
+                delivery: reader.delivery.clone(),
+                group,
+                topics,
+            });
         }
     }
     queries
 }
 
 async fn fetch_local(groups: &GroupCoordinator, query: &Query<'_>) -> Option<(Str, Delivered)> {
-    let partitions = Some(query.partitions.iter().map(|index| (query.topic.name.clone(), *index)).collect());
-    let fetch = Fetch { group: query.group.clone(), member: None, partitions, require_stable: false };
+    let mut partitions = Vec::new();
+    for (name, (_, indexes)) in &query.topics {
+        partitions.extend(indexes.iter().map(|index| (name.clone(), *index)));
+    }
+    let fetch = Fetch {
+        group: query.group.clone(),
+        member: None,
+        partitions: Some(partitions),
+        require_stable: false,
+    };
     let pending = groups.submit(&query.group, |ticket| GroupOperation::Fetch(fetch, ticket));
     let fetched = response_of(pending).await.ok()?.ok()?.into_iter();
-    Some(query.result(fetched.filter_map(|one| Some((one.partition.1, one.committed.ok()??.offset)))))
+    Some(query.result(fetched.filter_map(|one| {
+        Some((query.partition_id(&one.partition.0, one.partition.1)?, one.committed.ok()??.offset))
+    })))
+}
+
+fn requested_group(query: &Query<'_>) -> OffsetFetchRequestGroup {
+    let topics = query.topics.values().map(|(topic, partitions)| OffsetFetchRequestTopics {
+        name: topic.name.clone(),
+        topic_id: topic.id,
+        partition_indexes: partitions.clone(),
+        ..Default::default()
+    });
+    OffsetFetchRequestGroup {
+        group_id: query.group.clone(),
+        topics: Some(topics.collect()),
+        ..Default::default()
+    }
 }
 
 async fn fetch_remote(peers: &Peers, coordinator: i32, queries: &[Query<'_>]) -> Vec<(Str, Delivered)> {
-    let group = |query: &Query<'_>| OffsetFetchRequestGroup {
-        group_id: query.group.clone(),
-        topics: Some(vec![OffsetFetchRequestTopics {
-            name: query.topic.name.clone(),
-            topic_id: query.topic.id,
-            partition_indexes: query.partitions.clone(),
-            ..Default::default()
-        }]),
-        ..Default::default()
-    };
-    let request = OffsetFetchRequest { groups: queries.iter().map(group).collect(), ..Default::default() };
+    let request =
+        OffsetFetchRequest { groups: queries.iter().map(requested_group).collect(), ..Default::default() };
     let response = match peers.call(coordinator, &request).await {
         Ok(response) => response,
         Err(error) => {
@@ -111,8 +149,18 @@ async fn fetch_remote(peers: &Peers, coordinator: i32, queries: &[Query<'_>]) ->
     let mut fetched = Vec::new();
     for (query, group) in queries.iter().zip(&response.groups) {
         if group.group_id == query.group && group.error_code == 0 {
-            let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
-            fetched.push(query.result(partitions.map(|one| (one.partition_index, one.committed_offset))));
+            let mut offsets = Vec::new();
+            for topic in &group.topics {
+                // The response has either the name or the id, depending on its version.
+                let topic_id = query.topics.get(&topic.name).map_or(topic.topic_id, |(known, _)| known.id);
+                for one in &topic.partitions {
+                    offsets.push((
+                        PartitionId { topic_id, partition: one.partition_index },
+                        one.committed_offset,
+                    ));
+                }
+            }
+            fetched.push(query.result(offsets.into_iter()));
         }
     }
     fetched

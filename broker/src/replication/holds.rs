@@ -2,23 +2,31 @@
 //! offsets.
 //!
 //! **Invariant:** a record counts as undelivered unless an offset was fetched for the current version of the delivery
-//! and the current id of the topic. Only a reset lowers an offset, and it changes the version.
+//! and the current id of the topic. A reset changes the version. If a task goes back because its destination has lost
+//! records, the hold follows with the next fetch.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 
 use host::Mutex;
 use metadata::Image;
+use metadata::acls::{self, Authorizer, Requester};
 use metadata::configs::Configs;
-use metadata::deliveries::{Delivery, PENDING, RESET, TOPIC};
+use metadata::deliveries::{Delivery, OWNER, OWNER_ADDRESS, PENDING, RESET, RESTORED, Selection, group_of};
+use protocol::Str;
+use protocol::access::{Operation, Principal, Resource};
 use protocol::ids::{Offset, PartitionId};
-use protocol::{Str, Uuid};
 
 /// The committed offsets of a delivery.
 pub struct Delivered {
     pub version: u64,
-    pub topic_id: Uuid,
-    pub offsets: BTreeMap<i32, i64>,
+    pub offsets: BTreeMap<PartitionId, i64>,
+}
+
+/// A delivery with its topics.
+pub struct Reader {
+    pub delivery: Delivery,
+    pub selection: Selection,
 }
 
 #[derive(Default)]
@@ -26,26 +34,56 @@ pub struct Holds(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// The source of `by_topic`.
+    /// The source of `readers`.
     configs: Arc<Configs>,
-    by_topic: BTreeMap<Str, Vec<Delivery>>,
+    /// By topic. Those with a pattern have the empty name.
+    readers: BTreeMap<Str, Vec<Arc<Reader>>>,
     /// By the name of the delivery.
     delivered: BTreeMap<Str, Delivered>,
 }
 
+/// Whether the owner's permissions let a delivery keep the records of a topic.
+fn may_hold(image: &Image, authorizer: &Authorizer, delivery: &Delivery, topic: &str) -> bool {
+    let Some(principal) = &Principal::parse(delivery.value(OWNER)) else { return false };
+    let Ok(address) = delivery.value(OWNER_ADDRESS).parse() else { return false };
+    let may = |operation: Operation, resource: Resource<'_>| {
+        acls::authorize(&image.acls, authorizer, Requester { principal, address }, operation, resource)
+    };
+    // A restore creates the ACLs last. Until then, the owner cannot even change the delivery.
+    let awaits_acls = || {
+        !delivery.value(RESTORED).is_empty()
+            && !may(Operation::AlterConfigs, Resource::group(&group_of(&delivery.name)))
+    };
+    may(Operation::Read, Resource::topic(topic)) || awaits_acls()
+}
+
 impl Holds {
-    /// The first offset that a delivery still needs. None if the topic has no delivery.
-    pub(crate) fn first_undelivered(&self, image: &Image, topic: &str, id: PartitionId) -> Option<Offset> {
+    /// The first offset that a delivery still needs. None if the topic has no delivery whose owner may read it.
+    pub(crate) fn first_undelivered(
+        &self,
+        image: &Image,
+        authorizer: Option<&Authorizer>,
+        topic: &str,
+        id: PartitionId,
+    ) -> Option<Offset> {
         let state = self.state(image);
         let of_delivery = |delivery: &Delivery| {
-            let known = state.delivered.get(&delivery.name).filter(|known| {
-                known.version == delivery.version()
-                    && known.topic_id == id.topic_id
-                    && delivery.value(PENDING) != RESET
-            });
-            Offset(known.and_then(|known| known.offsets.get(&id.partition).copied()).unwrap_or(0))
+            let known = state
+                .delivered
+                .get(&delivery.name)
+                .filter(|known| known.version == delivery.version() && delivery.value(PENDING) != RESET);
+            Offset(known.and_then(|known| known.offsets.get(&id).copied()).unwrap_or(0))
         };
-        state.by_topic.get(topic)?.iter().map(of_delivery).min()
+        let readers = [topic, ""].into_iter().filter_map(|name| state.readers.get(name)).flatten();
+        readers
+            .filter(|it| it.selection.matches(topic))
+            .filter(|it| authorizer.is_none_or(|authorizer| may_hold(image, authorizer, &it.delivery, topic)))
+            .map(|it| of_delivery(&it.delivery))
+            .min()
+    }
+
+    pub fn readers(&self, image: &Image) -> Vec<Arc<Reader>> {
+        self.state(image).readers.values().flatten().cloned().collect()
     }
 
     /// Earlier offsets of other deliveries stay valid, so a failed request does not end retention.
@@ -59,9 +97,16 @@ impl Holds {
         let mut state = self.0.lock();
         if !Arc::ptr_eq(&state.configs, &image.configs) {
             state.configs = Arc::clone(&image.configs);
-            state.by_topic.clear();
+            let former = std::mem::take(&mut state.readers).into_values().flatten();
+            let mut former: BTreeMap<Str, Arc<Reader>> =
+                former.map(|it| (it.delivery.name.clone(), it)).collect();
             for delivery in Delivery::all(image) {
-                state.by_topic.entry(Str::from(delivery.value(TOPIC).trim())).or_default().push(delivery);
+                let unchanged = former.remove(&delivery.name).filter(|it| it.delivery == delivery);
+                let compile = || Some(Arc::new(Reader { selection: delivery.selection().ok()?, delivery }));
+                if let Some(reader) = unchanged.or_else(compile) {
+                    let topic = Str::from(reader.selection.topic().unwrap_or_default());
+                    state.readers.entry(topic).or_default().push(reader);
+                }
             }
         }
         state
@@ -70,11 +115,14 @@ impl Holds {
 
 #[cfg(test)]
 mod tests {
-    use metadata::deliveries::VERSION;
+    use metadata::deliveries::{TOPIC, TOPIC_PATTERN, VERSION};
     use metadata::{Record, ResourceType};
+    use protocol::Uuid;
     use protocol::messages::ConfigRecord;
 
     use super::*;
+
+    const FIRST: PartitionId = PartitionId { topic_id: Uuid(7), partition: 0 };
 
     fn set(image: &Image, delivery: &str, values: &[(&str, &str)]) -> Image {
         let record = |&(name, value): &(&str, &str)| {
@@ -90,12 +138,12 @@ mod tests {
     }
 
     fn delivered(name: &str, version: u64, offset: i64) -> [(Str, Delivered); 1] {
-        [(name.into(), Delivered { version, topic_id: Uuid(7), offsets: [(0, offset)].into() })]
+        [(name.into(), Delivered { version, offsets: [(FIRST, offset)].into() })]
     }
 
     fn first(holds: &Holds, image: &Image, topic_id: u128, partition: i32) -> Option<i64> {
         let id = PartitionId { topic_id: Uuid(topic_id), partition };
-        holds.first_undelivered(image, "t", id).map(|offset| offset.0)
+        holds.first_undelivered(image, None, "t", id).map(|offset| offset.0)
     }
 
     #[test]
@@ -109,6 +157,22 @@ mod tests {
         assert_eq!(first(&holds, &image, 7, 0), Some(30));
         assert_eq!(first(&holds, &image, 7, 1), Some(0), "a new partition");
         assert_eq!(first(&holds, &image, 8, 0), Some(0), "a new topic with this name");
+    }
+
+    #[test]
+    fn a_delivery_holds_only_the_topics_that_it_selects_and_its_owner_may_read() {
+        let holds = Holds::default();
+        let authorizer =
+            Authorizer::Standard { super_users: vec!["User:a".into()], allow_if_no_entry: false };
+        let is_held = |image: &Image, topic: &str| {
+            holds.first_undelivered(image, Some(&authorizer), topic, FIRST).is_some()
+        };
+        let image =
+            set(&Image::default(), "d", &[(TOPIC_PATTERN, "t.*"), (OWNER, "User:a"), (OWNER_ADDRESS, "::1")]);
+        assert!(is_held(&image, "t1") && !is_held(&image, "u"));
+        let denied = set(&image, "d", &[(OWNER, "User:b")]);
+        assert!(!is_held(&denied, "t1"));
+        assert!(is_held(&set(&denied, "d", &[(RESTORED, "before its ACLs")]), "t1"));
     }
 
     #[test]

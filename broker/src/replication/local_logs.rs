@@ -40,7 +40,9 @@ impl LocalLogs {
     /// What retention must keep for deliveries, unless the disk is nearly full.
     pub fn hold(&self, partition: &Partition) -> Option<Hold> {
         let image = self.metadata.current();
-        let from = self.replicas.holds.first_undelivered(&image, &partition.topic, partition.id)?;
+        let authorizer = self.metadata.authorizer().map(|it| &**it);
+        let from =
+            self.replicas.holds.first_undelivered(&image, authorizer, &partition.topic, partition.id)?;
         match self.configs(&image).value("weir.delivery.retention.hold.ms") {
             Value::Long(ms) if ms > 0 => Some(Hold { from, ms }),
             _ => None,

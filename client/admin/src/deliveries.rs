@@ -14,8 +14,8 @@ use protocol::messages::{DescribeClusterRequest, IncrementalAlterConfigsRequest}
 use serde::de::DeserializeOwned;
 
 pub use self::messages::{
-    Changes, Counts, Describe, Description, Gap, LastError, Outcome, Preview, Refusal, State,
-    TaskDescription, Trial, Try, reply,
+    Changes, ColumnForecast, Counts, Describe, Description, Gap, LastError, Outcome, Preview, Refusal, State,
+    StoppedRecord, TableForecast, TaskDescription, TopicDescription, Trial, Try, is_default, reply,
 };
 use crate::configs::{SET, alterable, set_or_delete};
 use crate::error::check_about;

@@ -1,6 +1,7 @@
 //! Lists, creates and deletes SCRAM users. Only the salted password is sent to the cluster.
 
 use std::num::NonZeroU32;
+use std::time::Duration;
 
 use host::Host;
 use protocol::messages::alter_user_scram_credentials_request::{
@@ -15,11 +16,12 @@ use wire::{new_salt, salted_password};
 use crate::client::Client;
 use crate::error::{check, check_resource};
 use crate::pasted;
-use crate::{AdminError, ErrorKind, access_keys};
+use crate::{AdminError, ErrorKind, access_keys, acls, deliveries};
 
 pub const DEFAULT_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("it is not 0");
 /// The length of a generated password.
 const PASSWORD_CHARS: usize = 24;
+const LEFTOVERS_WAIT: Duration = Duration::from_secs(5);
 
 pub async fn list(client: &Client) -> Result<Vec<User>, AdminError> {
     let response = client.call(&DescribeUserScramCredentialsRequest { users: None }).await?;
@@ -89,6 +91,32 @@ pub async fn delete<'a>(client: &Client, name: &'a str) -> Result<&'a str, Admin
         alter(client, name, request).await?;
     }
     Ok(name)
+}
+
+/// What still has an effect after a user was deleted, as sentences. They cover what the caller may describe.
+pub async fn leftovers(client: &Client, name: &str) -> Vec<String> {
+    let client = client.with_timeout(LEFTOVERS_WAIT);
+    let principal = format!("User:{name}");
+    let mut notes = Vec::new();
+    match deliveries::list(&client).await {
+        Ok(all) => notes.extend(all.iter().filter(|it| it.owner == principal).map(|it| {
+            format!(
+                "the delivery {} still has the permissions of {principal}, and is {}; delete it, or change its owner \
+                 with `weir delivery alter --owner`", it.name, it.state.name()
+            )
+        })),
+        Err(error) if error.kind() == ErrorKind::Unsupported => {}
+        Err(error) => notes.push(format!("deliveries of {principal} may still run; they cannot be listed: {error}")),
+    }
+    // A cluster without an authorizer returns an error.
+    let all = acls::all(&client).await.unwrap_or_default();
+    let count = all.iter().filter(|acl| acl.principal.as_str() == principal).count();
+    if count > 0 {
+        notes.push(format!(
+            "the ACLs of {principal} remain ({count}); see `weir acl list --principal {principal}`"
+        ));
+    }
+    notes
 }
 
 async fn alter(

@@ -19,7 +19,9 @@ pub(super) fn alter(
     let invalid = |message: String| Refusal::new(ErrorCode::InvalidConfig, message);
     check_lengths(changes.values().flatten())?;
     let present = context.image.configs.values(resource).map(|it| Values::clone(it)).unwrap_or_default();
-    let values = deliveries::decide_change(&resource.name, &present, changes, author).map_err(invalid)?;
+    let has_formats_3 = context.image.features.has_weir_formats_3();
+    let values = deliveries::decide_change(&resource.name, &present, changes, author, has_formats_3)
+        .map_err(invalid)?;
     if present.is_empty() && !values.is_empty() {
         if !context.image.features.has_weir_formats_2() {
             return Err(invalid(

@@ -31,9 +31,8 @@ pub async fn handle(
         return IncrementalAlterConfigsResponse { responses, ..Default::default() };
     }
     let ids: Vec<_> = request.resources.iter().map(id).collect();
-    let deliveries = request.resources.iter().filter(|it| it.resource_type == ResourceType::DELIVERY.0);
-    let names_owner = deliveries.flat_map(|it| &it.configs).any(|it| it.name == *metadata::deliveries::OWNER);
-    let author = security::delivery_author(&cx, names_owner, node.host.clock().wall_ms());
+    let changes_delivery = request.resources.iter().any(|it| it.resource_type == ResourceType::DELIVERY.0);
+    let author = security::delivery_author(&cx, changes_delivery, node.host.clock().wall_ms());
     let decided = node
         .perform(move |context, _| Ok(decide::incremental_alter_configs_by(context, &request, Some(&author))))
         .await;

@@ -50,14 +50,20 @@ pub(super) fn check(server: &Configs) -> Result<(), NodeError> {
     }
 }
 
-/// Until the first delivery or trial, this costs one task that waits.
-pub(super) fn attach(broker: &Arc<Broker>, registry: &Arc<Registry>) {
+/// Makes the broker serve the calls of users and workers.
+pub fn attach_dispatcher(broker: &Broker, registry: &Arc<Registry>) -> Arc<Dispatcher> {
     let dispatcher = dispatcher_of(broker, Arc::clone(registry));
     let (called, listener) = (Arc::clone(&dispatcher), broker.config.inter_broker_listener.clone());
     broker.set_delivery_calls(Box::new(move |cx, call| {
         let (dispatcher, is_inter_broker) = (Arc::clone(&called), cx.listener().name == listener);
         Box::pin(async move { dispatcher.call(&cx, is_inter_broker, &call).await })
     }));
+    dispatcher
+}
+
+/// Until the first delivery or trial, this costs one task that waits.
+pub(super) fn attach(broker: &Arc<Broker>, registry: &Arc<Registry>) {
+    let dispatcher = attach_dispatcher(broker, registry);
     let weak = Arc::downgrade(broker);
     broker.host.spawn_isolated("deliveries", async move {
         dispatcher.until_needed().await;
@@ -94,6 +100,10 @@ fn dispatcher_of(broker: &Broker, registry: Arc<Registry>) -> Arc<Dispatcher> {
         }),
         metrics: broker.metrics.registry.clone(),
         allowed: server.list(ALLOWED),
+        owner_memory_bytes: Some(server.long("weir.delivery.owner.memory.bytes").unsigned_abs())
+            .filter(|it| *it > 0),
+        owner_trials_max: server.int("weir.delivery.owner.tests.max").unsigned_abs() as usize,
+        audit_log: broker.config.audit_log.clone(),
         runs_on_brokers: server.bool("weir.delivery.run.on.brokers"),
     })
 }

@@ -6,6 +6,8 @@
 //! **Invariant:** no user can make a delivery use another user's permissions or secrets for a source or destination
 //! that this user has not chosen.
 
+mod selection;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,10 +15,21 @@ use std::sync::Arc;
 use protocol::Str;
 use protocol::access::Principal;
 
+pub use self::selection::{Selection, SelectionError};
 use crate::configs::{ResourceType, Values};
 use crate::{ConfigResource, Image};
 
 pub const TOPIC: &str = "topic";
+/// A regular expression, instead of `TOPIC`.
+pub const TOPIC_PATTERN: &str = "topic.pattern";
+pub const DEAD_LETTER_TOPIC: &str = "dead.letter.topic";
+pub const TASKS: &str = "tasks";
+/// The release whose defaults apply: `NEW_DEFAULTS`, or `OLD_DEFAULTS` if it is not set.
+pub const DEFAULTS: &str = "defaults";
+pub const OLD_DEFAULTS: &str = "0.2";
+pub const NEW_DEFAULTS: &str = "0.3";
+/// Records that become dead letters instead of stopping the delivery, as `TOPIC:PARTITION:OFFSET,...`.
+pub const SKIP: &str = "skip";
 pub const TO: &str = "to";
 pub const PAUSED: &str = "paused";
 /// The principal whose permissions the delivery has. Only an administrator can name another user.
@@ -27,10 +40,12 @@ pub const OWNER_ADDRESS: &str = "owner.address";
 pub const VERSION: &str = "version";
 /// A change that sets it applies only to that version. 0 stands for a delivery that does not exist.
 pub const PREVIOUS_VERSION: &str = "previous.version";
-/// Work that a worker does once, and then deletes this setting: `RESET` or `RESEND`.
+/// Work that a worker does once, and then deletes this setting: `RESET`, `RESEND` or `DISMISS`.
 pub const PENDING: &str = "pending";
 pub const RESET: &str = "reset";
 pub const RESEND: &str = "resend";
+/// Marks the waiting dead letters as handled.
+pub const DISMISS: &str = "dismiss";
 /// Set by a restore, until the delivery is resumed. A delivery that is created with it keeps its offsets.
 pub const RESTORED: &str = "restored";
 pub const SECRET_PREFIX: &str = "secret.";
@@ -45,11 +60,38 @@ const SETTINGS_MAX: usize = 100;
 const SETTINGS_BYTES_MAX: usize = 64 << 10;
 
 /// Any user who may change a delivery can change these without becoming its owner.
-const OF_OPERATORS: [&str; 7] = [PAUSED, "interval", "batch.bytes", "tasks", "from", PENDING, RESTORED];
-/// The owner can change these without giving the secrets again, because they do not decide who receives a secret.
-const OF_OWNER: [&str; 3] = ["jq", "schemas", "dead.letter.topic"];
-/// The stored offsets do not fit other values of these.
-const NEED_RESET: [&str; 2] = [TOPIC, "tasks"];
+const OF_OPERATORS: [&str; 8] = [PAUSED, "interval", "batch.bytes", TASKS, "from", SKIP, PENDING, RESTORED];
+/// The owner or an administrator can change these without giving the secrets again, because they do not decide who
+/// receives a secret.
+const OF_OWNER: &[&str] = &[
+    "jq",
+    "schemas",
+    "schema.subject",
+    "column.types",
+    "metadata.columns",
+    "overflow.column",
+    "rounding",
+    "names.ignore.case",
+    "on.reject",
+    "reject.retry.time",
+    "order.check",
+    "order.field",
+    "tables.max",
+    DEAD_LETTER_TOPIC,
+    DEFAULTS,
+    TOPIC_PATTERN,
+];
+/// With these, a delivery stores state that release 0.2 cannot read.
+const OF_WEIR_VERSION_3: [&str; 8] = [
+    TOPIC_PATTERN,
+    "tables.max",
+    "reject.retry.time",
+    DEFAULTS,
+    SKIP,
+    "on.reject",
+    "order.check",
+    "order.field",
+];
 
 /// New values by name. None deletes a setting.
 pub type Changes = BTreeMap<Str, Option<Str>>;
@@ -84,11 +126,16 @@ impl Delivery {
     }
 
     pub fn tasks(&self) -> u32 {
-        self.value("tasks").trim().parse().unwrap_or(1).clamp(1, TASKS_MAX)
+        self.value(TASKS).trim().parse().unwrap_or(1).clamp(1, TASKS_MAX)
     }
 
     pub fn batch_bytes(&self) -> u64 {
         self.value("batch.bytes").trim().parse().unwrap_or(BATCH_BYTES_DEFAULT)
+    }
+
+    /// It compiles the pattern, so keep the result.
+    pub fn selection(&self) -> Result<Selection, SelectionError> {
+        selection_of(&self.name, &self.values)
     }
 
     pub fn is_paused(&self) -> bool {
@@ -135,12 +182,18 @@ fn version_of(values: &Values) -> u64 {
     values.get(VERSION).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
+fn selection_of(name: &str, values: &Values) -> Result<Selection, SelectionError> {
+    let value = |setting: &str| values.get(setting).map_or("", Str::as_str);
+    Selection::new(name, value(TOPIC), value(TOPIC_PATTERN), value(DEAD_LETTER_TOPIC))
+}
+
 /// The values after a change. Deleting `topic` and `to` deletes the delivery, and gives no values.
 pub fn decide_change(
     name: &str,
     present: &Values,
     changes: &Changes,
     author: &Author,
+    has_formats_3: bool,
 ) -> Result<Values, String> {
     check_name(name)?;
     if [TOPIC, TO].iter().all(|name| changes.get(*name) == Some(&None)) {
@@ -151,48 +204,79 @@ pub fn decide_change(
     for (name, value) in changes {
         match value {
             Some(value) => values.insert(name.clone(), value.clone()),
+            // `weir delivery apply` of release 0.2 deletes every setting that its file lacks.
+            None if name.as_str() == DEFAULTS => None,
             None => values.remove(name),
         };
     }
+    selection_of(name, &values).map_err(|why| why.to_string())?;
     check_values(&values)?;
+    if !has_formats_3 && let Some(what) = use_of_formats_3(present, &values) {
+        return Err(format!(
+            "{what} is not possible while the upgrade can be rolled back: first run `weir cluster features set \
+             weir.version=3`"
+        ));
+    }
     // A secret counts as changed even if it is the same, so that a guess cannot be tested.
-    let is_changed = |name: &str| {
-        changes
-            .get(name)
-            .is_some_and(|new| name.starts_with(SECRET_PREFIX) || new.as_ref() != present.get(name))
-    };
+    let is_changed = |name: &str| name.starts_with(SECRET_PREFIX) || values.get(name) != present.get(name);
+    let has_other_topic = is_changed(TOPIC);
     let redefining: Vec<&str> = (changes.keys().map(Str::as_str))
         .filter(|name| is_changed(name) && !OF_OPERATORS.contains(name) && *name != PREVIOUS_VERSION)
         .collect();
     if !redefining.is_empty() {
-        let owner = decide_owner(changes, author)?;
+        let owner = decide_owner(present, changes, author)?;
+        let keeps_owner = present.get(OWNER) == Some(&owner);
         let is_harmless = |name: &&str| OF_OWNER.contains(name) || name.starts_with(SECRET_PREFIX);
-        if !(present.get(OWNER).is_some_and(|it| author.principal.is(it))
-            && redefining.iter().all(is_harmless))
-        {
+        if !(keeps_owner && redefining.iter().all(is_harmless)) {
             check_secrets_are_given(present, changes)?;
         }
-        values.insert(Str::from_static(OWNER), owner);
-        values.insert(Str::from_static(OWNER_ADDRESS), Str::from(author.address.to_string()));
-    }
-    let keeps_offsets = present.is_empty() && values.contains_key(RESTORED);
-    let is_resetting = present.get(PENDING).is_some_and(|it| *it == *RESET);
-    let pending = values.get(PENDING).map(Str::as_str);
-    if (NEED_RESET.into_iter().any(is_changed) && !keeps_offsets && pending != Some(RESET))
-        || (is_resetting && pending == Some(RESEND))
-    {
-        if !present.is_empty() {
-            return Err(
-                "the delivery must be reset: a change of topic or tasks needs that, and a reset must end \
-                        before dead letters are sent again"
-                    .to_owned(),
-            );
+        // The owner may have other permissions at an administrator's address.
+        if !keeps_owner || author.principal.is(&owner) {
+            values.insert(Str::from_static(OWNER_ADDRESS), Str::from(author.address.to_string()));
         }
+        values.insert(Str::from_static(OWNER), owner);
+    }
+    if present.is_empty() && !values.contains_key(RESTORED) {
         values.insert(Str::from_static(PENDING), Str::from_static(RESET));
+        if has_formats_3 && !values.contains_key(DEFAULTS) {
+            values.insert(Str::from_static(DEFAULTS), Str::from_static(NEW_DEFAULTS));
+        }
+    }
+    if is_resetting(&values) {
+        // The offsets may be those of a topic that was deleted since.
+        values.remove(SKIP);
+    } else if !present.is_empty()
+        && (has_other_topic || (is_resetting(present) && values.contains_key(PENDING)))
+    {
+        return Err(
+            "the delivery must be reset: a change of topic needs that, and a reset must end before dead \
+                    letters are sent again or dismissed"
+                .to_owned(),
+        );
     }
     let version = version_of(present).saturating_add(1).max(author.now_ms.max(0).unsigned_abs());
     values.insert(Str::from_static(VERSION), Str::from(version.to_string()));
     Ok(values)
+}
+
+fn is_resetting(values: &Values) -> bool {
+    values.get(PENDING).is_some_and(|it| it.as_str() == RESET)
+}
+
+/// The first part of a change that release 0.2 could not continue with.
+fn use_of_formats_3(present: &Values, values: &Values) -> Option<String> {
+    if !present.is_empty() && present.get(TASKS) != values.get(TASKS) && !is_resetting(values) {
+        return Some("a change of tasks without a reset".to_owned());
+    }
+    let is_new = |name: &str, value: &str| match name {
+        PENDING => value == DISMISS,
+        TO | "table" | "schema" | "database" => value.contains("!{"),
+        _ => OF_WEIR_VERSION_3.contains(&name),
+    };
+    let mut changed = values.iter().filter(|(name, value)| present.get(*name) != Some(*value));
+    changed
+        .find(|(name, value)| is_new(name.as_str(), value.as_str()))
+        .map(|(name, value)| format!("{name}={value}"))
 }
 
 fn check_version(name: &str, present: &Values, changes: &Changes) -> Result<(), String> {
@@ -211,9 +295,11 @@ fn check_version(name: &str, present: &Values, changes: &Changes) -> Result<(), 
 }
 
 fn check_values(values: &Values) -> Result<(), String> {
-    if let Some(name) = [TOPIC, TO].into_iter().find(|name| values.get(*name).is_none_or(|it| it.is_empty()))
-    {
-        return Err(format!("the setting {name} is required"));
+    if values.get(TO).is_none_or(|it| it.is_empty()) {
+        return Err(format!("the setting {TO} is required"));
+    }
+    if values.get(DEFAULTS).is_some_and(|it| ![OLD_DEFAULTS, NEW_DEFAULTS].contains(&it.as_str())) {
+        return Err(format!("{DEFAULTS} must be {OLD_DEFAULTS} or {NEW_DEFAULTS}"));
     }
     let bytes: usize = values.iter().map(|(name, value)| name.len() + value.len()).sum();
     if values.len() > SETTINGS_MAX || bytes > SETTINGS_BYTES_MAX {
@@ -230,18 +316,20 @@ fn check_values(values: &Values) -> Result<(), String> {
         return Err("to must not contain a user or password; give them as settings".to_owned());
     }
     match values.get(PENDING).map(Str::as_str) {
-        None | Some(RESET | RESEND) => Ok(()),
-        Some(_) => Err(format!("{PENDING} must be {RESET} or {RESEND}")),
+        None | Some(RESET | RESEND | DISMISS) => Ok(()),
+        Some(_) => Err(format!("{PENDING} must be {RESET}, {RESEND} or {DISMISS}")),
     }
 }
 
-fn decide_owner(changes: &Changes, author: &Author) -> Result<Str, String> {
+/// An administrator's change keeps the owner, who would otherwise control a delivery with all permissions.
+fn decide_owner(present: &Values, changes: &Changes, author: &Author) -> Result<Str, String> {
     if author.is_by_token {
         return Err(
             "a delegation token cannot define a delivery, because the delivery would outlast it".to_owned()
         );
     }
     match changes.get(OWNER).cloned().flatten() {
+        None if author.is_administrator && present.contains_key(OWNER) => Ok(present[OWNER].clone()),
         None => Ok(Str::from(author.principal.to_string())),
         Some(owner)
             if !Principal::parse(&owner).is_some_and(|it| it.is_of_client() && !it.name.is_empty()) =>

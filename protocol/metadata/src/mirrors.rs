@@ -164,7 +164,7 @@ impl NameFilter {
 /// A pattern that a name must match from end to end, as in MirrorMaker 2.
 ///
 /// Java's syntax applies only if the `regex` crate rejects the pattern, so that stored patterns keep their meaning.
-fn whole(setting: &'static str, pattern: &str) -> Result<Regex, MirrorError> {
+pub(crate) fn whole(setting: &'static str, pattern: &str) -> Result<Regex, MirrorError> {
     let build =
         |text: &str| RegexBuilder::new(&format!("^(?:{text})$")).size_limit(PATTERN_BYTES_MAX).build();
     let regex = build(pattern).or_else(|error| match protocol::pattern::from_java(pattern) {

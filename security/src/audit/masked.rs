@@ -37,9 +37,10 @@ fn masked(value: Value, is_of_delivery: bool) -> Value {
             });
             let delivery = ("ResourceType", Value::Int(ResourceType::DELIVERY.0.into()));
             let is_of_delivery = is_of_delivery || fields.contains(&delivery);
-            let is_shown = |text: &str| match name.as_deref() {
-                Some(name) if is_of_delivery => !deliveries::is_secret(name, text),
-                name => name.is_some_and(is_open),
+            let is_shown = |text: &str| {
+                name.as_deref().is_some_and(|name| {
+                    (is_of_delivery || is_open(name)) && !deliveries::is_secret(name, text)
+                })
             };
             let field = |(field, value)| match (field, value) {
                 ("Value", Value::String(text)) if !is_shown(&text) => {
@@ -87,6 +88,7 @@ mod tests {
         let configs = vec![
             config("retention.ms", "1000"),
             config("listener.name.out.ssl.keystore.password", "s3cret"),
+            config("weir.aws.functions", "f=function+https://a.example/?code=s3cret"),
             config("of.somebody", "s3cret"),
         ];
         let resource =
@@ -94,7 +96,7 @@ mod tests {
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
         let text = logged(ApiKey::IncrementalAlterConfigs, &request);
         assert!(text.contains("orders") && text.contains("\"1000\""), "{text}");
-        assert!(!text.contains("s3cret") && text.matches(HIDDEN).count() == 2, "{text}");
+        assert!(!text.contains("s3cret") && text.matches(HIDDEN).count() == 3, "{text}");
         let user = ScramCredentialUpsertion {
             name: Str::from("alice"),
             salted_password: Bytes::from_static(b"s3cret"),

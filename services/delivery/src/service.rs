@@ -9,6 +9,8 @@
 //! version of the definition fence all others. The dispatcher stores nothing.
 
 mod board;
+mod budget;
+mod description;
 mod dispatcher;
 mod grant;
 mod history;
@@ -21,6 +23,7 @@ mod placement;
 mod schema_sources;
 mod worker;
 
+pub use budget::{Budget, Held};
 pub use dispatcher::{Dispatcher, DispatcherContext};
 pub use launch::{Equipment, EquipmentError, StoreRequest};
 pub use worker::{Worker, WorkerContext};

@@ -159,6 +159,9 @@ pub struct ClusterState {
     pub topics: Vec<SavedTopic>,
     /// The dynamic defaults of all brokers, without secrets.
     pub configs: Settings,
+    /// The dynamic defaults with a user or parameters in a URL, as its secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_configs: Option<SavedResource>,
     /// By group id.
     pub group_configs: BTreeMap<String, Settings>,
     /// None below `weir.version` 2.

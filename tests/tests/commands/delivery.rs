@@ -145,6 +145,9 @@ fn a_dry_run_shows_rows_and_stores_nothing() {
     let rows = rig.json(&dry_run);
     let results: Vec<_> = rows.as_array().unwrap().iter().map(|row| &row["result"]).collect();
     assert_eq!(results, ["row", "filtered", "dead-letter"]);
+    assert_eq!(rows[0]["tables"][0]["columns"][0]["name"], "n");
+    let from_latest = rig.run(&dry_run.replace("earliest", "latest"));
+    assert!(from_latest.err.contains("skips 4 stored records"), "{from_latest:?}");
     let table = rig.run(&dry_run).out();
     assert!(table.contains("{\"n\":1,") && !table.contains(['\u{1b}', '\u{9b}']), "{table:?}");
     assert_eq!(rig.json("delivery list"), json!([]));
@@ -197,7 +200,12 @@ fn apply_makes_a_delivery_match_without_resetting_or_resuming_it() {
     rig.change("pause d");
     assert_eq!(rig.change(&format!("{apply} --set paused=false")), "changed paused");
     assert_eq!(rig.describe("d")["settings"]["jq"], Value::Null);
-    rig.fails(&format!("delivery {apply} --tasks 2"), "a change of tasks needs a reset");
+    assert_eq!(rig.describe("d")["defaults"], "0.3");
+    rig.fails(
+        &format!("delivery {}", apply.replace("--topic", "--topic-pattern")),
+        "a change of topic needs a reset",
+    );
+    assert_eq!(rig.change(&format!("{apply} --tasks 3")), "changed paused");
     rig.change("resume d");
     rig.produce("{\"n\":2}\n");
     rig.wait_for("d", &[1, 2]);
@@ -232,6 +240,30 @@ fn dead_letters_are_sent_again_after_a_correction() {
     assert_eq!(rig.change("resend d"), "resent running");
     rig.wait_for("d", &[1, 2]);
     assert_eq!(rig.change("resend d --cancel"), "unchanged running");
+}
+
+#[test]
+fn a_skipped_record_is_a_problem_until_it_is_dismissed_also_after_a_restart() {
+    let mut rig = Rig::start();
+    let options = "--interval 1s --on-reject stop --set reject.retry.time=1s";
+    rig.change(&format!(
+        "create d {} {options}",
+        rig.to("d").replace("--topic clicks", "--topic-pattern cl.*")
+    ));
+    rig.fails("delivery skip d", "has not stopped at a record");
+    rig.produce("{\"n\":1}\nnot JSON\n{\"n\":2}\n");
+    WAIT.until_value("it stops", || rig.describe("d"), |it| it["stopped_records"][0]["offset"] == 1);
+    rig.fails("delivery skip d --record clicks:0:2", "has not stopped at clicks:0:2");
+    assert!(rig.run("delivery skip d").err.contains("clicks:0:1 goes to d.dead-letters"));
+    rig.wait_for("d", &[1, 2]);
+
+    rig.change("pause d");
+    rig.node.kill();
+    rig.node.launch();
+    WAIT.until("the letter is counted", || rig.run("delivery list").err.contains("d: 1 dead letter waits"));
+    assert_eq!(rig.node.sample(r#"weir_delivery_waiting_dead_letters{delivery="d"}"#), Some(1.0));
+    assert_eq!(rig.change("dismiss d"), "dismissed paused");
+    WAIT.until_value("it has no problem", || rig.describe("d"), |it| it["problems"] == json!([]));
 }
 
 #[test]

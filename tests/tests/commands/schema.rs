@@ -258,3 +258,13 @@ fn the_kafka_credentials_and_truststore_also_serve_the_registry() {
     let refused = register("u-value").err;
     assert!(refused.contains("check the credentials") && !refused.contains("wrong password"), "{refused}");
 }
+
+#[test]
+fn the_audit_log_has_the_new_values_of_a_config() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("audit.log");
+    let weir = Registry::start(&[&format!("weir.audit.file={}", path.display())]);
+    weir.call("PUT /config/old", &json!({"alias": "new", "normalize": true}));
+    let has_values = |log: &String| log.contains(r#""alias":"new""#) && log.contains(r#""normalize":true"#);
+    WAIT.until_value("the change is logged", || std::fs::read_to_string(&path).unwrap(), has_values);
+}

@@ -12,15 +12,15 @@ use crate::support::{Lake, WorkerProcess, lines};
 
 const PASSWORD: &str = "a long enough password";
 
-fn words(line: &str) -> Vec<&str> {
+pub(crate) fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-fn run_as(cluster: &Secured, user: &str, line: &str) -> CommandOutput {
+pub(crate) fn run_as(cluster: &Secured, user: &str, line: &str) -> CommandOutput {
     cluster.client(&format!("{user}.properties"), &words(line), "")
 }
 
-fn start(settings: &[&str]) -> Secured {
+pub(crate) fn start(settings: &[&str]) -> Secured {
     let cluster = Secured::start(1, settings);
     for user in ["alice", "bob"] {
         cluster.set_user(user, PASSWORD);
@@ -30,12 +30,12 @@ fn start(settings: &[&str]) -> Secured {
     cluster
 }
 
-fn acl(cluster: &Secured, line: &str) {
+pub(crate) fn acl(cluster: &Secured, line: &str) {
     cluster.administer(&words(&format!("acl {line}")), "");
 }
 
 /// Retries, because ACLs take a moment to apply.
-fn await_failure(cluster: &Secured, user: &str, line: &str, message: &str) -> String {
+pub(crate) fn await_failure(cluster: &Secured, user: &str, line: &str, message: &str) -> String {
     WAIT.until(&format!("`{line}` fails with {message}"), || {
         let output = run_as(cluster, user, line);
         ensure(output.code == 1 && output.err.contains(message), format!("{output:?}")).map(|()| output.err)

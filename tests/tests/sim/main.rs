@@ -9,6 +9,7 @@ mod consumer;
 mod damage;
 mod damaged_files;
 mod delivery;
+mod dispatcher;
 mod full_disks;
 mod group_lag;
 mod groups;

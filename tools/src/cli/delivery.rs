@@ -6,6 +6,7 @@ use admin::deliveries::TRIAL_ROWS_MAX;
 use clap::{Args, Subcommand};
 
 use super::Target;
+use crate::commands::delivery::import;
 
 #[derive(Debug, Args)]
 pub struct DeliveryArgs {
@@ -17,24 +18,24 @@ pub struct DeliveryArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum DeliveryCommand {
-    /// Test a destination, and start delivering a topic to it
+    /// Test a destination, and start delivering topics to it
     Create(DeliveryDefinitionArgs),
-    /// List deliveries with their states
+    /// List deliveries with their states, owners and problems
     List,
     /// Show the state, progress, errors, settings and tasks of a delivery
     Describe {
         /// Name of the delivery
         name: String,
     },
-    /// Change some settings of a delivery. A change other than --interval, --batch-bytes, --tasks or --from makes you
-    /// its owner, and needs its secrets again. The owner can change --jq, --dead-letter-topic and a secret without that
+    /// Change some settings of a delivery. Changing the source or the destination needs its secrets again. If you are
+    /// neither its owner nor an administrator, a change other than --interval, --batch-bytes or --tasks needs --owner
     Alter {
         #[command(flatten)]
         definition: DeliveryDefinitionArgs,
         /// Delete a setting or a secret; may be repeated
         #[arg(long, value_name = "NAME")]
         unset: Vec<String>,
-        /// Also start again at --from. A change of --topic or --tasks needs this
+        /// Also start again at --from. A change of --topic needs this
         #[arg(long, requires = "from")]
         reset: bool,
     },
@@ -69,6 +70,21 @@ pub enum DeliveryCommand {
         #[arg(long)]
         cancel: bool,
     },
+    /// Mark the waiting dead letters as handled, without delivering them. They stay in their topic
+    Dismiss {
+        /// Name of the delivery
+        name: String,
+    },
+    /// Make dead letters of the rejected records at which a delivery has stopped, so that it continues
+    Skip {
+        /// Name of the delivery
+        name: String,
+        /// Only this record; may be repeated
+        #[arg(long = "record", value_name = "TOPIC:PARTITION:OFFSET")]
+        records: Vec<String>,
+    },
+    /// Translate the JSON of a Kafka Connect sink connector to a definition
+    Import(import::Args),
     /// Delete a delivery and its offsets. The delivered data and the dead-letter topic remain
     Delete {
         /// Name of the delivery
@@ -87,7 +103,7 @@ pub struct DeliveryWorkerArgs {
     /// Number of threads. Default: the number of cores
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub threads: Option<u16>,
-    /// Memory for batches. Each task counts with twice its batch size
+    /// Memory for batches. Each task reserves 4 MiB, and takes more while records wait
     #[arg(long, value_name = "BYTES", default_value_t = 2 << 30)]
     pub memory_bytes: u64,
     /// Directory with the files of granted credentials
@@ -102,9 +118,27 @@ pub struct DeliveryDefinitionArgs {
     /// Topic to read
     #[arg(long)]
     pub topic: Option<String>,
+    /// Read all topics whose whole name matches this regular expression, also future ones
+    #[arg(long, value_name = "REGEX", conflicts_with = "topic")]
+    pub topic_pattern: Option<String>,
     /// URL of the destination, e.g. s3://lake/clicks. docs/guides/deliveries.md lists the kinds
     #[arg(long, value_name = "URL")]
     pub to: Option<String>,
+    /// Table to write. It may contain !{topic}, !{topic:N} for a group of the pattern, or !{field:PATH}
+    #[arg(long, value_name = "NAME")]
+    pub table: Option<String>,
+    /// How records change a table or an index: append, upsert or debezium. Default: append
+    #[arg(long)]
+    pub mode: Option<String>,
+    /// Types of columns, e.g. 'total:double, payload:json'
+    #[arg(long, value_name = "NAME:TYPE,...")]
+    pub column_types: Option<String>,
+    /// Parts of a record that become columns, e.g. 'key, offset, timestamp:at'
+    #[arg(long, value_name = "PART,...")]
+    pub metadata_columns: Option<String>,
+    /// What a rejected record causes: dead-letter or stop. Default: dead-letter for appends, otherwise stop
+    #[arg(long, value_name = "POLICY")]
+    pub on_reject: Option<String>,
     /// Format of objects: json, raw or parquet. Splunk and Firehose endpoints accept json or raw. Default: json, or raw
     /// with protocol=firehose
     #[arg(long = "format", value_name = "FORMAT")]
@@ -150,7 +184,7 @@ pub struct DeliveryDefinitionArgs {
     /// Store the settings even if the destination fails its test or the delivery cannot run yet
     #[arg(long)]
     pub force: bool,
-    /// Only test the destination, and show the rows that the first records would become
+    /// Only test the destination, and show the rows, columns and rejections that the first records would give
     #[arg(long)]
     pub dry_run: bool,
     /// With --dry-run: the number of records to read

@@ -54,7 +54,7 @@ pub enum UserCommand {
     /// Manage access keys for the AWS listener and for IAM authentication
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Delete the passwords and access keys of a user
+    /// Delete the passwords and access keys of a user, and name the deliveries and ACLs that remain
     Delete {
         /// User name
         name: String,

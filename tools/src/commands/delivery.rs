@@ -1,14 +1,15 @@
-//! `weir delivery`: create, list, describe, alter, apply, pause, resume, reset, resend, delete, worker.
+//! `weir delivery`: create, list, describe, alter, apply, pause, resume, reset, resend, dismiss, skip, delete, worker.
 
 use admin::deliveries::operations::{self, Change, FROM, Stored};
 use admin::deliveries::{self, Description, State};
 use admin::wait_limit::WaitLimit;
 use admin::{AdminError, Client};
-use metadata::deliveries::TOPIC;
 
 use crate::cli::{DeliveryCommand, DeliveryDefinitionArgs};
 use crate::output::{Output, printable};
 
+pub mod import;
+mod preview;
 pub(crate) mod settings;
 mod show;
 pub(crate) mod worker;
@@ -56,6 +57,9 @@ async fn execute(client: &Client, limit: WaitLimit, command: DeliveryCommand) ->
             let after = operations::wait_until_started(client, limit, &name, &stored).await;
             Ok(outcome(&name, if stored.is_changed { "cancelled" } else { "unchanged" }, &after, true))
         }
+        DeliveryCommand::Dismiss { name } => dismiss(client, limit, &name).await,
+        DeliveryCommand::Skip { name, records } => skip(client, limit, &name, records).await,
+        DeliveryCommand::Import(args) => import::run(&args),
         DeliveryCommand::Delete { name } => {
             let (before, notes) = operations::delete(client, &name).await?;
             let mut output = Output::single(&[("delivery", name.into()), ("deleted", true.into())]);
@@ -106,7 +110,7 @@ async fn define(
 ) -> Result<Output, String> {
     let name = &args.name;
     if args.dry_run {
-        return Ok(show::trial(operations::preview(client, name, change, args.rows.into()).await?));
+        return Ok(preview::output(operations::preview(client, name, change, args.rows.into()).await?));
     }
     let stored = operations::change(client, name, change, args.force).await?;
     let after = operations::wait_until_started(client, limit, name, &stored).await;
@@ -119,6 +123,10 @@ async fn define(
     if let Some(why) = &stored.destination_error {
         output.note(format!("the destination failed its test: {why}"));
     }
+    output.remarks.notes.extend(preview::note_of_skipped(
+        stored.skipped_records,
+        &format!("run `weir delivery reset {name} --from earliest`"),
+    ));
     if let (Some(before), Ok(after)) = (&stored.before, &after)
         && before.owner != after.owner
     {
@@ -142,7 +150,7 @@ async fn reset(
     }
     let present = operations::describe(client, name).await?;
     let mut output = Output::new(&["delivery", "topic", "from", "effect"]);
-    output.row(vec![name.into(), present.setting(TOPIC).into(), from.into(), effect.into()]);
+    output.row(vec![name.into(), present.source().into(), from.into(), effect.into()]);
     output.note("this was a dry run; add --execute to reset the delivery");
     Ok(output)
 }
@@ -158,6 +166,38 @@ async fn resend(client: &Client, limit: WaitLimit, name: &str) -> Result<Output,
         }
         None => format!("the resend continues; `weir delivery resend {name} --cancel` stops it"),
     });
+    Ok(output)
+}
+
+async fn dismiss(client: &Client, limit: WaitLimit, name: &str) -> Result<Output, String> {
+    let stored = operations::change(client, name, &Change::Dismiss, false).await?;
+    let after = operations::wait_until_resent(client, limit, name, &stored).await;
+    let is_finished = after.as_ref().is_ok_and(|after| after.pending.is_none());
+    Ok(outcome(name, if is_finished { "dismissed" } else { "dismissing" }, &after, is_finished))
+}
+
+/// Without `positions`, it skips all records at which the delivery has stopped.
+async fn skip(
+    client: &Client,
+    limit: WaitLimit,
+    name: &str,
+    mut positions: Vec<String>,
+) -> Result<Output, String> {
+    let present = operations::describe(client, name).await?;
+    if positions.is_empty() {
+        positions.extend(present.stopped_records.iter().map(|it| it.position()));
+    }
+    let stored = operations::change(client, name, &Change::Skip(positions.clone()), false).await?;
+    let after = operations::wait_until_started(client, limit, name, &stored).await;
+    let mut output = outcome(name, "skipped", &after, true);
+    for record in present.stopped_records.iter().filter(|it| positions.contains(&it.position())) {
+        output.note(format!(
+            "{} goes to {}: {}",
+            record.position(),
+            present.dead_letter_topic(),
+            record.reason
+        ));
+    }
     Ok(output)
 }
 

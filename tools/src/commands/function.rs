@@ -11,7 +11,7 @@ use delivery::definition::Definition;
 use delivery::destination::{Context, Destination, StoreError};
 use delivery::function::{Function, Mapping, Output, Processes};
 use delivery::options::SettingError;
-use delivery::task::{Broken, Group, Task, connections};
+use delivery::task::{Group, Task, connections};
 use host::real::until_stopped;
 use tokio::sync::watch;
 
@@ -40,18 +40,8 @@ pub(crate) async fn run(client: Client, args: FunctionRunArgs) -> Result<(), Str
             group = name,
             "the handler has started; joining the group"
         );
-        let (kafka, status, broken) = (connections(&lasting), status.clone(), Broken::default());
-        let task = Task {
-            kafka,
-            definition,
-            version: 0,
-            index: 0,
-            destination,
-            transform: None,
-            schemas: None,
-            status,
-            broken,
-        };
+        let task =
+            Task { status: status.clone(), ..Task::new(connections(&lasting), definition, destination) };
         let group = if args.share { Group::Share(name) } else { Group::Consumer(name) };
         task.run_in_group(group, stops).await.map_err(|error| error.to_string())
     };
@@ -133,6 +123,7 @@ fn open(client: &Client, args: &FunctionRunArgs, definition: &Definition) -> Res
         name: args.name.clone(),
         allowed: Arc::default(),
         tls: None,
+        pools: Arc::default(),
         // The user's own credentials apply, as for other commands.
         open_bucket: Arc::new(move |url, _| {
             cloud::open(&StoreSettings { url: url.to_owned(), ..Default::default() }, false, &host)

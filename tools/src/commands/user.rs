@@ -62,7 +62,10 @@ async fn set(
 }
 
 async fn delete(client: &Client, name: &str) -> Result<Output, String> {
-    Ok(Output::single(&[("deleted", users::delete(client, name).await?.into())]))
+    let name = users::delete(client, name).await?;
+    let mut output = Output::single(&[("deleted", name.into())]);
+    output.remarks.notes = users::leftovers(client, name).await;
+    Ok(output)
 }
 
 async fn key(client: &Client, command: KeyCommand) -> Result<Output, String> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use metadata::config_layers::definition_of;
 use metadata::configs::Values;
-use metadata::deliveries::{self, Delivery, OWNER, PAUSED, PENDING, RESET, STATE};
+use metadata::deliveries::{self, Delivery, OWNER, PAUSED, PENDING, RESET, SKIP, STATE};
 use metadata::documents::{DocumentKind, KEY_SECRET, is_content};
 use metadata::{ConfigResource, Image, ResourceType, Topic};
 use protocol::InternalTopic;
@@ -35,10 +35,13 @@ pub(super) fn of(image: &Image, cluster_id: &str, key: Option<&BackupKey>) -> Cl
     let mut configs = defaults.map(|values| settings(values)).unwrap_or_default();
     // A setting without a definition may be a secret, such as the parameter of a config provider.
     configs.retain(|name, _| definition_of(name).is_some_and(|definition| !definition.is_sensitive()));
+    let secrets: Settings =
+        configs.extract_if(.., |name, value| deliveries::is_secret(name, value)).collect();
     ClusterState {
         cluster_id: cluster_id.to_owned(),
         topics: topics.map(|topic| saved(image, topic)).collect(),
         configs,
+        secret_configs: (!secrets.is_empty()).then(|| SavedResource::new("", Settings::new(), &secrets, key)),
         group_configs: groups.map(|(group, values)| (group.name.to_string(), settings(values))).collect(),
         access: image.features.has_weir_formats_2().then(|| access(image, key)),
         deliveries: Delivery::all(image).map(|delivery| saved_delivery(&delivery, key)).collect(),
@@ -63,6 +66,8 @@ fn saved_delivery(delivery: &Delivery, key: Option<&BackupKey>) -> SavedResource
     all.retain(|name, value| match name.as_str() {
         OWNER => true,
         PENDING => value == RESET,
+        // A restored topic may use these offsets for other records.
+        SKIP => false,
         name => name != PAUSED && !STATE.contains(&name),
     });
     // An expression may contain any URL, and a delivery without its filter would write other records.
@@ -119,6 +124,21 @@ mod tests {
     use protocol::messages::ConfigRecord;
 
     use super::*;
+
+    #[test]
+    fn a_setting_with_a_key_in_its_url_is_encrypted() {
+        let value = "f=function+https://a.example/?code=s3cret";
+        let record = ConfigRecord {
+            resource_type: ResourceType::BROKER.0,
+            name: "weir.aws.functions".into(),
+            value: Some(value.into()),
+            ..Default::default()
+        };
+        let key = BackupKey::new("key", "c");
+        let state = of(&Image::default().with(&[Record::from(record)]), "c", Some(&key));
+        assert!(!format!("{state:?}").contains("s3cret"));
+        assert_eq!(state.secret_configs.unwrap().decrypt(&key).unwrap()["weir.aws.functions"], value);
+    }
 
     #[test]
     fn a_backup_has_no_secrets_and_no_settings_of_single_brokers() {

@@ -20,6 +20,7 @@ use host::{Clock, Fs, Host};
 use metadata::Image;
 use metadata::config_layers::{definition_of, names_of};
 use metadata::configs::ConfigResource;
+use metadata::deliveries::is_secret;
 use protocol::bounds;
 use protocol::config::{Configs, Definition};
 
@@ -27,6 +28,8 @@ const LOG_TARGET: &str = "broker::monitoring::overridden_settings";
 
 const FILE: &str = "dynamic-settings";
 const ALL_BROKERS: &str = "default";
+/// The entries of these lists in the config file count for the names that the dynamic value lacks.
+const MERGED: [&str; 3] = ["weir.aws.destinations", "weir.aws.functions", "weir.aws.roles"];
 
 /// A dynamic setting for one broker or for all brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +100,7 @@ fn dynamic_settings(image: &Image, node_id: i32) -> Vec<Dynamic> {
         let values = image.configs.values(&resource).into_iter().flat_map(|values| values.iter());
         let shown =
             values.filter(|(name, _)| definition_of(name).is_some_and(|d| !Definition::is_sensitive(d)));
+        let shown = shown.filter(|(name, value)| !MERGED.contains(&name.as_str()) && !is_secret(name, value));
         let one = |(name, value): (&protocol::Str, &protocol::Str)| Dynamic {
             broker: broker.clone(),
             name: name.to_string(),
@@ -116,7 +120,7 @@ fn overridden(server: &Configs, dynamic: &[Dynamic]) -> Vec<String> {
         let names = if name.starts_with("listener.name.") { vec![name] } else { names_of(name) };
         let winner = dynamic.iter().find(|one| names.contains(&one.name.as_str()))?;
         let in_force = definition_of(&winner.name)?.parse(&winner.value).ok()?.to_string();
-        if winner.name == name && in_force == value {
+        if (winner.name == name && in_force == value) || MERGED.contains(&name) || is_secret(name, &value) {
             return None;
         }
         let (broker, other) = (&winner.broker, &winner.name);
@@ -140,11 +144,16 @@ mod tests {
 
     #[test]
     fn settings_of_the_file_that_the_cluster_overrides_are_named() {
-        let dynamic: Vec<Dynamic> =
-            ["2 log.cleaner.threads=4", "default min.insync.replicas=1", "default log.retention.ms=5", "x"]
-                .iter()
-                .filter_map(|line| Dynamic::parse(line))
-                .collect();
+        let dynamic: Vec<Dynamic> = [
+            "2 log.cleaner.threads=4",
+            "default min.insync.replicas=1",
+            "default log.retention.ms=5",
+            "default weir.aws.roles=a=b",
+            "x",
+        ]
+        .iter()
+        .filter_map(|line| Dynamic::parse(line))
+        .collect();
         assert_eq!(dynamic[0].line(), "2 log.cleaner.threads=4\n");
         let of = |name: &str, value: &str| {
             let server = Configs::parse(config::server(), [(name, value)]).expect("valid");
@@ -158,9 +167,12 @@ mod tests {
         assert!(hours.contains(
             "the cluster has log.retention.ms=5. `weir config delete broker default log.retention.ms`"
         ));
-        for (name, value) in
-            [("min.insync.replicas", "1"), ("log.cleaner.threads", "4"), ("num.partitions", "3")]
-        {
+        for (name, value) in [
+            ("min.insync.replicas", "1"),
+            ("log.cleaner.threads", "4"),
+            ("num.partitions", "3"),
+            ("weir.aws.roles", "c=d"),
+        ] {
             assert_eq!(of(name, value), "");
         }
     }

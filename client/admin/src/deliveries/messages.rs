@@ -34,6 +34,11 @@ pub fn reply<C: Call<Refusal = Refusal>>(_: &C, reply: C::Reply) -> Bytes {
     serde_json::to_vec(&Ok::<_, Refusal>(reply)).expect("a reply has only JSON's types").into()
 }
 
+/// Messages omit the fields that release 0.2 does not know while they have their default.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 /// From the best to the worst. A delivery has the worst state of its tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -77,7 +82,7 @@ pub struct Description {
     pub settings: BTreeMap<String, String>,
     /// The names of the secret settings, with their prefix.
     pub secrets: Vec<String>,
-    /// `reset` or `resend`, until a worker has done it.
+    /// `reset`, `resend` or `dismiss`, until a worker has done it.
     pub pending: Option<String>,
     /// It comes from a backup, and has not been resumed since. The value of the setting `restored`.
     pub restored: Option<String>,
@@ -96,6 +101,45 @@ pub struct Description {
     /// The latest offsets that were deleted before their delivery.
     pub gaps: Vec<Gap>,
     pub tasks: Vec<TaskDescription>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub stopped_records: Vec<StoppedRecord>,
+    /// Those that were neither sent again nor dismissed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub waiting_dead_letters: u64,
+    /// Describes a batch of which most records were rejected.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mostly_rejected: Option<String>,
+    /// Those that the pattern selects, by name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub topics: Vec<TopicDescription>,
+    /// What needs attention although the delivery may be running, as sentences.
+    #[serde(skip_serializing_if = "is_default")]
+    pub problems: Vec<String>,
+}
+
+/// A rejected record at which its partition waits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StoppedRecord {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+    pub reason: String,
+}
+
+impl StoppedRecord {
+    /// As in the setting `skip`.
+    pub fn position(&self) -> String {
+        format!("{}:{}:{}", self.topic, self.partition, self.offset)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopicDescription {
+    pub name: String,
+    pub state: State,
+    pub error: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,8 +162,10 @@ pub struct Counts {
     pub changed_batches: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub topic: String,
     pub partition: i32,
     pub start_offset: i64,
     /// The first offset after the gap.
@@ -144,11 +190,38 @@ pub struct Trial {
     /// None if the destination passed its test.
     pub destination_error: Option<String>,
     pub previews: Vec<Preview>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub tables: Vec<TableForecast>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub notes: Vec<String>,
+    /// The stored records before `from`, which a new or reset delivery does not deliver.
+    #[serde(skip_serializing_if = "is_default")]
+    pub skipped_records: u64,
+}
+
+/// A table as it would be after the records of a trial.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableForecast {
+    pub name: String,
+    pub columns: Vec<ColumnForecast>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ColumnForecast {
+    pub name: String,
+    /// In the words of the destination.
+    pub kind: String,
+    /// The records would add or widen it.
+    pub is_changed: bool,
 }
 
 /// What a record becomes before the destination encodes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preview {
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub topic: String,
     pub partition: i32,
     pub offset: i64,
     pub outcome: Outcome,
@@ -160,6 +233,6 @@ pub enum Outcome {
     Row(String),
     Tombstone,
     Filtered,
-    /// With the reason.
+    /// Any rejection, with its reason.
     DeadLetter(String),
 }

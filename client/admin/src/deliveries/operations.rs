@@ -5,23 +5,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+pub use metadata::deliveries::{DEAD_LETTER_TOPIC, TASKS};
 use metadata::deliveries::{
-    OWNER, PAUSED, PENDING, RESEND, RESET, RESTORED, SECRET_PREFIX, STATE, TASKS_MAX, TO, TOPIC, check_name,
-    group_of,
+    DEFAULTS, DISMISS, OLD_DEFAULTS, OWNER, PAUSED, PENDING, RESEND, RESET, RESTORED, SECRET_PREFIX, SKIP,
+    STATE, TASKS_MAX, TO, TOPIC, TOPIC_PATTERN, check_name, group_of,
 };
 use protocol::ErrorCode;
 
-use super::{Changes, Description, State, Trial, store, try_out};
+use super::{Changes, Description, State, TaskDescription, Trial, store, try_out};
 use crate::wait_limit::WaitLimit;
 use crate::{AdminError, Client, ErrorKind, groups, moment, transactions};
 
 pub const FROM: &str = "from";
-pub const TASKS: &str = "tasks";
-pub const DEAD_LETTER_TOPIC: &str = "dead.letter.topic";
 
 const ATTEMPTS_MAX: u32 = 10;
 /// Grows with each attempt, because the dispatcher may be behind the controller.
 const RETRY_WAIT: Duration = Duration::from_millis(50);
+/// How many earlier entries of `skip` stay, because their tasks may not have reached them.
+const FORMER_SKIPS_MAX: usize = 100;
 const FENCE_WAIT: Duration = Duration::from_secs(5);
 const USUAL_WAIT: Duration = Duration::from_secs(60);
 
@@ -42,9 +43,14 @@ pub enum Change {
     },
     Resend,
     CancelResend,
+    /// Marks the waiting dead letters as handled.
+    Dismiss,
+    /// Makes dead letters of records at which the delivery has stopped. They are given by their positions.
+    Skip(Vec<String>),
 }
 
 /// A change that the controller has accepted.
+#[derive(Default)]
 pub struct Stored {
     /// None if the delivery is new.
     pub before: Option<Description>,
@@ -52,12 +58,24 @@ pub struct Stored {
     pub is_changed: bool,
     /// The failure of the destination's test, if it was accepted.
     pub destination_error: Option<String>,
+    /// The stored records before `from`, if the change starts there.
+    pub skipped_records: u64,
 }
 
 impl Description {
     /// Empty if it is not set.
     pub fn setting(&self, name: &str) -> &str {
         self.settings.get(name).map_or("", String::as_str)
+    }
+
+    /// Its topic or its pattern.
+    pub fn source(&self) -> &str {
+        self.settings.get(TOPIC).map_or(self.setting(TOPIC_PATTERN), String::as_str)
+    }
+
+    /// The release whose defaults it has.
+    pub fn defaults(&self) -> &str {
+        self.settings.get(DEFAULTS).map_or(OLD_DEFAULTS, String::as_str)
     }
 
     /// Whether a user has paused it. Its state may be a worse one.
@@ -72,10 +90,10 @@ impl Description {
         }
     }
 
-    /// The settings that say what it does, without secrets.
+    /// The settings that say what it does, without secrets. `Change::Apply` keeps the others.
     pub fn definition(&self) -> BTreeMap<&str, &str> {
         let all = self.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        all.filter(|(name, _)| *name != PAUSED && !STATE.contains(name)).collect()
+        all.filter(|(name, _)| ![PAUSED, DEFAULTS, SKIP].contains(name) && !STATE.contains(name)).collect()
     }
 
     /// Whether it delivers nothing until a person acts.
@@ -171,14 +189,14 @@ async fn change_once(
     let before = find(client, name).await?;
     let (version, changes) = (version_of(before.as_ref()), decide(name, before.as_ref(), change)?);
     if changes.is_empty() {
-        return Ok(Stored { before, is_changed: false, destination_error: None });
+        return Ok(Stored { before, ..Stored::default() });
     }
     // The other changes must also work while the destination hangs or no worker runs.
-    let destination_error = match change {
+    let Trial { destination_error, skipped_records, .. } = match change {
         Change::Create(_) | Change::Alter { .. } | Change::Apply(_) | Change::Resend => {
-            try_out(client, name, version, &changes, 0).await?.destination_error
+            try_out(client, name, version, &changes, 0).await?
         }
-        _ => None,
+        _ => Trial::default(),
     };
     if let Some(why) = destination_error.as_ref().filter(|_| !force) {
         let error = invalid(format!("the destination failed its test, so nothing was changed: {why}"));
@@ -192,7 +210,7 @@ async fn change_once(
         Some(ErrorCode::InvalidConfig) => invalid(error.to_string()),
         _ => error,
     })?;
-    Ok(Stored { before, is_changed: true, destination_error })
+    Ok(Stored { before, is_changed: true, destination_error, skipped_records })
 }
 
 /// Returns the error, unless it says that the definition is no longer the one that was read.
@@ -242,16 +260,48 @@ fn decide(name: &str, present: Option<&Description>, change: &Change) -> Result<
         }
         Change::Resend if present.is_pending(RESEND) => Changes::new(),
         Change::Resend => [set(PENDING, RESEND)].into(),
-        Change::CancelResend if present.is_pending(RESEND) => [delete(PENDING)].into(),
+        Change::Dismiss if present.is_pending(RESEND) => {
+            let message =
+                format!("the delivery {name} is sending its dead letters again; wait, or cancel that");
+            return Err(AdminError::new(ErrorKind::Conflict, message));
+        }
+        Change::Dismiss => [set(PENDING, DISMISS)].into(),
+        Change::Skip(positions) => [set(SKIP, &decide_skip(present, positions)?)].into(),
+        Change::CancelResend if present.is_pending(RESEND) || present.is_pending(DISMISS) => {
+            [delete(PENDING)].into()
+        }
         Change::CancelResend => Changes::new(),
     })
+}
+
+/// The new value of `skip`.
+fn decide_skip(present: &Description, positions: &[String]) -> Result<String, AdminError> {
+    let stopped: Vec<String> = present.stopped_records.iter().map(|it| it.position()).collect();
+    let unknown = positions.iter().find(|it| !stopped.contains(it));
+    if positions.is_empty() || unknown.is_some() {
+        let name = &present.name;
+        let record = unknown.map_or("a record", String::as_str);
+        return Err(AdminError::new(
+            ErrorKind::Conflict,
+            format!("the delivery {name} has not stopped at {record}"),
+        )
+        .with_advice(&format!("; see `weir delivery describe {name}`")));
+    }
+    let mut all: Vec<&str> = positions.iter().map(String::as_str).collect();
+    let former = present
+        .setting(SKIP)
+        .split(',')
+        .filter(|it| !it.is_empty() && !positions.iter().any(|new| new == it));
+    all.extend(former.take(FORMER_SKIPS_MAX));
+    Ok(all.join(","))
 }
 
 /// The settings of a whole definition that have a value.
 fn complete(settings: &Changes) -> Result<Changes, AdminError> {
     let mut settings = settings.clone();
     settings.retain(|_, value| value.is_some());
-    match [TOPIC, TO].into_iter().find(|name| !settings.contains_key(*name)) {
+    let source = if settings.contains_key(TOPIC_PATTERN) { TOPIC_PATTERN } else { TOPIC };
+    match [source, TO].into_iter().find(|name| !settings.contains_key(*name)) {
         Some(name) => Err(invalid(format!("the setting {name} is required"))
             .with_advice(&format!("; give it with --{name} or in --file"))),
         None => Ok(settings),
@@ -259,23 +309,31 @@ fn complete(settings: &Changes) -> Result<Changes, AdminError> {
 }
 
 fn decide_alter(present: &Description, requested: &Changes, resets: bool) -> Result<Changes, AdminError> {
+    let mut changes = requested.clone();
+    let sets = |name: &str| requested.get(name).is_some_and(Option::is_some);
+    for (given, replaced) in [(TOPIC, TOPIC_PATTERN), (TOPIC_PATTERN, TOPIC)] {
+        if sets(given) {
+            changes.entry(replaced.to_owned()).or_default();
+        }
+    }
     // The controller would delete the delivery if both were deleted.
-    if let Some(name) = [TOPIC, TO].into_iter().find(|name| requested.get(*name) == Some(&None)) {
+    let source = if sets(TOPIC_PATTERN) { TOPIC_PATTERN } else { TOPIC };
+    if let Some(name) = [source, TO, DEFAULTS].into_iter().find(|name| requested.get(*name) == Some(&None)) {
         return Err(invalid(format!("the setting {name} is required, and cannot be deleted")));
     }
-    let mut changes = requested.clone();
     changes.retain(|name, value| differs(present, name, value.as_deref()));
     if resets {
         changes.insert(PENDING.to_owned(), Some(RESET.to_owned()));
-    } else if let Some(setting) = [TOPIC, TASKS].into_iter().find(|name| changes.contains_key(*name)) {
+    } else if changes.contains_key(TOPIC) {
         let name = &present.name;
+        let option = source.replace('.', "-");
         let message =
-            format!("a change of {setting} needs a reset of the delivery {name}, so nothing was changed");
+            format!("a change of topic needs a reset of the delivery {name}, so nothing was changed");
         return Err(AdminError::new(ErrorKind::Conflict, message).with_advice(&format!(
-            "; run `weir delivery alter {name} --{setting} ... --reset --from earliest|latest|TIME`"
+            "; run `weir delivery alter {name} --{option} ... --reset --from earliest|latest|TIME`"
         )));
     }
-    // A change without an owner would make its author the owner.
+    // A change without an owner could make its author the owner.
     if let Some(owner) = requested.get(OWNER).filter(|owner| owner.is_some() && !changes.is_empty()) {
         changes.insert(OWNER.to_owned(), owner.clone());
     }
@@ -298,6 +356,7 @@ fn differs(present: &Description, name: &str, value: Option<&str>) -> bool {
     let old = present.settings.get(name).map(String::as_str);
     match name {
         OWNER => value.is_some_and(|owner| owner != present.owner),
+        DEFAULTS => value.unwrap_or(OLD_DEFAULTS) != present.defaults(),
         TASKS => value.unwrap_or("1") != old.unwrap_or("1"),
         _ if name.starts_with(SECRET_PREFIX) => {
             value.is_some() || present.secrets.iter().any(|it| it == name)
@@ -320,17 +379,17 @@ pub async fn wait_until_started(
     stored: &Stored,
 ) -> Result<Description, AdminError> {
     let limit = WaitLimit { timeout: limit.timeout.or(Some(USUAL_WAIT)) };
-    wait_until_done(client, limit, name, stored, RESET).await
+    wait_until_done(client, limit, name, stored, &[RESET]).await
 }
 
-/// Waits until the dead letters have been sent again, or until the delivery is stuck.
+/// Waits until the dead letters have been sent again or dismissed, or until the delivery is stuck.
 pub async fn wait_until_resent(
     client: &Client,
     limit: WaitLimit,
     name: &str,
     stored: &Stored,
 ) -> Result<Description, AdminError> {
-    wait_until_done(client, limit, name, stored, RESEND).await
+    wait_until_done(client, limit, name, stored, &[RESEND, DISMISS]).await
 }
 
 async fn wait_until_done(
@@ -338,9 +397,16 @@ async fn wait_until_done(
     limit: WaitLimit,
     name: &str,
     stored: &Stored,
-    work: &str,
+    work: &[&str],
 ) -> Result<Description, AdminError> {
-    let is_done = |it: &Description| it.is_stuck() || (!it.is_pending(work) && it.state != State::Starting);
+    // The work has its own job, which can finish while a task has stopped at a record.
+    let is_blocked = |task: &TaskDescription| {
+        work.contains(&task.name.as_str()) && matches!(task.state, State::Stopped | State::Waiting)
+    };
+    let is_done = |it: &Description| match work.iter().any(|work| it.is_pending(work)) {
+        true => it.tasks.iter().any(is_blocked),
+        false => it.state != State::Starting,
+    };
     let is_over = |found: Option<&Description>| match found {
         Some(found) => stored.is_in(found) && is_done(found),
         None => stored.before.is_some(),
@@ -407,7 +473,8 @@ pub async fn delete(client: &Client, name: &str) -> Result<(Description, Vec<Str
 async fn fence_tasks(client: &Client, delivery: &Description) {
     let tasks = delivery.setting(TASKS).trim().parse().unwrap_or(1).clamp(1, TASKS_MAX);
     let mut ids: Vec<_> = (0..tasks).map(|task| format!("{}.{task}", group_of(&delivery.name))).collect();
-    ids.extend(delivery.is_pending(RESEND).then(|| format!("{}.0", resend_group_of(&delivery.name))));
+    let reads_letters = delivery.is_pending(RESEND) || delivery.is_pending(DISMISS);
+    ids.extend(reads_letters.then(|| format!("{}.0", resend_group_of(&delivery.name))));
     let fences: Vec<_> = ids.iter().map(|id| transactions::fence(client, id)).collect();
     let _ = client.host.clock().timeout(FENCE_WAIT, join_all(fences)).await;
 }

@@ -5,7 +5,7 @@ use super::*;
 fn author(name: &'static str) -> Author {
     Author {
         principal: Principal::user(Str::from_static(name)),
-        address: IpAddr::from([10, 0, 0, 1]),
+        address: IpAddr::from([10, 0, 0, name.as_bytes()[1]]),
         is_administrator: name == "admin",
         is_by_token: name == "token",
         now_ms: 1000,
@@ -14,11 +14,15 @@ fn author(name: &'static str) -> Author {
 
 /// `name=value` sets, and `name` deletes.
 fn change(present: &Values, user: &'static str, changes: &[&str]) -> Result<Values, String> {
+    change_at(3, present, user, changes)
+}
+
+fn change_at(level: u8, present: &Values, user: &'static str, changes: &[&str]) -> Result<Values, String> {
     let parse = |text: &&str| match text.split_once('=') {
         Some((name, value)) => (Str::from(name), Some(Str::from(value))),
         None => (Str::from(*text), None),
     };
-    decide_change("d", present, &changes.iter().map(parse).collect(), &author(user))
+    decide_change("d", present, &changes.iter().map(parse).collect(), &author(user), level >= 3)
 }
 
 fn created() -> Values {
@@ -29,7 +33,16 @@ fn created() -> Values {
 
 #[test]
 fn an_operator_keeps_the_owner_and_the_secrets() {
-    for setting in ["paused=true", "interval=5s", "pending=reset", "pending=resend", "to=http://a"] {
+    for setting in [
+        "paused=true",
+        "interval=5s",
+        "pending=reset",
+        "pending=resend",
+        "pending=dismiss",
+        "skip=t:0:1",
+        "tasks=2",
+        "to=http://a",
+    ] {
         let values = change(&created(), "bob", &[setting]).unwrap();
         assert_eq!(
             (&*values[OWNER], &*values["secret.token"], &*values[VERSION]),
@@ -84,10 +97,10 @@ fn a_change_of_another_version_is_refused() {
 
 #[test]
 fn other_offsets_need_a_reset_but_a_restored_delivery_keeps_its_own() {
-    assert!(change(&created(), "alice", &["tasks=2"]).unwrap_err().contains("must be reset"));
-    assert!(change(&created(), "alice", &["tasks=2", "pending=reset"]).is_ok());
+    assert!(change(&created(), "alice", &["topic=u", "secret.token"]).unwrap_err().contains("must be reset"));
+    assert!(change(&created(), "alice", &["topic=u", "secret.token", "pending=reset"]).is_ok());
     let restored = change(&Values::new(), "admin", &["topic=t", "to=http://a", "restored=true"]).unwrap();
-    assert!(!restored.contains_key(PENDING));
+    assert!(!restored.contains_key(PENDING) && !restored.contains_key(DEFAULTS));
 }
 
 #[test]
@@ -100,4 +113,55 @@ fn a_url_with_a_password_is_refused_and_not_repeated() {
 fn only_deleting_both_ends_deletes_the_delivery() {
     assert_eq!(change(&created(), "bob", &[TOPIC, TO]), Ok(Values::new()));
     assert!(change(&created(), "bob", &[TO]).unwrap_err().contains("required"));
+}
+
+#[test]
+fn an_administrator_keeps_the_owner_and_its_address_unless_it_names_another() {
+    let owner = |values: Values| [OWNER, OWNER_ADDRESS].map(|name| values[name].clone());
+    for changes in [&["jq=.a"][..], &["to=http://b", "secret.token"], &["jq=.a", "owner=User:alice"]] {
+        assert_eq!(owner(change(&created(), "admin", changes).unwrap()), owner(created()), "{changes:?}");
+    }
+    for setting in ["to=http://b", "owner=User:admin"] {
+        assert!(change(&created(), "admin", &[setting]).unwrap_err().ends_with("secret.token"));
+    }
+    let taken = change(&created(), "admin", &["owner=User:admin", "secret.token"]).unwrap();
+    assert_eq!(taken[OWNER], *"User:admin");
+}
+
+#[test]
+fn new_defaults_and_formats_need_level_3() {
+    assert_eq!(change(&created(), "alice", &[DEFAULTS]).unwrap()[DEFAULTS], *NEW_DEFAULTS);
+    let old = change_at(2, &Values::new(), "alice", &["topic=t", "to=http://a"]).unwrap();
+    let old = change(&old, "alice", &[PENDING, "jq=.a"]).unwrap();
+    assert!(!old.contains_key(DEFAULTS));
+    for setting in
+        ["tasks=2", "skip=t:0:1", "pending=dismiss", "on.reject=stop", "table=!{field:a}", "defaults=0.3"]
+    {
+        assert!(change_at(2, &old, "alice", &[setting]).unwrap_err().contains("weir.version=3"), "{setting}");
+        assert!(change(&old, "alice", &[setting]).is_ok(), "{setting}");
+    }
+    assert!(change_at(2, &old, "alice", &["tasks=2", "pending=reset"]).is_ok());
+}
+
+#[test]
+fn a_reset_forgets_the_skipped_records_and_cannot_be_replaced() {
+    let skipping = change(&created(), "bob", &["skip=t:0:1"]).unwrap();
+    let resetting = change(&skipping, "bob", &["pending=reset"]).unwrap();
+    assert!(skipping.contains_key(SKIP) && !resetting.contains_key(SKIP));
+    assert!(change(&resetting, "bob", &["pending=dismiss"]).unwrap_err().contains("a reset must end"));
+}
+
+#[test]
+fn a_pattern_matches_whole_names_but_no_topic_of_the_cluster_or_of_a_delivery() {
+    let shop = Selection::new("d", "", r"shop\.(\w+)", "").unwrap();
+    assert_eq!(["shop.a", "my.shop.a", "shop.a.b"].map(|topic| shop.matches(topic)), [true, false, false]);
+    assert_eq!(shop.group("shop.a", 1), Some("a"));
+    let all = Selection::new("d", "", ".*", "bad").unwrap();
+    for topic in ["__consumer_offsets", "_schemas", "bad", "other.dead-letters", "d.transformed"] {
+        assert!(!all.matches(topic), "{topic}");
+    }
+    for source in [&["topic.pattern=("][..], &["topic.pattern=a", "topic=a"]] {
+        let changes = [source, &["to=http://a"]].concat();
+        assert!(change(&Values::new(), "alice", &changes).unwrap_err().contains("topic.pattern"));
+    }
 }

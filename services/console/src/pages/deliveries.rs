@@ -2,7 +2,9 @@
 
 mod changes;
 
-use admin::deliveries::{self, Description, Gap, State, TaskDescription, operations};
+use admin::deliveries::{
+    self, Description, Gap, State, StoppedRecord, TaskDescription, TopicDescription, operations,
+};
 use metadata::deliveries::{Delivery, RESEND, TO, TOPIC, group_of};
 use protocol::access::{Operation, Resource};
 
@@ -17,6 +19,8 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/deliveries/{name}/resume", changes::resume),
         Route::form("/deliveries/{name}/resend", changes::resend),
         Route::post("/deliveries/{name}/cancel-resend", changes::cancel_resend),
+        Route::form("/deliveries/{name}/dismiss", changes::dismiss),
+        Route::form("/deliveries/{name}/skip", changes::skip),
         Route::form("/deliveries/{name}/reset", changes::reset),
         Route::form("/deliveries/{name}/delete", changes::delete),
     ]
@@ -56,6 +60,25 @@ fn state_badge(state: State) -> Markup {
     widgets::badge(tone(state), state.name())
 }
 
+/// Its topic or its pattern.
+fn source(visit: &Visit, delivery: &Description) -> Markup {
+    match delivery.setting(TOPIC) {
+        "" => widgets::name(delivery.source()),
+        topic => topic_link(visit, topic),
+    }
+}
+
+fn state_with_error(state: State, error: Option<&str>) -> Markup {
+    html! { (state_badge(state)) " " (widgets::sentence(error.unwrap_or_default())) }
+}
+
+fn state_with_problems(delivery: &Description) -> Markup {
+    html! {
+        (state_badge(delivery.state))
+        @if !delivery.problems.is_empty() { " " (widgets::badge(Tone::Warning, "needs attention")) }
+    }
+}
+
 /// The age of the oldest undelivered message.
 fn behind(delivery: &Description) -> Markup {
     match delivery.oldest_undelivered_age_ms {
@@ -72,15 +95,16 @@ async fn list(visit: Visit) -> Outcome {
     };
     let age = |row: &Description| row.oldest_undelivered_age_ms;
     let name = Column::new("Name", |row: &Description| link(&visit, row));
-    let state = Column::new("State", |row: &Description| state_badge(row.state));
+    let state = Column::new("State", state_with_problems);
     let rate = Column::number("Rate", |row: &Description| html! { (format::rate(row.records_per_second)) });
-    let letters = |row: &Description| row.counts.dead_letters.try_into().ok();
+    let letters = |row: &Description| row.waiting_dead_letters.try_into().ok();
     let table = Table::new(&visit, "Deliveries", rows)
         .filter(|row| &row.name)
         .column(name.sorted(|a, b| a.name.cmp(&b.name)))
         .column(state.sorted(|a, b| a.state.cmp(&b.state)))
-        .column(Column::new("Topic", |row: &Description| topic_link(&visit, row.setting(TOPIC))).secondary())
+        .column(Column::new("Topic", |row: &Description| source(&visit, row)).secondary())
         .column(names("Destination", |row: &Description| row.setting(TO)).secondary())
+.column(names("Owner", |row: &Description| row.owner.as_str()).secondary())
         .column(Column::number("Behind", behind).sorted(move |a, b| age(a).cmp(&age(b))))
         .column(rate.sorted(|a, b| a.records_per_second.total_cmp(&b.records_per_second)))
         .column(numbers("Dead letters", format::count, letters))
@@ -101,7 +125,12 @@ async fn show(visit: Visit) -> Outcome {
             @if delivery.pending.as_deref() == Some(RESEND) { (button("cancel-resend", "Cancel resend")) }
             @if delivery.is_paused() { (button("resume", "Resume")) } @else { (button("pause", "Pause")) }
         });
-        for (label, view) in [("Resend dead letters", "resend"), ("Reset", "reset"), ("Delete", "delete")] {
+        for (label, view) in [
+            ("Resend dead letters", "resend"),
+            ("Dismiss dead letters", "dismiss"),
+            ("Reset", "reset"),
+            ("Delete", "delete"),
+        ] {
             page = page.menu_item(label, action(view));
         }
     }
@@ -109,7 +138,9 @@ async fn show(visit: Visit) -> Outcome {
         (notes(&delivery))
         (totals(&delivery))
         (facts(&visit, &delivery))
+        @if !delivery.stopped_records.is_empty() { (widgets::section("Rejected messages", stopped(&visit, &delivery))) }
         (widgets::section("Tasks", tasks(&visit, &delivery)))
+        @if !delivery.topics.is_empty() { (widgets::section("Topics", topics(&visit, &delivery))) }
         @if !delivery.gaps.is_empty() { (widgets::section("Gaps", gaps(&visit, &delivery))) }
         (widgets::section("Settings", settings(&visit, &delivery)))
     })
@@ -123,7 +154,7 @@ fn notes(delivery: &Description) -> Markup {
     html! {
         @if let Some(why) = &delivery.error { (note(tone(*state), &format!("This delivery is {}:", state.name()), why)) }
         @if let Some(text) = &delivery.restored { (note(Tone::Warning, "Read this before you resume it.", text)) }
-        @if let Some(why) = &delivery.maintenance_error { (note(Tone::Warning, "Maintenance of the table fails:", why)) }
+        @for problem in &delivery.problems { (note(Tone::Warning, "Needs attention:", problem)) }
         @if let Some(work) = &delivery.pending { (widgets::note(Tone::Neutral, format!("A {work} is in progress."))) }
         @if counts.lost_offsets > 0 {
             (note(Tone::Bad, "Offsets that were deleted before their delivery:", &format::count(counts.lost_offsets)))
@@ -142,7 +173,7 @@ fn totals(delivery: &Description) -> Markup {
             (widgets::stat("Behind", behind(delivery), "oldest undelivered message"))
             (widgets::stat("Rate", format::rate(delivery.records_per_second), "messages"))
             (widgets::stat("Messages", format::count(delivery.counts.records), "since the tasks started"))
-            (widgets::stat("Dead letters", format::count(delivery.counts.dead_letters), "since the tasks started"))
+            (widgets::stat("Dead letters", format::count(delivery.waiting_dead_letters), "waiting"))
         }
     }
 }
@@ -160,7 +191,7 @@ fn facts(visit: &Visit, delivery: &Description) -> Markup {
         None => html! { span.muted { "none" } },
     };
     widgets::facts([
-        ("Topic", topic_link(visit, delivery.setting(TOPIC))),
+        ("Topic", source(visit, delivery)),
         ("Destination", widgets::name(delivery.setting(TO))),
         ("Owner", widgets::name(&delivery.owner)),
         ("Group", group),
@@ -174,9 +205,7 @@ fn tasks(visit: &Visit, delivery: &Description) -> Markup {
         Some(worker) => widgets::name(worker),
         None => html! { span.muted { "none" } },
     };
-    let state = |task: &&TaskDescription| {
-        html! { (state_badge(task.state)) " " (widgets::sentence(task.error.as_deref().unwrap_or_default())) }
-    };
+    let state = |task: &&TaskDescription| state_with_error(task.state, task.error.as_deref());
     Table::new(visit, "Tasks", &delivery.tasks)
         .prefix("task-")
         .column(Column::new("Task", |task: &&TaskDescription| widgets::name(&task.name)))
@@ -186,9 +215,37 @@ fn tasks(visit: &Visit, delivery: &Description) -> Markup {
         .render()
 }
 
+fn stopped(visit: &Visit, delivery: &Description) -> Markup {
+    let skip = |record: &&StoppedRecord| {
+        let url = url(visit, &delivery.name).segment("skip").with("record", record.position());
+        html! { @if may(visit, Operation::AlterConfigs, &delivery.name) { (widgets::button(url, "Skip")) } }
+    };
+    Table::new(visit, "Rejected messages", &delivery.stopped_records)
+        .prefix("stop-")
+        .column(Column::new("Topic", |record: &&StoppedRecord| topic_link(visit, &record.topic)))
+        .column(Column::new("Partition", |record: &&StoppedRecord| html! { (record.partition) }))
+        .column(Column::new("Offset", |record: &&StoppedRecord| html! { (record.offset) }))
+        .column(Column::new("Reason", |record: &&StoppedRecord| widgets::sentence(&record.reason)))
+        .column(Column::new("Action", skip))
+        .render()
+}
+
+fn topics(visit: &Visit, delivery: &Description) -> Markup {
+    let mut topics: Vec<&TopicDescription> = delivery.topics.iter().collect();
+    topics.sort_by_key(|topic| std::cmp::Reverse(topic.state));
+    Table::new(visit, "Topics", topics)
+        .prefix("topic-")
+        .column(Column::new("Topic", |topic: &&TopicDescription| topic_link(visit, &topic.name)))
+        .column(Column::new("State", |topic: &&TopicDescription| {
+            state_with_error(topic.state, topic.error.as_deref())
+        }))
+        .render()
+}
+
 fn gaps(visit: &Visit, delivery: &Description) -> Markup {
-    Table::new(visit, "Gaps", delivery.gaps.iter().copied())
+    Table::new(visit, "Gaps", delivery.gaps.iter().cloned())
         .prefix("gap-")
+        .column(names("Topic", |gap: &Gap| gap.topic.as_str()))
         .column(Column::new("Partition", |gap: &Gap| html! { (gap.partition) }))
         .column(numbers("First lost offset", format::count, |gap: &Gap| Some(gap.start_offset)))
         .column(numbers("Last lost offset", format::count, |gap: &Gap| Some(gap.end_offset - 1)))

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use admin::deliveries::{Description, LastError, State, TaskDescription};
 use host::Instant;
-use metadata::deliveries::{Delivery, OWNER, PENDING, RESTORED, SECRET_PREFIX, STATE};
+use metadata::deliveries::{DISMISS, Delivery, OWNER, PENDING};
 
+use super::budget::reserve_bytes;
+use super::description;
 use super::history::History;
 use super::messages::{Job, Poll, Report, Role};
-use super::placement::{Places, decide_places};
+use super::placement::{Demand, Places, decide_places};
 use crate::definition::interval_of;
 
 /// A worker that has not polled for this long loses its jobs.
@@ -17,8 +19,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a new dispatcher lets the workers report their jobs, before it gives those to others.
 const SETTLING_TIME: Duration = Duration::from_secs(3);
 pub(super) const NO_WORKER: &str = "no worker is running; start `weir delivery worker`, or set weir.delivery.run.on.brokers=true on all brokers";
-const NO_MEMORY: &str = "no worker has memory for the task; lower batch.bytes, add a worker, or raise \
-                         weir.delivery.memory.bytes";
+const NO_MEMORY: &str = "no worker has memory for the task";
 
 /// What the board needs from the metadata.
 pub(super) struct Facts {
@@ -26,6 +27,7 @@ pub(super) struct Facts {
     /// Unfenced, and not shutting down.
     pub(super) brokers: BTreeSet<i32>,
     pub(super) runs_on_brokers: bool,
+    pub(super) owner_memory_bytes: Option<u64>,
 }
 
 struct Member {
@@ -43,11 +45,10 @@ pub(super) struct Board {
     has_workers_since: Option<Instant>,
     is_settled: bool,
     places: Places,
+    /// The memory that the placed jobs of each owner reserve.
+    reserved_bytes: BTreeMap<String, u64>,
+    owner_memory_bytes: Option<u64>,
     histories: BTreeMap<String, History>,
-}
-
-fn memory_bytes(delivery: &Delivery, role: Role) -> u64 {
-    if role == Role::Reset { 0 } else { delivery.batch_bytes().saturating_mul(2) }
 }
 
 impl Board {
@@ -57,6 +58,9 @@ impl Board {
         for (job, report) in &reports {
             let history = self.histories.entry(job.delivery.clone()).or_insert_with(|| History::new(now));
             history.apply(former.get(job).filter(|it| it.run_id == report.run_id), report, now);
+            if job.role == Role::Task(0) {
+                history.apply_dead_letters(report);
+            }
         }
         // A broker that has restarted replaces itself.
         self.workers.retain(|_, other| broker_id.is_none() || other.broker_id != broker_id);
@@ -80,14 +84,23 @@ impl Board {
         self.is_settled = (facts.runs_on_brokers && polling == facts.brokers.len())
             || self.has_workers_since.is_some_and(|since| now.saturating_since(since) >= SETTLING_TIME);
         self.histories.retain(|name, _| facts.deliveries.contains_key(name));
-        let mut jobs = BTreeMap::new();
+        let mut demands = Vec::new();
         for (name, delivery) in &facts.deliveries {
             let history = self.histories.entry(name.clone()).or_insert_with(|| History::new(now));
             history.set_interval(interval_of(delivery.value("interval")).unwrap_or_default());
-            jobs.extend(
-                Job::all_of(delivery).into_iter().map(|job| (job.clone(), memory_bytes(delivery, job.role))),
-            );
+            for job in Job::all_of(delivery) {
+                demands.push(Demand {
+                    bytes: reserve_bytes(delivery, job.role),
+                    job,
+                    owner: delivery.value(OWNER),
+                });
+            }
         }
+        self.owner_memory_bytes = facts.owner_memory_bytes;
+        self.place(&demands);
+    }
+
+    fn place(&mut self, demands: &[Demand<'_>]) {
         let mut former = std::mem::take(&mut self.places);
         let staying = self.workers.iter().filter(|(_, worker)| !worker.is_leaving);
         for (id, worker) in staying.clone() {
@@ -95,10 +108,16 @@ impl Board {
                 former.entry(job.clone()).or_insert(*id);
             }
         }
+        let workers = staying.map(|(id, it)| (*id, it.memory_bytes)).collect();
         self.places = match self.is_settled {
-            true => decide_places(&jobs, &staying.map(|(id, it)| (*id, it.memory_bytes)).collect(), &former),
-            false => former.into_iter().filter(|(job, _)| jobs.contains_key(job)).collect(),
+            true => decide_places(demands, &workers, self.owner_memory_bytes, &former),
+            false => demands.iter().filter_map(|it| former.remove_entry(&it.job)).collect(),
         };
+        self.reserved_bytes.clear();
+        for demand in demands.iter().filter(|it| self.places.contains_key(&it.job)) {
+            let bytes = self.reserved_bytes.entry(demand.owner.to_owned()).or_default();
+            *bytes = bytes.saturating_add(demand.bytes);
+        }
     }
 
     /// A job starts after its former worker has stopped it. A reset starts after all tasks have stopped.
@@ -135,31 +154,20 @@ impl Board {
         let is_new = now.saturating_since(history.began) < SETTLING_TIME;
         let jobs = Job::all_of(delivery);
         let (tasks, reports): (Vec<_>, Vec<_>) =
-            jobs.iter().map(|job| self.describe_job(job, delivery.version(), is_new)).unzip();
+            jobs.iter().map(|job| self.describe_job(job, delivery, is_new)).unzip();
         let of_tasks = jobs.iter().zip(&reports).filter(|(job, _)| matches!(job.role, Role::Task(_)));
         let oldest =
             of_tasks.map(|(_, it)| it.map_or(history.oldest_undelivered_ms, |it| it.oldest_undelivered_ms));
         history.oldest_undelivered_ms = oldest.flatten().min();
         let worst = tasks.iter().max_by_key(|task| task.state);
-        let (secrets, settings): (BTreeMap<_, _>, _) = (delivery.values.iter())
-            .filter(|(name, _)| !STATE.contains(&name.as_str()))
-            .map(|(name, value)| (name.to_string(), value.to_string()))
-            .partition(|(name, _)| name.starts_with(SECRET_PREFIX));
-        let description = Description {
-            name: name.clone(),
-            version: delivery.version(),
-            owner: delivery.value(OWNER).to_owned(),
-            settings,
-            secrets: secrets.into_keys().collect(),
-            pending: delivery.values.get(PENDING).map(ToString::to_string),
-            restored: delivery.values.get(RESTORED).map(ToString::to_string),
+        let mut description = Description {
             state: worst.map(|task| task.state).unwrap_or_default(),
             error: worst.and_then(|task| task.error.clone()),
             last_error: (history.last_error.clone()).map(|(message, at)| LastError {
                 message,
                 age_ms: now.saturating_since(at).as_millis() as i64,
             }),
-            maintenance_error: reports.iter().flatten().find_map(|it| it.maintenance_error.clone()),
+            waiting_dead_letters: history.waiting_dead_letters,
             oldest_undelivered_age_ms: history
                 .oldest_undelivered_ms
                 .map(|ms| now_ms.saturating_sub(ms).max(0)),
@@ -167,25 +175,49 @@ impl Board {
             counts: history.counts,
             gaps: history.gaps.clone(),
             tasks,
+            ..description::of_definition(delivery)
         };
+        description::add_reports(&mut description, &reports.into_iter().flatten().collect::<Vec<_>>());
         self.histories.insert(name, history);
         description
     }
 
-    fn describe_job(&self, job: &Job, version: u64, is_new: bool) -> (TaskDescription, Option<&Report>) {
+    fn describe_job(
+        &self,
+        job: &Job,
+        delivery: &Delivery,
+        is_new: bool,
+    ) -> (TaskDescription, Option<&Report>) {
         let worker = self.places.get(job).and_then(|id| self.workers.get(id));
-        let report = worker.and_then(|it| it.reports.get(job)).filter(|report| report.version == version);
+        let report =
+            worker.and_then(|it| it.reports.get(job)).filter(|report| report.version == delivery.version());
         let (state, error) = match (report, worker) {
             (Some(report), _) => (report.state, report.error.clone()),
-            (None, None) if self.is_settled => (State::Waiting, Some(NO_MEMORY.to_owned())),
+            (None, None) if self.is_settled => {
+                (State::Waiting, Some(self.explain_memory(delivery, job.role)))
+            }
             (None, None) if self.workers.is_empty() && !is_new => {
                 (State::Waiting, Some(NO_WORKER.to_owned()))
             }
             (None, _) => (State::Starting, None),
         };
-        (
-            TaskDescription { name: job.role.name(), worker: worker.map(|it| it.name.clone()), state, error },
-            report,
+        let dismisses = job.role == Role::Resend && delivery.value(PENDING) == DISMISS;
+        let name = if dismisses { DISMISS.to_owned() } else { job.role.name() };
+        (TaskDescription { name, worker: worker.map(|it| it.name.clone()), state, error }, report)
+    }
+
+    /// It names no other owner, because the user may not be allowed to see their deliveries.
+    fn explain_memory(&self, delivery: &Delivery, role: Role) -> String {
+        let owner = delivery.value(OWNER);
+        let of_owner = self.reserved_bytes.get(owner).copied().unwrap_or(0);
+        let of_others = self.reserved_bytes.values().copied().fold(0, u64::saturating_add) - of_owner;
+        let owner_limit =
+            self.owner_memory_bytes.map(|bytes| format!(" or weir.delivery.owner.memory.bytes ({bytes})"));
+        format!(
+            "{NO_MEMORY}: it needs {} bytes, the tasks of {owner} reserve {of_owner}, and those of other owners \
+             {of_others}; lower tasks or batch.bytes, add a worker, or raise weir.delivery.memory.bytes{}",
+            reserve_bytes(delivery, role),
+            owner_limit.unwrap_or_default()
         )
     }
 }

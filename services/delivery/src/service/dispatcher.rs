@@ -12,8 +12,9 @@ use futures_util::future::BoxFuture;
 use host::{Host, Mutex};
 use hyper::{Request, Response};
 use metadata::Image;
-use metadata::deliveries::{self, Delivery, OWNER, group_of};
+use metadata::deliveries::{self, Delivery, OWNER, Selection, group_of};
 use protocol::Str;
+use security::AuditLog;
 use tokio::sync::{oneshot, watch};
 use wire::{Context, Operation, Principal, Resource};
 
@@ -24,10 +25,16 @@ use super::{metrics, permissions};
 /// A poll returns after this time if nothing has changed, so that the worker reports again.
 const POLL_WAIT: Duration = Duration::from_secs(1);
 const POLL_WAIT_WHILE_CHANGING: Duration = Duration::from_millis(100);
-const TRIALS_MAX: usize = 8;
+/// Beyond this number, only a user without an open trial can start one.
+const TRIALS_MAX: usize = 100;
 /// How long a trial waits for a worker.
 const TRIAL_WAIT: Duration = Duration::from_secs(5);
 const USER_CALL_BYTES_MAX: usize = 1 << 20;
+
+/// The names of the calls in the audit log.
+const DESCRIBE: &str = "DescribeDelivery";
+const TEST: &str = "TestDelivery";
+const RUN: &str = "RunDelivery";
 
 type RegistryCall =
     dyn Fn(Principal, IpAddr, Request<Bytes>) -> BoxFuture<'static, Response<Bytes>> + Send + Sync;
@@ -47,9 +54,15 @@ pub struct DispatcherContext {
     pub allowed: Vec<String>,
     /// `weir.delivery.run.on.brokers`
     pub runs_on_brokers: bool,
+    /// `weir.delivery.owner.memory.bytes`
+    pub owner_memory_bytes: Option<u64>,
+    /// `weir.delivery.owner.tests.max`
+    pub owner_trials_max: usize,
+    pub audit_log: Option<Arc<AuditLog>>,
 }
 
 struct OpenTrial {
+    user: Principal,
     /// None after a worker has taken it.
     order: Option<TrialOrder>,
     result: oneshot::Sender<Result<Trial, Refusal>>,
@@ -65,26 +78,21 @@ fn has_untaken(trials: &BTreeMap<u64, OpenTrial>) -> bool {
     trials.values().any(|trial| trial.order.is_some())
 }
 
-fn check(cx: &Context, operation: Operation, name: &str) -> Result<(), Refusal> {
-    deliveries::check_name(name).map_err(Refusal::Invalid)?;
-    let group = group_of(name);
-    match cx.allowed(operation, Resource::group(&group)) {
-        true => Ok(()),
-        false => {
-            Err(Refusal::Forbidden(format!("{} lacks {operation:?} on the group {group}", cx.principal)))
-        }
-    }
+fn is_worker(cx: &Context, is_inter_broker: bool) -> bool {
+    is_inter_broker && cx.relayed_by().is_none() && cx.allowed(Operation::ClusterAction, Resource::CLUSTER)
 }
 
-fn check_worker(cx: &Context, inter_broker: bool) -> Result<(), Refusal> {
-    match inter_broker && cx.relayed_by().is_none() && cx.allowed(Operation::ClusterAction, Resource::CLUSTER)
-    {
-        true => Ok(()),
-        false => Err(Refusal::Forbidden(
-            "a worker must connect to the inter-broker listener, as a user with ClusterAction on the cluster"
-                .to_owned(),
-        )),
+/// The former owner may still control the delivery and its destination, so a user must lend permissions on purpose.
+fn check_owner_stays(present: &Delivery, next: &Delivery) -> Result<(), Refusal> {
+    let [former, owner] = [present, next].map(|it| it.value(OWNER));
+    if former == owner {
+        return Ok(());
     }
+    let name = &next.name;
+    Err(Refusal::Invalid(format!(
+        "the delivery {name} belongs to {former}, and this change would give it your permissions; to take it over, use \
+         `weir delivery alter {name} --owner {owner}`"
+    )))
 }
 
 impl Dispatcher {
@@ -118,7 +126,7 @@ impl Dispatcher {
     }
 
     async fn serve(&self, cx: &Context, is_inter_broker: bool, call: &[u8]) -> Result<Bytes, Refusal> {
-        if call.len() > USER_CALL_BYTES_MAX && check_worker(cx, is_inter_broker).is_err() {
+        if call.len() > USER_CALL_BYTES_MAX && !is_worker(cx, is_inter_broker) {
             return Err(Refusal::Invalid(format!("a call has at most {USER_CALL_BYTES_MAX} bytes")));
         }
         // The parser's error could repeat a secret.
@@ -127,11 +135,11 @@ impl Dispatcher {
             Received::Describe(call) => reply(call, self.describe(cx, call.name.as_deref())?),
             Received::Try(call) => reply(call, self.try_out(cx, call).await?),
             Received::Poll(call) => {
-                check_worker(cx, is_inter_broker)?;
+                self.check_worker(cx, is_inter_broker)?;
                 reply(call, self.poll(call.clone()).await?)
             }
             Received::Tried(call) => {
-                check_worker(cx, is_inter_broker)?;
+                self.check_worker(cx, is_inter_broker)?;
                 if let Some(trial) = self.remove_trial(call.id) {
                     let _ = trial.result.send(call.result.clone().map_err(|it| Refusal::Invalid(it.0)));
                 }
@@ -139,7 +147,11 @@ impl Dispatcher {
             }
             Received::Check(call) => {
                 let exists = |name: &str| (self.context.image)().topics.by_name(name).is_some();
-                reply(call, permissions::missing(&call.0, exists, |operation, it| cx.allowed(operation, it)))
+                let audit = |operation: Operation, it: Resource<'_>| self.audit(cx, RUN, operation, it);
+                reply(
+                    call,
+                    permissions::missing(&call.0, exists, |operation, it| cx.allowed(operation, it), audit),
+                )
             }
             Received::Registry(call) => reply(call, self.read_registry(cx, &call.path).await?),
         })
@@ -157,7 +169,65 @@ impl Dispatcher {
             deliveries: Delivery::all(&image).map(|it| (it.name.to_string(), it)).collect(),
             brokers: live.iter().filter(|it| !it.in_controlled_shutdown).map(|it| it.id).collect(),
             runs_on_brokers: self.context.runs_on_brokers,
+            owner_memory_bytes: self.context.owner_memory_bytes,
         })
+    }
+}
+
+/// Permissions.
+impl Dispatcher {
+    /// The broker logs no refusal of DescribeCluster, which carries the calls.
+    fn audit(&self, cx: &Context, call: &str, operation: Operation, resource: Resource<'_>) {
+        if let Some(log) = &self.context.audit_log {
+            let listener: &str = &cx.listener().name;
+            let resource = format!("{}:{}", resource.resource_type.name(), resource.name);
+            log.service_refusal((listener, call), &cx.principal, cx.client_ip(), operation, resource);
+        }
+    }
+
+    fn check(&self, cx: &Context, call: &str, operation: Operation, name: &str) -> Result<(), Refusal> {
+        deliveries::check_name(name).map_err(Refusal::Invalid)?;
+        let group = group_of(name);
+        if cx.allowed(operation, Resource::group(&group)) {
+            return Ok(());
+        }
+        self.audit(cx, call, operation, Resource::group(&group));
+        Err(Refusal::Forbidden(format!("{} lacks {operation:?} on the group {group}", cx.principal)))
+    }
+
+    fn check_worker(&self, cx: &Context, is_inter_broker: bool) -> Result<(), Refusal> {
+        if is_worker(cx, is_inter_broker) {
+            return Ok(());
+        }
+        self.audit(cx, RUN, Operation::ClusterAction, Resource::CLUSTER);
+        Err(Refusal::Forbidden(
+            "a worker must connect to the inter-broker listener, as a user with ClusterAction on the cluster"
+                .to_owned(),
+        ))
+    }
+
+    /// The owner may be another user, whose permissions must not show records to this one.
+    fn check_preview(&self, cx: &Context, delivery: &Delivery) -> Result<(), Refusal> {
+        let selection = delivery.selection().map_err(|why| Refusal::Invalid(why.to_string()))?;
+        let image = (self.context.image)();
+        let is_owner = cx.principal.is(delivery.value(OWNER))
+            && cx.client_ip().to_string() == delivery.value(deliveries::OWNER_ADDRESS);
+        let topics: Vec<&str> = match &selection {
+            Selection::Topic(topic) => vec![topic.as_str()],
+            Selection::Pattern { .. } if is_owner => Vec::new(),
+            Selection::Pattern { .. } => {
+                image.topics.iter().map(|it| it.name.as_str()).filter(|it| selection.matches(it)).collect()
+            }
+        };
+        let Some(denied) = topics.into_iter().find(|it| !cx.allowed(Operation::Read, Resource::topic(it)))
+        else {
+            return Ok(());
+        };
+        self.audit(cx, TEST, Operation::Read, Resource::topic(denied));
+        Err(Refusal::Forbidden(match selection.topic() {
+            Some(topic) => format!("{} lacks Read on the topic {topic}", cx.principal),
+            None => format!("{} lacks Read on a topic that the pattern matches", cx.principal),
+        }))
     }
 }
 
@@ -165,10 +235,12 @@ impl Dispatcher {
 impl Dispatcher {
     fn describe(&self, cx: &Context, name: Option<&str>) -> Result<Vec<Description>, Refusal> {
         match name {
-            Some(name) => {
-                check(cx, Operation::DescribeConfigs, name).and_then(|()| self.describe_all(|it| it == name))
-            }
-            None => self.describe_all(|name| check(cx, Operation::DescribeConfigs, name).is_ok()),
+            Some(name) => self
+                .check(cx, DESCRIBE, Operation::DescribeConfigs, name)
+                .and_then(|()| self.describe_all(|it| it == name)),
+            None => self.describe_all(|name| {
+                cx.allowed(Operation::DescribeConfigs, Resource::group(&group_of(name)))
+            }),
         }
     }
 
@@ -180,33 +252,59 @@ impl Dispatcher {
         Ok(wanted.into_iter().map(|it| board.describe(it, clock.now(), clock.wall_ms())).collect())
     }
 
-    async fn try_out(&self, cx: &Context, Try { name, changes, rows }: &Try) -> Result<Trial, Refusal> {
-        check(cx, Operation::AlterConfigs, name)?;
-        let (facts, host) = (self.facts()?, &self.context.host);
-        let present = facts.deliveries.get(name).map(|it| Arc::clone(&it.values)).unwrap_or_default();
-        let author = security::delivery_author(cx, changes.contains_key(OWNER), host.clock().wall_ms());
-        let changes = changes
-            .iter()
+    async fn try_out(&self, cx: &Context, call: &Try) -> Result<Trial, Refusal> {
+        self.check(cx, TEST, Operation::AlterConfigs, &call.name)?;
+        let present = self.facts()?.deliveries.remove(&call.name);
+        let next = self.definition_after(cx, call, present.as_ref())?;
+        if call.rows > 0 {
+            self.check_preview(cx, &next)?;
+        }
+        let trial = self.run_trial(cx, Stored::new(&call.name, &next.values), call.rows).await?;
+        if let Some(present) = present.filter(|_| !call.changes.contains_key(OWNER)) {
+            check_owner_stays(&present, &next)?;
+        }
+        Ok(trial)
+    }
+
+    /// What the controller would store.
+    fn definition_after(
+        &self,
+        cx: &Context,
+        call: &Try,
+        present: Option<&Delivery>,
+    ) -> Result<Delivery, Refusal> {
+        let author = security::delivery_author(cx, true, self.context.host.clock().wall_ms());
+        let named_owner = call.changes.get(OWNER).and_then(Option::as_deref);
+        if !author.is_administrator && named_owner.is_some_and(|it| !cx.principal.is(it)) {
+            self.audit(cx, TEST, Operation::Alter, Resource::CLUSTER);
+        }
+        let present = present.map(|it| Arc::clone(&it.values)).unwrap_or_default();
+        let changes = (call.changes.iter())
             .map(|(name, value)| (name.as_str().into(), value.as_deref().map(Str::from)))
             .collect();
-        let values =
-            deliveries::decide_change(name, &present, &changes, &author).map_err(Refusal::Invalid)?;
-        let stored = Stored::new(name, &values);
-        // The owner may be another user, whose permissions must not show records to this one.
-        if *rows > 0 && !cx.allowed(Operation::Read, Resource::topic(stored.value(deliveries::TOPIC))) {
-            let topic = stored.value(deliveries::TOPIC);
-            return Err(Refusal::Forbidden(format!("{} lacks Read on the topic {topic}", cx.principal)));
-        }
-        let (id, (result, received)) = (host.entropy().u128() as u64, oneshot::channel());
-        let trial =
-            OpenTrial { order: Some(TrialOrder { id, stored, rows: TRIAL_ROWS_MAX.min(*rows) }), result };
+        let has_formats_3 = (self.context.image)().features.has_weir_formats_3();
+        let values = deliveries::decide_change(&call.name, &present, &changes, &author, has_formats_3)
+            .map_err(Refusal::Invalid)?;
+        Ok(Delivery { name: Str::from(call.name.as_str()), values: Arc::new(values) })
+    }
+
+    async fn run_trial(&self, cx: &Context, stored: Stored, rows: usize) -> Result<Trial, Refusal> {
+        let id = self.context.host.entropy().u128() as u64;
+        let (result, received) = oneshot::channel();
+        let order = Some(TrialOrder { id, stored, rows: TRIAL_ROWS_MAX.min(rows) });
+        let trial = OpenTrial { user: (*cx.principal).clone(), order, result };
         let is_added = self.trials.send_if_modified(|trials| {
             // A trial whose caller has gone is not removed otherwise.
             trials.retain(|_, trial| !trial.result.is_closed());
-            trials.len() < TRIALS_MAX && trials.insert(id, trial).is_none()
+            let of_user = trials.values().filter(|open| open.user == trial.user).count();
+            let has_room =
+                of_user == 0 || (of_user < self.context.owner_trials_max && trials.len() < TRIALS_MAX);
+            has_room && trials.insert(id, trial).is_none()
         });
         if !is_added {
-            return Err(Refusal::Unavailable("too many deliveries are being tested".to_owned()));
+            return Err(Refusal::Unavailable(
+                "too many deliveries are being tested; see weir.delivery.owner.tests.max".to_owned(),
+            ));
         }
         let result = self.await_trial(id, received).await;
         self.remove_trial(id);
@@ -286,6 +384,7 @@ impl Dispatcher {
         });
         Orders {
             allowed: self.context.allowed.clone(),
+            owner_memory_bytes: self.context.owner_memory_bytes,
             deliveries: roles.into_iter().filter_map(stored).collect(),
             trials,
         }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use admin::deliveries::{Counts, Gap};
+use admin::deliveries::{Counts, Gap, State};
 use host::Instant;
 
 use super::messages::Report;
@@ -19,6 +19,8 @@ pub(super) struct History {
     pub(super) last_error: Option<(String, Instant)>,
     /// It still applies while a job has no worker.
     pub(super) oldest_undelivered_ms: Option<i64>,
+    /// It still applies while task 0 cannot count them.
+    pub(super) waiting_dead_letters: u64,
     window: Duration,
     /// Delivered records, the oldest first.
     samples: VecDeque<(Instant, u64)>,
@@ -32,6 +34,7 @@ impl History {
             gaps: Vec::new(),
             last_error: None,
             oldest_undelivered_ms: None,
+            waiting_dead_letters: 0,
             window: RATE_WINDOW_MIN,
             samples: VecDeque::new(),
         }
@@ -57,11 +60,22 @@ impl History {
         }
         if after.lost_offsets > before.lost_offsets {
             self.gaps.retain(|gap| !report.gaps.contains(gap));
-            self.gaps.extend(&report.gaps);
+            self.gaps.extend_from_slice(&report.gaps);
             self.gaps.drain(..self.gaps.len().saturating_sub(GAPS_MAX));
         }
         if let Some(error) = &report.error {
             self.last_error = Some((error.clone(), now));
+        }
+    }
+
+    /// `report` is that of task 0. A task that has not opened its topics reports 0 without counting.
+    pub(super) fn apply_dead_letters(&mut self, report: &Report) {
+        let has_counted = matches!(report.state, State::Running | State::Paused)
+            || report.waiting_dead_letters > 0
+            || !report.stopped_records.is_empty()
+            || !report.topics.is_empty();
+        if has_counted {
+            self.waiting_dead_letters = report.waiting_dead_letters;
         }
     }
 

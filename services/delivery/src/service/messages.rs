@@ -3,11 +3,15 @@
 //! Messages with settings are not `Debug`, because they contain secrets.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use admin::deliveries::operations::transformed_topic;
-use admin::deliveries::{Counts, Describe, Gap, Refusal, State, Trial, Try};
+use admin::deliveries::{
+    Counts, Describe, Gap, Refusal, State, StoppedRecord, TopicDescription, Trial, Try, is_default,
+};
 use metadata::configs::Values;
-use metadata::deliveries::{Delivery, PENDING, RESEND, RESET, VERSION};
+use metadata::deliveries::{DISMISS, Delivery, PENDING, RESEND, RESET, VERSION};
+use protocol::Str;
 use serde::{Deserialize, Serialize};
 
 use crate::task::topics;
@@ -60,6 +64,7 @@ pub(super) struct Job {
 pub(super) enum Role {
     Task(u32),
     Reset,
+    /// Also dismisses dead letters.
     Resend,
 }
 
@@ -79,7 +84,7 @@ impl Job {
         let tasks = (0..delivery.tasks()).map(Role::Task);
         let roles: Vec<Role> = match delivery.value(PENDING) {
             RESET => vec![Role::Reset],
-            RESEND => tasks.chain([Role::Resend]).collect(),
+            RESEND | DISMISS => tasks.chain([Role::Resend]).collect(),
             _ => tasks.collect(),
         };
         roles.into_iter().map(|role| Job { delivery: delivery.name.to_string(), role }).collect()
@@ -104,6 +109,12 @@ impl Stored {
         self.settings.get(name).map_or("", String::as_str)
     }
 
+    pub(super) fn delivery(&self) -> Delivery {
+        let values =
+            self.settings.iter().map(|(name, value)| (Str::from(name.as_str()), Str::from(value.as_str())));
+        Delivery { name: Str::from(self.name.as_str()), values: Arc::new(values.collect()) }
+    }
+
     pub(super) fn version(&self) -> u64 {
         self.value(VERSION).parse().unwrap_or(0)
     }
@@ -121,6 +132,15 @@ pub(super) struct Report {
     pub(super) oldest_undelivered_ms: Option<i64>,
     pub(super) counts: Counts,
     pub(super) gaps: Vec<Gap>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) stopped_records: Vec<StoppedRecord>,
+    /// Only task 0 counts them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) waiting_dead_letters: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) mostly_rejected: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) topics: Vec<TopicDescription>,
 }
 
 /// All that a worker must run. It stops its other jobs.
@@ -131,6 +151,9 @@ pub(super) struct Orders {
     pub(super) allowed: Vec<String>,
     pub(super) deliveries: Vec<(Stored, Vec<Role>)>,
     pub(super) trials: Vec<TrialOrder>,
+    /// `weir.delivery.owner.memory.bytes`
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) owner_memory_bytes: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -145,6 +168,7 @@ pub(super) struct TrialOrder {
 #[serde(default)]
 pub(super) struct Needs {
     pub(super) name: String,
+    /// Empty with a pattern. The tasks then report each topic that the owner may not read.
     pub(super) topic: String,
     pub(super) dead_letter_topic: String,
     pub(super) has_transform: bool,

@@ -13,7 +13,18 @@ type Describe = Box<dyn Fn() -> Vec<Description> + Send + Sync>;
 /// The name, the help text and the value. Counters end with `_total`.
 type Row = (&'static str, &'static str, fn(&Description) -> f64);
 
-const ROWS: [Row; 6] = [
+const ROWS: [Row; 9] = [
+    (
+        "weir_delivery_waiting_dead_letters",
+        "Dead letters that were neither sent again nor dismissed.",
+        |it| it.waiting_dead_letters as f64,
+    ),
+    ("weir_delivery_mostly_rejected", "1 if most records of a batch were rejected.", |it| {
+        f64::from(it.mostly_rejected.is_some())
+    }),
+    ("weir_delivery_maintenance_failing", "1 if the maintenance of a table fails.", |it| {
+        f64::from(it.maintenance_error.is_some())
+    }),
     (
         "weir_delivery_oldest_undelivered_age_seconds",
         "The age of the oldest record that waits for its delivery.",

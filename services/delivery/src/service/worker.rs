@@ -10,7 +10,9 @@ use admin::deliveries::call;
 use admin::{AdminError, Client, ErrorKind};
 use futures_util::future::BoxFuture;
 use host::Instant;
+use metadata::deliveries::OWNER;
 
+use super::budget::{Memory, reserve_bytes};
 use super::job::{Assignment, RunningJob};
 use super::launch::{Equipment, EquipmentError, Launch, LaunchError};
 use super::messages::{Job, Orders, Poll, TrialFailure, TrialOrder, Tried};
@@ -38,6 +40,7 @@ pub struct Worker {
     context: WorkerContext,
     id: u64,
     equipment: Option<Arc<Equipment>>,
+    memory: Memory,
     jobs: BTreeMap<Job, RunningJob>,
     /// Jobs that have ended, until the dispatcher has their last counts.
     ended: Vec<Job>,
@@ -53,6 +56,7 @@ impl Worker {
             context,
             id,
             equipment: None,
+            memory: Memory::default(),
             jobs: BTreeMap::new(),
             ended: Vec::new(),
             confirmed,
@@ -124,7 +128,9 @@ impl Worker {
     }
 
     /// Fails if the threads cannot start.
-    fn apply(&mut self, Orders { allowed, deliveries, trials }: Orders) -> Result<(), EquipmentError> {
+    fn apply(&mut self, orders: Orders) -> Result<(), EquipmentError> {
+        let Orders { allowed, deliveries, trials, owner_memory_bytes } = orders;
+        self.memory.set_limits(self.context.memory_bytes, owner_memory_bytes);
         self.confirmed = self.context.client.host.clock().now();
         self.remove_ended();
         let mut wanted = BTreeMap::new();
@@ -145,7 +151,9 @@ impl Worker {
         }
         for (job, assignment) in wanted {
             tracing::info!(delivery = job.delivery, task = job.role.name(), "starting a task of a delivery");
-            let running = RunningJob::start(&self.equipment()?, &assignment, job.role);
+            let delivery = assignment.stored.delivery();
+            let budget = self.memory.budget(delivery.value(OWNER), reserve_bytes(&delivery, job.role));
+            let running = RunningJob::start(&self.equipment()?, &assignment, job.role, budget);
             self.jobs.insert(job, running);
         }
         for order in trials {

@@ -150,7 +150,13 @@ fn deletable_subject(call: &Call, name: &str) -> Result<String, RegistryError> {
 
 pub(super) async fn update_config(call: &Call, name: &str) -> Outcome {
     let (scope, update) = (configurable_scope(call, name)?, call.request.config()?);
-    let requested = json!({"subject": scope, "config": update.keys().collect::<Vec<_>>(), "compatibility": update.get("compatibility")});
+    let mut requested = json!({"subject": scope, "config": update.keys().collect::<Vec<_>>(), "compatibility": update.get("compatibility")});
+    // Metadata and rule sets may be large, and their parameters may be secrets.
+    for (name, value) in update.iter().filter(|(_, value)| !value.is_object() && !value.is_array()) {
+        if requested.get(name).is_none() {
+            requested[name] = value.clone();
+        }
+    }
     let decide = move |catalog: &Catalog| scopes::update_config(catalog, &scope, &update);
     let mut fields = commit(call, ("UpdateSchemaConfig", requested), decide).await?.to_map();
     if let Some(level) = fields.remove(LEVEL_FIELD) {

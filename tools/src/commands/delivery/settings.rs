@@ -10,7 +10,7 @@ use admin::deliveries::Changes;
 use admin::deliveries::operations::{DEAD_LETTER_TOPIC, FROM, TASKS};
 use admin::pasted;
 use encoding_rs::{Encoding, UTF_8};
-use metadata::deliveries::{OWNER, SECRET_PREFIX, STATE, TO, TOPIC};
+use metadata::deliveries::{OWNER, SECRET_PREFIX, STATE, TO, TOPIC, TOPIC_PATTERN};
 use node::settings;
 use web::UrlParts;
 
@@ -23,7 +23,13 @@ const SECRET_FORMS: &str = "NAME=@FILE or NAME=env:VARIABLE";
 pub(super) fn read(args: &DeliveryDefinitionArgs, unset: &[String]) -> Result<Changes, String> {
     let options = [
         (TOPIC, args.topic.clone()),
+        (TOPIC_PATTERN, args.topic_pattern.clone()),
         (TO, args.to.clone()),
+        ("table", args.table.clone()),
+        ("mode", args.mode.clone()),
+        ("column.types", args.column_types.clone()),
+        ("metadata.columns", args.metadata_columns.clone()),
+        ("on.reject", args.on_reject.clone()),
         ("format", args.data_format.clone()),
         ("interval", args.interval.clone()),
         (FROM, args.from.clone()),

@@ -1,7 +1,7 @@
-//! The output of `weir delivery list`, `describe` and `--dry-run`.
+//! The output of `weir delivery list` and `describe`.
 
-use admin::deliveries::{Description, Outcome, Preview, Trial};
-use metadata::deliveries::{TO, TOPIC, group_of};
+use admin::deliveries::Description;
+use metadata::deliveries::{TO, group_of};
 use serde_json::{Value, json};
 
 use crate::output::{Format, Output};
@@ -16,20 +16,30 @@ pub(super) fn list(deliveries: &[Description]) -> Output {
         "state",
         "behind_seconds",
         "records_per_second",
-        "dead_letters",
+        "waiting_dead_letters",
+        "owner",
         "error",
-    ]);
+        "dead_letters",
+        "problems",
+    ])
+    .only_in_json(2);
     for delivery in deliveries {
         output.row(vec![
             delivery.name.as_str().into(),
-            delivery.setting(TOPIC).into(),
+            delivery.source().into(),
             delivery.setting(TO).into(),
             delivery.state.name().into(),
             behind_seconds(delivery),
             rate(delivery),
-            delivery.counts.dead_letters.into(),
+            delivery.waiting_dead_letters.into(),
+            delivery.owner.as_str().into(),
             delivery.error.as_deref().into(),
+            delivery.counts.dead_letters.into(),
+            json!(delivery.problems),
         ]);
+        for problem in &delivery.problems {
+            output.note(format!("{}: {problem}", delivery.name));
+        }
     }
     output
 }
@@ -46,7 +56,7 @@ fn facts(delivery: &Description) -> Vec<(&'static str, Value)> {
     let last_error = delivery.last_error.as_ref();
     vec![
         ("delivery", delivery.name.as_str().into()),
-        ("topic", delivery.setting(TOPIC).into()),
+        ("topic", delivery.source().into()),
         ("to", delivery.setting(TO).into()),
         ("owner", delivery.owner.as_str().into()),
         ("state", delivery.state.name().into()),
@@ -58,11 +68,13 @@ fn facts(delivery: &Description) -> Vec<(&'static str, Value)> {
         ("records_per_second", rate(delivery)),
         ("records", delivery.counts.records.into()),
         ("dead_letters", delivery.counts.dead_letters.into()),
+        ("waiting_dead_letters", delivery.waiting_dead_letters.into()),
         ("lost_offsets", delivery.counts.lost_offsets.into()),
         ("changed_batches", delivery.counts.changed_batches.into()),
         ("last_error", last_error.map(|error| error.message.as_str()).into()),
         ("last_error_age_seconds", last_error.map(|error| error.age_ms / 1000).into()),
         ("maintenance_error", delivery.maintenance_error.as_deref().into()),
+        ("defaults", delivery.defaults().into()),
         ("group", group_of(&delivery.name).into()),
         ("dead_letter_topic", delivery.dead_letter_topic().into()),
     ]
@@ -74,6 +86,10 @@ pub(super) fn details(delivery: &Description) -> Output {
         ("settings", json!(delivery.definition())),
         ("secrets", json!(delivery.secrets)),
         ("gaps", json!(delivery.gaps)),
+        ("problems", json!(delivery.problems)),
+        ("mostly_rejected", json!(delivery.mostly_rejected)),
+        ("stopped_records", json!(delivery.stopped_records)),
+        ("topics", json!(delivery.topics)),
     ]);
     let mut output = Output::about("tasks", all, &TASK_COLUMNS);
     let mut tasks = Output::new(&TASK_COLUMNS);
@@ -82,49 +98,41 @@ pub(super) fn details(delivery: &Description) -> Output {
         tasks.row(row.clone());
         output.row(row);
     }
-    let mut settings = Output::new(&["setting", "value"]);
-    let secrets = delivery.secrets.iter().map(|name| (name.as_str(), "(hidden)"));
-    for (name, value) in delivery.definition().into_iter().chain(secrets) {
-        settings.row(vec![name.into(), value.into()]);
-    }
-    let mut gaps = Output::new(&["partition", "first_lost_offset", "last_lost_offset"]);
-    for gap in &delivery.gaps {
-        gaps.row(vec![gap.partition.into(), gap.start_offset.into(), (gap.end_offset - 1).into()]);
-    }
     let mut known = facts(delivery);
     known.retain(|(_, value)| !value.is_null());
-    let mut text = table(&Output::about("rows", known, &[]));
-    for part in [settings, tasks, gaps].iter().filter(|part| !part.is_empty()) {
-        text.extend(["\n", &table(part)]);
-    }
-    output.with_text(text)
+    let secrets = delivery.secrets.iter().map(|name| (name.as_str(), "(hidden)"));
+    let settings =
+        delivery.definition().into_iter().chain(secrets).map(|(name, value)| [json!(name), json!(value)]);
+    let stopped = delivery.stopped_records.iter().map(|it| [json!(it.position()), json!(it.reason)]);
+    let topics = delivery.topics.iter().map(|it| [json!(it.name), json!(it.state), json!(it.error)]);
+    let gaps = delivery
+        .gaps
+        .iter()
+        .map(|it| [json!(it.topic), json!(it.partition), json!(it.start_offset), json!(it.end_offset - 1)]);
+    let parts = [
+        part(["problem"], delivery.problems.iter().map(|it| [json!(it)])),
+        part(["stopped_at", "reason"], stopped),
+        part(["setting", "value"], settings),
+        tasks,
+        part(["topic", "state", "error"], topics),
+        part(["topic", "partition", "first_lost_offset", "last_lost_offset"], gaps),
+    ];
+    output.with_text(tables(&Output::about("rows", known, &[]), &parts))
 }
 
-fn table(output: &Output) -> String {
-    let mut text = Vec::new();
-    output.write(Format::Table, &mut text).expect("a vector accepts all bytes");
-    String::from_utf8_lossy(&text).into_owned()
-}
-
-/// A row stays JSON text, because parsing it could round its numbers.
-pub(super) fn trial(trial: Trial) -> Output {
-    let mut output = Output::new(&["partition", "offset", "result", "content"]);
-    for Preview { partition, offset, outcome } in trial.previews {
-        let (result, content) = match outcome {
-            Outcome::Row(row) => ("row", Some(row)),
-            Outcome::Tombstone => ("tombstone", None),
-            Outcome::Filtered => ("filtered", None),
-            Outcome::DeadLetter(reason) => ("dead-letter", Some(reason)),
-        };
-        output.row(vec![partition.into(), offset.into(), result.into(), content.into()]);
-    }
-    if output.is_empty() {
-        output.note("the topic has no records to show");
-    }
-    match trial.destination_error {
-        Some(why) => output.failure(format!("the destination failed its test: {why}")),
-        None => output.note("the destination passed its test"),
-    }
-    output.note("this was a dry run; nothing was stored");
+fn part<const N: usize>(columns: [&'static str; N], rows: impl Iterator<Item = [Value; N]>) -> Output {
+    let mut output = Output::new(&columns);
+    rows.for_each(|row| output.row(row.into()));
     output
+}
+
+/// Omits those of the `others` that have no rows.
+pub(super) fn tables(first: &Output, others: &[Output]) -> String {
+    let table = |output: &Output| {
+        let mut text = Vec::new();
+        output.write(Format::Table, &mut text).expect("a vector accepts all bytes");
+        String::from_utf8_lossy(&text).into_owned()
+    };
+    let shown = [first].into_iter().chain(others.iter().filter(|it| !it.is_empty()));
+    shown.map(table).collect::<Vec<_>>().join("\n")
 }

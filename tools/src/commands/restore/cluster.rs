@@ -11,7 +11,8 @@ use metadata::documents::RUN_TIME_SETTINGS;
 use protocol::calendar::in_utc;
 use tiered::Layout;
 use tiered::backup::{
-    Access, Backup, BackupKeys, ClusterState, PURGING, SavedTopic, Settings, has_backup, is_in_bucket,
+    Access, Backup, BackupKey, BackupKeys, ClusterState, PURGING, SavedTopic, Settings, has_backup,
+    is_in_bucket,
 };
 use tiered::restore::{self, ClusterSource, Plan, SavedGroups, Selection, Source, TopicDir};
 
@@ -54,6 +55,7 @@ pub(crate) async fn run(
     let key = args.key_file.as_deref().map(|path| users::read_key(path, lineage)).transpose()?;
     let saved_users = users::decrypt(&access, key.as_ref(), &mut remarks)?;
     let keys = documents::decrypt_keys(&backup.state.access_keys, key.as_ref(), &mut remarks)?;
+    let defaults = broker_defaults(&backup.state, key.as_ref(), &mut remarks);
     let time_ms = content.point.as_ref().map(|(time_ms, _)| *time_ms);
     let definitions =
         deliveries::prepare(&backup.state.deliveries, key.as_ref(), saved, time_ms, &mut remarks)?;
@@ -71,7 +73,7 @@ pub(crate) async fn run(
     } else {
         let is_closed = admission::close(&destination, &mut remarks).await;
         // The defaults come first: retention must not delete restored records under other ones.
-        restore_settings(client, &backup.state, &mut remarks).await;
+        restore_settings(client, &backup.state, &defaults, &mut remarks).await;
         // So do deliveries, which hold back retention. A reset, however, needs the topics.
         let (later, first): (Vec<_>, Vec<_>) = definitions.iter().partition(|it| it.awaits_reset());
         let created = deliveries::create(client, &first, &mut remarks).await;
@@ -324,8 +326,23 @@ impl Content {
     }
 }
 
-async fn restore_settings(client: &Client, state: &ClusterState, remarks: &mut Remarks) {
-    let defaults = (Entity { kind: EntityKind::Broker, name: "default".to_owned() }, &state.configs);
+/// Includes the encrypted ones, or notes that they do not come back.
+fn broker_defaults(state: &ClusterState, key: Option<&BackupKey>, remarks: &mut Remarks) -> Settings {
+    let mut defaults = state.configs.clone();
+    let Some(saved) = &state.secret_configs else { return defaults };
+    match key.and_then(|key| saved.decrypt(key)).filter(|secrets| !secrets.is_empty()) {
+        Some(secrets) => defaults.extend(secrets),
+        None => remarks.note(format!(
+            "these settings contain secrets, and come back only with the source's weir.remote.backup.key in \
+             --key-file: {}",
+            saved.secret_names.join(", ")
+        )),
+    }
+    defaults
+}
+
+async fn restore_settings(client: &Client, state: &ClusterState, defaults: &Settings, remarks: &mut Remarks) {
+    let defaults = (Entity { kind: EntityKind::Broker, name: "default".to_owned() }, defaults);
     let groups = state.group_configs.iter();
     let groups =
         groups.map(|(id, settings)| (Entity { kind: EntityKind::Group, name: id.clone() }, settings));
@@ -357,6 +374,9 @@ async fn add_settings(
             }
             None => changes.push((name.as_str(), Some(value.as_str()))),
             Some(config) if config.value.as_deref() == Some(value) => {}
+            Some(_) if metadata::deliveries::is_secret(name, value) => {
+                remarks.note(format!("{entity} keeps its value of {name}"))
+            }
             Some(_) => remarks.note(format!("{entity} keeps its value of {name}; the backup has {value}")),
         }
     }

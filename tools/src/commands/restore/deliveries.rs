@@ -171,9 +171,9 @@ pub(super) fn renew_offsets(
             groups.remove(&id);
         }
         for id in [format!("{id}.resend"), id] {
-            let delivery_id = Uuid::from_random(|| client.host.entropy().u128());
             for (topic, offsets) in groups.get_mut(&id).into_iter().flat_map(|group| &mut group.offsets) {
                 let Some((ids, partitions)) = topics.get(topic) else { continue };
+                let delivery_id = Uuid::from_random(|| client.host.entropy().u128());
                 for (_, metadata) in offsets.values_mut() {
                     *metadata = delivery::task::restored_metadata(metadata, delivery_id, *ids, *partitions);
                 }

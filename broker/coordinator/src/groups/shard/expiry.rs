@@ -27,12 +27,15 @@ use crate::machine::Moment;
 /// load resets it.
 pub(super) type UnreadTopics = BTreeMap<(Str, Str), i64>;
 
-/// Whether a delivery reads this topic with this group, or sends its dead letters again with it.
+/// Whether a delivery reads this topic with this group, or sends its dead letters again with it. A pattern keeps all
+/// its offsets, because it can change without a reset.
 fn is_of_delivery(image: &Image, group: &str, topic: &str) -> bool {
     let Some(name) = group.strip_prefix(&deliveries::group_of("")) else { return false };
     match name.strip_suffix(".resend") {
         Some(name) => Delivery::named(image, name).is_some(),
-        None => Delivery::named(image, name).is_some_and(|it| it.value(deliveries::TOPIC).trim() == topic),
+        None => Delivery::named(image, name).is_some_and(|it| {
+            it.value(deliveries::TOPIC).trim() == topic || !it.value(deliveries::TOPIC_PATTERN).is_empty()
+        }),
     }
 }
 

@@ -140,8 +140,13 @@ async fn set_password(visit: &Visit, name: &str) -> Outcome {
 
 pub(super) async fn delete(visit: Visit) -> Outcome {
     let name = visit.param("name");
+    let mut owned = crate::pages::deliveries::all(&visit).await.unwrap_or_default();
+    owned.retain(|delivery| delivery.owner.strip_prefix("User:") == Some(name));
     let fields = html! {
         p.note.bad { "The user can no longer authenticate with a password. Its ACLs and quotas stay." }
+        @for delivery in &owned {
+            p { "Its delivery " (crate::pages::deliveries::link(&visit, delivery)) " does not stop." }
+        }
         (form::hidden("name", name))
         (form::confirmation(name))
         (form::danger("Delete user"))

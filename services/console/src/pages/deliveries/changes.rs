@@ -1,4 +1,4 @@
-//! Pauses, resumes, resets and deletes a delivery, and sends its dead letters again.
+//! Pauses, resumes, resets and deletes a delivery, and handles its rejected messages.
 
 use admin::deliveries::Description;
 use admin::deliveries::operations::{self, Change};
@@ -52,6 +52,32 @@ pub(super) async fn resend(visit: Visit) -> Outcome {
         (form::submit("Resend"))
     };
     page.form(fields, apply(&visit, Change::Resend, "Started to send the dead letters again.")).await
+}
+
+pub(super) async fn dismiss(visit: Visit) -> Outcome {
+    let (delivery, page) = requested(&visit, "Dismiss dead letters").await?;
+    let fields = html! {
+        p {
+            "This marks the messages in " (topic_link(&visit, &delivery.dead_letter_topic()))
+            " as handled. They stay in that topic, but a resend no longer delivers them."
+        }
+        (form::danger("Dismiss"))
+    };
+    page.form(fields, apply(&visit, Change::Dismiss, "Started to dismiss the dead letters.")).await
+}
+
+pub(super) async fn skip(visit: Visit) -> Outcome {
+    let (delivery, page) = requested(&visit, "Skip a message").await?;
+    let position = visit.param("record");
+    let fields = html! {
+        p {
+            "The message " (widgets::name(position)) " goes to " (topic_link(&visit, &delivery.dead_letter_topic()))
+            ", and the delivery continues after it. The destination will lack this message."
+        }
+        (form::hidden("record", position))
+        (form::danger("Skip"))
+    };
+    page.form(fields, apply(&visit, Change::Skip(vec![position.to_owned()]), "Skipped the message.")).await
 }
 
 pub(super) async fn reset(visit: Visit) -> Outcome {

@@ -38,6 +38,13 @@ pub(super) const DELIVERIES_FAIL: Advice = Advice {
     button: None,
 };
 
+pub(super) const DELIVERY_PROBLEMS: Advice = Advice {
+    title: "Deliveries have problems",
+    remedy: "Correct the cause. Then send the dead letters again, or dismiss them.",
+    command: "weir delivery describe NAME",
+    button: None,
+};
+
 const NO_CONTROLLER: Advice = Advice {
     title: "No controller is reachable",
     remedy: "Start controllers until a majority is running. Until then, the cluster cannot elect leaders or \

@@ -15,7 +15,9 @@ use protocol::messages::ListGroupsRequest;
 use protocol::messages::describe_cluster_response::Problem as Report;
 use protocol::{ErrorCode, Str};
 
-use super::advice::{ABSENT_VOTERS, Advice, DELIVERIES_FAIL, IDLE_GROUPS, advice, filled_in};
+use super::advice::{
+    ABSENT_VOTERS, Advice, DELIVERIES_FAIL, DELIVERY_PROBLEMS, IDLE_GROUPS, advice, filled_in,
+};
 use crate::history::History;
 use crate::pages::{deliveries, groups};
 use crate::prelude::*;
@@ -195,16 +197,20 @@ fn other_voters(visit: &Visit, evidence: &Evidence<'_>) -> Option<Finding> {
 }
 
 fn failing_deliveries(visit: &Visit, all: &[Description]) -> Option<Finding> {
-    let mut failing: Vec<_> = all.iter().filter(|it| it.state > State::Starting && !it.is_paused()).collect();
+    let mut failing: Vec<_> = all
+        .iter()
+        .filter(|it| (it.state > State::Starting || !it.problems.is_empty()) && !it.is_paused())
+        .collect();
     failing.sort_by_key(|delivery| Reverse(delivery.state));
     let first = failing.first()?;
+    let advice = if first.state > State::Starting { DELIVERIES_FAIL } else { DELIVERY_PROBLEMS };
     let content = html! {
-        (header(visit, DELIVERIES_FAIL.title, None))
+        (header(visit, advice.title, None))
         ul {
             @for delivery in failing.iter().take(SUBJECTS_MAX) {
                 li {
                     (deliveries::link(visit, delivery)) " is " (delivery.state.name())
-                    @if let Some(why) = &delivery.error { ": " (widgets::sentence(why)) }
+                    @if let Some(why) = delivery.error.as_ref().or(delivery.problems.first()) { ": " (widgets::sentence(why)) }
                 }
             }
             @if failing.len() > SUBJECTS_MAX {
@@ -212,7 +218,7 @@ fn failing_deliveries(visit: &Visit, all: &[Description]) -> Option<Finding> {
                 li { a href=(url) { (format::count(failing.len() - SUBJECTS_MAX)) " more" } }
             }
         }
-        (remedy(visit, &DELIVERIES_FAIL, &first.name))
+        (remedy(visit, &advice, &first.name))
     };
     Some(Finding { tone: Tone::Warning, content })
 }

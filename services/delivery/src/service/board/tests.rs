@@ -14,7 +14,12 @@ fn facts(settings: &[(&str, &str)]) -> Facts {
     let values =
         settings.iter().chain(&[("version", "7")]).map(|(name, value)| (Str::from(*name), Str::from(*value)));
     let delivery = Delivery { name: Str::from("d"), values: Arc::new(values.collect()) };
-    Facts { deliveries: [("d".to_owned(), delivery)].into(), brokers: [1].into(), runs_on_brokers: false }
+    Facts {
+        deliveries: [("d".to_owned(), delivery)].into(),
+        brokers: [1].into(),
+        runs_on_brokers: false,
+        owner_memory_bytes: None,
+    }
 }
 
 /// Returns the roles that the worker gets.
@@ -61,15 +66,36 @@ fn a_reset_waits_for_all_tasks() {
 
 #[test]
 fn the_description_says_why_a_task_waits_and_has_no_secret() {
-    let (mut board, facts) =
-        (Board::default(), facts(&[("batch.bytes", "1073741824"), ("secret.a", "s3cret")]));
+    let (mut board, facts) = (
+        Board::default(),
+        facts(&[
+            ("batch.bytes", "1073741824"),
+            ("to", "function+https://f/?code=s3cret"),
+            ("secret.a", "s3cret"),
+        ]),
+    );
     let describe = |board: &mut Board, seconds| board.describe(&facts.deliveries["d"], at(seconds), 0);
     assert_eq!(describe(&mut board, 0).state, State::Starting);
     assert_eq!(describe(&mut board, 4).error.as_deref(), Some(NO_WORKER));
     poll(&mut board, &facts, (1, 4), &[]);
     poll(&mut board, &facts, (1, 8), &[]);
     let description = describe(&mut board, 8);
-    assert_eq!((description.state, description.error.as_deref()), (State::Waiting, Some(NO_MEMORY)));
+    assert_eq!(description.state, State::Waiting);
+    assert!(
+        description.error.as_ref().unwrap().starts_with(&format!("{NO_MEMORY}: it needs 2147483648 bytes"))
+    );
     assert_eq!(description.secrets, ["secret.a"]);
     assert!(!format!("{description:?}").contains("s3cret"));
+}
+
+#[test]
+fn only_a_running_function_reserves_its_whole_batches() {
+    for (to, paused, count) in
+        [("s3://a", "false", 32), ("function+https://f", "true", 32), ("function+https://f", "false", 16)]
+    {
+        let facts = facts(&[("tasks", "32"), ("to", to), ("paused", paused)]);
+        let mut board = Board::default();
+        poll(&mut board, &facts, (1, 0), &[]);
+        assert_eq!(poll(&mut board, &facts, (1, 4), &[]).len(), count, "{to} {paused}");
+    }
 }

@@ -2,7 +2,8 @@
 
 use admin::deliveries::operations::FROM;
 use metadata::deliveries::{
-    PAUSED, PENDING, PREVIOUS_VERSION, RESEND, RESET, RESTORED, SECRET_PREFIX, TO, TOPIC,
+    DISMISS, PAUSED, PENDING, PREVIOUS_VERSION, RESEND, RESET, RESTORED, SECRET_PREFIX, TO, TOPIC,
+    TOPIC_PATTERN,
 };
 
 /// `changes` has the new value of each setting, or None for a deleted one.
@@ -14,7 +15,8 @@ pub(super) fn describe(name: &str, mut changes: Vec<(&str, Option<&str>)>) -> St
     let (is_new, restored) = (take(PREVIOUS_VERSION) == Some(Some("0")), take(RESTORED));
     if is_new {
         let verb = if restored.is_some() { "restore" } else { "create" };
-        let [topic, to] = [TOPIC, TO].map(|setting| take(setting).flatten().unwrap_or_default());
+        let topic = take(TOPIC).or_else(|| take(TOPIC_PATTERN)).flatten().unwrap_or_default();
+        let to = take(TO).flatten().unwrap_or_default();
         let with = if changes.is_empty() { "" } else { "; " };
         return format!("{verb} delivery {name} from {topic} to {to}{with}{}", settings(&changes));
     }
@@ -29,6 +31,7 @@ pub(super) fn describe(name: &str, mut changes: Vec<(&str, Option<&str>)>) -> St
             None => format!("reset delivery {name}"),
         },
         Some(RESEND) => format!("resend the dead letters of delivery {name}"),
+        Some(DISMISS) => format!("dismiss the dead letters of delivery {name}"),
         Some(other) => format!("set {PENDING}={other} on delivery {name}"),
         None => format!("end the reset or resend of delivery {name}"),
     }));
@@ -63,6 +66,8 @@ mod tests {
             ),
             ("previous.version=0 topic=t to=s3://b restored=x", "restore delivery d from t to s3://b"),
             ("previous.version=7 topic to", "delete delivery d"),
+            ("previous.version=0 topic.pattern=t.* to=s3://b", "create delivery d from t.* to s3://b"),
+            ("pending=dismiss", "dismiss the dead letters of delivery d"),
             ("paused=true", "pause delivery d"),
             ("paused restored", "resume delivery d"),
             (
