@@ -97,6 +97,7 @@ frameworks: build test-deps ## run the long tests of Kafka Streams, Connect, Mir
 deliveries: build test-deps ## test deliveries with all real destinations and readers (the first run installs them)
 	cargo test --release --locked --workspace --no-fail-fast --test sinks --test iceberg -- --include-ignored
 	cargo test --release --locked --workspace --lib pyarrow -- --ignored
+	cargo test --release --locked --workspace --test deliveries -- --include-ignored debezium:: import::
 
 functions: build test-deps ## test functions, with 50 kills of runners, handlers and brokers
 	FUNCTION_KILLS=50 cargo test --release --locked --workspace --test deliveries functions::
@@ -195,6 +196,7 @@ bench-console: build test-deps ## measure the console's page times on a large cl
 
 settings: deps ## regenerate the reference of settings and commands, and the list of settings without effect
 	WEIR_WRITE=1 cargo test --release --locked --workspace --test settings --test command_reference
+	WEIR_WRITE=1 cargo test --release --locked --workspace --lib reference_page_of_deliveries
 
 differential: build test-deps ## record the responses of Kafka 4.4.0 to the requests in tests/differential
 	DIFFERENTIAL=record cargo test --release --locked --workspace --test differential

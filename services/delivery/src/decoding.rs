@@ -1,18 +1,31 @@
-//! Turns records into rows: plain JSON, or the formats of a schema registry, and then the jq expression.
+//! Turns records into rows. A value passes four steps: its format (plain JSON, Kafka Connect's JSON, or a format of a
+//! schema registry), the jq expression, the metadata columns, and the declared types.
 //!
 //! `Decoding` loads the schemas of a batch before the batch is written, so that `RecordDecoder` needs no I/O.
 
-use std::borrow::Cow;
+mod connect;
+mod framing;
+mod memo;
+mod metadata_columns;
+mod record_decoder;
+mod settings;
+mod shaping;
+mod source;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin::registry::{RegistryClient, RegistryError};
-use futures_util::future::BoxFuture;
-use rows::{Column, Expression, Row, RowError, SchemaDecoder, Value};
-use schemas::framing::{Framed, FramingError, KEY_HEADER, SchemaId, VALUE_HEADER};
-use schemas::{Format, Origin, Schema};
+use rows::{RowError, SchemaDecoder, Value};
+use schemas::Format;
+use schemas::framing::{Framed, SchemaId};
 
-use crate::batch::{Decoded, Decoder, Record};
+pub use self::framing::Framing;
+use self::framing::Part;
+pub use self::record_decoder::RecordDecoder;
+pub use self::settings::Settings;
+pub(crate) use self::settings::{REGISTRY_URL, REGISTRY_USER, TABLES};
+pub use self::source::{LoadError, SchemaSource};
+use crate::batch::Record;
 use crate::destination::Failure;
 
 /// The schemas in memory. A record that needs a further one in the same batch is a dead letter.
@@ -20,187 +33,31 @@ const SCHEMAS_MAX: usize = 1000;
 /// After this many unusable ids, a batch asks the registry for no further one. Binary data can have any number of them.
 const UNUSABLE_MAX: usize = 1000;
 
-/// Where the schemas of records come from.
-pub trait SchemaSource: Send + Sync {
-    /// `subject` selects the context of a numeric id.
-    fn schema<'a>(&'a self, id: SchemaId, subject: &'a str) -> BoxFuture<'a, Result<Schema, LoadError>>;
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LoadError {
-    /// The schema is unknown or invalid. Its records become dead letters.
-    Unusable(String),
-    /// The batch waits.
-    Failed(Failure),
-}
-
-impl SchemaSource for RegistryClient {
-    fn schema<'a>(&'a self, id: SchemaId, subject: &'a str) -> BoxFuture<'a, Result<Schema, LoadError>> {
-        Box::pin(async move {
-            let resolved = self.load(id, Some(subject)).await.map_err(|error| classify(&error))?;
-            resolved.parse(Origin::Stored).map_err(|error| LoadError::Unusable(error.to_string()))
-        })
-    }
-}
-
-/// A 404 without the registry's own code comes from a wrong URL, which must not turn all records into dead letters.
-fn classify(error: &RegistryError) -> LoadError {
-    let text = error.to_string();
-    if matches!(error, RegistryError::Schema(_)) || (error.is_not_found() && error.code() != Some(404)) {
-        LoadError::Unusable(text)
-    } else if error.is_transient() {
-        LoadError::Failed(Failure::Unavailable(text))
-    } else {
-        LoadError::Failed(Failure::Refused(text))
-    }
-}
-
-/// The setting `schemas`: the parts of a record that may have a schema id. Other binary data can look like one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Framing {
-    #[default]
-    KeysAndValues,
-    Values,
-    None,
-}
-
-/// A key and a value with the same id may be in different contexts of the registry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Part {
-    Key,
-    Value,
-}
-
-impl Framing {
-    /// None if the part has no schema id. JSON text never starts like one.
-    fn split(self, record: &Record, part: Part) -> Result<Option<Framed<'_>>, RowError> {
-        let (data, name) = match (part, self) {
-            (Part::Key, Framing::KeysAndValues) => (&record.key, KEY_HEADER),
-            (Part::Value, Framing::KeysAndValues | Framing::Values) => (&record.value, VALUE_HEADER),
-            _ => return Ok(None),
-        };
-        let Some(data) = data else { return Ok(None) };
-        let header = record.headers.iter().rfind(|(key, _)| key == name);
-        // Small integers from Java's serializers start like this, and no schema has the id 0.
-        if part == Part::Key && header.is_none() && data.get(..5).is_none_or(|start| start == [0; 5]) {
-            return Ok(None);
-        }
-        match Framed::split(data, header.and_then(|(_, value)| value.as_deref())) {
-            Ok(framed) => Ok(Some(framed)),
-            Err(FramingError::NoId) => Ok(None),
-            Err(error) => Err(RowError(error.to_string())),
-        }
-    }
-}
-
 struct Loaded {
     format: Format,
     decoder: SchemaDecoder,
 }
 
-/// The decoder of one batch. The default reads plain JSON.
+/// The schemas of the registry that one batch needs.
 #[derive(Clone, Default)]
-pub struct RecordDecoder {
-    framing: Framing,
-    expression: Option<Arc<Expression>>,
-    schemas: BTreeMap<(Part, SchemaId), Result<Arc<Loaded>, RowError>>,
+struct BatchSchemas {
+    by_id: BTreeMap<(Part, SchemaId), Result<Arc<Loaded>, RowError>>,
+    /// For plain JSON, from `schema.subject`.
+    named: Option<(SchemaId, Arc<Loaded>)>,
 }
 
-impl RecordDecoder {
-    /// Reads plain JSON, and knows no schemas.
-    pub fn json() -> RecordDecoder {
-        RecordDecoder::default()
-    }
-
-    /// The ids whose records are rejected. They may be registered before the batch is repeated.
-    pub fn unusable_ids(&self) -> impl Iterator<Item = SchemaId> {
-        self.schemas.iter().filter(|(_, schema)| schema.is_err()).map(|((_, id), _)| *id)
-    }
-
-    fn with_schema<'a>(
-        &'a self,
-        framed: Framed<'a>,
-        part: Part,
-    ) -> Result<(Value<'a>, Option<&'a [Column]>), RowError> {
-        let loaded = match self.schemas.get(&(part, framed.id)) {
-            Some(Ok(loaded)) => loaded,
-            unusable => {
-                let reason = unusable.and_then(|it| it.as_ref().err()).map_or("it is not loaded", |it| &it.0);
-                let name = if part == Part::Key { "key" } else { "value" };
-                return Err(RowError(format!(
-                    "cannot use schema {} of the {name}: {reason}; if the {name} has no schema, change the \
-                     setting schemas",
-                    framed.id
-                )));
-            }
-        };
-        let (value, columns) = match framed.payload(loaded.format) {
-            Cow::Borrowed(payload) => loaded.decoder.decode(payload)?,
-            Cow::Owned(payload) => {
-                let (value, columns) = loaded.decoder.decode(&payload)?;
-                (value.into_owned(), columns)
-            }
-        };
-        Ok((value, Some(columns)))
-    }
-}
-
-impl Decoder for RecordDecoder {
-    fn value<'a>(&'a self, record: &'a Record) -> Result<Decoded<'a>, RowError> {
-        let Some(data) = &record.value else { return Ok(Decoded::Tombstone) };
-        let (mut value, mut columns) = match self.framing.split(record, Part::Value)? {
-            Some(framed) => self.with_schema(framed, Part::Value)?,
-            None => (rows::parse_json(data)?, None),
-        };
-        if let Some(expression) = &self.expression {
-            let Some(output) = expression.run(value)? else { return Ok(Decoded::Filtered) };
-            value = output;
-            columns = columns.filter(|_| expression.only_filters());
-        }
-        Ok(Decoded::Row { row: value.into_row("value"), columns })
-    }
-
-    fn has_expression(&self) -> bool {
-        self.expression.is_some()
-    }
-
-    fn key<'a>(&'a self, record: &'a Record) -> Result<Option<Row<'a>>, RowError> {
-        let Some(data) = &record.key else { return Ok(None) };
-        let value = match self.framing.split(record, Part::Key)? {
-            Some(framed) => self.with_schema(framed, Part::Key)?.0,
-            None => plain_key(data),
-        };
-        Ok(Some(value.into_row("key")))
-    }
-}
-
-/// Only an object is read as JSON. Otherwise the keys `1`, `"1"` and `1.0` would become one, or get different types.
-fn plain_key(data: &[u8]) -> Value<'_> {
-    if data.trim_ascii_start().starts_with(b"{")
-        && let Ok(object) = rows::parse_json(data)
-    {
-        return object;
-    }
-    str::from_utf8(data).map_or(Value::Bytes(data.into()), |text| Value::String(text.into()))
-}
-
-/// Makes the decoders of one task, and caches their schemas.
+/// Makes the decoders of one topic, and caches their schemas.
 pub struct Decoding {
     topic: String,
-    framing: Framing,
-    expression: Option<Arc<Expression>>,
+    settings: Settings,
     source: Option<Arc<dyn SchemaSource>>,
     cache: BTreeMap<(Part, SchemaId), Arc<Loaded>>,
+    named: Option<(SchemaId, Arc<Loaded>)>,
 }
 
 impl Decoding {
-    pub fn new(
-        topic: &str,
-        framing: Framing,
-        expression: Option<Arc<Expression>>,
-        source: Option<Arc<dyn SchemaSource>>,
-    ) -> Decoding {
-        Decoding { topic: topic.to_owned(), framing, expression, source, cache: BTreeMap::new() }
+    pub fn new(topic: &str, settings: Settings, source: Option<Arc<dyn SchemaSource>>) -> Decoding {
+        Decoding { topic: topic.to_owned(), settings, source, cache: BTreeMap::new(), named: None }
     }
 
     /// Loads the schemas of these records. An unknown id is requested again for each batch.
@@ -209,7 +66,7 @@ impl Decoding {
         let mut usable = 0;
         for record in records {
             for part in [Part::Value, Part::Key] {
-                let Ok(Some(Framed { id, .. })) = self.framing.split(record, part) else { continue };
+                let Ok(Some(Framed { id, .. })) = self.settings.framing.split(record, part) else { continue };
                 if schemas.contains_key(&(part, id)) {
                     continue;
                 }
@@ -232,22 +89,52 @@ impl Decoding {
         if self.cache.len() > SCHEMAS_MAX {
             self.cache.retain(|key, _| schemas.contains_key(key));
         }
-        Ok(RecordDecoder { framing: self.framing, expression: self.expression.clone(), schemas })
+        if let Some(subject) = &self.settings.subject {
+            let subject = subject.replace("!{topic}", &self.topic);
+            self.load_latest(&subject).await.map_err(|error| match error {
+                LoadError::Unusable(why) => {
+                    Failure::Refused(format!("cannot use schema.subject {subject:?}: {why}"))
+                }
+                LoadError::Failed(failure) => failure,
+            })?;
+        }
+        let schemas = BatchSchemas { by_id: schemas, named: self.named.clone() };
+        Ok(RecordDecoder::new(&self.topic, self.settings.clone(), schemas))
     }
 
     async fn load(&mut self, part: Part, id: SchemaId) -> Result<Arc<Loaded>, LoadError> {
         if let Some(loaded) = self.cache.get(&(part, id)) {
             return Ok(Arc::clone(loaded));
         }
-        let Some(source) = &self.source else {
-            return Err(LoadError::Unusable("the delivery has no schema registry".to_owned()));
-        };
         let subject = format!("{}-{}", self.topic, if part == Part::Key { "key" } else { "value" });
-        let schema = source.schema(id, &subject).await?;
-        let format = schema.format();
-        let decoder = SchemaDecoder::new(Arc::new(schema)).map_err(|error| LoadError::Unusable(error.0))?;
-        let loaded = Arc::new(Loaded { format, decoder });
+        let loaded = self.fetch(id, &subject).await?;
         self.cache.insert((part, id), Arc::clone(&loaded));
         Ok(loaded)
     }
+
+    async fn load_latest(&mut self, subject: &str) -> Result<(), LoadError> {
+        let id = self.source()?.latest(subject).await?;
+        if self.named.as_ref().is_none_or(|(known, _)| *known != id) {
+            self.named = Some((id, self.fetch(id, subject).await?));
+        }
+        Ok(())
+    }
+
+    fn source(&self) -> Result<&dyn SchemaSource, LoadError> {
+        let Some(source) = &self.source else {
+            return Err(LoadError::Unusable("the delivery has no schema registry".to_owned()));
+        };
+        Ok(&**source)
+    }
+
+    async fn fetch(&self, id: SchemaId, subject: &str) -> Result<Arc<Loaded>, LoadError> {
+        let schema = self.source()?.schema(id, subject).await?;
+        let format = schema.format();
+        let decoder = SchemaDecoder::with_mapping(Arc::new(schema), self.settings.mapping);
+        Ok(Arc::new(Loaded { format, decoder: decoder.map_err(|error| LoadError::Unusable(error.0))? }))
+    }
+}
+
+fn text_or_bytes(data: &[u8]) -> Value<'_> {
+    str::from_utf8(data).map_or(Value::Bytes(data.into()), |text| Value::String(text.into()))
 }

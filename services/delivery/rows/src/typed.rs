@@ -1,7 +1,10 @@
 //! Decodes payloads that have a schema, and derives their columns.
 
 mod avro;
+mod connect_json;
+mod connect_type;
 mod json_schema;
+mod plain;
 mod protobuf;
 
 use std::collections::BTreeMap;
@@ -14,11 +17,14 @@ use crate::fault::Fault;
 use crate::json_parser::{too_deep, too_many_values};
 use crate::value::{DEPTH_MAX, VALUES_MAX};
 use crate::{Column, RowError, Type, Value, parse_json};
+pub use connect_json::ConnectSchema;
+pub use connect_type::{ConnectType, Mapping};
 
 /// Decodes the payloads of one schema.
 #[derive(Debug)]
 pub struct SchemaDecoder {
     schema: Arc<Schema>,
+    mapping: Mapping,
     /// For Avro and JSON Schema.
     columns: Vec<Column>,
     /// For each Protobuf message that a payload can select.
@@ -27,14 +33,18 @@ pub struct SchemaDecoder {
 
 impl SchemaDecoder {
     pub fn new(schema: Arc<Schema>) -> Result<SchemaDecoder, RowError> {
+        SchemaDecoder::with_mapping(schema, Mapping::All)
+    }
+
+    pub fn with_mapping(schema: Arc<Schema>, mapping: Mapping) -> Result<SchemaDecoder, RowError> {
         let columns = match &*schema {
-            Schema::Avro(avro) => columns_of(Some(avro::row_type(avro))),
+            Schema::Avro(avro) => columns_of(Some(avro::row_type(avro, mapping))),
             Schema::Json(json) => json_schema::columns(json.stored_text()),
             Schema::Protobuf(_) => Vec::new(),
         };
         let messages =
             schema.message_names().into_iter().map(|name| (name.into(), OnceLock::new())).collect();
-        Ok(SchemaDecoder { schema, columns, messages })
+        Ok(SchemaDecoder { schema, mapping, columns, messages })
     }
 
     /// `payload` follows the schema id, and starts with the message indexes for Protobuf. The columns are those of
@@ -42,7 +52,7 @@ impl SchemaDecoder {
     /// `Columns::add`.
     pub fn decode<'s: 'a, 'a>(&'s self, payload: &'a [u8]) -> Result<(Value<'a>, &'s [Column]), RowError> {
         match &*self.schema {
-            Schema::Avro(schema) => Ok((avro::decode(schema, payload)?, &self.columns)),
+            Schema::Avro(schema) => Ok((avro::decode(schema, self.mapping, payload)?, &self.columns)),
             Schema::Json(_) => Ok((parse_json(payload)?, &self.columns)),
             Schema::Protobuf(schema) => {
                 let (message, bytes) = schema.message(payload).map_err(Fault::from)?;
@@ -52,6 +62,27 @@ impl SchemaDecoder {
                 Ok((protobuf::decode(schema.types(), message, bytes)?, columns))
             }
         }
+    }
+
+    /// Gives plain JSON the types of the schema, and returns its columns. For Protobuf, it uses the first message.
+    pub fn convert(&self, value: &mut Value<'_>) -> Result<&[Column], RowError> {
+        let columns = match &*self.schema {
+            // The index of the first message, and no fields.
+            Schema::Protobuf(_) => self.decode(&[0])?.1,
+            _ => &self.columns[..],
+        };
+        if let Schema::Avro(schema) = &*self.schema {
+            avro::convert_times(schema.types(), schema.root(), value);
+        }
+        if let Value::Struct(row) = value {
+            plain::convert_row(row, columns);
+        }
+        Ok(columns)
+    }
+
+    /// The type at the source of a field whose column is text or JSON.
+    pub fn sql_type(&self, path: &[&str]) -> Option<&'static str> {
+        if let Schema::Avro(schema) = &*self.schema { avro::sql_type(schema, path) } else { None }
     }
 }
 
@@ -90,11 +121,12 @@ impl Size {
 struct Expansion<T> {
     open: Vec<T>,
     count: usize,
+    count_max: usize,
 }
 
 impl<T: PartialEq> Expansion<T> {
     fn new() -> Expansion<T> {
-        Expansion { open: Vec::new(), count: 0 }
+        Expansion { open: Vec::new(), count: 0, count_max: COLUMNS_MAX / 2 }
     }
 
     /// Returns `Json` instead of a type that contains itself, is too deep or large, or is a struct without fields. Half
@@ -106,7 +138,7 @@ impl<T: PartialEq> Expansion<T> {
         expand: impl FnOnce(&mut Self) -> Option<Type>,
     ) -> Option<Type> {
         let is_root = self.open.is_empty();
-        let is_large = self.count + children > COLUMNS_MAX / 2 || self.open.len() >= NESTING_MAX;
+        let is_large = self.count + children > self.count_max || self.open.len() >= NESTING_MAX;
         if !is_root && (is_large || children == 0 || self.open.contains(&id)) {
             return Some(Type::Json);
         }

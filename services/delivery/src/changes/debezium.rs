@@ -1,51 +1,154 @@
-//! Debezium's change events, and its placeholders for large values that an update did not change.
+//! Debezium's change events, in envelopes or flattened, and its placeholders for large values that have not changed.
 
-use rows::{Column, Row, RowError, Type, Value};
+use rows::{Column, ConnectType, Row, RowError, Type, Value};
 
-use super::take;
+use super::{Mode, field};
+use crate::batch::Record;
 
-const PLACEHOLDER: &str = "__debezium_unavailable_value";
+const PLACEHOLDER: &str = ConnectType::PLACEHOLDER;
 /// How the placeholder appears in JSON for bytes and for an `hstore`.
-const ENCODED_PLACEHOLDERS: [&str; 2] = [
+const ENCODED_PLACEHOLDERS: [&str; 3] = [
+    "5f5f646562657a69756d5f756e617661696c61626c655f76616c7565",
     "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
     r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
 ];
 /// The only element of an array of UUIDs. It is derived from the placeholder.
 const UUID_PLACEHOLDER: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
 
-pub(super) enum Event<'a> {
-    Upsert { row: Row<'a>, columns: Option<&'a [Column]>, unchanged: Vec<String>, before: Row<'a> },
-    Delete { before: Row<'a> },
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Operation {
+    #[default]
+    Upsert,
+    Delete,
+    Truncate,
     Message,
 }
 
-pub(super) fn event<'a>(mut envelope: Row<'a>, columns: Option<&'a [Column]>) -> Result<Event<'a>, RowError> {
-    let fail = |reason: &str| Err(RowError(reason.to_owned()));
-    let Value::String(operation) = take(&mut envelope, "op") else {
-        return fail("the record is not a Debezium event, because it has no field \"op\"");
-    };
-    let mut before = match take(&mut envelope, "before") {
-        Value::Struct(before) => before,
-        _ => Row::new(),
-    };
-    before.retain(|(_, value)| !is_placeholder(value));
-    match &*operation {
-        "c" | "r" | "u" => {
-            let Value::Struct(mut row) = take(&mut envelope, "after") else {
-                return fail("the field \"after\" of the Debezium event is not a row");
-            };
-            let placeholders = row.extract_if(.., |(_, value)| is_placeholder(value));
-            let unchanged = placeholders.map(|(name, _)| name.into_owned()).collect();
-            let columns = columns.into_iter().flatten().find_map(|column| match &column.kind {
-                Type::Struct(fields) if column.name == "after" => Some(&fields[..]),
-                _ => None,
-            });
-            Ok(Event::Upsert { row, columns, unchanged, before })
+/// A plain upsert is a flattened event too.
+#[derive(Default)]
+pub(super) struct Event<'a> {
+    pub(super) operation: Operation,
+    /// The new row, or what a delete has of the former one.
+    pub(super) row: Row<'a>,
+    pub(super) columns: Option<&'a [Column]>,
+    pub(super) unchanged: Vec<String>,
+    /// What an update has of the former row.
+    pub(super) before: Row<'a>,
+    /// Without its rows.
+    pub(super) envelope: Row<'a>,
+}
+
+impl<'a> Event<'a> {
+    pub(super) fn new(
+        mode: Mode,
+        deleted_field: Option<&str>,
+        mut row: Row<'a>,
+        columns: Option<&'a [Column]>,
+    ) -> Result<Event<'a>, RowError> {
+        let mut event = match deleted_field.and_then(|name| take(&mut row, name)) {
+            None if mode == Mode::Debezium => Event::of_envelope(row, columns)?,
+            None | Some(Value::Null) => Event { row, columns, ..Event::default() },
+            Some(flag) => {
+                let operation = match &*flag.text() {
+                    "true" | "1" => Operation::Delete,
+                    "false" | "0" => Operation::Upsert,
+                    _ => {
+                        return Err(RowError(
+                            "the value of deleted.field is neither true nor false".to_owned(),
+                        ));
+                    }
+                };
+                Event { operation, row, columns, ..Event::default() }
+            }
+        };
+        let placeholders = event.row.extract_if(.., |(_, value)| is_placeholder(value));
+        event.unchanged = placeholders.map(|(name, _)| name.into_owned()).collect();
+        event.before.retain(|(_, value)| !is_placeholder(value));
+        Ok(event)
+    }
+
+    fn of_envelope(mut envelope: Row<'a>, columns: Option<&'a [Column]>) -> Result<Event<'a>, RowError> {
+        let fail = |reason: &str| Err(RowError(reason.to_owned()));
+        let operation = match field(&envelope, "op").and_then(Value::as_str) {
+            Some("c" | "r" | "u") => Operation::Upsert,
+            Some("d") => Operation::Delete,
+            Some("t") => Operation::Truncate,
+            Some("m") => Operation::Message,
+            Some(_) => {
+                return fail("the field \"op\" of the Debezium event is not one of c, r, u, d, m and t");
+            }
+            None => {
+                return fail(
+                    "the record is not a Debezium event, because it has no field \"op\"; flattened events need \
+                     mode=upsert",
+                );
+            }
+        };
+        let before = match take(&mut envelope, "before") {
+            Some(Value::Struct(before)) => before,
+            _ => Row::new(),
+        };
+        if operation != Operation::Upsert {
+            return Ok(Event { operation, row: before, envelope, ..Event::default() });
         }
-        "d" => Ok(Event::Delete { before }),
-        "m" => Ok(Event::Message),
-        "t" => fail("the source table was truncated, and a delivery does not truncate its destination"),
-        _ => fail("the field \"op\" of the Debezium event is not one of c, r, u, d, m and t"),
+        let Some(Value::Struct(row)) = take(&mut envelope, "after") else {
+            return fail("the field \"after\" of the Debezium event is not a row");
+        };
+        let columns = columns.into_iter().flatten().find_map(|column| match &column.kind {
+            Type::Struct(fields) if column.name == "after" => Some(&fields[..]),
+            _ => None,
+        });
+        Ok(Event { row, columns, before, envelope, ..Event::default() })
+    }
+
+    /// The position in the log of PostgreSQL or Oracle. That of MySQL is left out, because a failover can lower it.
+    pub(super) fn source_position(&self) -> Option<&Value<'a>> {
+        match field(&self.envelope, "source") {
+            Some(Value::Struct(source)) => field(source, "lsn").or_else(|| field(source, "scn")),
+            _ => field(&self.row, "__lsn").or_else(|| field(&self.row, "__source_lsn")),
+        }
+    }
+}
+
+fn take<'a>(row: &mut Row<'a>, name: &str) -> Option<Value<'a>> {
+    let at = row.iter().position(|(it, _)| it == name)?;
+    Some(row.remove(at).1)
+}
+
+/// The key that a deleted row has got. None if the header is missing, or if its meaning is not certain.
+pub(super) fn new_key<'a>(record: &'a Record, former: &Row<'a>) -> Option<Row<'a>> {
+    let mut header = rows::parse_json(record.header("__debezium.newkey")?.as_bytes()).ok()?.into_row("key");
+    if matches!(field(&header, "payload"), Some(Value::Struct(_))) {
+        header = take(&mut header, "payload")?.into_row("key");
+    }
+    let fields =
+        former.iter().map(|(name, like)| Some((name.clone(), typed(take(&mut header, name)?, like)?)));
+    fields.collect::<Option<Row>>().filter(|key| key != former)
+}
+
+/// The header has no schema, so a field gets the type that it has in the former key.
+fn typed<'a>(value: Value<'a>, like: &Value<'a>) -> Option<Value<'a>> {
+    /// As milliseconds, this would be after the year 9999.
+    const MICROS_MIN: i64 = 300_000_000_000_000;
+    match (like, &value) {
+        _ if std::mem::discriminant(like) == std::mem::discriminant(&value) => Some(value),
+        (Value::Uuid(_), _) => ConnectType::Uuid.convert(&value),
+        (Value::Bytes(_), _) => ConnectType::Bytes.convert(&value),
+        (Value::Date { .. }, _) => ConnectType::Date.convert(&value),
+        (Value::Decimal { scale, .. }, _) => {
+            ConnectType::Decimal { precision: 38, scale: (*scale).into() }.convert(&value)
+        }
+        (Value::Number(_), _) => ConnectType::VariableDecimal.convert(&value),
+        (Value::Timestamp { has_zone: true, .. }, Value::String(_)) => {
+            ConnectType::ZonedTimestamp.convert(&value)
+        }
+        (&Value::Timestamp { has_zone, .. }, &Value::Long(micros @ MICROS_MIN..)) => {
+            Some(Value::Timestamp { micros, has_zone })
+        }
+        (Value::Timestamp { micros, .. }, Value::Long(number)) => {
+            [*micros, micros / 1000].contains(number).then(|| like.clone())
+        }
+        _ => None,
     }
 }
 
@@ -54,7 +157,7 @@ fn is_placeholder(value: &Value<'_>) -> bool {
         Value::String(text) => text == PLACEHOLDER || ENCODED_PLACEHOLDERS.contains(&&**text),
         Value::Bytes(bytes) => **bytes == *PLACEHOLDER.as_bytes(),
         Value::List(items) => match &items[..] {
-            [Value::String(text)] if text == UUID_PLACEHOLDER => true,
+            [id @ (Value::String(_) | Value::Uuid(_))] if id.text() == UUID_PLACEHOLDER => true,
             [item] => is_placeholder(item),
             // An array of integers has the placeholder's bytes.
             _ => {

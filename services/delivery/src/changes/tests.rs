@@ -1,19 +1,32 @@
 //! Keys, tombstones and Debezium's events.
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 
 use super::*;
-use crate::batch::{Batch, Plan};
 use crate::decoding::RecordDecoder;
+use crate::options::Options;
+
+const NEW: (&str, &str) = ("defaults", "0.3");
+
+fn changes(settings: &[(&str, &str)]) -> Changes {
+    Changes::new(&mut Options::new(settings.iter().copied())).unwrap()
+}
+
+fn record(key: Option<&'static str>, value: Option<&'static str>) -> Record {
+    Record { key: key.map(Bytes::from), value: value.map(Bytes::from), ..Record::default() }
+}
+
+fn change(settings: &[(&str, &str)], key: Option<&'static str>, value: Option<&'static str>) -> String {
+    shown(&changes(settings), &record(key, value))
+}
 
 /// The change as text, or the reason of its rejection.
-fn change(settings: &[(&str, &str)], key: Option<&'static str>, value: Option<&'static str>) -> String {
-    let changes = Changes::new(&mut Options::new(settings.iter().copied())).unwrap();
-    let (key, value) = (key.map(Bytes::from), value.map(Bytes::from));
-    let record = Record { key, value, ..Record::default() };
-    let (decoder, json) = (RecordDecoder::json(), |row| Value::Struct(row).to_json());
-    match changes.change(&decoder, &record) {
+fn shown(changes: &Changes, record: &Record) -> String {
+    let decoder = RecordDecoder::json();
+    let json = |row| Value::Struct(row).to_json();
+    match changes.change(&decoder, record) {
+        Ok(Change::Move { from, to }) => format!("move {} {}", json(from), json(to)),
+        Ok(Change::Truncate) => "truncate".to_owned(),
         Ok(Change::Append { row, .. }) => format!("append {}", json(row)),
         Ok(Change::Upsert { row, unchanged, .. }) => format!("upsert {} {}", json(row), unchanged.join(",")),
         Ok(Change::Delete { key }) => format!("delete {}", json(key)),
@@ -72,15 +85,90 @@ fn an_update_must_not_change_the_key_fields() {
     assert!(with_key("mail").contains("changes the key field"));
 }
 
-#[tokio::test]
-async fn reducing_a_large_batch_lets_other_tasks_run() {
-    let changes = Changes::new(&mut Options::new([("mode", "upsert")])).unwrap();
-    let (key, value) = (Some(Bytes::from("k")), Some(Bytes::from(r#"{"a":1}"#)));
-    let record = Record { key, value, ..Record::default() };
-    let (id, topic, offsets) = (protocol::Uuid(1), "t".to_owned(), [(0, 0..1000)].into());
-    let plan = Plan { delivery_id: id, topic, topic_id: id, task: 0, number: 0, offsets, time_ms: 0 };
-    let batch = Batch { plan, records: vec![record; 1000], decoder: Box::new(RecordDecoder::json()) };
-    let mut reducing = Box::pin(changes.latest(&batch, 0..1000, |_, _, _| Ok(())));
-    assert!((&mut reducing).now_or_never().is_none());
-    assert_eq!(reducing.await.0.len(), 1);
+#[test]
+fn an_upsert_and_its_tombstone_have_the_same_key() {
+    let by_id = [NEW, ("mode", "upsert"), ("key.fields", "id")];
+    let value = Some(r#"{"id":"u1"}"#);
+    for key in ["u1", r#""u1""#, r#"{"id":"u1"}"#, r#"{"schema":{"type":"string"},"payload":"u1"}"#] {
+        assert_eq!(change(&by_id, Some(key), value), r#"upsert {"id":"u1"} "#);
+        assert_eq!(change(&by_id, Some(key), None), r#"delete {"id":"u1"}"#);
+    }
+    for key in ["user:u1", r#"{"id":"u2"}"#, "\0\0\0\0\0\0\0\x07"] {
+        assert!(change(&by_id, Some(key), value).contains("differs"), "{key}");
+        for other in [("tombstones", "skip"), ("tombstones", "reject"), ("defaults", "0.2")] {
+            assert!(change(&[&by_id[..], &[other]].concat(), Some(key), value).starts_with("upsert"));
+        }
+    }
+    let unrelated = Some(r#"{"customer":"u1"}"#);
+    assert!(change(&by_id, unrelated, value).starts_with("upsert"));
+    assert!(change(&by_id, unrelated, None).contains("missing"));
+}
+
+#[test]
+fn a_document_does_not_gain_its_key() {
+    let documents = changes(&[("mode", "upsert")]).for_documents();
+    for value in [r#"{"a":1}"#, r#"{"key":"own"}"#] {
+        assert_eq!(shown(&documents, &record(Some("k"), Some(value))), format!("upsert {value} "));
+    }
+}
+
+#[test]
+fn flattened_events_have_placeholders_and_deletes() {
+    let key = Some(r#"{"id":1}"#);
+    let update = Some(r#"{"id":1,"a":"__debezium_unavailable_value","__deleted":"false"}"#);
+    let delete = Some(r#"{"id":1,"__deleted":"true"}"#);
+    for mode in ["upsert", "debezium"] {
+        assert_eq!(change(&[NEW, ("mode", mode)], key, update), r#"upsert {"id":1} a"#);
+        assert_eq!(change(&[NEW, ("mode", mode)], key, delete), r#"delete {"id":1}"#);
+    }
+    assert_eq!(change(&[("mode", "upsert")], key, update), r#"upsert {"id":1,"__deleted":"false"} a"#);
+    assert!(change(&[NEW, ("mode", "upsert"), ("deleted.field", "none")], key, delete).starts_with("upsert"));
+}
+
+#[test]
+fn a_truncate_does_what_the_settings_say() {
+    let event = Some(r#"{"op":"t"}"#);
+    assert_eq!(change(&[NEW, ("mode", "debezium")], None, event), "truncate");
+    assert_eq!(change(&[NEW, ("mode", "debezium"), ("truncates", "skip")], None, event), "skip");
+}
+
+#[test]
+fn a_changed_key_is_a_move_that_its_insert_replaces() {
+    let debezium = changes(&[NEW, ("mode", "debezium")]);
+    let key = r#"{"schema":{"type":"struct","fields":[{"field":"d","name":"io.debezium.time.Date"}]},"payload":{"d":0}}"#;
+    let delete = |header: &'static str| Record {
+        partition: 1,
+        headers: vec![("__debezium.newkey".to_owned(), Some(header.into()))],
+        ..record(Some(key), Some(r#"{"op":"d","source":{"lsn":50}}"#))
+    };
+    let moved = delete(r#"{"d":1}"#);
+    assert_eq!(shown(&debezium, &moved), r#"move {"d":"1970-01-01"} {"d":"1970-01-02"}"#);
+    for unusable in ["Struct{d=1}", r#"{"e":1}"#, r#"{"d":[]}"#, r#"{"d":0}"#] {
+        assert!(shown(&debezium, &delete(unusable)).starts_with("delete"), "{unusable}");
+    }
+    let position = debezium.ordered(&RecordDecoder::json(), &moved).unwrap().1;
+    for order in [Some(50), None] {
+        assert!(Position { order, ..Position::default() }.replaces(&position));
+    }
+}
+
+#[test]
+fn between_partitions_the_order_decides_and_then_the_timestamp() {
+    let at = |partition, order, timestamp_ms| Position { partition, order, timestamp_ms };
+    assert!(at(0, Some(1), 1).replaces(&at(0, Some(2), 2)));
+    for (newer, older) in [
+        (at(0, Some(2), 1), at(1, Some(1), 2)),
+        (at(0, Some(1), 2), at(1, Some(1), 1)),
+        (at(0, None, 2), at(1, Some(1), 1)),
+        (at(0, Some(1), 1), at(1, None, 1)),
+        (at(1, None, 1), at(0, None, 1)),
+    ] {
+        assert!(newer.replaces(&older) && !older.replaces(&newer), "{newer:?}");
+    }
+    let by_field = changes(&[("mode", "upsert"), ("order.field", "v")]);
+    let decoder = RecordDecoder::json();
+    let order = |value| by_field.ordered(&decoder, &record(Some("k"), Some(value))).map(|it| it.1.order);
+    assert_eq!(order(r#"{"v":7}"#), Ok(Some(7)));
+    assert_eq!(order(r#"{"v":"1970-01-01T01:00:00.000002001+01:00"}"#), Ok(Some(2)));
+    assert!(order(r#"{"w":7}"#).is_err());
 }

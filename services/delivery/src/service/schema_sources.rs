@@ -9,7 +9,7 @@ use hyper::{Response, StatusCode};
 
 use super::messages::Registry;
 use crate::allowed::AllowedDestinations;
-use crate::decoding::SchemaSource;
+use crate::decoding::{REGISTRY_URL, REGISTRY_USER, SchemaSource};
 use crate::options::{Options, SettingError};
 
 pub(super) fn open(
@@ -17,10 +17,10 @@ pub(super) fn open(
     allowed: &AllowedDestinations,
     owner: &Client,
 ) -> Result<Arc<dyn SchemaSource>, SettingError> {
-    let Some(urls) = options.text("schema.registry.url") else {
+    let Some(urls) = options.find(&REGISTRY_URL)? else {
         return Ok(Arc::new(built_in(owner.clone())));
     };
-    let credentials = options.text("secret.schema.registry.basic.auth.user.info").map(Credentials::Basic);
+    let credentials = options.find(&REGISTRY_USER)?.map(Credentials::Basic);
     let server = |url: &str| {
         allowed.check(url.trim()).map_err(|why| SettingError::from(why).within("schema.registry.url"))?;
         let url = RegistryUrl::parse(url)?;

@@ -6,7 +6,10 @@ use proptest::prelude::*;
 use schemas::{Format, Origin, Schema, Style};
 
 use super::{config, described};
-use crate::{Columns, Compression, ParquetWriter, SchemaDecoder};
+use crate::{
+    Columns, Compression, ConnectSchema, ConnectType, Expression, Mapping, ParquetWriter, SchemaDecoder,
+    Value,
+};
 
 fn prepare(format: Format, text: &str) -> (Arc<Schema>, SchemaDecoder) {
     let schema = Arc::new(Schema::parse(format, text, &[], Origin::New).unwrap());
@@ -138,6 +141,83 @@ fn an_unusual_value_does_not_change_the_type_of_a_schema() {
     assert_eq!(never.to_json(), "9223372036854775807000");
     let error = Columns::default().add(&never.into_row("value"), Some(columns)).unwrap_err().0;
     assert!(error.contains("timestamptz cannot hold"), "{error}");
+}
+
+/// The name, the type in JSON and in Avro, the encoded value in each, the decoded value, and its column.
+const DEBEZIUM: &str = r#"time.Date int32 int 19782 19782 "2024-02-29" date
+    time.Date int32 int -2147472692 -2147472692 2147483647 date
+    time.IsoDate string string "-0043-03-15Z" "-0043-03-15Z" -735160 date
+    time.IsoDate string string "+292278994-08-16Z" "+292278994-08-16Z" 2147483647 date
+    time.IsoDate string string "+292269055-12-02Z" "+292269055-12-02Z" -2147483647 date
+    time.Time int32 int 1 1 "00:00:00.001" time
+    time.MicroTime int64 long 86400000000 86400000000 86400000000 time
+    time.Timestamp int64 long -9223372036832400 -9223372036832400 -9223372036854775807 timestamp
+    time.NanoTimestamp int64 long 1 1 "1970-01-01T00:00:00.000000001" string
+    time.ZonedTimestamp string string "infinity" "infinity" 9223372036854775807 timestamptz
+    time.MicroDuration int64 long -90061500000 -90061500000 "P-1DT-1H-1M-1.500S" string
+    data.Bits bytes bytes "AwE=" "\u0003\u0001" "0100000011" string
+    data.Json string string "null" "null" "null" string"#;
+
+#[test]
+fn the_types_of_debezium_are_the_same_in_json_and_avro() {
+    for line in DEBEZIUM.lines() {
+        let words: Vec<_> = line.split_whitespace().collect();
+        let [name, json_type, avro_type, in_json, in_avro, value, column] = words[..] else {
+            panic!("{line}")
+        };
+        let schema = |kind: &str, prefix: &str| {
+            format!(
+                r#"{{"type":"{kind}","{prefix}name":"io.debezium.{name}","{prefix}parameters":{{"length":"10"}}}}"#
+            )
+        };
+        let connect = ConnectSchema::new(&super::value(&schema(json_type, "")), Mapping::All).unwrap();
+        let mut payload = super::value(in_json);
+        connect.convert(&mut payload).unwrap();
+        assert_eq!(
+            [payload.to_json(), described(connect.columns())],
+            [value.to_owned(), format!("value:{column}")]
+        );
+
+        let fields = format!(r#"[{{"name":"value","type":{}}}]"#, schema(avro_type, "connect."));
+        let (avro, decoder) =
+            prepare(Format::Avro, &format!(r#"{{"type":"record","name":"R","fields":{fields}}}"#));
+        let bytes = avro.encode(&format!(r#"{{"value":{in_avro}}}"#), Style::Exact, None).unwrap();
+        assert_eq!(
+            decoder.decode(&bytes).unwrap(),
+            (Value::Struct(payload.into_row("value")), connect.columns())
+        );
+        assert_eq!(decoder.sql_type(&["value"]), connect.sql_type(&[]));
+        let unconverted = SchemaDecoder::with_mapping(avro, Mapping::Kafka).unwrap();
+        assert_eq!(unconverted.decode(&bytes).unwrap().0.to_json(), format!(r#"{{"value":{in_json}}}"#));
+    }
+}
+
+#[test]
+fn a_length_in_a_schema_does_not_make_a_huge_value() {
+    let empty = Value::String("".into());
+    assert_eq!(ConnectType::Bits { length: 1 << 31 }.convert(&empty).unwrap().text(), "0");
+}
+
+#[test]
+fn fields_that_jq_does_not_compute_keep_their_types() {
+    let (schema, decoder) = prepare(Format::Avro, AVRO);
+    let columns = decoder.decode(&schema.encode(AVRO_ORDER, Style::Readable, None).unwrap()).unwrap().1;
+    let doubling = ["{a: ., b: .}"; 40].join("|");
+    for (text, expected) in [
+        ("select(.state) | {key: .id, n: .either.int, total: (.price * 2)}", "key:uuid n:int"),
+        ("{id, at, either} | del(.at, .either.int) | .id |= length", "either:{string:string}"),
+        ("{id, at} + {at: 1, all: [.id]}", "id:uuid all:[uuid]"),
+        ("if .state then {id, x: .at} else {id, x: .id} end", "id:uuid"),
+        ("{id, (.state): 1}", ""),
+        ("map_values(tostring)", ""),
+        (doubling.as_str(), ""),
+    ] {
+        assert_eq!(
+            described(&Expression::compile(text).unwrap().output_columns(columns)),
+            expected,
+            "{text}"
+        );
+    }
 }
 
 proptest! {

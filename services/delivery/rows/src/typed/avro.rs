@@ -3,7 +3,8 @@
 use schemas::avro::{self, Input, Kind, Logical, Schema, TimeUnit, TypeId, Types};
 use schemas::temporal;
 
-use super::{Expansion, Size, large_decimal, weight};
+use super::{ConnectType, Expansion, Mapping, Size, large_decimal, weight};
+use crate::column::{COLUMNS_MAX, find_from};
 use crate::fault::Fault;
 use crate::fit::parse;
 use crate::json_parser::check_unique;
@@ -12,16 +13,90 @@ use crate::{Column, Type, Value};
 
 const DURATION_PARTS: [&str; 3] = ["months", "days", "milliseconds"];
 
-pub(super) fn row_type(schema: &Schema) -> Type {
-    column_type(schema.types(), schema.root(), &mut Expansion::new())
+pub(super) fn row_type(schema: &Schema, mapping: Mapping) -> Type {
+    let mut tree = Expansion::new();
+    // Debezium's envelope has the row twice, and only one of them becomes the table.
+    if mapping != Mapping::Basic
+        && type_at(schema, &["after"]).is_some()
+        && type_at(schema, &["op"]).is_some()
+    {
+        tree.count_max = 2 * COLUMNS_MAX;
+    }
+    column_type(schema.types(), mapping, schema.root(), &mut tree)
 }
 
-fn column_type(types: &Types, id: TypeId, tree: &mut Expansion<TypeId>) -> Type {
+fn connect_type(of: &avro::Type, mapping: Mapping) -> Option<ConnectType> {
+    if mapping == Mapping::Basic || !matches!(of.kind, Kind::Int | Kind::Long | Kind::Bytes | Kind::String) {
+        return None;
+    }
+    let name = of.property("connect.name")?.as_str().filter(|name| !mapping.ignores(name))?;
+    ConnectType::named(name, |name| of.property("connect.parameters")?.get(name)?.as_str())
+}
+
+fn logical_of(of: &avro::Type, mapping: Mapping) -> Option<Logical> {
+    let name = || of.property("connect.name")?.as_str();
+    of.logical.filter(|_| mapping != Mapping::Kafka || !name().is_some_and(|name| mapping.ignores(name)))
+}
+
+/// The other branch of a union with null, or else the type itself.
+fn without_null(types: &Types, id: TypeId) -> &avro::Type {
+    match &types[id].kind {
+        Kind::Union(branches) if choices(types, branches).nth(1).is_none() => {
+            &types[choices(types, branches).next().unwrap_or(id)]
+        }
+        _ => &types[id],
+    }
+}
+
+fn type_at<'s>(schema: &'s Schema, path: &[&str]) -> Option<&'s avro::Type> {
+    let types = schema.types();
+    path.iter().try_fold(without_null(types, schema.root()), |of, name| {
+        let Kind::Record(record) = &of.kind else { return None };
+        Some(without_null(types, record.fields.iter().find(|field| field.name == *name)?.type_id))
+    })
+}
+
+pub(super) fn sql_type(schema: &Schema, path: &[&str]) -> Option<&'static str> {
+    let of = type_at(schema, path)?;
+    match connect_type(of, Mapping::All) {
+        Some(connect) => connect.sql_type(),
+        None => (logical_type(of.logical?) == Type::Json).then_some("numeric"),
+    }
+}
+
+/// Reads the integers of plain JSON with the units of the schema.
+pub(super) fn convert_times(types: &Types, id: TypeId, value: &mut Value<'_>) {
+    let of = without_null(types, id);
+    match (&of.kind, &mut *value) {
+        (Kind::Int, Value::Long(number)) if i32::try_from(*number).is_err() => {}
+        (Kind::Int | Kind::Long, Value::Long(number)) => *value = from_integer(of.logical, *number),
+        (Kind::Array(item), Value::List(items)) => {
+            items.iter_mut().for_each(|it| convert_times(types, *item, it))
+        }
+        (Kind::Map(item), Value::Struct(row)) => {
+            row.iter_mut().for_each(|(_, it)| convert_times(types, *item, it))
+        }
+        (Kind::Record(record), Value::Struct(row)) => {
+            let mut next = 0;
+            for (name, value) in row {
+                if let Some(at) = find_from(&record.fields, &mut next, |field| field.name == *name) {
+                    convert_times(types, record.fields[at].type_id, value);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+fn column_type(types: &Types, mapping: Mapping, id: TypeId, tree: &mut Expansion<TypeId>) -> Type {
     let of = &types[id];
+    if let Some(connect) = connect_type(of, mapping) {
+        return connect.column_type();
+    }
     let mut nested = |children, expand: &dyn Fn(&mut Expansion<TypeId>) -> Type| {
         tree.nested(id, children, |tree| Some(expand(tree))).unwrap_or(Type::Json)
     };
-    match (&of.kind, of.logical) {
+    match (&of.kind, logical_of(of, mapping)) {
         (_, Some(logical)) => logical_type(logical),
         (Kind::Null, _) => Type::Json,
         (Kind::Boolean, _) => Type::Boolean,
@@ -30,24 +105,29 @@ fn column_type(types: &Types, id: TypeId, tree: &mut Expansion<TypeId>) -> Type 
         (Kind::Float, _) => Type::Float,
         (Kind::Double, _) => Type::Double,
         (Kind::Bytes | Kind::Fixed { .. }, _) => Type::Bytes,
-        (Kind::String | Kind::Enum(_), _) => string_type(of),
-        (Kind::Array(item), _) => nested(1, &|tree| Type::list(column_type(types, *item, tree))),
-        (Kind::Map(item), _) => nested(2, &|tree| Type::map(Type::String, column_type(types, *item, tree))),
+        (Kind::String | Kind::Enum(_), _) => string_type(of, mapping),
+        (Kind::Array(item), _) => nested(1, &|tree| Type::list(column_type(types, mapping, *item, tree))),
+        (Kind::Map(item), _) => {
+            nested(2, &|tree| Type::map(Type::String, column_type(types, mapping, *item, tree)))
+        }
         (Kind::Record(record), _) => {
             nested(weight(record.fields.iter().map(|field| &*field.name)), &|tree| {
                 let fields = record.fields.iter();
                 Type::Struct(
                     fields
-                        .map(|field| Column::new(&field.name, column_type(types, field.type_id, tree)))
+                        .map(|field| {
+                            Column::new(&field.name, column_type(types, mapping, field.type_id, tree))
+                        })
                         .collect(),
                 )
             })
         }
         (Kind::Union(branches), _) => match choices(types, branches).collect::<Vec<_>>()[..] {
-            [only] => column_type(types, only, tree),
+            [only] => column_type(types, mapping, only, tree),
             ref several => nested(weight(several.iter().map(|id| types[*id].name())), &|tree| {
-                let column =
-                    |id: &TypeId| Column::new(branch_name(&types[*id]), column_type(types, *id, tree));
+                let column = |id: &TypeId| {
+                    Column::new(branch_name(&types[*id]), column_type(types, mapping, *id, tree))
+                };
                 Type::Struct(several.iter().map(column).collect())
             }),
         },
@@ -63,8 +143,8 @@ fn branch_name(of: &avro::Type) -> String {
     of.name().replace('.', "_")
 }
 
-fn string_type(of: &avro::Type) -> Type {
-    match of.property("connect.name").and_then(|name| name.as_str()) {
+fn string_type(of: &avro::Type, mapping: Mapping) -> Type {
+    match of.property("connect.name").and_then(|name| name.as_str()).filter(|name| !mapping.ignores(name)) {
         Some("io.debezium.time.ZonedTimestamp") => Type::Timestamp { has_zone: true },
         Some("io.debezium.data.Uuid") => Type::Uuid,
         _ => Type::String,
@@ -88,13 +168,18 @@ fn logical_type(logical: Logical) -> Type {
     }
 }
 
-pub(super) fn decode<'a>(schema: &'a Schema, payload: &'a [u8]) -> Result<Value<'a>, Fault> {
+pub(super) fn decode<'a>(
+    schema: &'a Schema,
+    mapping: Mapping,
+    payload: &'a [u8],
+) -> Result<Value<'a>, Fault> {
     let root = &schema.types()[schema.root()];
     // Confluent's serializer writes top-level bytes without a length.
     if matches!(root.kind, Kind::Bytes) {
         return from_bytes(root.logical, payload);
     }
-    let mut decoder = Decoder { types: schema.types(), input: Input::new(payload), size: Size::default() };
+    let mut decoder =
+        Decoder { types: schema.types(), mapping, input: Input::new(payload), size: Size::default() };
     let value = decoder.value(schema.root(), "", 0)?;
     decoder.input.finish()?;
     Ok(value)
@@ -102,6 +187,7 @@ pub(super) fn decode<'a>(schema: &'a Schema, payload: &'a [u8]) -> Result<Value<
 
 struct Decoder<'a> {
     types: &'a Types,
+    mapping: Mapping,
     input: Input<'a>,
     size: Size,
 }
@@ -110,18 +196,24 @@ impl<'a> Decoder<'a> {
     fn value(&mut self, id: TypeId, name: &str, depth: usize) -> Result<Value<'a>, Fault> {
         self.size.add(name, depth)?;
         let (types, of) = (self.types, &self.types[id]);
+        if let Some(connect) = connect_type(of, self.mapping) {
+            return self.connect_value(&of.kind, connect);
+        }
+        let logical = logical_of(of, self.mapping);
         Ok(match &of.kind {
             Kind::Null => Value::Null,
             Kind::Boolean => Value::Boolean(self.input.boolean()?),
-            Kind::Int => from_integer(of.logical, self.input.int()?.into()),
-            Kind::Long => from_integer(of.logical, self.input.long()?),
+            Kind::Int => from_integer(logical, self.input.int()?.into()),
+            Kind::Long => from_integer(logical, self.input.long()?),
             Kind::Float => Value::Float(f32::from_le_bytes(self.input.array()?)),
             Kind::Double => Value::Double(f64::from_le_bytes(self.input.array()?)),
-            Kind::Bytes => from_bytes(of.logical, self.input.bytes()?)?,
-            Kind::Fixed { size } => from_bytes(of.logical, self.input.take(*size)?)?,
+            Kind::Bytes => from_bytes(logical, self.input.bytes()?)?,
+            Kind::Fixed { size } => from_bytes(logical, self.input.take(*size)?)?,
             Kind::String => {
-                let (text, kind) =
-                    (self.input.string()?, of.logical.map_or_else(|| string_type(of), logical_type));
+                let (text, kind) = (
+                    self.input.string()?,
+                    logical.map_or_else(|| string_type(of, self.mapping), logical_type),
+                );
                 parse(text, &kind).unwrap_or(Value::String(text.into()))
             }
             Kind::Enum(symbols) => {
@@ -150,7 +242,7 @@ impl<'a> Decoder<'a> {
                 let value = self.value(id, &name, depth + 1)?;
                 Value::Struct(vec![(name.into(), value)])
             }
-            Kind::Record(_) if of.logical.is_some() => {
+            Kind::Record(_) if logical.is_some() => {
                 let scale = self.input.int()?;
                 large_decimal(self.input.bytes()?, scale)?
             }
@@ -165,6 +257,18 @@ impl<'a> Decoder<'a> {
                 Value::Struct(row)
             }
         })
+    }
+
+    fn connect_value(&mut self, kind: &Kind, connect: ConnectType) -> Result<Value<'a>, Fault> {
+        let encoded = match kind {
+            Kind::Int => Value::Long(self.input.int()?.into()),
+            Kind::Long => Value::Long(self.input.long()?),
+            Kind::Bytes => Value::Bytes(self.input.bytes()?.into()),
+            _ => Value::String(self.input.string()?.into()),
+        };
+        let Some(value) = connect.convert_checked(&encoded)? else { return Ok(encoded) };
+        self.size.add(value.as_str().unwrap_or_default(), 0)?;
+        Ok(value)
     }
 
     fn blocks<T>(&mut self, read: impl Fn(&mut Self, usize) -> Result<T, Fault>) -> Result<Vec<T>, Fault> {

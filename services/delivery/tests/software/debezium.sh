@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Kafka Connect with Debezium's connector for PostgreSQL. Prints the directory of the jars.
+set -euo pipefail
+
+cat > pom.xml <<'END'
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>weir.tests</groupId><artifactId>debezium</artifactId><version>1</version>
+  <dependencies>
+    <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-runtime</artifactId><version>4.1.1</version></dependency>
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
+    <dependency>
+      <groupId>io.debezium</groupId><artifactId>debezium-connector-postgres</artifactId><version>3.5.0.Final</version>
+    </dependency>
+  </dependencies>
+</project>
+END
+mvn -q -B dependency:copy-dependencies -DoutputDirectory="$1/libs" >&2
+echo "$1/libs"
