@@ -3,10 +3,18 @@
 //! **Invariant:** a URL that two programs could read differently is rejected, never corrected. Errors do not repeat such
 //! a URL, because it may contain a password.
 
+mod limits;
+#[cfg(test)]
+mod tests;
+
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use percent_encoding::percent_decode;
 use web::UrlParts;
+
+use self::limits::Access;
+pub(crate) use self::limits::for_grant;
+pub use self::limits::for_user;
 
 const SETTING: &str = "weir.delivery.allowed.destinations";
 /// The entry that allows every server on a loopback address, on any port.
@@ -35,6 +43,10 @@ pub enum AllowError {
     #[error("the destination {0} is not allowed: an operator must add it to {SETTING}")]
     NotListed(String),
     #[error(
+        "the destination {0} is not allowed: {SETTING} limits it to other users or to granted credentials"
+    )]
+    Reserved(String),
+    #[error(
         "the endpoint {0} is not allowed, because it has a path, which can select another bucket: remove \
          the path, or an operator must add exactly this URL to {SETTING} and to the granted destinations"
     )]
@@ -61,8 +73,10 @@ pub enum UrlError {
     Credentials,
     #[error("must not contain parameters: use the settings of the delivery")]
     Parameters,
-    #[error("must be a URL prefix without ? and *")]
+    #[error("must be a URL prefix without ? and *, except for one * in the name of a bucket")]
     Wildcard,
+    #[error("may only end with users=TYPE:NAME;... and credentials=NAME;...")]
+    Limit,
     #[error("has no valid host name")]
     Host,
     #[error("has no valid port")]
@@ -79,24 +93,32 @@ pub enum UrlError {
 #[derive(Clone, Debug, Default)]
 pub struct AllowedDestinations {
     prefixes: Vec<Url>,
+    /// The entries of the operator, also for granted credentials. Empty if none is reserved.
+    limits: Vec<(Url, Access)>,
     allows_loopback: bool,
     /// For granted credentials: the endpoints that the operator has set in their file.
     granted_endpoints: Option<Vec<Url>>,
 }
 
 impl AllowedDestinations {
-    /// Each entry is a URL prefix or [`LOOPBACK`].
+    /// Each entry is a URL prefix or [`LOOPBACK`]. A limited entry allows nothing unless [`for_user`] has resolved it.
     pub fn parse(entries: &[&str]) -> Result<AllowedDestinations, AllowError> {
         let mut allowed = AllowedDestinations::default();
-        for (at, entry) in entries.iter().map(|entry| entry.trim()).enumerate() {
+        let mut loopback = None;
+        for (at, entry) in entries.iter().enumerate().filter(|(_, entry)| !entry.trim().is_empty()) {
             let invalid = |why| AllowError::Entry { number: at + 1, why };
-            if entry == LOOPBACK {
-                allowed.allows_loopback = true;
-            } else if entry.contains(['?', '*']) {
-                return Err(invalid(UrlError::Wildcard));
-            } else if !entry.is_empty() {
-                allowed.prefixes.push(Url::parse(entry).map_err(invalid)?);
+            let (prefix, access) = limits::parse(entry).map_err(invalid)?;
+            if prefix == LOOPBACK {
+                loopback = loopback.max(Some(access));
+                continue;
             }
+            let prefix = Url::parse_prefix(prefix).map_err(invalid)?;
+            allowed.prefixes.extend((access != Access::Reserved).then(|| prefix.clone()));
+            allowed.limits.push((prefix, access));
+        }
+        allowed.allows_loopback = loopback.is_some_and(|it| it != Access::Reserved);
+        if allowed.limits.iter().all(|(_, access)| *access != Access::Reserved) {
+            allowed.limits.clear();
         }
         Ok(allowed)
     }
@@ -104,18 +126,44 @@ impl AllowedDestinations {
     /// A destination calls this for every URL that it did not get from the operator, before it connects. The kind of
     /// the destination, as in `iceberg+s3://`, is ignored.
     pub fn check(&self, url: &str) -> Result<(), AllowError> {
-        let url = Url::parse(without_kind(url))?;
-        if self.allows_loopback && url.is_loopback() || self.prefixes.iter().any(|it| it.contains(&url)) {
+        self.check_url(&Url::parse(without_kind(url))?)
+    }
+
+    fn check_url(&self, url: &Url) -> Result<(), AllowError> {
+        limits::check(&self.limits, url)?;
+        if self.allows_loopback && url.is_loopback() || self.prefixes.iter().any(|it| it.contains(url)) {
             Ok(())
         } else {
             Err(AllowError::NotListed(url.to_string()))
         }
     }
 
-    /// Makes this the list of granted credentials, whose file sets these endpoints.
-    pub(crate) fn of_grant<'a>(self, endpoints: impl Iterator<Item = &'a str>) -> AllowedDestinations {
-        let endpoints = endpoints.filter_map(|text| Url::parse(text.trim()).ok());
-        AllowedDestinations { granted_endpoints: Some(endpoints.collect()), ..self }
+    /// Fails if a limited entry reserves the table, index or key with these names below a URL that `check` accepts.
+    pub fn check_below(&self, url: &str, names: &[&str]) -> Result<(), AllowError> {
+        if self.limits.is_empty() {
+            return Ok(());
+        }
+        let mut url = Url::parse(without_kind(url))?;
+        url.segments.extend(names.iter().flat_map(|name| name.split_terminator('/')).map(str::to_owned));
+        limits::check(&self.limits, &url)
+    }
+
+    /// Makes this the list of granted credentials, whose file sets these endpoints. It must be within the operator's.
+    pub(crate) fn of_grant<'a>(
+        self,
+        of_operator: AllowedDestinations,
+        endpoints: impl Iterator<Item = &'a str>,
+    ) -> Result<AllowedDestinations, AllowError> {
+        if self.allows_loopback && !of_operator.allows_loopback {
+            return Err(AllowError::NotListed(LOOPBACK.to_owned()));
+        }
+        // Another user of the grant may have a reserved prefix.
+        let mut errors = self.prefixes.iter().filter_map(|prefix| of_operator.check_url(prefix).err());
+        if let Some(error) = errors.find(|it| !matches!(it, AllowError::Reserved(_))) {
+            return Err(error);
+        }
+        let granted_endpoints = Some(endpoints.filter_map(|text| Url::parse(text.trim()).ok()).collect());
+        Ok(AllowedDestinations { granted_endpoints, limits: of_operator.limits, ..self })
     }
 
     /// Like `check`, for the endpoint of an object store. The client appends the bucket and the key to it. If the
@@ -129,7 +177,12 @@ impl AllowedDestinations {
         if !url.segments.is_empty() && !self.prefixes.contains(&url) {
             return Err(AllowError::EndpointWithPath(url.to_string()));
         }
-        match self.partly_allowed_bucket(&url.host).filter(|_| self.granted_endpoints.is_some()) {
+        let partly_allowed =
+            self.partly_allowed_bucket(&url.host).filter(|_| self.granted_endpoints.is_some());
+        let mut reserved = self.limits.iter().filter(|(_, access)| *access == Access::Reserved);
+        match partly_allowed
+            .or_else(|| Some(reserved.find(|it| it.0.is_bucket_of(&url.host))?.0.host.as_str()))
+        {
             None => Ok(()),
             Some(bucket) => {
                 Err(AllowError::EndpointWithBucket { url: url.to_string(), bucket: bucket.to_owned() })
@@ -141,8 +194,7 @@ impl AllowedDestinations {
     fn partly_allowed_bucket(&self, host: &str) -> Option<&str> {
         let buckets = || self.prefixes.iter().filter(|it| ["s3", "gs"].contains(&it.scheme));
         let is_whole = |bucket: &Url| buckets().any(|it| it.segments.is_empty() && it.contains(bucket));
-        let is_named = |bucket: &Url| host.starts_with(&format!("{}.", bucket.host.to_ascii_lowercase()));
-        buckets().find(|it| is_named(it) && !is_whole(it)).map(|it| it.host.as_str())
+        buckets().find(|it| it.is_bucket_of(host) && !is_whole(it)).map(|it| it.host.as_str())
     }
 }
 
@@ -199,9 +251,33 @@ impl Url {
         Ok(Url { scheme, host, port, segments })
     }
 
+    /// The name of a bucket may have one `*`.
+    fn parse_prefix(text: &str) -> Result<Url, UrlError> {
+        let plain = text.replacen('*', "0", 1);
+        if plain.contains(['?', '*']) {
+            return Err(UrlError::Wildcard);
+        }
+        let url = Url::parse(&plain)?;
+        match UrlParts::of(text).map(|it| it.authority) {
+            _ if plain == text => Ok(url),
+            Some(name) if name.contains('*') && url.port.is_none() => {
+                Ok(Url { host: name.to_owned(), ..url })
+            }
+            _ => Err(UrlError::Wildcard),
+        }
+    }
+
     fn contains(&self, other: &Url) -> bool {
-        (self.scheme, &self.host, self.port) == (other.scheme, &other.host, other.port)
+        (self.scheme, self.port) == (other.scheme, other.port)
+            && matches_name(&self.host, &other.host)
             && other.segments.starts_with(&self.segments)
+    }
+
+    /// Whether the name of a server starts with that of this bucket.
+    fn is_bucket_of(&self, server: &str) -> bool {
+        let bucket = self.host.to_ascii_lowercase();
+        ["s3", "gs"].contains(&self.scheme)
+            && server.match_indices('.').any(|(at, _)| matches_name(&bucket, &server[..at]))
     }
 
     fn is_loopback(&self) -> bool {
@@ -218,6 +294,17 @@ impl std::fmt::Display for Url {
         }
         self.segments.iter().try_for_each(|segment| write!(f, "/{segment}"))
     }
+}
+
+fn matches_name(pattern: &str, name: &str) -> bool {
+    match pattern.split_once('*') {
+        Some((start, end)) => name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
+        None => pattern == name,
+    }
+}
+
+fn decoded(segment: &str) -> Vec<u8> {
+    (0..DECODINGS_MAX).fold(segment.as_bytes().to_vec(), |bytes, _| percent_decode(&bytes).collect())
 }
 
 fn is_name(text: &str) -> bool {
@@ -244,136 +331,11 @@ fn server(authority: &str, default_port: u16) -> Result<(String, u16), UrlError>
 /// Whether a segment can mean `.` or `..`. Servers may also take an encoded slash for a separator, and ignore what
 /// follows a semicolon.
 fn is_relative(segment: &str, is_of_server: bool) -> bool {
-    let mut decoded = segment.as_bytes().to_vec();
-    for _ in 0..DECODINGS_MAX {
-        decoded = percent_decode(&decoded).collect();
-    }
+    let decoded = decoded(segment);
     let is_dots = |part: &[u8]| matches!(part.trim_ascii(), b"." | b"..");
     if !is_of_server {
         return is_dots(&decoded);
     }
     !percent_decode(&decoded).eq(decoded.iter().copied())
         || decoded.split(|byte| b"/\\;?#\0".contains(byte)).any(is_dots)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn assert_rule(entries: &[&str], allowed: &[&str], denied: &[&str]) {
-        let list = AllowedDestinations::parse(entries).unwrap();
-        for url in allowed {
-            assert_eq!(list.check(url), Ok(()), "{url}");
-        }
-        for url in denied {
-            assert!(list.check(url).is_err(), "{url}");
-        }
-    }
-
-    #[test]
-    fn the_default_allows_nothing() {
-        assert_rule(&[""], &[], &["s3://lake", "file:///", "http://127.0.0.1:1", ""]);
-    }
-
-    #[test]
-    fn a_prefix_matches_whole_names_and_segments() {
-        assert_rule(
-            &["s3://lake/raw/", "gs://lake", "file:///data/out"],
-            &["s3://lake/raw", "S3A://lake/raw/a/", "iceberg+s3://lake/raw/a=x%2F..%2Fy", "gs://lake/a+b"],
-            &["s3://lake", "s3://lake/raw2", "s3://lake/RAW", "s3://LAKE/raw", "gs://lake2", "az://lake/raw"],
-        );
-        assert_rule(
-            &["file:///data/out"],
-            &["file:///data/out/", "iceberg+file:///data/out/a b"],
-            &["file:///data/output", "file://data/out", "file://host/data/out", "file:///data/%6Fut"],
-        );
-    }
-
-    #[test]
-    fn a_server_matches_by_scheme_host_and_port() {
-        assert_rule(
-            &["https://Api.example/in", "postgres://db.example", "http://[0::2]:81"],
-            &["HTTPS://API.example:443/in?a=/../b", "postgresql://db.example:5432/a", "http://[::2]:81/a"],
-            &[
-                "http://api.example/in",
-                "https://api.example:444/in",
-                "https://api.example:+443/in",
-                "https://api.example.other.example/in",
-                "https://api.example?/in",
-                "https://api%2Eexample/in",
-                "postgres://db.example,other.example/a",
-                "postgres://db.example/a?host=other.example",
-                "redshift://db.example:5432/a",
-                "http://[::2]",
-            ],
-        );
-    }
-
-    #[test]
-    fn a_path_cannot_leave_its_prefix() {
-        for prefix in ["https://api.example/in", "s3://lake/in", "file:///in"] {
-            for rest in ["..", "a/../..", ".", "%2e%2E", ".%2e/a", "%252e%252e", "/a", "..\\a", "a#", ".\t."]
-            {
-                assert_rule(&[prefix], &[&format!("{prefix}/..a")], &[&format!("{prefix}/{rest}")]);
-            }
-        }
-        let prefix = "https://api.example/in";
-        for rest in ["..%2Fa", "a%5c..%5c..", "..;a/b", "..%00", "%252525252e%252525252e"] {
-            assert_rule(&[prefix], &[&format!("{prefix}/a%2Fb%1Fc")], &[&format!("{prefix}/{rest}")]);
-        }
-    }
-
-    #[test]
-    fn credentials_are_rejected_and_not_repeated() {
-        let list = AllowedDestinations::parse(&["https://api.example", "s3://lake"]).unwrap();
-        for url in [
-            "https://api.example:hunter2@other.example",
-            "https://user:hunter2@api.example",
-            "https://api.example\\hunter2@other.example",
-            "https://user:hunter2/x@api.example",
-            "https://other.example/?key=hunter2",
-            "s3://key:hunter2@lake",
-        ] {
-            assert!(!list.check(url).unwrap_err().to_string().contains("hunter2"), "{url}");
-            assert!(
-                !AllowedDestinations::parse(&[url]).unwrap_err().to_string().contains("hunter2"),
-                "{url}"
-            );
-        }
-    }
-
-    #[test]
-    fn loopback_allows_local_servers_on_any_port() {
-        assert_rule(
-            &[LOOPBACK],
-            &[
-                "http://127.0.0.1:9/a",
-                "splunk+https://LOCALHOST",
-                "postgres://[0::1]:7/a",
-                "http://127.1.2.3",
-            ],
-            &["http://127.0.0.1.example", "http://localhost.example", "http://0127.0.0.1", "s3://localhost"],
-        );
-        assert_rule(&[LOOPBACK], &[], &["http://192.0.2.1", "http://127.0.0.1@a.example", "file:///a"]);
-    }
-
-    #[test]
-    fn an_entry_that_could_never_match_is_an_error() {
-        for entry in ["lake", "https://", "https://*.example", "s3://lake/*", "iceberg+s3://lake", "ftp://a"]
-        {
-            let why = AllowedDestinations::parse(&["s3://a", entry]).unwrap_err().to_string();
-            assert!(why.starts_with("entry 2 of weir.delivery.allowed.destinations "), "{why}");
-        }
-    }
-
-    #[test]
-    fn an_endpoint_with_a_path_must_equal_an_entry() {
-        let list = AllowedDestinations::parse(&["http://store/", "https://proxy/s3/", LOOPBACK]).unwrap();
-        for url in ["http://store", "http://STORE:80/", "https://proxy/s3", "http://127.0.0.1:9"] {
-            assert_eq!(list.check_endpoint(url), Ok(()), "{url}");
-        }
-        for url in ["http://store/a", "https://proxy/s3/a", "https://proxy", "http://127.0.0.1:9/a"] {
-            assert!(list.check_endpoint(url).is_err(), "{url}");
-        }
-    }
 }

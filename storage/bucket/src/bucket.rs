@@ -170,7 +170,8 @@ impl Bucket {
             Some(limit) => self.within(limit, request).await,
             None => request.await,
         };
-        failed.fetch_add(u64::from(matches!(result, Err(StoreError::Failed(_)))), Ordering::Relaxed);
+        let has_failed = matches!(result, Err(StoreError::Failed(_) | StoreError::Refused(_)));
+        failed.fetch_add(u64::from(has_failed), Ordering::Relaxed);
         result
     }
 

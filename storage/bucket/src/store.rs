@@ -15,6 +15,9 @@ pub enum StoreError {
     /// The condition of a write did not hold. If the client library retried, its first attempt may have succeeded.
     #[error("the object {0} was changed by another writer")]
     Changed(String),
+    /// A person must act, for example on wrong credentials. Only the stores of deliveries distinguish it from `Failed`.
+    #[error("{0}")]
+    Refused(String),
     /// Any other failure: one sentence with the setting to check and the remedy.
     #[error("{0}")]
     Failed(String),

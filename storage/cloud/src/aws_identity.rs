@@ -1,12 +1,16 @@
 //! The AWS credentials of this process for services other than S3, from the sources that AWS's SDKs use.
 
-use object_store::aws::{AmazonS3Builder, AwsCredentialProvider};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
 use protocol::text_file;
 use sigv4::AwsCredentials;
+use wire::client::{AwsCredentialSource, IamOptions};
 
 use crate::client::{AWS_CREDENTIALS, RETRY, configured, options};
 use crate::credentials::Lasting;
-use crate::failure::Failure;
+use crate::failure::{Cause, Failure};
 use crate::location::Endpoint;
 use crate::transport::Transport;
 use crate::variables::Variables;
@@ -115,4 +119,43 @@ fn issuer(host: &host::Host, environment: &Variables, region: &str) -> Result<Aw
         store.map_err(|_| "the AWS variables are not valid")?.credentials().clone(),
         &transport,
     ))
+}
+
+/// The identity of the process, or a role, that the operator has granted to a delivery.
+#[derive(Clone)]
+pub struct GrantedAws {
+    pub host: host::Host,
+    pub source: AwsCredentialSource,
+    /// Empty for the identity of the process.
+    pub role: IamOptions,
+}
+
+impl GrantedAws {
+    pub(crate) fn is_role(&self) -> bool {
+        !self.role.is_empty()
+    }
+}
+
+impl std::fmt::Debug for GrantedAws {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("GrantedAws").finish_non_exhaustive()
+    }
+}
+
+#[async_trait]
+impl object_store::CredentialProvider for GrantedAws {
+    type Credential = AwsCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+        let (keys, _) = (self.source.0)(self.host.clone(), self.role.clone()).await.map_err(|why| {
+            let failure =
+                Failure { credential_service: None, proxy: None, cause: Cause::Identity(why.to_string()) };
+            object_store::Error::Generic { store: "S3", source: Box::new(failure) }
+        })?;
+        Ok(Arc::new(AwsCredential {
+            key_id: keys.key_id,
+            secret_key: keys.secret,
+            token: keys.session_token,
+        }))
+    }
 }

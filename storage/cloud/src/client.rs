@@ -3,8 +3,8 @@
 //! **Invariant:** the library asks the instance metadata service whenever it gets no credentials. Each builder here
 //! therefore passes credentials or calls `Inputs::instance_metadata`, which fails unless the setting allows it.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use object_store::aws::{AmazonS3Builder, Checksum};
@@ -13,6 +13,7 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 use protocol::text_file;
 
+use crate::aws_identity::GrantedAws;
 use crate::credentials::Lasting;
 use crate::failure::{Explainer, Failure};
 use crate::location::{BucketLocation, Endpoint, Service, is_name, with_bucket_in_host};
@@ -106,6 +107,9 @@ pub(crate) struct Inputs {
     pub(crate) caller: Caller,
     /// `weir.ssl.weak.certificates.enable`
     pub(crate) takes_weak: bool,
+    /// The first transport of the stores that share their connections.
+    pub(crate) shared_transport: Option<Arc<OnceLock<Transport>>>,
+    pub(crate) granted: Option<GrantedAws>,
 }
 
 /// The forms of a client, its endpoint, and the name of its credentials.
@@ -122,7 +126,15 @@ impl Inputs {
     }
 
     fn transport(&self, endpoint: &Endpoint, ca_file: Option<&str>) -> Result<Transport, String> {
-        Transport::new(&self.host, endpoint.clone(), ca_file, self.takes_weak, &self.environment)
+        if let Some(first) = self.shared_transport.as_ref().and_then(|it| it.get()) {
+            return Ok(first.sibling(endpoint.clone()));
+        }
+        let transport =
+            Transport::new(&self.host, endpoint.clone(), ca_file, self.takes_weak, &self.environment)?;
+        if let Some(shared) = &self.shared_transport {
+            shared.get_or_init(|| transport.clone());
+        }
+        Ok(transport)
     }
 
     /// None if the setting is not set.
@@ -155,6 +167,7 @@ impl Inputs {
             endpoint: endpoint.to_string(),
             credentials: if file.is_some() { self.file_setting() } else { credentials },
             secrets: variables.secrets(),
+            reports_refusals: self.caller == Caller::Delivery,
         };
         Ok(Client { forms, uses_second_form: AtomicBool::new(false), explainer })
     }
@@ -226,9 +239,14 @@ impl Inputs {
                 self.location, AWS_CREDENTIALS[0].2
             ));
         }
-        let (required, optional, name) = match AWS_CREDENTIALS.iter().find(|kind| variables.has_all(kind.0)) {
-            Some(kind) => *kind,
-            None => (&[][..], &[][..], self.instance_metadata(AWS_CREDENTIALS[0].2)?),
+        let kind = AWS_CREDENTIALS.iter().find(|kind| variables.has_all(kind.0));
+        let (required, optional, name) = match (&self.granted, kind) {
+            (Some(granted), _) if kind.is_none() || granted.is_role() => {
+                builder = builder.with_credentials(Arc::new(granted.clone()));
+                (&[][..], &[][..], "the granted credentials")
+            }
+            (_, Some(kind)) => *kind,
+            (_, None) => (&[][..], &[][..], self.instance_metadata(AWS_CREDENTIALS[0].2)?),
         };
         let encryption = configured(&encryption(variables, environment), &[ENCRYPTION, KMS_KEY])?;
         for (key, value) in [configured(variables, &[required, optional].concat())?, encryption].concat() {

@@ -1,13 +1,14 @@
 //! Opens the store of a delivery. Its URL and credentials come from a user or a catalog, not from the operator.
 //!
-//! **Invariant:** the store uses nothing that belongs to the node: no variable of the process, no file that a variable
-//! names, and no metadata service. Apart from the public endpoints of the clouds, it reaches only allowed URLs.
+//! **Invariant:** unless `DeliveryAccess` grants it, the store uses nothing that belongs to the node: no variable of the
+//! process, no file that a variable names, and no metadata service. Apart from the public endpoints of the clouds, it
+//! reaches only allowed URLs.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bucket::{Bucket, Condition, Listed, Object, ObjectStore, Parts, StoreError, StoreFuture, Version};
@@ -15,9 +16,14 @@ use bytes::Bytes;
 use host::{Clock, Host};
 use web::UrlParts;
 
+use crate::aws_identity::GrantedAws;
 use crate::budget::Budget;
+use crate::client::Inputs;
 use crate::directory::Directory;
 use crate::location::{BucketLocation, Endpoint, Location, Service, is_name, with_bucket_in_host};
+use crate::remote::Remote;
+use crate::threads::Threads;
+use crate::transport::Transport;
 use crate::variables::Variables;
 use crate::{Caller, StoreSettings};
 
@@ -61,6 +67,38 @@ pub struct DeliveryChecks<'a> {
     pub endpoint: Check<'a>,
 }
 
+type CheckKey = Arc<dyn Fn(&str) -> Result<(), StoreError> + Send + Sync>;
+
+/// The threads and connections of all stores of one task.
+#[derive(Default)]
+pub struct SharedClients {
+    threads: OnceLock<Arc<Threads>>,
+    /// Without and with the variables of the process, which name proxies and certificates.
+    transports: [Arc<OnceLock<Transport>>; 2],
+}
+
+impl SharedClients {
+    fn threads(&self) -> Result<Arc<Threads>, String> {
+        if let Some(threads) = self.threads.get() {
+            return Ok(Arc::clone(threads));
+        }
+        let started = Arc::new(Threads::for_requests()?);
+        Ok(Arc::clone(self.threads.get_or_init(|| started)))
+    }
+}
+
+/// What the store of a delivery gets from the node. The default is nothing.
+#[derive(Default)]
+pub struct DeliveryAccess {
+    /// `weir.ssl.weak.certificates.enable`
+    pub takes_weak: bool,
+    pub clients: Arc<SharedClients>,
+    pub has_process_variables: bool,
+    pub aws: Option<GrantedAws>,
+    /// Sees the key of each request.
+    pub check_key: Option<CheckKey>,
+}
+
 /// Opens a store with only `credentials`, whose names are those of the clouds' variables. It sends no request and does
 /// not access a `file://` directory.
 pub fn open_for_delivery(
@@ -70,44 +108,75 @@ pub fn open_for_delivery(
     takes_weak: bool,
     host: &Host,
 ) -> Result<Bucket, String> {
-    let check = checks.url;
-    check(url)?;
-    if let Some(name) = credentials.keys().find(|name| VARIABLES.iter().all(|(known, _)| known != name)) {
-        return Err(format!("a delivery cannot use {name:?} for an object store"));
-    }
-    let url = match UrlParts::of(url).map(|url| (url.scheme.to_ascii_lowercase(), url.rest)) {
-        Some((scheme, rest)) if ["s3a", "s3n"].contains(&scheme.as_str()) => format!("s3://{rest}"),
-        Some((scheme, rest)) => format!("{scheme}://{rest}"),
-        None => url.to_owned(),
-    };
-    let endpoint_variable = match UrlParts::of(&url).map(|url| url.scheme) {
-        Some("gs") => "GOOGLE_BASE_URL",
-        Some("az") => "AZURE_STORAGE_ENDPOINT",
-        _ => "AWS_ENDPOINT_URL",
-    };
-    let wording = Wording { endpoint_variable, clock: host.clock().clone(), timeout: None };
-    let open = || -> Result<Arc<dyn ObjectStore>, String> {
-        let location = match Location::parse(&url)? {
-            Location::Directory(root) => return Ok(Arc::new(directory(&root, check, host)?)),
-            Location::Bucket(location) => location,
+    DeliveryAccess { takes_weak, ..DeliveryAccess::default() }.open(url, credentials, checks, host)
+}
+
+impl DeliveryAccess {
+    /// Like `open_for_delivery`, with what the node provides.
+    pub fn open(
+        self,
+        url: &str,
+        credentials: &BTreeMap<String, String>,
+        checks: DeliveryChecks<'_>,
+        host: &Host,
+    ) -> Result<Bucket, String> {
+        let check = checks.url;
+        check(url)?;
+        if let Some(name) = credentials.keys().find(|name| VARIABLES.iter().all(|(known, _)| known != name)) {
+            return Err(format!("a delivery cannot use {name:?} for an object store"));
+        }
+        let url = match UrlParts::of(url).map(|url| (url.scheme.to_ascii_lowercase(), url.rest)) {
+            Some((scheme, rest)) if ["s3a", "s3n"].contains(&scheme.as_str()) => format!("s3://{rest}"),
+            Some((scheme, rest)) => format!("{scheme}://{rest}"),
+            None => url.to_owned(),
         };
-        let variables: Variables = credentials.clone().into_iter().collect();
-        let endpoint = variables.get(endpoint_variable).unwrap_or_default().to_owned();
-        check_servers(&location, &endpoint, &variables, checks)?;
-        let settings = StoreSettings { url: url.clone(), endpoint, ..Default::default() };
-        crate::store(&settings, takes_weak, variables, Caller::Delivery, Budget::default(), host)
-    };
-    let store = open().map_err(|why| wording.apply(&why))?;
-    let timeout = (!store.detects_stalls()).then_some(DIRECTORY_TIMEOUT);
-    let store = Reworded { inner: store, wording: Wording { timeout, ..wording } };
-    Ok(Bucket::new(Arc::new(store), host.clock().clone()))
+        let endpoint_variable = match UrlParts::of(&url).map(|url| url.scheme) {
+            Some("gs") => "GOOGLE_BASE_URL",
+            Some("az") => "AZURE_STORAGE_ENDPOINT",
+            _ => "AWS_ENDPOINT_URL",
+        };
+        let wording = Wording { endpoint_variable, clock: host.clock().clone(), timeout: None };
+        let open = || -> Result<Arc<dyn ObjectStore>, String> {
+            let location = match Location::parse(&url)? {
+                Location::Directory(root) => {
+                    return Ok(Arc::new(directory(&root, check, self.clients.threads()?, host)));
+                }
+                Location::Bucket(location) => location,
+            };
+            let variables: Variables = credentials.clone().into_iter().collect();
+            let endpoint = variables.get(endpoint_variable).unwrap_or_default().to_owned();
+            check_servers(&location, &endpoint, &variables, checks)?;
+            let settings = StoreSettings { url: url.clone(), endpoint, ..Default::default() };
+            let threads = self.clients.threads()?;
+            let inherited =
+                if self.has_process_variables { Variables::of_process() } else { Variables::default() };
+            let inputs = Inputs {
+                host: threads.host(),
+                settings,
+                location,
+                environment: inherited.overridden_by(variables),
+                caller: Caller::Delivery,
+                takes_weak: self.takes_weak,
+                shared_transport: Some(Arc::clone(
+                    &self.clients.transports[usize::from(self.has_process_variables)],
+                )),
+                granted: self.aws.clone(),
+            };
+            Ok(Arc::new(Remote::new(inputs, threads, Budget::default(), host.entropy().clone())?))
+        };
+        let store = open().map_err(|why| wording.apply(&why))?;
+        let timeout = (!store.detects_stalls()).then_some(DIRECTORY_TIMEOUT);
+        let store =
+            Reworded { inner: store, wording: Wording { timeout, ..wording }, check_key: self.check_key };
+        Ok(Bucket::new(Arc::new(store), host.clock().clone()))
+    }
 }
 
 /// The operator's own path may contain symbolic links. It is the shortest one that is allowed.
-fn directory(root: &Path, check: Check<'_>, host: &Host) -> Result<Directory, String> {
+fn directory(root: &Path, check: Check<'_>, threads: Arc<Threads>, host: &Host) -> Directory {
     let allowed = root.ancestors().take_while(|path| check(&format!("file://{}", path.display())).is_ok());
     let base = allowed.last().unwrap_or(root);
-    Directory::new(root.to_owned(), Some(base.to_owned()), host.entropy().clone())
+    Directory::new(root.to_owned(), Some(base.to_owned()), threads, host.entropy().clone())
 }
 
 /// Checks each value that decides where a request goes.
@@ -202,6 +271,7 @@ impl Wording {
             };
             result.map_err(|error| match error {
                 StoreError::Failed(text) => StoreError::Failed(wording.apply(&text)),
+                StoreError::Refused(text) => StoreError::Refused(wording.apply(&text)),
                 error => error,
             })
         })
@@ -211,6 +281,22 @@ impl Wording {
 struct Reworded<T> {
     inner: T,
     wording: Wording,
+    check_key: Option<CheckKey>,
+}
+
+impl<T> Reworded<T> {
+    fn send<'a, R: Send + 'a>(
+        &self,
+        keys: &[impl AsRef<str>],
+        request: impl FnOnce() -> StoreFuture<'a, R>,
+    ) -> StoreFuture<'a, R> {
+        let checked =
+            self.check_key.iter().try_for_each(|check| keys.iter().try_for_each(|key| check(key.as_ref())));
+        match checked {
+            Ok(()) => self.wording.around(request()),
+            Err(error) => Box::pin(std::future::ready(Err(error))),
+        }
+    }
 }
 
 impl ObjectStore for Reworded<Arc<dyn ObjectStore>> {
@@ -223,34 +309,34 @@ impl ObjectStore for Reworded<Arc<dyn ObjectStore>> {
     }
 
     fn get<'a>(&'a self, key: &'a str, range: Option<Range<u64>>) -> StoreFuture<'a, Object> {
-        self.wording.around(self.inner.get(key, range))
+        self.send(&[key], || self.inner.get(key, range))
     }
 
     fn put<'a>(&'a self, key: &'a str, bytes: Bytes, condition: Condition) -> StoreFuture<'a, Version> {
-        self.wording.around(self.inner.put(key, bytes, condition))
+        self.send(&[key], || self.inner.put(key, bytes, condition))
     }
 
     fn begin<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Box<dyn Parts>> {
         Box::pin(async move {
-            let inner = self.wording.around(self.inner.begin(key)).await?;
-            Ok(Box::new(Reworded { inner, wording: self.wording.clone() }) as Box<dyn Parts>)
+            let inner = self.send(&[key], || self.inner.begin(key)).await?;
+            Ok(Box::new(Reworded { inner, wording: self.wording.clone(), check_key: None }) as Box<dyn Parts>)
         })
     }
 
     fn copy<'a>(&'a self, from: &'a str, to: &'a str) -> StoreFuture<'a, ()> {
-        self.wording.around(self.inner.copy(from, to))
+        self.send(&[from, to], || self.inner.copy(from, to))
     }
 
     fn delete<'a>(&'a self, keys: &'a [String]) -> StoreFuture<'a, ()> {
-        self.wording.around(self.inner.delete(keys))
+        self.send(keys, || self.inner.delete(keys))
     }
 
     fn list<'a>(&'a self, dir: &'a str) -> StoreFuture<'a, Vec<Listed>> {
-        self.wording.around(self.inner.list(dir))
+        self.send(&[dir], || self.inner.list(dir))
     }
 
     fn list_dirs<'a>(&'a self, dir: &'a str) -> StoreFuture<'a, Vec<String>> {
-        self.wording.around(self.inner.list_dirs(dir))
+        self.send(&[dir], || self.inner.list_dirs(dir))
     }
 }
 

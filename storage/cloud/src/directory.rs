@@ -55,9 +55,14 @@ struct Temporary {
 }
 
 impl Directory {
-    pub(crate) fn new(root: PathBuf, base: Option<PathBuf>, entropy: Entropy) -> Result<Directory, String> {
+    pub(crate) fn new(
+        root: PathBuf,
+        base: Option<PathBuf>,
+        threads: Arc<Threads>,
+        entropy: Entropy,
+    ) -> Directory {
         let files = Arc::new(Files { root, base, entropy, swept_at: Mutex::new(None) });
-        Ok(Directory { files, threads: Arc::new(Threads::for_files()?) })
+        Directory { files, threads }
     }
 
     /// Runs a job with the path of a key.
@@ -158,7 +163,11 @@ impl Files {
 
     fn explain(&self, key: &str, error: io::Error) -> StoreError {
         let root = self.base().display();
-        StoreError::Failed(if fs::metadata(self.base()).map_or_else(|e| is_missing(&e), |it| !it.is_dir()) {
+        let lacks_base = fs::metadata(self.base()).map_or_else(|e| is_missing(&e), |it| !it.is_dir());
+        let is_denied = matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem);
+        let is_refusal = self.base.is_some() && (lacks_base || is_denied);
+        let variant = if is_refusal { StoreError::Refused } else { StoreError::Failed };
+        variant(if lacks_base {
             format!(
                 "the directory {root} does not exist: create or mount it, or correct weir.remote.storage.url"
             )

@@ -22,6 +22,8 @@ pub(crate) struct Failure {
 pub(crate) enum Cause {
     Connection(String),
     Certificate(String),
+    /// The granted identity of a delivery has no credentials.
+    Identity(String),
     /// No byte was sent or received for this long.
     Stalled(Duration),
     /// Azure has accepted a copy, but has not finished it. The text shows its progress.
@@ -46,6 +48,15 @@ impl Cause {
 impl Failure {
     pub(crate) fn of(error: &object_store::Error) -> Option<&Failure> {
         chain(error).find_map(|error| error.downcast_ref())
+    }
+
+    /// Whether the same request fails until a person changes something.
+    fn is_refusal(&self) -> bool {
+        match &self.cause {
+            Cause::Certificate(_) | Cause::Identity(_) => true,
+            Cause::Response(it) => matches!(it.status.as_u16(), 300..=407) && !it.is_temporary(),
+            _ => false,
+        }
     }
 
     pub(crate) fn code(&self) -> Option<&str> {
@@ -85,7 +96,7 @@ impl std::fmt::Display for Rejection {
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.cause {
-            Cause::Connection(why) | Cause::Certificate(why) => f.write_str(why),
+            Cause::Connection(why) | Cause::Certificate(why) | Cause::Identity(why) => f.write_str(why),
             Cause::Stalled(limit) => write!(f, "no progress for {} s", limit.as_secs()),
             Cause::PendingCopy(_) => f.write_str("the copy is still pending"),
             Cause::Response(rejection) => rejection.fmt(f),
@@ -112,6 +123,7 @@ pub(crate) struct Explainer {
     pub(crate) credentials: &'static str,
     /// Removed from the texts of the library.
     pub(crate) secrets: Vec<String>,
+    pub(crate) reports_refusals: bool,
 }
 
 const TEXT_CHARS_MAX: usize = 200;
@@ -120,15 +132,16 @@ impl Explainer {
     pub(crate) fn explain(&self, key: &str, error: &object_store::Error) -> StoreError {
         use object_store::Error::{AlreadyExists, NotFound, NotModified, Precondition};
         match (Failure::of(error), error) {
-            (Some(failure), _) => StoreError::Failed(match &failure.proxy {
-                Some(proxy) => {
-                    format!(
-                        "{}; the request used the proxy {proxy}, see NO_PROXY",
-                        self.sentence(key, failure)
-                    )
+            (Some(failure), _) => {
+                let mut text = self.sentence(key, failure);
+                if let Some(proxy) = &failure.proxy {
+                    text = format!("{text}; the request used the proxy {proxy}, see NO_PROXY");
                 }
-                None => self.sentence(key, failure),
-            }),
+                match self.reports_refusals && failure.is_refusal() {
+                    true => StoreError::Refused(text),
+                    false => StoreError::Failed(text),
+                }
+            }
             (None, NotFound { .. }) => StoreError::NotFound(key.to_owned()),
             (None, AlreadyExists { .. } | Precondition { .. } | NotModified { .. }) => {
                 StoreError::Changed(key.to_owned())
@@ -165,6 +178,7 @@ impl Explainer {
                     "cannot get credentials for {location} from {service} ({failure}): check {credentials}"
                 )
             }
+            (None, Cause::Identity(why)) => format!("cannot get credentials for {location}: {why}"),
             (None, Cause::Connection(why)) => format!(
                 "cannot reach {location} at {endpoint} ({why}): check the network and weir.remote.storage.endpoint"
             ),

@@ -28,10 +28,10 @@ use std::sync::Arc;
 use bucket::{Bucket, ObjectStore, StoreError};
 use host::Host;
 
-pub use crate::aws_identity::AwsIdentity;
+pub use crate::aws_identity::{AwsIdentity, GrantedAws};
 use crate::budget::Budget;
 use crate::client::Inputs;
-pub use crate::delivery::{DeliveryChecks, open_for_delivery};
+pub use crate::delivery::{DeliveryAccess, DeliveryChecks, SharedClients, open_for_delivery};
 use crate::directory::Directory;
 use crate::location::Location;
 use crate::remote::Remote;
@@ -103,28 +103,27 @@ fn open_with(
     budget: Budget,
     host: &Host,
 ) -> Result<Bucket, String> {
-    Ok(Bucket::new(store(settings, takes_weak, environment, caller, budget, host)?, host.clock().clone()))
-}
-
-fn store(
-    settings: &StoreSettings,
-    takes_weak: bool,
-    environment: Variables,
-    caller: Caller,
-    budget: Budget,
-    host: &Host,
-) -> Result<Arc<dyn ObjectStore>, String> {
     let entropy = host.entropy().clone();
-    Ok(match Location::parse(&settings.url)? {
-        Location::Directory(root) => Arc::new(Directory::new(root, None, entropy)?),
+    let store: Arc<dyn ObjectStore> = match Location::parse(&settings.url)? {
+        Location::Directory(root) => {
+            Arc::new(Directory::new(root, None, Arc::new(Threads::for_files()?), entropy))
+        }
         Location::Bucket(location) => {
-            let threads = Threads::for_requests()?;
-            let host = threads.host();
-            let inputs =
-                Inputs { host, settings: settings.clone(), location, environment, caller, takes_weak };
+            let threads = Arc::new(Threads::for_requests()?);
+            let inputs = Inputs {
+                host: threads.host(),
+                settings: settings.clone(),
+                location,
+                environment,
+                caller,
+                takes_weak,
+                shared_transport: None,
+                granted: None,
+            };
             Arc::new(Remote::new(inputs, threads, budget, entropy)?)
         }
-    })
+    };
+    Ok(Bucket::new(store, host.clock().clone()))
 }
 
 fn incomplete(key: &str) -> StoreError {

@@ -65,7 +65,7 @@ pub(crate) struct Requests {
 impl Remote {
     pub(crate) fn new(
         inputs: Inputs,
-        threads: Threads,
+        threads: Arc<Threads>,
         budget: Budget,
         entropy: Entropy,
     ) -> Result<Remote, String> {
@@ -73,7 +73,7 @@ impl Remote {
         let client = Arc::new(inputs.build(file.as_deref())?);
         let current = Mutex::new(Current { client, file, read_at: Instant::now() });
         let state = Arc::new(State { inputs, entropy, current, probe: Mutex::new(None) });
-        Ok(Remote { state, threads: Arc::new(threads), budget })
+        Ok(Remote { state, threads, budget })
     }
 
     pub(crate) fn run<T: Send + 'static, F: Future<Output = Result<T, StoreError>> + Send + 'static>(

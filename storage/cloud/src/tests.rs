@@ -1,6 +1,7 @@
 //! One test of the contract of `ObjectStore` for all four stores. The other tests are in `tests/`.
 
 mod credentials;
+mod deliveries;
 mod directory;
 mod mock;
 mod proxies;

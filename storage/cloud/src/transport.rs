@@ -76,6 +76,11 @@ impl Transport {
         Ok(Transport { client, endpoint, allows_http: true, expiry: Expiry::default() })
     }
 
+    /// A transport for another store that uses the same connections.
+    pub(crate) fn sibling(&self, endpoint: Endpoint) -> Transport {
+        Transport { endpoint, expiry: Expiry::default(), ..self.clone() }
+    }
+
     /// Describes the way of a request, for its failures.
     fn failure(&self, uri: &Uri) -> impl Fn(Cause) -> HttpError + Send + Sync + use<> {
         let host = uri.host().unwrap_or_default();

@@ -32,6 +32,11 @@ impl Variables {
         pairs.into_iter().collect()
     }
 
+    pub(crate) fn overridden_by(mut self, others: Variables) -> Variables {
+        self.0.extend(others.0);
+        self
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }

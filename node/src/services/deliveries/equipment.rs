@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bucket::Bucket;
-use cloud::{DeliveryChecks, StoreSettings};
+use cloud::{DeliveryAccess, DeliveryChecks, GrantedAws, SharedClients};
 use delivery::destination::StoreError;
+use delivery::identity::GrantedIdentity;
 use delivery::service::{Equipment, EquipmentError, StoreRequest};
 use gateway::{Bootstrap, Links};
 use host::Host;
@@ -55,37 +56,43 @@ impl Workplace {
             open_store: Box::new(move |request| open_store(&request, takes_weak, &store_host)),
             tls: ServiceTrust { file: None, with_system: true, takes_weak }.client_config().ok(),
             credentials_dir: self.credentials_dir.clone(),
+            aws: Some(crate::aws_credentials::of_process()),
         })
     }
 }
 
 fn open_store(request: &StoreRequest<'_>, takes_weak: bool, host: &Host) -> Result<Bucket, StoreError> {
-    let StoreRequest { url, credentials, allowed, has_node_credentials } = *request;
-    // A catalog may give a table credentials of its own.
+    let StoreRequest { url, credentials, allowed, has_node_credentials, pools } = *request;
     let is_encryption =
         |name: &String| ["AWS_SERVER_SIDE_ENCRYPTION", "AWS_SSE_KMS_KEY_ID"].contains(&name.as_str());
-    let has_others = credentials.keys().any(|name| name != "AWS_REGION" && !is_encryption(name));
-    if !has_node_credentials || has_others || url.get(..5).is_some_and(|it| it.eq_ignore_ascii_case("file:"))
-    {
-        let checks = DeliveryChecks {
-            url: &|url| allowed.check(url).map_err(|why| why.to_string()),
-            endpoint: &|url| allowed.check_endpoint(url).map_err(|why| why.to_string()),
-        };
-        return cloud::open_for_delivery(url, credentials, checks, takes_weak, host)
-            .map_err(StoreError::Open);
-    }
-    allowed.check(url)?;
-    if credentials.keys().any(is_encryption) {
+    let is_place = |name: &String| ["AWS_REGION", "AZURE_STORAGE_ACCOUNT_NAME"].contains(&name.as_str());
+    // A catalog may give a table credentials of its own. Those of the node never go to an endpoint of the delivery.
+    let has_process_variables = has_node_credentials
+        && credentials.keys().all(|name| is_place(name) || is_encryption(name))
+        && !url.get(..5).is_some_and(|it| it.eq_ignore_ascii_case("file:"));
+    if has_process_variables && credentials.keys().any(is_encryption) {
         return Err(StoreError::Encryption);
     }
-    let region = credentials.get("AWS_REGION").cloned().unwrap_or_default();
-    if !region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
-        return Err(StoreError::Region);
-    }
-    let url = ["s3a://", "s3n://"]
-        .iter()
-        .find_map(|it| url.strip_prefix(it))
-        .map_or(url.to_owned(), |it| format!("s3://{it}"));
-    cloud::open(&StoreSettings { url, region, ..StoreSettings::default() }, takes_weak, host)
-        .map_err(StoreError::Open)
+    let aws = GrantedIdentity::of(pools)
+        .filter(|it| {
+            has_process_variables || !it.role.is_empty() && !credentials.contains_key("AWS_ACCESS_KEY_ID")
+        })
+        .map(|GrantedIdentity { source, role }| GrantedAws { host: host.clone(), source, role });
+    let list = pools.share("stores", allowed.clone());
+    let root = url.to_owned();
+    let check_key = move |key: &str| {
+        list.check_below(&root, &[key]).map_err(|why| bucket::StoreError::Refused(why.to_string()))
+    };
+    let access = DeliveryAccess {
+        takes_weak,
+        clients: pools.share("stores", SharedClients::default()),
+        has_process_variables,
+        aws,
+        check_key: Some(Arc::new(check_key)),
+    };
+    let checks = DeliveryChecks {
+        url: &|url| allowed.check(url).map_err(|why| why.to_string()),
+        endpoint: &|url| allowed.check_endpoint(url).map_err(|why| why.to_string()),
+    };
+    access.open(url, credentials, checks, host).map_err(StoreError::Open)
 }

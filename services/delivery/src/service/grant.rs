@@ -6,19 +6,35 @@ use std::path::Path;
 
 use host::Host;
 use wire::Principal;
+use wire::client::{AwsCredentialSource, IamOptions};
 
-use crate::allowed::{AllowError, AllowedDestinations, LOOPBACK};
+use crate::allowed::{AllowError, AllowedDestinations, for_grant};
+use crate::destination::Pools;
+use crate::identity::GrantedIdentity;
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
 const ENDPOINTS: [&str; 4] =
     ["aws.endpoint.url", "google.base.url", "azure.storage.endpoint", "azure.authority.host"];
+const ROLE: &str = "aws.role.arn";
+/// The settings with which a role is assumed, and their names in `IamOptions`. A delivery never gets them.
+const ROLE_SETTINGS: [(&str, &str); 6] = [
+    (ROLE, "awsRoleArn"),
+    ("aws.role.external.id", "awsRoleExternalId"),
+    ("aws.role.session.name", "awsRoleSessionName"),
+    ("aws.access.key.id", "awsRoleAccessKeyId"),
+    ("secret.aws.secret.access.key", "awsRoleSecretAccessKey"),
+    ("secret.aws.session.token", "awsRoleSessionToken"),
+];
 
 /// Not `Debug`, because it contains secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Grant {
+    name: String,
+    /// Empty without a role.
+    role: IamOptions,
     /// The only URL prefixes that the delivery can reach.
     pub(super) destinations: Vec<String>,
-    /// Object stores get the credentials of the process.
+    /// Object stores and catalogs get the credentials of the process.
     pub(super) has_node_credentials: bool,
     /// They replace those of the delivery.
     pub(super) settings: BTreeMap<String, String>,
@@ -52,6 +68,8 @@ pub(super) enum FileError {
     Missing(&'static str),
     #[error("node.credentials must be true or false")]
     NodeCredentials,
+    #[error("aws.role.arn needs aws.access.key.id or node.credentials=true")]
+    RoleWithoutKeys,
 }
 
 impl Grant {
@@ -80,18 +98,19 @@ impl Grant {
         let grant = match read? {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(FileError::Read(error)),
-            Ok(bytes) => Grant::parse(&bytes, owner),
+            Ok(bytes) => Grant::parse(name, &bytes, owner),
         };
         grant.map_err(|why| GrantError::File { name: name.to_owned(), why })?.ok_or_else(not_granted)
     }
 
     /// None if it is not for this user.
-    fn parse(bytes: &[u8], owner: &Principal) -> Result<Option<Grant>, FileError> {
+    fn parse(name: &str, bytes: &[u8], owner: &Principal) -> Result<Option<Grant>, FileError> {
         // The parser's error could repeat a secret.
         let properties = protocol::properties::read(bytes).map_err(|_| FileError::Syntax)?;
         let mut settings: BTreeMap<_, _> = properties.into_iter().map(|it| (it.name, it.value)).collect();
         let mut take = |name: &'static str| settings.remove(name).ok_or(FileError::Missing(name));
-        let (users, destinations) = (take("users")?, take("destinations")?);
+        let users = take("users")?;
+        let destinations = take("destinations")?;
         let has_node_credentials =
             match take("node.credentials").map(|it| it.trim().to_ascii_lowercase()).as_deref() {
                 Ok("true") => true,
@@ -99,7 +118,14 @@ impl Grant {
                 Ok(_) => return Err(FileError::NodeCredentials),
             };
         let destinations = destinations.split(',').map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
-        let grant = Grant { destinations: destinations.collect(), has_node_credentials, settings };
+        let role = take_role(&mut settings, has_node_credentials)?;
+        let grant = Grant {
+            name: name.to_owned(),
+            role,
+            destinations: destinations.collect(),
+            has_node_credentials,
+            settings,
+        };
         Ok(users
             .split(';')
             .map(str::trim)
@@ -109,16 +135,34 @@ impl Grant {
 
     /// Fails if the grant reaches beyond the operator's list.
     pub(super) fn allowed(&self, of_operator: &[&str]) -> Result<AllowedDestinations, GrantError> {
-        let outer = AllowedDestinations::parse(of_operator)?;
-        for prefix in
-            self.destinations.iter().filter(|it| **it != LOOPBACK || !of_operator.contains(&LOOPBACK))
-        {
-            outer.check(prefix).map_err(GrantError::NotAllowed)?;
-        }
+        let entries = for_grant(of_operator, &self.name);
+        let outer = AllowedDestinations::parse(&entries.iter().map(String::as_str).collect::<Vec<_>>())?;
         let own =
             AllowedDestinations::parse(&self.destinations.iter().map(String::as_str).collect::<Vec<_>>())?;
-        Ok(own.of_grant(ENDPOINTS.iter().filter_map(|name| self.settings.get(*name)).map(String::as_str)))
+        let endpoints = ENDPOINTS.iter().filter_map(|name| self.settings.get(*name)).map(String::as_str);
+        own.of_grant(outer, endpoints).map_err(GrantError::NotAllowed)
     }
+
+    pub(super) fn share_identity(&self, source: Option<&AwsCredentialSource>, pools: &Pools) {
+        if let Some(source) = source.filter(|_| self.has_node_credentials || !self.role.is_empty()) {
+            GrantedIdentity { source: source.clone(), role: self.role.clone() }.share(pools);
+        }
+    }
+}
+
+fn take_role(
+    settings: &mut BTreeMap<String, String>,
+    has_node_credentials: bool,
+) -> Result<IamOptions, FileError> {
+    if !settings.contains_key(ROLE) {
+        return Ok(IamOptions::new());
+    }
+    if !has_node_credentials && !settings.contains_key("aws.access.key.id") {
+        return Err(FileError::RoleWithoutKeys);
+    }
+    let region = settings.get("aws.region").map(|it| ("awsStsRegion", it.clone()));
+    let taken = ROLE_SETTINGS.into_iter().filter_map(|(name, option)| Some((option, settings.remove(name)?)));
+    Ok(taken.chain(region).map(|(option, value)| (option.to_owned(), value.trim().to_owned())).collect())
 }
 
 #[cfg(test)]
@@ -126,7 +170,29 @@ mod tests {
     use super::*;
 
     fn parse(text: &str, user: &str) -> Result<Option<Grant>, FileError> {
-        Grant::parse(text.as_bytes(), &Principal::parse(user).unwrap())
+        Grant::parse("lake", text.as_bytes(), &Principal::parse(user).unwrap())
+    }
+
+    #[test]
+    fn a_delivery_gets_the_role_and_not_the_keys_that_assume_it() {
+        let text = "users=*\ndestinations=s3://lake\naws.role.arn=role\n";
+        assert!(matches!(parse(text, "User:a"), Err(FileError::RoleWithoutKeys)));
+        let text = format!("{text}aws.access.key.id=id\nsecret.aws.secret.access.key=key");
+        let grant = parse(&text, "User:a").unwrap().unwrap();
+        assert!(grant.settings.is_empty());
+        assert_eq!(wire::client::key_in_options(&grant.role, "awsRole").unwrap().key_id, "id");
+    }
+
+    #[test]
+    fn a_grant_opens_only_the_limited_entries_that_name_it() {
+        let grant = parse("users=*\ndestinations=s3://lake,s3://*--table-s3", "User:a").unwrap().unwrap();
+        let list = ["s3://lake", "s3://lake/a credentials=lake", "s3://lake/b credentials=b", "s3://*-s3"];
+        let allowed = grant.allowed(&list).unwrap();
+        assert!(allowed.check("s3://lake/a/x").is_ok() && allowed.check("s3://1--table-s3/x").is_ok());
+        assert!(
+            allowed.check("s3://lake/b/x").is_err() && allowed.check_below("s3://lake", &["b/x"]).is_err()
+        );
+        assert!(grant.allowed(&["s3://lake", "s3://a*--table-s3"]).is_err());
     }
 
     #[test]
