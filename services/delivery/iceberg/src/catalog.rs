@@ -1,6 +1,5 @@
 //! Where the current metadata of a table is: in a REST catalog, or in numbered files.
 
-mod authentication;
 mod rest;
 mod versions;
 
@@ -9,9 +8,8 @@ use serde_json::Value as Json;
 use crate::Error;
 use crate::metadata::Metadata;
 use crate::storage::Storage;
-pub use authentication::Authentication;
 pub(crate) use rest::Rest;
-pub use rest::RestSettings;
+pub use rest::{Connection, Response, RestSettings};
 
 pub(crate) enum Catalog {
     Rest(Box<Rest>),
@@ -30,7 +28,7 @@ impl Catalog {
     /// Also succeeds if another writer was first.
     pub(crate) async fn create(&mut self, storage: &Storage, request: Json) -> Result<(), Error> {
         match self {
-            Catalog::Rest(rest) => rest.create(request).await,
+            Catalog::Rest(rest) => rest.create(storage, request).await,
             Catalog::Versions { location } => versions::create(location, storage, &request).await,
         }
     }

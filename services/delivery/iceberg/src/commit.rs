@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value as Json, json};
 
 use crate::Error;
+use crate::change_log::LogUpdate;
 use crate::manifest::{Content, DataFile, Entry, Manifest, NewSnapshot, Status};
 use crate::metadata::{MAIN, Metadata};
 use crate::offsets::{Offsets, checksum};
@@ -15,6 +16,8 @@ use crate::table::Table;
 pub(crate) const NAME: &str = "weir.commit";
 /// The entry of a summary that counts the manifests.
 pub(crate) const MANIFESTS: &str = "weir.manifests";
+/// The name of the commits that change no row.
+pub(crate) const COMPACTION: &str = "compaction";
 /// This many small manifests of one kind become one.
 const MERGED_MANIFESTS: usize = 16;
 /// It limits the memory for merging. Larger manifests stay as they are.
@@ -29,8 +32,26 @@ pub struct Commit<'a> {
     /// It becomes the table's schema.
     pub schema: &'a Schema,
     pub added: Vec<&'a DataFile>,
+    /// The paths of files that `live_files` has returned for the base.
+    pub removed: BTreeSet<String>,
     pub offsets: Option<Offsets>,
+    pub log: Option<LogUpdate<'a>>,
     pub merges_manifests: bool,
+}
+
+impl<'a> Commit<'a> {
+    pub fn new(name: &'a str, schema: &'a Schema) -> Commit<'a> {
+        Commit {
+            name,
+            note: None,
+            schema,
+            added: Vec::new(),
+            removed: BTreeSet::new(),
+            offsets: None,
+            log: None,
+            merges_manifests: true,
+        }
+    }
 }
 
 /// The manifests whose entries may share one: whether they hold deletes, and their spec.
@@ -44,20 +65,10 @@ impl Table {
     /// Succeeds only if the current snapshot and schema are still those of `base`. After false or an error, only the
     /// table shows whether the commit took effect.
     pub async fn commit(&mut self, base: &Metadata, commit: Commit<'_>) -> Result<bool, Error> {
-        self.replace(base, commit, &BTreeSet::new()).await
-    }
-
-    /// Also removes files, whose rows `commit` adds again. The caller has called `live_files` for `base`.
-    pub(crate) async fn replace(
-        &mut self,
-        base: &Metadata,
-        commit: Commit<'_>,
-        removed: &BTreeSet<String>,
-    ) -> Result<bool, Error> {
         let mut updates = Vec::new();
         let mut schema = commit.schema.to_json(base.current_schema_id);
         if commit.schema.columns != base.schema()?.columns {
-            let highest = base.schemas.iter().filter_map(|it| it["schema-id"].as_i64()).max();
+            let highest = base.schemas.iter().map(|it| it.id).max();
             schema["schema-id"] = highest.unwrap_or(0).saturating_add(1).into();
             updates.push(
                 json!({"action": "add-schema", "schema": schema, "last-column-id": commit.schema.last_id}),
@@ -71,10 +82,14 @@ impl Table {
             schema,
             marker: self.storage.random(),
         };
-        let manifests = self.write_manifests(base, &new, &commit, removed).await?;
+        let manifests = self.write_manifests(base, &new, &commit).await?;
         let list = self.storage.new_location(base, "metadata", "list.avro");
         self.storage.write(&list, new.list(&manifests, commit.note).map_err(unwritable)?).await?;
-        let mut summary = summary(&commit, &manifests, removed);
+        let mut summary = self.summary(base, &commit, &manifests).await?;
+        let merged_log_files = match &commit.log {
+            Some(log) => self.write_log(base, log, &mut updates).await?,
+            None => Vec::new(),
+        };
         if let Some(Offsets { property, next }) = &commit.offsets {
             let text = json!(next).to_string();
             updates.push(json!({"action": "set-properties", "updates": {property: text}}));
@@ -98,7 +113,12 @@ impl Table {
         ];
         branch.extend(own.map(|(name, value)| (name.to_owned(), value)));
         updates.push(branch.into());
-        self.catalog.commit(&self.storage, base, &updates).await
+        let is_committed = self.catalog.commit(&self.storage, base, &updates).await?;
+        if is_committed && !base.is_managed() {
+            // After a failure, they are orphans.
+            let _ = self.storage.bucket()?.delete(&merged_log_files).await;
+        }
+        Ok(is_committed)
     }
 
     async fn write_manifests(
@@ -106,8 +126,8 @@ impl Table {
         base: &Metadata,
         new: &NewSnapshot,
         commit: &Commit<'_>,
-        removed: &BTreeSet<String>,
     ) -> Result<Vec<Manifest>, Error> {
+        let removed = &commit.removed;
         let mut kinds: BTreeMap<Kind, (Vec<Entry>, Vec<Manifest>)> = BTreeMap::new();
         for &file in &commit.added {
             kinds.entry((file.content != Content::Data, file.partition.spec_id)).or_default().0.push(Entry {
@@ -165,44 +185,4 @@ impl Table {
         }
         Ok(manifests)
     }
-}
-
-fn summary(
-    commit: &Commit<'_>,
-    manifests: &[Manifest],
-    removed: &BTreeSet<String>,
-) -> BTreeMap<String, String> {
-    let added = |content| commit.added.iter().filter(move |it| it.content == content);
-    let total = |has_deletes, count: fn(&Manifest) -> Option<i64>| {
-        manifests
-            .iter()
-            .filter(|it| it.has_deletes == has_deletes)
-            .filter_map(count)
-            .fold(0, i64::saturating_add)
-    };
-    let (data_files, delete_files) = (added(Content::Data).count(), added(Content::PositionDeletes).count());
-    let operation = match (removed.len(), data_files, delete_files) {
-        (1.., _, _) => "replace",
-        (_, _, 0) => "append",
-        (_, 0, _) => "delete",
-        _ => "overwrite",
-    };
-    let counts = [
-        ("added-data-files", data_files as i64),
-        ("added-delete-files", delete_files as i64),
-        ("added-records", added(Content::Data).map(|it| it.rows).sum()),
-        ("added-position-deletes", added(Content::PositionDeletes).map(|it| it.rows).sum()),
-        ("added-files-size", commit.added.iter().map(|it| it.size_bytes).sum()),
-        (MANIFESTS, manifests.len() as i64),
-        ("total-data-files", total(false, Manifest::live_files)),
-        ("total-delete-files", total(true, Manifest::live_files)),
-        ("total-records", total(false, Manifest::live_rows)),
-    ];
-    let counts = counts.into_iter().filter(|(name, count)| *count > 0 || name.starts_with("total"));
-    let texts = [("operation", operation.to_owned()), (NAME, commit.name.to_owned())];
-    counts
-        .map(|(name, count)| (name, count.to_string()))
-        .chain(texts)
-        .map(|(name, text)| (name.to_owned(), text))
-        .collect()
 }

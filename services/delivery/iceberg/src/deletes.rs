@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rows::{Column, Compression, ParquetReader, ParquetWriter, Row, Type, Value};
+use rows::{Column, Compression, ParquetWriter, Row, RowError, Type, Value};
 
 use crate::Error;
+use crate::file_reader::owned;
 use crate::manifest::{Content, DataFile};
 use crate::metadata::Metadata;
 use crate::partition::Partition;
-use crate::table::{Table, unreadable};
+use crate::table::Table;
 
 const PATH_ID: i32 = 2_147_483_546;
 const POSITION_ID: i32 = 2_147_483_545;
@@ -23,36 +24,43 @@ fn columns() -> [Column; 2] {
 
 impl Table {
     pub(crate) async fn read_deletes(&self, file: &DataFile, positions: &mut Positions) -> Result<(), Error> {
-        let bytes = self.read_parquet(file).await?;
-        for row in ParquetReader::new(bytes, &columns()).map_err(|why| unreadable(&file.path, why))? {
-            let row = row.map_err(|why| unreadable(&file.path, why))?;
+        self.scan(file, &columns(), |_, row| {
             let [(_, Value::String(path)), (_, Value::Long(position))] = &row[..] else {
-                return Err(unreadable(&file.path, "a path or a position is missing"));
+                return Err(RowError("a path or a position is missing".to_owned()));
             };
             match positions.get_mut(&**path) {
                 Some(known) => drop(known.insert(*position)),
                 None => drop(positions.insert(path.to_string(), [*position].into())),
             }
-        }
-        Ok(())
+            Ok(())
+        })
+        .await
     }
 
-    /// All rows of a small table, for tests and simulations. It ignores equality deletes.
-    pub async fn all_rows(&mut self, metadata: &Metadata) -> Result<Vec<Row<'static>>, Error> {
-        let (files, schema) = (self.live_files(metadata).await?, metadata.schema()?);
-        let (mut deleted, mut all) = (Positions::new(), Vec::new());
-        for file in &files {
+    pub(crate) async fn all_deletes(&self, files: &[DataFile]) -> Result<Positions, Error> {
+        let mut deleted = Positions::new();
+        for file in files {
             if file.content == Content::PositionDeletes {
                 self.read_deletes(file, &mut deleted).await?;
             }
         }
+        Ok(deleted)
+    }
+
+    /// All rows of a small table, for tests and simulations. It ignores equality deletes.
+    pub async fn all_rows(&mut self, metadata: &Metadata) -> Result<Vec<Row<'static>>, Error> {
+        let files = self.live_files(metadata).await?;
+        let schema = metadata.schema()?;
+        let mut deleted = self.all_deletes(&files).await?;
+        let mut all = Vec::new();
         for file in &files {
             if file.content == Content::Data {
-                let (bytes, deleted) =
-                    (self.read_parquet(file).await?, deleted.remove(&file.path).unwrap_or_default());
-                for (row, position) in ParquetReader::new(bytes, &schema.columns)?.zip(0..) {
-                    all.extend(Some(row?).filter(|_| !deleted.contains(&position)));
-                }
+                let deleted = deleted.remove(&file.path).unwrap_or_default();
+                self.scan(file, &schema.columns, |position, row| {
+                    all.extend((!deleted.contains(&position)).then(|| owned(row)));
+                    Ok(())
+                })
+                .await?;
             }
         }
         Ok(all)

@@ -5,16 +5,21 @@
 
 mod avro;
 mod catalog;
+mod change_log;
 mod commit;
 mod deletes;
+mod file_reader;
 mod key_index;
 mod maintenance;
 mod manifest;
 mod metadata;
 mod offsets;
 mod partition;
+mod retyping;
+mod rewrite;
 mod schema;
 mod storage;
+mod summary;
 mod table;
 
 use std::collections::BTreeMap;
@@ -23,15 +28,17 @@ use std::sync::Arc;
 use bucket::{Bucket, StoreError};
 use host::Host;
 
-pub use catalog::{Authentication, RestSettings};
+pub use catalog::{Connection, Response, RestSettings};
+pub use change_log::{LastChange, LogUpdate};
 pub use commit::Commit;
-pub use key_index::Key;
+pub use key_index::{Key, Place, Removal};
 pub use maintenance::Maintenance;
 pub use manifest::DataFile;
 pub use metadata::{Metadata, NewTable};
 pub use offsets::Offsets;
 pub use partition::{Partition, PartitionBy, Spec, TimeTypes};
-pub use schema::{Schema, check_names};
+pub use retyping::{cast, retyped};
+pub use schema::{RESERVED, Schema, check_names};
 pub use table::Table;
 
 /// The texts contain no secrets.
@@ -43,11 +50,17 @@ pub enum Error {
     /// A person must act.
     #[error("{0}")]
     Refused(String),
+    /// The catalog has said how long to wait.
+    #[error("{0}")]
+    Throttled(String, std::time::Duration),
 }
 
 impl From<StoreError> for Error {
     fn from(error: StoreError) -> Error {
-        Error::Unavailable(error.to_string())
+        match error {
+            StoreError::Refused(text) => Error::Refused(text),
+            error => Error::Unavailable(error.to_string()),
+        }
     }
 }
 

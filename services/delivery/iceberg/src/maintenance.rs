@@ -6,11 +6,12 @@ mod expiry;
 use crate::Error;
 use crate::table::Table;
 
+/// A limit that is not set has a default only in a table that Weir has created.
 #[derive(Clone, Copy, Debug)]
 pub struct Maintenance {
     /// A snapshot expires when it is older, or when `snapshots_max` newer ones exist.
-    pub snapshot_age_ms_max: i64,
-    pub snapshots_max: usize,
+    pub snapshot_age_ms_max: Option<i64>,
+    pub snapshots_max: Option<usize>,
 }
 
 impl Table {
@@ -19,8 +20,9 @@ impl Table {
 
     /// Does a limited amount of work. Several writers may call it at the same time.
     pub async fn maintain(&mut self, settings: &Maintenance) -> Result<(), Error> {
+        let Some(base) = self.load().await?.filter(|it| !it.is_managed()) else { return Ok(()) };
         // A file that compaction cannot read must not let the snapshots pile up.
-        let compacted = self.compact().await;
+        let compacted = self.compact(base).await;
         self.expire(settings).await?;
         self.delete_orphans().await?;
         compacted

@@ -34,6 +34,10 @@ pub struct DataFile {
     pub(crate) partition: Partition,
     pub(crate) rows: i64,
     pub(crate) size_bytes: i64,
+    /// 0 until it is read from a manifest.
+    pub(crate) sequence_number: i64,
+    /// The columns that a file of equality deletes compares.
+    pub(crate) equality_ids: Vec<i32>,
     /// The other fields, such as the bounds of the columns.
     pub(crate) details: Vec<(i32, Datum)>,
 }
@@ -65,10 +69,20 @@ impl DataFile {
         let details =
             DETAILS.encode(&Datum::Record(details)).expect("the values have the types of their fields");
         let (rows, size_bytes) = (file.rows as i64, file.bytes.len() as i64);
-        DataFile { content, path, is_parquet: true, partition, rows, size_bytes, details }
+        DataFile {
+            content,
+            path,
+            is_parquet: true,
+            partition,
+            rows,
+            size_bytes,
+            sequence_number: 0,
+            equality_ids: Vec::new(),
+            details,
+        }
     }
 
-    fn parse(mut record: Datum, spec_id: i32, with_details: bool) -> Option<DataFile> {
+    fn parse(mut record: Datum, spec_id: i32, sequence_number: i64, with_details: bool) -> Option<DataFile> {
         let contents = [Content::Data, Content::PositionDeletes, Content::EqualityDeletes];
         let content = *contents.get(usize::try_from(record.long(134).unwrap_or(0)).ok()?)?;
         let (path, is_parquet) =
@@ -80,7 +94,22 @@ impl DataFile {
         values.sort();
         let details = if with_details { DETAILS.encode(&record).ok()? } else { Vec::new() };
         let partition = Partition { spec_id, values: Datum::Record(values) };
-        Some(DataFile { content, path, is_parquet, partition, rows, size_bytes, details })
+        let id = |it: &Datum| if let Datum::Long(id) = it { i32::try_from(*id).ok() } else { None };
+        let equality_ids = match record.get(135) {
+            Datum::Array(ids) => ids.iter().map(id).collect::<Option<_>>()?,
+            _ => Vec::new(),
+        };
+        Some(DataFile {
+            content,
+            path,
+            is_parquet,
+            partition,
+            rows,
+            size_bytes,
+            sequence_number,
+            equality_ids,
+            details,
+        })
     }
 
     fn to_datum(&self) -> Datum {
@@ -135,16 +164,8 @@ impl Manifest {
         })
     }
 
-    fn live(&self, added: i32, existing: i32) -> Option<i64> {
-        self.record.long(added)?.checked_add(self.record.long(existing)?)
-    }
-
     pub(crate) fn live_files(&self) -> Option<i64> {
-        self.live(504, 505)
-    }
-
-    pub(crate) fn live_rows(&self) -> Option<i64> {
-        self.live(512, 513)
+        self.record.long(504)?.checked_add(self.record.long(505)?)
     }
 
     /// The entries that are not deleted. Without details, they take a small part of the memory.
@@ -156,11 +177,13 @@ impl Manifest {
                 return Ok(());
             }
             let inherited = self.record.long(515).filter(|it| status == Status::Added as i64 || *it == 0);
-            let file = DataFile::parse(record.take(2), self.spec_id, with_details).ok_or(INCOMPLETE)?;
+            let sequence_number = record.long(3).or(inherited).ok_or(INCOMPLETE)?;
+            let file = DataFile::parse(record.take(2), self.spec_id, sequence_number, with_details)
+                .ok_or(INCOMPLETE)?;
             entries.push(Entry {
                 status: Status::Existing,
                 snapshot_id: record.long(1).or(self.record.long(503)).ok_or(INCOMPLETE)?,
-                sequence_number: record.long(3).or(inherited).ok_or(INCOMPLETE)?,
+                sequence_number,
                 file_sequence_number: record.long(4).or(inherited),
                 file,
             });
@@ -238,7 +261,7 @@ fn avro_name(name: &str) -> String {
     name.char_indices().map(escape).collect()
 }
 
-/// The fields at the end of a data file, which this crate writes and copies, but never examines.
+/// The fields at the end of a data file, which this crate writes and copies.
 fn detail_fields() -> Vec<Json> {
     vec![
         optional(108, "column_sizes", map(117, "long")),

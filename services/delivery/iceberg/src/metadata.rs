@@ -1,9 +1,11 @@
 //! Table metadata of format version 2, and the updates of the REST protocol. Unknown fields are kept.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use rows::{Column, RowError, Type};
 use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value as Json, json};
 
 use crate::Error;
@@ -11,6 +13,41 @@ use crate::partition::{FIRST_FIELD_ID, PartitionBy, Spec, TimeTypes};
 use crate::schema::{Schema, check_names};
 
 pub(crate) const MAIN: &str = "main";
+/// The property that marks the tables that Weir has created.
+pub(crate) const CREATED: &str = "weir.created";
+/// The property with the names of the key's columns, in a table without identifier fields.
+const KEY: &str = "weir.key";
+const DELETES_OLD_METADATA: &str = "write.metadata.delete-after-commit.enabled";
+
+/// A schema stays text, because its tree takes about twenty times the memory.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "Box<RawValue>")]
+pub(crate) struct StoredSchema {
+    pub(crate) id: i32,
+    pub(crate) text: Arc<RawValue>,
+}
+
+impl TryFrom<Box<RawValue>> for StoredSchema {
+    type Error = serde_json::Error;
+
+    fn try_from(text: Box<RawValue>) -> Result<StoredSchema, serde_json::Error> {
+        Ok(StoredSchema { id: serde_json::from_str::<Numbers>(text.get())?.schema_id, text: text.into() })
+    }
+}
+
+impl Serialize for StoredSchema {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        RawValue::serialize(&self.text, serializer)
+    }
+}
+
+/// Reads a number of a large object without building its tree.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+struct Numbers {
+    schema_id: i32,
+    format_version: i32,
+}
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -37,7 +74,7 @@ pub struct Metadata {
     pub(crate) last_updated_ms: i64,
     pub(crate) last_column_id: i32,
     pub(crate) current_schema_id: i32,
-    pub(crate) schemas: Vec<Json>,
+    pub(crate) schemas: Vec<StoredSchema>,
     pub(crate) default_spec_id: i32,
     partition_specs: Vec<Json>,
     #[serde(default)]
@@ -63,16 +100,24 @@ pub struct Metadata {
 pub struct NewTable<'a> {
     pub columns: Vec<Column>,
     /// The names of the columns that identify a row.
-    pub key: &'a [String],
+    pub key: Vec<String>,
+    /// Whether the schema names the key. Otherwise a property does.
+    pub has_identifier_fields: bool,
+    pub properties: &'a BTreeMap<String, String>,
     pub partition_by: &'a PartitionBy,
     /// What `PartitionBy::check_row` has found.
     pub time_types: TimeTypes,
 }
 
 impl NewTable<'_> {
+    /// What a catalog would make of it.
+    pub fn preview(self) -> Result<Metadata, Error> {
+        Metadata::create(&self.request()?, "", 0, 0)
+    }
+
     /// The body of the REST request, without the name.
     pub(crate) fn request(mut self) -> Result<Json, Error> {
-        for name in self.key {
+        for name in &self.key {
             match self.columns.iter_mut().find(|column| column.name == *name) {
                 Some(Column { kind: kind @ Type::Json, .. }) => *kind = Type::String,
                 Some(_) => {}
@@ -86,13 +131,21 @@ impl NewTable<'_> {
         schema.key_ids =
             schema.columns.iter().filter(|it| self.key.contains(&it.name)).filter_map(|it| it.id).collect();
         schema.required.extend(&schema.key_ids);
+        let mut properties = json!({
+            "format-version": "2", DELETES_OLD_METADATA: "true", CREATED: "true",
+            "write.parquet.compression-codec": "zstd",
+        });
+        for (name, value) in self.properties {
+            properties[name] = value.as_str().into();
+        }
+        if !self.has_identifier_fields && !self.key.is_empty() {
+            schema.key_ids.clear();
+            properties[KEY] = json!(self.key).to_string().into();
+        }
         Ok(json!({
             "schema": schema.to_json(0),
             "partition-spec": self.partition_by.to_json(&schema.columns)?,
-            "properties": {
-                "format-version": "2", "write.metadata.delete-after-commit.enabled": "true",
-                "write.parquet.compression-codec": "zstd",
-            },
+            "properties": properties,
         }))
     }
 }
@@ -117,14 +170,14 @@ fn invalid(error: impl std::fmt::Display) -> Error {
 }
 
 impl Metadata {
-    pub fn parse(json: Json) -> Result<Metadata, Error> {
-        if json["format-version"] != 2 {
-            let version = json["format-version"].as_i64().unwrap_or(0);
+    pub fn parse(json: &[u8]) -> Result<Metadata, Error> {
+        let version = serde_json::from_slice::<Numbers>(json).map_err(invalid)?.format_version;
+        if version != 2 {
             return Err(Error::Refused(format!(
                 "the table has format version {version}, but only 2 is supported"
             )));
         }
-        let mut metadata: Metadata = serde_json::from_value(json).map_err(invalid)?;
+        let mut metadata: Metadata = serde_json::from_slice(json).map_err(invalid)?;
         metadata.current_snapshot_id.take_if(|id| *id == -1);
         if metadata.current_snapshot_id.is_some() && metadata.current().is_none() {
             return Err(invalid("its current snapshot is missing"));
@@ -143,19 +196,57 @@ impl Metadata {
         let partition_fields = request["partition-spec"]["fields"].as_array().map_or(0, Vec::len);
         let mut properties = request["properties"].as_object().cloned().unwrap_or_default();
         properties.remove("format-version");
-        Metadata::parse(json!({
+        let json = json!({
             "format-version": 2, "table-uuid": uuid, "location": location, "properties": properties,
             "last-sequence-number": 0, "last-updated-ms": now_ms,
             "last-column-id": highest_id(&request["schema"]), "current-schema-id": 0, "schemas": [request["schema"]],
             "default-spec-id": 0, "partition-specs": [request["partition-spec"]],
             "last-partition-id": FIRST_FIELD_ID - 1 + partition_fields as i32,
             "default-sort-order-id": 0, "sort-orders": [{"order-id": 0, "fields": []}],
-        }))
+        });
+        Metadata::parse(json.to_string().as_bytes())
     }
 
     pub fn schema(&self) -> Result<Schema, Error> {
-        let json = self.schemas.iter().find(|it| it["schema-id"] == self.current_schema_id);
-        Schema::parse(json.ok_or_else(|| invalid("its current schema is missing"))?, self.last_column_id)
+        let stored = self.schemas.iter().find(|it| it.id == self.current_schema_id);
+        let text = stored.ok_or_else(|| invalid("its current schema is missing"))?.text.get();
+        Schema::parse(&serde_json::from_str(text).map_err(invalid)?, self.last_column_id)
+    }
+
+    /// Whether Weir has created the table. Release 0.2 set no mark, but its first schema has the offsets.
+    pub fn is_own(&self) -> bool {
+        match self.properties.get(CREATED) {
+            Some(mark) => mark == "true",
+            None => {
+                self.properties.contains_key(DELETES_OLD_METADATA)
+                    && self.schemas.iter().any(|it| it.id == 0 && it.text.get().contains("\"_kafka_offset\""))
+            }
+        }
+    }
+
+    /// S3 Tables maintains its tables itself, and lets no client list their files.
+    pub fn is_managed(&self) -> bool {
+        self.location.split('/').nth(2).is_some_and(|bucket| bucket.ends_with("--table-s3"))
+    }
+
+    /// The key of a table that was created without identifier fields.
+    pub fn key_names(&self) -> Vec<String> {
+        self.properties.get(KEY).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    fn partition_fields(&self) -> impl Iterator<Item = &Json> {
+        self.partition_specs.iter().filter_map(|it| it["fields"].as_array()).flatten()
+    }
+
+    pub fn partition_names(&self) -> impl Iterator<Item = &str> {
+        self.partition_fields().filter_map(|it| it["name"].as_str())
+    }
+
+    /// The top-level columns that a partition spec or a sort order refers to. They must keep their ids.
+    pub fn pinned_columns(&self, schema: &Schema) -> Vec<String> {
+        let orders = self.other.get("sort-orders").and_then(Json::as_array).into_iter().flatten();
+        let fields = orders.filter_map(|it| it["fields"].as_array()).flatten().chain(self.partition_fields());
+        fields.filter_map(|it| schema.find(it["source-id"].as_i64()? as i32)?.0.into_iter().next()).collect()
     }
 
     /// The spec for new rows.
@@ -170,10 +261,9 @@ impl Metadata {
 
     /// Fails for a new column with the name of a partition field, which a catalog would reject or could not load.
     pub fn check_new_columns(&self, columns: &[Column]) -> Result<(), RowError> {
-        let fields = self.partition_specs.iter().filter_map(|it| it["fields"].as_array()).flatten();
         let is_new =
             |name: &&str| columns.iter().any(|it| it.id.is_none() && it.name.eq_ignore_ascii_case(name));
-        match fields.filter_map(|it| it["name"].as_str()).find(is_new) {
+        match self.partition_names().find(is_new) {
             Some(name) => Err(RowError(format!("the field name {name:?} is that of a partition field"))),
             None => Ok(()),
         }
@@ -215,11 +305,14 @@ impl Metadata {
             match update["action"].as_str().unwrap_or_default() {
                 "add-schema" => {
                     self.last_column_id = self.last_column_id.max(highest_id(&update["schema"]) as i32);
-                    self.schemas.push(update["schema"].clone());
+                    self.schemas.push(
+                        to_raw_value(&update["schema"]).and_then(StoredSchema::try_from).map_err(invalid)?,
+                    );
                 }
-                "set-current-schema" => {
-                    let last = self.schemas.last().unwrap_or(&Json::Null);
-                    self.current_schema_id = i32::deserialize(&last["schema-id"]).map_err(invalid)?;
+                "set-current-schema" => self.current_schema_id = self.schemas.last().map_or(0, |it| it.id),
+                "remove-schemas" => {
+                    let ids = BTreeSet::<i32>::deserialize(&update["schema-ids"]).map_err(invalid)?;
+                    self.schemas.retain(|it| !ids.contains(&it.id));
                 }
                 "add-snapshot" => {
                     let snapshot = Snapshot::deserialize(&update["snapshot"]).map_err(invalid)?;

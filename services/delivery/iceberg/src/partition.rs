@@ -305,9 +305,19 @@ impl PartitionBy {
         self.0.iter().map(|(_, _, name)| column(columns, name).map(|it| &it.kind)).collect()
     }
 
+    /// The top-level fields that have the source columns.
+    pub fn roots(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter_map(|(_, _, name)| name.split('.').next())
+    }
+
     /// Fails for a row that would give a source column a type that its transform does not accept. The first text under a
     /// time transform decides on its type.
-    pub fn check_row(&self, row: &Row<'_>, time_types: &mut TimeTypes) -> Result<(), RowError> {
+    pub fn check_row(
+        &self,
+        row: &Row<'_>,
+        may_round: bool,
+        time_types: &mut TimeTypes,
+    ) -> Result<(), RowError> {
         const TIMES: [Type; 3] =
             [Type::Timestamp { has_zone: true }, Type::Timestamp { has_zone: false }, Type::Date];
         for (text, transform, name) in &self.0 {
@@ -321,7 +331,10 @@ impl PartitionBy {
             let Some(value) = value(row, name).filter(|it| !it.is_null()) else { continue };
             let is_accepted = match value {
                 _ if transform.is_temporal() => {
-                    let fits = |it: &&Type| transform.result(it).is_some() && value.fit(it, name).is_ok();
+                    let fits = |it: &&Type| {
+                        transform.result(it).is_some()
+                            && (value.fit(it, name).is_ok() || may_round && value.rounded(it).is_some())
+                    };
                     let kind =
                         time_types.get(name).map_or(&TIMES[..], std::slice::from_ref).iter().find(fits);
                     kind.cloned().map(|kind| time_types.insert(name.clone(), kind)).is_some()
@@ -333,7 +346,17 @@ impl PartitionBy {
                 _ => true,
             };
             if !is_accepted {
-                let advice = if transform.is_temporal() { "; it needs an RFC 3339 time" } else { "" };
+                let advice = match transform.is_temporal() {
+                    true if value.as_str().is_some()
+                        && TIMES
+                            .iter()
+                            .any(|it| value.fit(it, name).is_err() && value.rounded(it).is_some()) =>
+                    {
+                        "; it is finer than microseconds, which rounding=true permits"
+                    }
+                    true => "; it needs an RFC 3339 time, or a unit in column.types",
+                    false => "",
+                };
                 return Err(RowError(format!(
                     "the partition transform {text} does not apply to the value of the field {name:?}{advice}"
                 )));

@@ -11,7 +11,7 @@ use crate::Error;
 /// ids when it creates a table.
 const JSON_DOC: &str = "weir.json";
 /// Iceberg's metadata columns. Spark cannot select a column of the table that has such a name.
-const RESERVED: [&str; 7] =
+pub const RESERVED: [&str; 7] =
     ["_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number"];
 const PRIMITIVES: [(&str, Type); 12] = [
     ("boolean", Type::Boolean),
@@ -96,10 +96,16 @@ impl Schema {
         Ok(Column { name: name.to_owned(), kind, id: Some(id) })
     }
 
-    /// The schema with these columns. Those without an id get one.
+    /// The schema with these columns. Those without an id get one, and take the role of a column that they replace.
     pub fn with_columns(&self, mut columns: Vec<Column>) -> Schema {
         let mut schema = self.clone();
         rows::assign_ids(&mut columns, &mut schema.last_id);
+        for (old, new) in self.columns.iter().zip(&columns).filter_map(|(old, new)| old.id.zip(new.id)) {
+            schema.key_ids.iter_mut().filter(|id| **id == old).for_each(|id| *id = new);
+            if schema.required.remove(&old) {
+                schema.required.insert(new);
+            }
+        }
         schema.columns = columns;
         schema
     }
@@ -107,7 +113,9 @@ impl Schema {
     pub(crate) fn to_json(&self, id: i32) -> Json {
         let mut json = self.struct_json(&self.columns);
         json["schema-id"] = id.into();
-        json["identifier-field-ids"] = json!(self.key_ids);
+        if !self.key_ids.is_empty() {
+            json["identifier-field-ids"] = json!(self.key_ids);
+        }
         json
     }
 

@@ -1,6 +1,7 @@
 //! Reads and writes the files of a table. A location comes from a catalog or a file, so each one is checked.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bucket::{Bucket, Condition};
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use host::Mutex;
 use crate::metadata::Metadata;
 use crate::{Environment, Error};
 
-/// A real bucket has its own threads.
+const AZURE_ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT_NAME";
 const OPEN_BUCKETS_MAX: usize = 8;
 const PART_BYTES: usize = 8 << 20;
 
@@ -21,9 +22,27 @@ pub(crate) struct Storage {
     buckets: Mutex<BTreeMap<String, Bucket>>,
 }
 
+/// The container, the account and the path of `abfss://CONTAINER@ACCOUNT.dfs.core.windows.net/PATH`.
+fn azure_parts(location: &str) -> Option<[&str; 3]> {
+    let rest =
+        ["abfss://", "abfs://", "wasbs://", "wasb://"].iter().find_map(|it| location.strip_prefix(it))?;
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let (container, host) = authority.split_once('@')?;
+    let account =
+        [".dfs.core.windows.net", ".blob.core.windows.net"].iter().find_map(|it| host.strip_suffix(it))?;
+    Some([container, account, path])
+}
+
+pub(crate) fn azure_account(location: &str) -> Option<&str> {
+    azure_parts(location).map(|[_, account, _]| account)
+}
+
 /// Turns the forms that Hadoop's libraries write into those of the allowed list.
 pub(crate) fn url(location: &str) -> String {
     let location = location.trim_end_matches('/');
+    if let Some([container, _, path]) = azure_parts(location) {
+        return format!("az://{container}{path}");
+    }
     match location.split_once(':') {
         _ if location.starts_with('/') => format!("file://{location}"),
         Some(("file", path)) if !path.starts_with("//") => format!("file://{path}"),
@@ -36,6 +55,11 @@ pub(crate) fn url(location: &str) -> String {
 pub(crate) fn own_prefix(metadata: &Metadata) -> String {
     let id: String = metadata.table_uuid.chars().filter(char::is_ascii_hexdigit).take(8).collect();
     format!("weir-{id}-")
+}
+
+/// Another writer may have expired the snapshot, so a repetition can succeed.
+pub(crate) fn missing(location: &str) -> Error {
+    Error::Unavailable(format!("the table's file {} does not exist", url(location)))
 }
 
 impl Storage {
@@ -51,10 +75,12 @@ impl Storage {
         self.environment.host.entropy().u128()
     }
 
-    fn check(&self, url: &str) -> Result<(), Error> {
+    pub(crate) fn check(&self, url: &str) -> Result<(), Error> {
         if !["s3://", "gs://", "az://", "file:///"].iter().any(|scheme| url.starts_with(scheme)) {
             return Err(Error::Refused(
-                "a location of the table does not start with s3://, gs://, az:// or file:///".to_owned(),
+                "a location of the table does not start with s3://, gs://, az://, file:/// or \
+                 abfss://CONTAINER@ACCOUNT.dfs.core.windows.net"
+                    .to_owned(),
             ));
         }
         (self.environment.check)(url)
@@ -64,7 +90,7 @@ impl Storage {
     pub(crate) fn set_table(
         &mut self,
         location: &str,
-        credentials: BTreeMap<String, String>,
+        mut credentials: BTreeMap<String, String>,
     ) -> Result<(), Error> {
         let root = url(location);
         self.check(&root)?;
@@ -72,6 +98,7 @@ impl Storage {
             (self.environment.check)(endpoint)
                 .map_err(|why| Error::Refused(format!("cannot use the catalog's S3 endpoint: {why}")))?;
         }
+        credentials.extend(azure_account(location).map(|it| (AZURE_ACCOUNT.to_owned(), it.to_owned())));
         if credentials != self.credentials {
             self.buckets = Mutex::default();
         }
@@ -102,23 +129,45 @@ impl Storage {
         let url = url(location);
         let key = url.strip_prefix(&self.root)?.strip_prefix('/')?;
         let is_plain = !key.split('/').any(|part| ["", ".", ".."].contains(&part));
-        (is_plain && self.check(&url).is_ok()).then(|| key.to_owned())
+        (is_plain && self.has_account_of(location) && self.check(&url).is_ok()).then(|| key.to_owned())
+    }
+
+    fn has_account_of(&self, location: &str) -> bool {
+        azure_account(location)
+            .is_none_or(|it| self.credentials.get(AZURE_ACCOUNT).is_some_and(|own| own == it))
+    }
+
+    pub(crate) fn locate(&self, location: &str) -> Result<(Bucket, String), Error> {
+        if let Some(key) = self.key(location) {
+            return Ok((self.bucket()?, key));
+        }
+        if !self.has_account_of(location) {
+            return Err(Error::Refused("a file of the table is in another storage account".to_owned()));
+        }
+        let url = url(location);
+        self.check(&url)?;
+        let (directory, name) = url.rsplit_once('/').unwrap_or_default();
+        self.check(directory)?;
+        Ok((self.open(directory)?, name.to_owned()))
     }
 
     pub(crate) async fn read(&self, location: &str) -> Result<Bytes, Error> {
-        let url = url(location);
-        let (bucket, key) = match self.key(location) {
-            Some(key) => (self.bucket()?, key),
-            None => {
-                self.check(&url)?;
-                let (directory, name) = url.rsplit_once('/').unwrap_or_default();
-                self.check(directory)?;
-                (self.open(directory)?, name.to_owned())
-            }
-        };
-        // Another writer may have expired the snapshot, so a repetition can succeed.
-        let missing = || Error::Unavailable(format!("the table's file {url} does not exist"));
-        Ok(bucket.get(&key).await?.ok_or_else(missing)?.bytes)
+        let (bucket, key) = self.locate(location)?;
+        Ok(bucket.get(&key).await?.ok_or_else(|| missing(location))?.bytes)
+    }
+
+    /// None if the file does not exist.
+    pub(crate) async fn read_range(&self, location: &str, range: Range<u64>) -> Result<Option<Bytes>, Error> {
+        let (bucket, key) = self.locate(location)?;
+        match bucket.get_range(&key, range.clone()).await {
+            Ok(bytes) if bytes.len() as u64 == range.end - range.start => Ok(Some(bytes)),
+            Ok(_) => Err(Error::Unavailable(format!(
+                "the table's file {} is shorter than expected",
+                url(location)
+            ))),
+            Err(bucket::StoreError::NotFound(_)) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// A location that no other write uses. It contains nothing from a record.

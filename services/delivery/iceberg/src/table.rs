@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rows::ParquetFile;
 
 use crate::catalog::{Catalog, Rest, RestSettings};
+use crate::change_log::ChangeLog;
 use crate::key_index::KeyIndex;
 use crate::manifest::{self, Content, DataFile, Entry, Manifest};
 use crate::metadata::{Metadata, NewTable, Snapshot};
@@ -20,6 +21,9 @@ pub struct Table {
     /// The live files of each manifest, without details.
     pub(crate) manifests: BTreeMap<String, Vec<DataFile>>,
     pub(crate) key_index: KeyIndex,
+    pub(crate) change_log: ChangeLog,
+    /// The catalog has rejected `remove-schemas`.
+    pub(crate) keeps_schemas: bool,
     pub(crate) orphans_deleted_ms: Option<i64>,
 }
 
@@ -32,7 +36,7 @@ impl Table {
     pub const WRITES_MAX: usize = 16;
 
     pub fn in_catalog(environment: Environment, settings: RestSettings) -> Table {
-        Table::new(Catalog::Rest(Box::new(Rest::new(environment.clone(), settings))), environment)
+        Table::new(Catalog::Rest(Box::new(Rest::new(settings))), environment)
     }
 
     /// A table without a catalog.
@@ -47,6 +51,8 @@ impl Table {
             storage,
             manifests: BTreeMap::new(),
             key_index: KeyIndex::default(),
+            change_log: ChangeLog::default(),
+            keeps_schemas: false,
             orphans_deleted_ms: None,
         }
     }
@@ -62,10 +68,13 @@ impl Table {
     }
 
     /// Checks that the files of the table can be read, and that a file can be written.
-    pub async fn test_files(&self, metadata: Option<&Metadata>) -> Result<(), Error> {
-        match (metadata, &self.catalog) {
+    pub async fn test_files(&mut self, metadata: Option<&Metadata>) -> Result<(), Error> {
+        match (metadata, &mut self.catalog) {
             (Some(metadata), _) => drop(self.manifests_of(metadata.current()).await?),
-            (None, Catalog::Rest(_)) => return Ok(()),
+            (None, Catalog::Rest(rest)) => match rest.location_to_test(&self.storage).await? {
+                Some(location) => self.storage.set_table(&location, BTreeMap::new())?,
+                None => return Ok(()),
+            },
             (None, Catalog::Versions { .. }) => {}
         }
         let (bucket, key) =
@@ -135,11 +144,9 @@ impl Table {
         Ok(self.manifests.values().flatten().cloned().collect())
     }
 
-    pub(crate) async fn read_parquet(&self, file: &DataFile) -> Result<bytes::Bytes, Error> {
-        if !file.is_parquet {
-            return Err(unreadable(&file.path, "only Parquet is supported"));
-        }
-        self.storage.read(&file.path).await
+    /// The catalog's reason, if it has reported a conflict for the last commit.
+    pub fn last_conflict(&self) -> Option<&Error> {
+        if let Catalog::Rest(rest) = &self.catalog { rest.conflict.as_ref() } else { None }
     }
 
     /// The note of the commit with this name. None if its snapshot has expired.

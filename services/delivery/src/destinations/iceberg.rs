@@ -4,31 +4,45 @@
 //! those offsets were read. Only the table says whether a batch is done.
 
 mod appends;
+mod assembly;
+mod catalog;
+mod creation;
+mod files;
+mod history;
+mod note;
+mod origin;
+mod preview;
 mod selection;
 mod settings;
+mod shape;
+mod written;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::BoxFuture;
 use host::Host;
-use iceberg::{Commit, DataFile, Key, Metadata, Offsets, Partition, Schema, Table};
-use rows::{Column, ParquetFile, ParquetWriter};
+use iceberg::{Metadata, Table};
 
-use crate::batch::{Batch, Plan, share_thread};
-use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::{Options, SettingError};
-use appends::Appends;
-use selection::{Origin, Selection, Stored};
-use settings::Settings;
+use self::creation::{EARLY_DELETES_MAX, EarlyDeletes, Start};
+use self::selection::{Selection, Target};
+use self::settings::Settings;
+use self::written::{Outcome, Written};
+use crate::batch::{Batch, Plan};
+use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
+use crate::options::{self, Options, SettingError};
+
+pub(crate) const TABLES: &[options::Table] = &[
+    settings::SETTINGS,
+    catalog::SETTINGS,
+    crate::changes::SETTINGS,
+    crate::fitting::SETTINGS,
+    super::endpoint::SETTINGS,
+    super::objects::STORE_SETTINGS,
+];
 
 /// Conflicts with other writers in one call. The runner then repeats the batch.
 const ATTEMPTS_MAX: u32 = 20;
-const FILE_BYTES_MAX: usize = 128 << 20;
-const WAITING_BYTES_MAX: usize = 4 << 20;
-/// For the stored values that replace Debezium's placeholders in one batch.
-const STORED_BYTES_MAX: usize = 256 << 20;
-const REASON_BYTES_MAX: usize = 300;
 /// The other tasks maintain the table only in one of this many calls, in case the first task has stopped.
 const SPARE_MAINTENANCE_CALLS: u64 = 10;
 
@@ -37,34 +51,36 @@ pub fn open(
     options: &mut Options,
     context: &Context,
 ) -> Result<Box<dyn Destination>, SettingError> {
-    let table = settings::table(url, options, context)?;
-    let (settings, host) = (Settings::new(options)?, context.host.clone());
-    Ok(Box::new(Iceberg { table, settings, host, task: 0, maintenance_calls: 0 }))
+    Ok(Box::new(Iceberg {
+        table: catalog::table(url, options, context)?,
+        settings: Settings::new(options)?,
+        host: context.host.clone(),
+        name: context.name.clone(),
+        early: EarlyDeletes::new(),
+        task: 0,
+        maintenance_calls: 0,
+    }))
 }
 
 struct Iceberg {
     table: Table,
     settings: Settings,
     host: Host,
+    /// Of the delivery.
+    name: String,
+    early: EarlyDeletes,
     /// The task of the last batch.
     task: u32,
     maintenance_calls: u64,
 }
 
-/// The stored rows of a batch. They can be committed again after a conflict.
-struct Written {
+/// The rows whose commit has met a conflict.
+struct Uncommitted {
     base: Metadata,
     /// The records that the table lacked.
     indexes: Vec<usize>,
     time_ms: i64,
-    schema: Schema,
-    files: Vec<DataFile>,
-    key_columns: Vec<Column>,
-    keys: Vec<Key>,
-    rejections: Vec<Rejection>,
-    note: String,
-    /// Some rows have values from `base`, which another writer may have changed since.
-    has_stored_values: bool,
+    written: Box<Written>,
 }
 
 impl From<iceberg::Error> for Failure {
@@ -72,6 +88,7 @@ impl From<iceberg::Error> for Failure {
         match error {
             iceberg::Error::Unavailable(text) => Failure::Unavailable(text),
             iceberg::Error::Refused(text) => Failure::Refused(text),
+            iceberg::Error::Throttled(text, wait) => Failure::Throttled(text, wait),
         }
     }
 }
@@ -84,7 +101,7 @@ impl Destination for Iceberg {
                 Some(metadata) => {
                     let schema = metadata.schema()?;
                     metadata.default_spec(&schema)?;
-                    self.settings.key_columns(&schema)?;
+                    self.settings.key_columns(metadata, &schema)?;
                 }
                 None => self.settings.check_creation()?,
             }
@@ -94,6 +111,10 @@ impl Destination for Iceberg {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(self.write_batch(batch))
+    }
+
+    fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
+        Box::pin(preview::forecast(&self.settings, &mut self.table, batch))
     }
 
     fn maintain(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
@@ -119,244 +140,126 @@ impl Iceberg {
         if batch.records.is_empty() {
             return Ok(Vec::new());
         }
-        let mut previous: Option<Written> = None;
+        let mut uncommitted = None;
         for attempt in 0..ATTEMPTS_MAX {
-            let Some(base) = self.table.load().await? else {
-                self.settings.check_creation()?;
-                match selection::first_columns(&self.settings, batch).await {
-                    Ok((columns, key, time_types)) => {
-                        let partition_by = &self.settings.partition_by;
-                        let table = iceberg::NewTable { columns, key: &key, partition_by, time_types };
-                        self.table.create(table).await?;
-                    }
-                    Err(rejections) => return Ok(rejections),
-                }
-                continue;
+            let rejections = match self.table.load().await? {
+                Some(base) => Box::pin(self.write_on(base, batch, &mut uncommitted)).await?,
+                None => self.create(batch).await?,
             };
-            let offsets = base.offsets(&format!("{}.{}", batch.plan.delivery_id, batch.plan.topic_id))?;
-            let is_new = |at: &usize| {
-                let record = &batch.records[*at];
-                offsets.next.get(&record.partition).is_none_or(|next| record.offset >= *next)
-            };
-            let indexes: Vec<_> = (0..batch.records.len()).filter(is_new).collect();
-            if indexes.is_empty() {
-                return self.earlier_rejections(&base, batch).await;
+            if let Some(rejections) = rejections {
+                return Ok(rejections);
             }
-            let is_young =
-                |it: &Written| self.host.clock().wall_ms() - it.time_ms < Table::UNCOMMITTED_AGE_MS_MAX;
-            let written = match previous
-                .take()
-                .filter(|it| it.base.has_layout_of(&base) && it.indexes == indexes && is_young(it))
-            {
-                Some(written) => written,
-                None => self.write_rows(&base, batch, indexes).await?,
-            };
-            if self.commit(&base, &batch.plan, offsets, &written).await? {
-                return Ok(written.rejections);
+            if uncommitted.is_some() {
+                let wait_ms = self.host.entropy().below(20 << attempt.min(6));
+                self.host.clock().sleep(Duration::from_millis(wait_ms)).await;
             }
-            previous = Some(written).filter(|it| !it.has_stored_values);
-            let wait_ms = self.host.entropy().below(20 << attempt.min(6));
-            self.host.clock().sleep(Duration::from_millis(wait_ms)).await;
         }
+        let reason = self.table.last_conflict().map(|it| format!("; {it}")).unwrap_or_default();
         Err(Failure::Unavailable(format!(
-            "other writers changed the table during {ATTEMPTS_MAX} attempts to commit"
+            "other writers changed the table during {ATTEMPTS_MAX} attempts to commit{reason}"
         )))
     }
 
-    async fn select(
-        &mut self,
-        base: &Metadata,
-        batch: &Batch,
-        indexes: &[usize],
-    ) -> Result<(Selection, Stored), Failure> {
-        let selection = Selection::new(&self.settings, base, batch, indexes, &Stored::new()).await?;
-        let (keys, names) = &selection.wanted;
-        let mut columns = base.schema()?.columns;
-        columns.retain(|column| names.contains(&column.name));
-        if columns.is_empty() {
-            return Ok((selection, Stored::new()));
-        }
-        let stored =
-            self.table.rows_with_keys(base, &selection.key_columns, keys, &columns, STORED_BYTES_MAX).await?;
-        Ok((Selection::new(&self.settings, base, batch, indexes, &stored).await?, stored))
-    }
-
-    async fn write_rows(
-        &mut self,
-        base: &Metadata,
-        batch: &Batch,
-        indexes: Vec<usize>,
-    ) -> Result<Written, Failure> {
-        let schema = selection::first_schema(&self.settings, base)?;
-        let spec = base.default_spec(&schema)?;
-        let mut written = Written {
-            base: base.clone(),
-            indexes,
-            time_ms: self.host.clock().wall_ms(),
-            schema,
-            files: Vec::new(),
-            key_columns: Vec::new(),
-            keys: Vec::new(),
-            rejections: Vec::new(),
-            note: String::new(),
-            has_stored_values: false,
-        };
-        let appends = Appends::encode(&self.settings, &written.schema, &spec, batch, &written.indexes).await;
-        if let Some((writers, rejections)) = appends.map(|it| (it.files, it.rejections)) {
-            let (partitions, writers): (Vec<_>, Vec<_>) = writers.into_iter().unzip();
-            let mut files = Files::new(&self.table, base);
-            for (partition, writer) in partitions.iter().zip(writers) {
-                files.add(partition, writer).await?;
+    /// Returns the rejections if the batch needs no table.
+    async fn create(&mut self, batch: &Batch) -> Result<Option<Vec<Rejection>>, Failure> {
+        self.settings.check_creation()?;
+        match creation::start(&self.settings, batch, batch.stops_at_rejection).await {
+            Start::Table(table) => Ok(self.table.create(table).await.map(|()| None)?),
+            Start::Nothing(rejections, deletes) => {
+                self.early.extend(deletes.into_iter().take(EARLY_DELETES_MAX - self.early.len()));
+                Ok(Some(note::in_order(rejections)))
             }
-            (written.files, written.rejections) = (files.finish().await?, rejections);
-        } else {
-            self.write_selection(base, batch, &mut written).await?;
         }
-        written.rejections = in_order(written.rejections);
-        written.note = note(batch, &written.rejections);
-        Ok(written)
     }
 
-    /// Writes one file at a time, so that memory does not depend on the number of partitions.
-    async fn write_selection(
+    /// None if the table must be loaded again.
+    async fn write_on(
         &mut self,
-        base: &Metadata,
+        base: Metadata,
         batch: &Batch,
-        written: &mut Written,
-    ) -> Result<(), Failure> {
-        let (selection, stored) = self.select(base, batch, &written.indexes).await?;
-        let Selection { schema, partitions, key_columns, mut keys, mut rejections, .. } = selection;
-        let (origin, mut files) = (Origin::of(&schema), Files::new(&self.table, base));
-        for (partition, changes) in &partitions {
-            let mut changes = changes.iter().peekable();
-            while changes.peek().is_some() {
-                let mut writer = schema.writer();
-                while writer.size_bytes() < FILE_BYTES_MAX
-                    && let Some(change) = changes.next()
-                {
-                    share_thread(change.index).await;
-                    let old = keys.get(&change.index).and_then(|key| stored.get(key));
-                    let row = selection::row(&self.settings, origin, batch, change, old);
-                    if let Err(error) = row.and_then(|row| writer.push(&row, None)) {
-                        rejections.push(Rejection { index: change.index, reason: error.0 });
-                        keys.remove(&change.index);
-                    }
+        uncommitted: &mut Option<Uncommitted>,
+    ) -> Result<Option<Vec<Rejection>>, Failure> {
+        let offsets = base.offsets(&format!("{}.{}", batch.plan.delivery_id, batch.plan.topic_id))?;
+        let is_new =
+            |partition: i32, offset: i64| offsets.next.get(&partition).is_none_or(|next| offset >= *next);
+        if self.early.extract_if(.., |at, _| !is_new(at.0, at.1)).count() > 0 {
+            *uncommitted = None;
+        }
+        let records = batch.records.iter().enumerate();
+        let indexes: Vec<_> =
+            records.filter(|(_, it)| is_new(it.partition, it.offset)).map(|(at, _)| at).collect();
+        let target = Target::new(&self.settings, batch, &base)?;
+        if indexes.is_empty() {
+            return earlier_rejections(&target, &mut self.table).await.map(Some);
+        }
+        load_keys(&target, &mut self.table, &self.name, &indexes).await?;
+        let now_ms = self.host.clock().wall_ms();
+        let reusable = uncommitted.take().filter(|it| {
+            it.base.has_layout_of(&base)
+                && it.indexes == indexes
+                && now_ms - it.time_ms < Table::UNCOMMITTED_AGE_MS_MAX
+                && it.written.effects.hold_for(&self.table)
+        });
+        let time_ms = reusable.as_ref().map_or(now_ms, |it| it.time_ms);
+        let written = match reusable {
+            Some(earlier) => earlier.written,
+            None => match written::write(&target, &self.table, &self.early, &indexes).await? {
+                Outcome::Written(written) => written,
+                Outcome::NeedsRewrite(schema) => {
+                    tracing::info!(
+                        delivery = self.name,
+                        "rewriting an Iceberg table to change the type of a column"
+                    );
+                    Box::pin(self.table.replace_columns(base.clone(), &schema)).await?;
+                    return Ok(None);
                 }
-                files.add(partition, writer).await?;
-            }
-        }
-        written.files = files.finish().await?;
-        (written.schema, written.key_columns, written.rejections) = (schema, key_columns, rejections);
-        (written.keys, written.has_stored_values) = (keys.into_values().collect(), !stored.is_empty());
-        Ok(())
-    }
-
-    async fn commit(
-        &mut self,
-        base: &Metadata,
-        plan: &Plan,
-        mut offsets: Offsets,
-        written: &Written,
-    ) -> Result<bool, Failure> {
-        if written.files.is_empty() && written.keys.is_empty() && written.rejections.is_empty() {
-            return Ok(true);
-        }
-        let deletes = self.table.write_key_deletes(base, &written.key_columns, &written.keys).await?;
-        for (partition, range) in &plan.offsets {
-            let next = offsets.next.entry(*partition).or_default();
-            *next = range.end.max(*next);
-        }
-        let commit = Commit {
-            name: &commit_name(plan),
-            note: Some(&written.note),
-            schema: &written.schema,
-            added: written.files.iter().chain(&deletes).collect(),
-            offsets: Some(offsets),
-            merges_manifests: self.settings.maintenance.is_some(),
+            },
         };
-        Ok(self.table.commit(base, commit).await?)
-    }
-
-    /// The rejections of the attempt that committed the batch. The table may have changed since, so they are computed
-    /// again only if its snapshot has expired.
-    async fn earlier_rejections(
-        &mut self,
-        base: &Metadata,
-        batch: &Batch,
-    ) -> Result<Vec<Rejection>, Failure> {
-        let note = self.table.note(base, &commit_name(&batch.plan)).await?;
-        let Some(note) = note.and_then(|note| serde_json::from_slice::<Note>(&note).ok()) else {
-            let all: Vec<_> = (0..batch.records.len()).collect();
-            return Ok(in_order(self.select(base, batch, &all).await?.0.rejections));
-        };
-        let mut rejections = Vec::new();
-        for (reason, records) in note {
-            let find = |place: &(i32, i64)| {
-                batch.records.binary_search_by_key(place, |it| (it.partition, it.offset)).ok()
-            };
-            rejections.extend(
-                records.iter().filter_map(find).map(|index| Rejection { index, reason: reason.clone() }),
-            );
+        if written.commit(&target, &mut self.table, offsets).await? {
+            self.early.clear();
+            return Ok(Some(written.rejections));
         }
-        Ok(in_order(rejections))
+        *uncommitted = Some(Uncommitted { base, indexes, time_ms, written });
+        Ok(None)
     }
 }
 
-/// Stores small files at the same time, so that many partitions do not delay a batch.
-struct Files<'a> {
-    table: &'a Table,
-    base: &'a Metadata,
-    waiting: Vec<(&'a Partition, ParquetFile)>,
-    stored: Vec<DataFile>,
+/// Reads the keys of the table, and the positions of their last changes.
+async fn load_keys(
+    target: &Target<'_>,
+    table: &mut Table,
+    delivery: &str,
+    indexes: &[usize],
+) -> Result<(), Failure> {
+    let Batch { plan, records, .. } = target.batch;
+    if !target.key_columns.is_empty() {
+        table.index_keys(target.base, &target.key_columns).await?;
+    }
+    if target.settings.changes.keeps_positions() {
+        let mut starts = BTreeMap::new();
+        for index in indexes {
+            starts.entry(records[*index].partition).or_insert(records[*index].offset);
+        }
+        table
+            .load_log(target.base, &format!("{delivery}.{}", plan.topic), &plan.topic_id.to_string(), &starts)
+            .await?;
+    }
+    Ok(())
 }
 
-impl<'a> Files<'a> {
-    fn new(table: &'a Table, base: &'a Metadata) -> Files<'a> {
-        Files { table, base, waiting: Vec::new(), stored: Vec::new() }
+/// The rejections of the attempt that committed the batch. The table may have changed since, so they are computed again
+/// only if its snapshot has expired.
+async fn earlier_rejections(target: &Target<'_>, table: &mut Table) -> Result<Vec<Rejection>, Failure> {
+    if target.stops {
+        return Ok(Vec::new());
     }
-
-    async fn add(&mut self, partition: &'a Partition, writer: ParquetWriter) -> Result<(), iceberg::Error> {
-        // A writer that has failed counts no rows, and only `finish` reports that.
-        let file = writer.finish()?;
-        if file.rows > 0 {
-            self.waiting.push((partition, file));
-        }
-        let bytes: usize = self.waiting.iter().map(|(_, file)| file.bytes.len()).sum();
-        if self.waiting.len() == Table::WRITES_MAX || bytes >= WAITING_BYTES_MAX {
-            self.store().await?;
-        }
-        Ok(())
+    let text = table.note(target.base, &commit_name(&target.batch.plan)).await?;
+    if let Some(rejections) = text.and_then(|text| note::read(target.batch, &text)) {
+        return Ok(rejections);
     }
-
-    async fn store(&mut self) -> Result<(), iceberg::Error> {
-        let mut writes = Vec::new();
-        for (partition, file) in self.waiting.drain(..) {
-            writes.push(self.table.write_rows(self.base, partition, file));
-        }
-        self.stored.extend(try_join_all(writes).await?);
-        Ok(())
+    if !target.key_columns.is_empty() {
+        table.index_keys(target.base, &target.key_columns).await?;
     }
-
-    async fn finish(mut self) -> Result<Vec<DataFile>, iceberg::Error> {
-        self.store().await.map(|()| self.stored)
-    }
-}
-
-/// The partitions and offsets of the rejected records, by reason.
-type Note = BTreeMap<String, Vec<(i32, i64)>>;
-
-fn note(batch: &Batch, rejections: &[Rejection]) -> String {
-    let mut note = Note::new();
-    for Rejection { index, reason } in rejections {
-        let record = &batch.records[*index];
-        note.entry(reason.clone()).or_default().push((record.partition, record.offset));
-    }
-    serde_json::json!(note).to_string()
-}
-
-/// Also shortens the reasons, because the table stores them.
-fn in_order(mut rejections: Vec<Rejection>) -> Vec<Rejection> {
-    rejections.sort_by_key(|it| it.index);
-    rejections.iter_mut().for_each(|it| it.reason.truncate(it.reason.floor_char_boundary(REASON_BYTES_MAX)));
-    rejections
+    let all: Vec<_> = (0..target.batch.records.len()).collect();
+    Ok(note::in_order(Selection::new(target, table, &EarlyDeletes::new(), &all).await.rejections))
 }

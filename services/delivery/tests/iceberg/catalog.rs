@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use delivery::allowed::AllowedDestinations;
 use delivery::destination::{Context, Destination, Failure};
+use delivery::identity::GrantedIdentity;
 use futures_util::future::join_all;
 use iceberg::Metadata;
 use serde_json::{Value, json};
@@ -29,6 +31,11 @@ struct Catalog {
     expired_tokens_seen: usize,
     /// The statuses with which the next commits respond after they have taken effect.
     false_statuses: VecDeque<u16>,
+    /// As in Glue, a new table needs a location if this is set.
+    namespace_location: Option<&'static str>,
+    has_view: bool,
+    is_overloaded: bool,
+    creation: Value,
 }
 
 impl Catalog {
@@ -45,12 +52,26 @@ impl Catalog {
         }
         let issued_ms =
             token.strip_prefix("Bearer token-").and_then(|it| self.tokens.get(it.parse::<usize>().unwrap()));
-        if issued_ms.is_none_or(|issued_ms| now_ms - issued_ms >= TOKEN_MS) {
+        let is_signed = token.contains("Credential=role/") && token.contains("/eu-west-1/glue/");
+        if !is_signed && issued_ms.is_none_or(|issued_ms| now_ms - issued_ms >= TOKEN_MS) {
             self.expired_tokens_seen += 1;
             return (401, Value::Null);
         }
         let body: Value = serde_json::from_str(body).unwrap_or_default();
+        if request.ends_with("/tables") {
+            self.creation = body.clone();
+            if self.has_view {
+                return (409, json!({"error": {"message": "a view has this name"}}));
+            }
+            if self.namespace_location.is_some() && body["location"].is_null() {
+                return (400, Value::Null);
+            }
+        }
         match (request, &self.table) {
+            _ if self.is_overloaded => (429, Value::Null),
+            ("GET /api/v1/p/namespaces/a%1Fb", _) => {
+                (200, json!({"properties": {"location": self.namespace_location}}))
+            }
             ("GET /api/v1/config?warehouse=my%20lake", _) => {
                 (200, json!({"overrides": {"prefix": self.prefix}}))
             }
@@ -65,7 +86,7 @@ impl Catalog {
             }
             ("GET /api/v1/p/namespaces/a%1Fb/tables/events", Some(table)) => (
                 200,
-                json!({"metadata": table, "storage-credentials": [{"prefix": "s3://lake", "config": self.storage}]}),
+                json!({"metadata": table, "storage-credentials": [{"prefix": &self.location[..9], "config": self.storage}]}),
             ),
             ("POST /api/v1/p/namespaces/a%1Fb/tables/events", Some(_)) => {
                 (self.commit(&body, now_ms), Value::Null)
@@ -101,7 +122,8 @@ async fn start(context: &Context) -> (Arc<Mutex<Catalog>>, host::Task<()>) {
         let token = headers.get("authorization").map_or("", |it| it.to_str().unwrap());
         let (status, body) =
             shared.lock().unwrap().respond(&format!("{method} {url}"), token, &body, clock.wall_ms());
-        std::future::ready((StatusCode::from_u16(status).unwrap(), body.to_string()))
+        let wait = [("retry-after", if status == 429 { "7" } else { "0" })];
+        std::future::ready((StatusCode::from_u16(status).unwrap(), wait, body.to_string()))
     };
     let listener = web::Listener::bind(&context.host, "catalog:80", Default::default()).await.unwrap();
     listener.mounts().mount(Router::new().fallback(handler));
@@ -235,4 +257,124 @@ fn a_dropped_table_is_created_again_unless_that_is_switched_off() {
         assert_eq!(upserts.write(&next).await, Ok(Vec::new()));
         assert_eq!(catalog.lock().unwrap().total_rows(), "1");
     });
+}
+
+fn assert_refused<T: std::fmt::Debug>(result: Result<T, Failure>, reason: &str) {
+    assert!(matches!(&result, Err(Failure::Refused(text)) if text.contains(reason)), "{result:?}");
+}
+
+#[test]
+fn glue_gets_the_signature_of_a_granted_role_and_an_allowed_location() {
+    simulate(1, |_, context| async move {
+        let (catalog, _server) = start(&context).await;
+        let source = wire::client::AwsCredentialSource(Arc::new(|_, _| {
+            let keys =
+                sigv4::AwsCredentials { key_id: "role".into(), secret: "secret".into(), session_token: None };
+            Box::pin(std::future::ready(Ok((keys, None))))
+        }));
+        GrantedIdentity { source, role: Default::default() }.share(&context.pools);
+        let settings =
+            [("table", "a.b.events"), ("catalog.warehouse", "my lake"), ("catalog.aws.region", "eu-west-1")];
+        let mut destination = crate::open("iceberg+http://catalog/api", &settings, &context);
+        assert_refused(destination.test().await, "table.location");
+        catalog.lock().unwrap().namespace_location = Some("s3://other");
+        assert_refused(destination.write(&batch_of(0, 0, &[ROW])).await, "not allowed");
+        catalog.lock().unwrap().namespace_location = Some(LOCATION);
+        destination.write(&batch_of(0, 0, &[ROW])).await.unwrap();
+        assert_eq!(catalog.lock().unwrap().creation["location"], "s3://lake/t/events");
+    });
+}
+
+#[test]
+fn a_new_table_gets_its_location_and_properties_if_they_are_allowed() {
+    simulate(1, |_, context| async move {
+        let (catalog, _server) = start(&context).await;
+        for setting in [
+            ("table.location", "s3://other/"),
+            ("table.properties", r#"{"write.metadata.path":"s3://other"}"#),
+        ] {
+            assert_refused(
+                open_with("right", &[setting], &context).write(&batch_of(0, 0, &[ROW])).await,
+                "not allowed",
+            );
+        }
+        let settings = [("table.location", "s3://lake/t/"), ("table.properties", r#"{"owner":"web"}"#)];
+        open_with("right", &settings, &context).write(&batch_of(0, 0, &[ROW])).await.unwrap();
+        let request = &catalog.lock().unwrap().creation;
+        assert_eq!(
+            [&request["location"], &request["properties"]["owner"]],
+            ["s3://lake/t/a/b/events", "web"]
+        );
+    });
+}
+
+#[test]
+fn the_store_is_tested_before_the_table_exists() {
+    simulate(1, |store, context| async move {
+        let (_catalog, _server) = start(&context).await;
+        let mut destination = open_with(
+            "right",
+            &[("table.location", LOCATION), ("secret.aws.secret.access.key", "key")],
+            &context,
+        );
+        destination.test().await.unwrap();
+        store.refuse(Some((bucket::Operation::Put, "")));
+        destination.test().await.unwrap_err();
+    });
+}
+
+#[test]
+fn errors_have_the_message_and_the_wait_of_the_catalog() {
+    simulate(1, |_, context| async move {
+        let (catalog, _server) = start(&context).await;
+        catalog.lock().unwrap().has_view = true;
+        assert_refused(open("right", &context).write(&batch_of(0, 0, &[ROW])).await, "a view has this name");
+        catalog.lock().unwrap().is_overloaded = true;
+        let result = open("right", &context).test().await;
+        assert!(matches!(result, Err(Failure::Throttled(_, wait)) if wait.as_secs() == 7), "{result:?}");
+        assert_eq!(catalog.lock().unwrap().tokens.len(), 1, "the tables of a task share a token");
+    });
+}
+
+#[test]
+fn a_namespace_can_be_limited_to_other_users() {
+    simulate(1, |_, mut context| async move {
+        let (_catalog, _server) = start(&context).await;
+        let list = [LOCATION, "http://catalog/api", "http://catalog/api/v1/p/namespaces/a users=User:b"];
+        context.allowed = Arc::new(AllowedDestinations::parse(&list).unwrap());
+        assert_refused(open("right", &context).write(&batch_of(0, 0, &[ROW])).await, "other users");
+    });
+}
+
+#[test]
+fn tables_can_be_in_azure_and_in_s3_tables() {
+    for (location, opened, snapshots) in [
+        ("abfss://lake@acme.dfs.core.windows.net/t", "az://lake/t acme sig=1", 1),
+        ("s3://1a--table-s3", "s3://1a--table-s3", 3),
+    ] {
+        simulate(1, |store, mut context| async move {
+            let (catalog, _server) = start(&context).await;
+            let storage = json!({"adls.sas-token.acme.dfs.core.windows.net": "sig=1"});
+            *catalog.lock().unwrap() = Catalog { location, prefix: "p", storage, ..Catalog::default() };
+            context.allowed = Arc::new(
+                AllowedDestinations::parse(&["http://catalog", "az://lake", "s3://*--table-s3"]).unwrap(),
+            );
+            let bucket = store.bucket(&context.host);
+            context.open_bucket = Arc::new(move |url, credentials| {
+                assert_eq!(
+                    credentials.values().fold(url.to_owned(), |all, it| format!("{all} {it}")),
+                    opened
+                );
+                Ok(bucket.clone())
+            });
+            let mut destination = open_with("right", &[("snapshots.max", "1")], &context);
+            for number in 0..3 {
+                destination.write(&batch_of(number, number as i64, &[ROW])).await.unwrap();
+            }
+            destination.maintain().await.unwrap();
+            let table = json!(catalog.lock().unwrap().table);
+            assert!(table["snapshots"][0]["manifest-list"].as_str().unwrap().starts_with(location));
+            assert_eq!(table["snapshots"].as_array().unwrap().len(), snapshots);
+        });
+    }
 }

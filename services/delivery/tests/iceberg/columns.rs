@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use delivery::batch::{Batch, Record};
-use delivery::decoding::{Decoding, Framing, LoadError, SchemaSource};
+use delivery::decoding::{Decoding, LoadError, SchemaSource, Settings};
+use delivery::options::Options;
 use futures_util::future::BoxFuture;
 use schemas::framing::SchemaId;
 use schemas::{Format, Origin, Schema, Style};
 use serde_json::{Value, json};
 
 use crate::support::{batch, batch_of, record};
-use crate::tables::{data_files, metadata, open, read};
+use crate::tables::{data_files, disown, metadata, open, read};
 use crate::{indexes, simulate};
 
 /// Schemas whose ids are their positions.
@@ -36,14 +37,15 @@ impl Registry {
             Record { value, ..record(0, at, None, None) }
         };
         let mut batch = batch(number, (100 * number as i64..).zip(values).map(encode).collect());
-        let mut decoding = Decoding::new("events", Framing::Values, None, Some(Arc::new(self)));
+        let settings = Settings::new(&mut Options::default()).unwrap();
+        let mut decoding = Decoding::new("events", settings, Some(Arc::new(self)));
         batch.decoder = Box::new(decoding.decoder(&batch.records).await.unwrap());
         batch
     }
 }
 
 /// The type of a field of the current schema.
-fn type_of(metadata: &Value, name: &str) -> Value {
+pub(crate) fn type_of(metadata: &Value, name: &str) -> Value {
     let fields = metadata["schemas"].as_array().unwrap().last().unwrap()["fields"].as_array().unwrap();
     fields.iter().find(|it| it["name"] == name).unwrap()["type"].clone()
 }
@@ -222,4 +224,75 @@ fn each_partition_gets_one_file_and_distinct_names_get_a_limited_number_of_colum
         let rejections = destination.write(&batch_of(2, 160, &values.each_ref().map(String::as_str))).await;
         assert_eq!(indexes(&rejections.unwrap()), [2, 3]);
     });
+}
+
+const CHANGING: Registry = Registry(
+    Format::Avro,
+    &[
+        r#"{"type":"record","name":"R","fields":[{"name":"id","type":"int"},{"name":"code","type":"int"},
+            {"name":"price","type":{"type":"bytes","logicalType":"decimal","precision":10,"scale":2}}]}"#,
+        r#"{"type":"record","name":"R","fields":[{"name":"id","type":"string"},{"name":"code","type":"string"},
+            {"name":"price","type":{"type":"bytes","logicalType":"decimal","precision":12,"scale":4}}]}"#,
+    ],
+);
+const CHANGES: [(u8, &str); 6] = [
+    (0, r#"{"id":1,"code":1,"price":1.00}"#),
+    (0, r#"{"id":2,"code":2,"price":2.00}"#),
+    (0, r#"{"id":1,"code":7,"price":1.25}"#),
+    (1, r#"{"id":"2","code":"b","price":1.2345}"#),
+    (1, r#"{"id":"x","code":"c","price":0.0001}"#),
+    (0, r#"{"id":3,"code":3,"price":3.00}"#),
+];
+pub(crate) const COPY: [(&str, &str); 3] = [("defaults", "0.3"), ("mode", "upsert"), ("key.fields", "id")];
+
+#[test]
+fn a_table_follows_changed_types_wherever_its_batches_end() {
+    for size in [1, 2, 6] {
+        simulate(1, |store, context| async move {
+            let mut destination = open(&COPY, &context);
+            for (number, values) in (0..).zip(CHANGES.chunks(size)) {
+                assert_eq!(destination.write(&CHANGING.batch(number, values).await).await, Ok(Vec::new()));
+            }
+            assert_eq!(type_of(&metadata(&store).1, "price"), "decimal(12, 4)");
+            let rows = [r#""1" "7" 1.2500"#, r#""2" "b" 1.2345"#, r#""3" "3" 3.0000"#, r#""x" "c" 0.0001"#];
+            assert_eq!(read(&context, &["id", "code", "price"]).await, rows, "{size}");
+        });
+    }
+}
+
+#[test]
+fn the_table_of_another_program_is_not_rewritten() {
+    simulate(1, |store, context| async move {
+        let mut destination = open(&COPY, &context);
+        destination.write(&CHANGING.batch(0, &CHANGES[..1]).await).await.unwrap();
+        disown(&store);
+        let rejections = destination.write(&CHANGING.batch(1, &CHANGES[3..4]).await).await.unwrap();
+        assert!(rejections[0].reason.contains("its new type"), "{rejections:?}");
+        assert_eq!(type_of(&metadata(&store).1, "code"), "int");
+    });
+}
+
+#[tokio::test]
+#[ignore = "installs PyIceberg and DuckDB"]
+async fn pyiceberg_and_duckdb_read_a_rewritten_table() {
+    for mode in ["merge-on-read", "copy-on-write"] {
+        let directory = tempfile::tempdir().unwrap();
+        let url = format!("file://{}", directory.path().display());
+        let settings = [&COPY[..], &[("write.mode", mode)]].concat();
+        let mut destination =
+            crate::open(&format!("iceberg+{url}"), &settings, &crate::support::context(&[&url]));
+        change_types(&mut *destination).await;
+        for reader in ["pyiceberg", "duckdb"] {
+            let found = crate::lake::read(reader, [&url, "", "id,code,price", "true"], "http://127.0.0.1:1");
+            assert_eq!(found, CHANGED_ROWS, "{reader}");
+        }
+    }
+}
+
+pub(crate) const CHANGED_ROWS: &str = "1=7=1.2500 2=b=1.2345 3=3=3.0000 x=c=0.0001";
+
+pub(crate) async fn change_types(destination: &mut dyn delivery::destination::Destination) {
+    for (number, values) in (0..).zip(CHANGES.chunks(2)) {
+        assert_eq!(destination.write(&CHANGING.batch(number, values).await).await, Ok(Vec::new()));
+    }
 }

@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod catalog;
+mod changes;
 mod columns;
+mod fitting;
 mod lake;
 mod maintenance;
 mod readers;
@@ -40,6 +42,7 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(seed: u64, test: impl FnOnc
         name: "test".to_owned(),
         allowed: Arc::new(AllowedDestinations::parse(&[LOCATION, "http://catalog/api"]).unwrap()),
         tls: None,
+        pools: Arc::default(),
         open_bucket: Arc::new(move |url, _| {
             assert_eq!(url, LOCATION);
             Ok(bucket.clone())

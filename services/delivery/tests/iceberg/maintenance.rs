@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::simulate;
 use crate::support::{batch, record};
-use crate::tables::{UPSERT, data_files, metadata, one, open, read};
+use crate::tables::{UPSERT, data_files, disown, metadata, one, open, read};
 
 #[test]
 fn maintenance_bounds_the_files_and_the_metadata() {
@@ -151,5 +151,62 @@ fn files_metadata_and_commit_time_stay_bounded_after_10_000_commits() {
             assert!((0..3).all(|at| now[at] < 2 * first[at]), "round {round}: {now:?} after {first:?}");
         }
         assert_eq!(read(&context, &["id"]).await.len(), 10_000);
+    });
+}
+
+#[test]
+fn the_history_of_another_programs_table_expires_only_on_request() {
+    simulate(1, |store, context| async move {
+        for number in 0..5 {
+            open(&[], &context).write(&one(number, json!({"id": number}))).await.unwrap();
+        }
+        disown(&store);
+        context.host.clock().sleep(Duration::from_secs(9 * 86_400)).await;
+        for (settings, kept) in [(&[][..], 5), (&[("snapshots.max", "3")], 3)] {
+            open(settings, &context).maintain().await.unwrap();
+            assert_eq!(metadata(&store).1["snapshots"].as_array().unwrap().len(), kept);
+        }
+    });
+}
+
+#[test]
+fn old_schemas_expire_with_their_snapshots_also_in_a_table_without_the_mark() {
+    for (removed, schemas) in [("", 1), ("weir.created", 2)] {
+        simulate(1, |store, context| async move {
+            let mut destination = open(&[], &context);
+            for number in 0..5 {
+                destination.write(&one(number, json!({format!("n{number}"): 1}))).await.unwrap();
+            }
+            let (key, mut json) = metadata(&store);
+            json["properties"].as_object_mut().unwrap().remove(removed);
+            store.insert(&key, json.to_string());
+            context.host.clock().sleep(Duration::from_secs(2 * 86_400)).await;
+            destination.maintain().await.unwrap();
+            assert_eq!(metadata(&store).1["schemas"].as_array().unwrap().len(), schemas);
+            assert_eq!(read(&context, &["n0"]).await.len(), 5);
+        });
+    }
+}
+
+#[test]
+fn summaries_have_all_totals_also_after_a_snapshot_without_them() {
+    simulate(1, |store, context| async move {
+        let mut destination = open(&[&UPSERT[..], &[("snapshots.max", "1")]].concat(), &context);
+        for number in 0..10 {
+            destination.write(&one(number, json!({"id": 1}))).await.unwrap();
+            if number == 3 {
+                let (key, json) = metadata(&store);
+                store.insert(&key, json.to_string().replace("total-position-deletes", "other"));
+            }
+        }
+        for [records, deletes] in [[10, 9], [1, 0]] {
+            let bytes: usize = data_files(&store).iter().map(|key| store.object(key).unwrap().len()).sum();
+            let summary =
+                metadata(&store).1["snapshots"].as_array().unwrap().last().unwrap()["summary"].clone();
+            let totals = ["records", "position-deletes", "equality-deletes", "files-size"]
+                .map(|it| summary[format!("total-{it}")].clone());
+            assert_eq!(totals, [records, deletes, 0, bytes].map(|it| it.to_string()));
+            destination.maintain().await.unwrap();
+        }
     });
 }

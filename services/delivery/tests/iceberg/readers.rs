@@ -6,6 +6,7 @@ use delivery::batch::Batch;
 use delivery::destination::Destination;
 use serde_json::{Value, json};
 
+use crate::columns::{CHANGED_ROWS, COPY, change_types};
 use crate::lake::{Lake, read};
 use crate::support::{batch, batch_of, context, record};
 use crate::{indexes, open};
@@ -61,6 +62,20 @@ async fn other_programs_share_the_tables_of_the_reference_catalog_in_minio() {
     a_table_from_spark_takes_every_type_and_evolves(&mut lake).await;
     debezium_changes_equal_the_source_during_the_compaction_of_spark(&mut lake).await;
     large_files_and_odd_names_are_read(&mut lake).await;
+    the_catalog_accepts_replaced_columns_and_removed_schemas(&mut lake).await;
+}
+
+async fn the_catalog_accepts_replaced_columns_and_removed_schemas(lake: &mut Lake) {
+    let more = [("snapshots.max", "1"), ("table.location", "s3://lake/tables/chosen/")];
+    let mut upserts = lake.open("a.retyped", &[&COPY[..], &more].concat());
+    upserts.test().await.unwrap();
+    change_types(&mut *upserts).await;
+    upserts.maintain().await.unwrap();
+    for reader in ["spark", "pyiceberg", "clickhouse"] {
+        let expected =
+            if reader == "clickhouse" { "1=7=1.25 2=b=1.2345 3=3=3 x=c=0.0001" } else { CHANGED_ROWS };
+        assert_eq!(lake.read(reader, "a.retyped", "id,code,price", "true"), expected, "{reader}");
+    }
 }
 
 async fn other_writers_change_the_table(lake: &mut Lake) {

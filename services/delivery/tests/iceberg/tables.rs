@@ -27,6 +27,13 @@ pub(crate) fn metadata(store: &SimStore) -> (String, Value) {
     (key, json)
 }
 
+/// Makes the table look like one that another program has created.
+pub(crate) fn disown(store: &SimStore) {
+    let (key, mut json) = metadata(store);
+    json["properties"].as_object_mut().unwrap().retain(|name, _| name.starts_with("weir.offsets."));
+    store.insert(&key, json.to_string());
+}
+
 pub(crate) fn data_files(store: &SimStore) -> Vec<String> {
     store.keys().into_iter().filter(|key| key.starts_with("data/")).collect()
 }
@@ -98,14 +105,7 @@ fn a_paused_writer_does_not_commit_to_a_deleted_version() {
         }
         assert_eq!(store.object("metadata/v3.metadata.json"), None);
         let schema = &base.schema().unwrap();
-        let commit = iceberg::Commit {
-            name: "late",
-            note: None,
-            schema,
-            added: Vec::new(),
-            offsets: None,
-            merges_manifests: false,
-        };
+        let commit = iceberg::Commit::new("late", schema);
         assert_eq!(paused.commit(&base, commit).await, Ok(false));
         assert_eq!(read(&context, &["id"]).await.len(), 30);
     });

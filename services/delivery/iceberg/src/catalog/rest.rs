@@ -4,20 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::Instant;
-use http_body_util::Full;
-use hyper::{Method, Request, Uri};
+use futures_util::future::BoxFuture;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 use sigv4::escape;
 
-use super::authentication::Authentication;
+use crate::Error;
 use crate::metadata::Metadata;
-use crate::storage::{Storage, url};
-use crate::{Environment, Error};
+use crate::storage::{Storage, azure_account, url};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
-const MESSAGE_CHARS_MAX: usize = 500;
 /// Iceberg's properties, and the variables that they become.
 const CREDENTIALS: [(&str, &str); 6] = [
     ("s3.access-key-id", "AWS_ACCESS_KEY_ID"),
@@ -28,90 +24,185 @@ const CREDENTIALS: [(&str, &str); 6] = [
     ("s3.region", "AWS_REGION"),
 ];
 
+/// Sends authenticated requests to a catalog, if the operator allows their URLs.
+pub trait Connection: Send + Sync {
+    /// `target` starts with `/v1`. A request with a body is a POST.
+    fn send<'a>(&'a mut self, target: &'a str, body: Option<Bytes>)
+    -> BoxFuture<'a, Result<Response, Error>>;
+
+    /// Makes a text of the catalog fit for a message, without credentials.
+    fn excerpt(&self, text: &str) -> String;
+}
+
+pub struct Response {
+    pub status: u16,
+    pub body: Bytes,
+    pub retry_after: Option<Duration>,
+}
+
+impl Response {
+    fn json(&self) -> Json {
+        serde_json::from_slice(&self.body).unwrap_or_default()
+    }
+}
+
 pub struct RestSettings {
-    /// Without `/v1`.
-    pub url: String,
+    pub connection: Box<dyn Connection>,
     pub warehouse: Option<String>,
     pub namespace: Vec<String>,
     pub table: String,
-    pub authentication: Authentication,
-    /// Requests credentials for the table's files from the catalog.
+    /// For a new table.
+    pub location: Option<String>,
+    /// The catalog is known not to choose a location.
+    pub needs_location: bool,
+    /// Uses the catalog's credentials for the table's files.
     pub uses_vended_credentials: bool,
-    pub client: web::ClientOptions,
+    /// The delivery has credentials for the files, which can be tested before the table exists.
+    pub has_store_credentials: bool,
 }
 
 pub(crate) struct Rest {
     settings: RestSettings,
-    environment: Environment,
-    client: web::Client,
     /// The response to `/v1/config`.
     config: Option<Json>,
-    /// An OAuth2 token, and when to renew it.
-    token: Option<(String, Instant)>,
+    /// Why the catalog rejected the last commit.
+    pub(crate) conflict: Option<Error>,
 }
 
-struct Response {
-    status: u16,
-    body: Json,
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct LoadedTable<'a> {
+    #[serde(borrow)]
+    metadata: &'a RawValue,
+    #[serde(default)]
+    config: Json,
+    #[serde(default)]
+    storage_credentials: Json,
 }
 
 impl Rest {
-    pub(crate) fn new(environment: Environment, settings: RestSettings) -> Rest {
-        let client = web::Client::new(&environment.host, settings.client.clone());
-        Rest { settings, environment, client, config: None, token: None }
+    pub(crate) fn new(settings: RestSettings) -> Rest {
+        Rest { settings, config: None, conflict: None }
     }
 
     pub(super) async fn load(&mut self, storage: &mut Storage) -> Result<Option<Metadata>, Error> {
         let url = self.table_url().await?;
-        let mut response = self.call(&url, None).await?;
-        match response.status {
-            200 => {}
-            404 => return Ok(None),
+        let response = self.call(&url, None).await?;
+        let loaded: LoadedTable<'_> = match (response.status, serde_json::from_slice(&response.body)) {
+            (200, Ok(loaded)) => loaded,
+            (404, _) => return Ok(None),
             _ => return Err(self.failure("load the table", &response)),
-        }
-        let metadata =
-            Metadata::parse(response.body.get_mut("metadata").map(Json::take).unwrap_or_default())?;
-        storage.set_table(&metadata.location, self.credentials(&response.body, &metadata.location))?;
+        };
+        let metadata = Metadata::parse(loaded.metadata.get().as_bytes())?;
+        storage.set_table(&metadata.location, self.credentials(&loaded, &metadata.location))?;
         Ok(Some(metadata))
     }
 
     /// Empty unless the catalog sends keys, so that it cannot direct the delivery's own keys to another endpoint.
-    fn credentials(&self, response: &Json, location: &str) -> BTreeMap<String, String> {
-        let location = format!("{}/", url(location));
+    fn credentials(&self, table: &LoadedTable<'_>, location: &str) -> BTreeMap<String, String> {
+        if !self.settings.uses_vended_credentials {
+            return BTreeMap::new();
+        }
+        let root = format!("{}/", url(location));
         let prefix = |it: &Json| {
-            it["prefix"].as_str().map(url).filter(|it| location.starts_with(it)).map(|it| it.len())
+            it["prefix"]
+                .as_str()
+                .filter(|it| location.starts_with(it) || root.starts_with(&url(it)))
+                .map(str::len)
         };
-        let all = response["storage-credentials"].as_array().into_iter().flatten();
+        let all = table.storage_credentials.as_array().into_iter().flatten();
         let best = all.filter(|it| prefix(it).is_some()).max_by_key(|it| prefix(it)).unwrap_or(&Json::Null);
         let variable = |(property, variable): (&str, &str)| {
-            let value = best["config"][property].as_str().or(response["config"][property].as_str());
+            let value = best["config"][property].as_str().or(table.config[property].as_str());
             Some((variable.to_owned(), value.or(self.property(property))?.to_owned()))
         };
+        if let Some(account) = azure_account(location) {
+            let names = [".dfs.core.windows.net", ".blob.core.windows.net", ""]
+                .map(|it| format!("adls.sas-token.{account}{it}"));
+            let mut names = names.iter().map(String::as_str).chain(["adls.sas-token"]);
+            return names.find_map(|name| variable((name, "AZURE_STORAGE_SAS_TOKEN"))).into_iter().collect();
+        }
         let variables: BTreeMap<_, _> = CREDENTIALS.into_iter().filter_map(variable).collect();
-        let is_used = self.settings.uses_vended_credentials && variables.contains_key("AWS_ACCESS_KEY_ID");
-        if is_used { variables } else { BTreeMap::new() }
+        if variables.contains_key("AWS_ACCESS_KEY_ID") { variables } else { BTreeMap::new() }
     }
 
-    pub(super) async fn create(&mut self, mut request: Json) -> Result<(), Error> {
-        let (namespaces, tables) = self.urls().await?;
+    /// The location below that of the namespace, if that has one.
+    async fn derived_location(&mut self) -> Result<Option<String>, Error> {
+        let (_, namespace) = self.urls().await?;
+        let response = self.call(&namespace, None).await?;
+        let body = response.json();
+        let parent = ["location", "locationUri"].iter().find_map(|name| body["properties"][name].as_str());
+        match parent.filter(|it| !it.is_empty()) {
+            Some(parent) => Ok(Some(format!("{}/{}", parent.trim_end_matches('/'), self.settings.table))),
+            None if !self.settings.needs_location => Ok(None),
+            None if [200, 404].contains(&response.status) => Err(Error::Refused(
+                "the catalog needs a location for a new table, and the namespace has none: set table.location".to_owned(),
+            )),
+            None => Err(self.failure("load the namespace", &response)),
+        }
+    }
+
+    /// Where the delivery's own credentials can be tested while the table does not exist.
+    pub(crate) async fn location_to_test(&mut self, storage: &Storage) -> Result<Option<String>, Error> {
+        let location = match self.settings.location.clone() {
+            Some(location) => Some(location),
+            None if self.settings.needs_location => self.derived_location().await?,
+            // The catalog may choose another location, so this one need not be allowed.
+            None => self.derived_location().await?.filter(|it| storage.check(&url(it)).is_ok()),
+        };
+        location.iter().try_for_each(|it| storage.check(&url(it)))?;
+        Ok(location.filter(|_| self.settings.has_store_credentials || !self.settings.uses_vended_credentials))
+    }
+
+    pub(super) async fn create(&mut self, storage: &Storage, mut request: Json) -> Result<(), Error> {
         request["name"] = self.settings.table.clone().into();
-        let mut response = self.call(&tables, Some(&request)).await?;
-        if response.status == 404 {
-            for length in 1..=self.settings.namespace.len() {
-                let body = json!({"namespace": self.settings.namespace[..length], "properties": {}});
-                let response = self.call(&namespaces, Some(&body)).await?;
-                // The user may lack permissions for a parent that exists.
-                if ![200, 409].contains(&response.status) && length == self.settings.namespace.len() {
-                    return Err(self.failure("create the namespace", &response));
-                }
+        let mut response = self.create_at(self.settings.location.clone(), storage, &mut request).await?;
+        // Glue needs a location, and some other catalogs reject one.
+        if response.status == 400
+            && self.settings.location.is_none()
+            && let Some(location) = self.derived_location().await?
+        {
+            response = self.create_at(Some(location), storage, &mut request).await?;
+        }
+        let url = self.table_url().await?;
+        // The conflict can also be with a view, or with the location of another table.
+        if response.status == 200 || response.status == 409 && self.call(&url, None).await?.status != 404 {
+            return Ok(());
+        }
+        Err(self.failure("create the table", &response))
+    }
+
+    async fn create_at(
+        &mut self,
+        location: Option<String>,
+        storage: &Storage,
+        request: &mut Json,
+    ) -> Result<Response, Error> {
+        if let Some(location) = location {
+            storage.check(&url(&location))?;
+            request["location"] = location.into();
+        }
+        // The catalog itself writes to `write.metadata.path`.
+        for (name, value) in request["properties"].as_object().into_iter().flatten() {
+            if name.ends_with(".path") || name.ends_with("location") {
+                storage.check(&url(value.as_str().unwrap_or_default()))?;
             }
-            response = self.call(&tables, Some(&request)).await?;
         }
-        if [200, 409].contains(&response.status) {
-            Ok(())
-        } else {
-            Err(self.failure("create the table", &response))
+        let (namespaces, namespace) = self.urls().await?;
+        let tables = format!("{namespace}/tables");
+        let response = self.call(&tables, Some(request)).await?;
+        if response.status != 404 {
+            return Ok(response);
         }
+        for length in 1..=self.settings.namespace.len() {
+            let body = json!({"namespace": self.settings.namespace[..length], "properties": {}});
+            let response = self.call(&namespaces, Some(&body)).await?;
+            // The user may lack permissions for a parent that exists.
+            if ![200, 409].contains(&response.status) && length == self.settings.namespace.len() {
+                return Err(self.failure("create the namespace", &response));
+            }
+        }
+        self.call(&tables, Some(request)).await
     }
 
     pub(super) async fn commit(&mut self, base: &Metadata, updates: &[Json]) -> Result<bool, Error> {
@@ -119,6 +210,7 @@ impl Rest {
         let identifier = json!({"namespace": self.settings.namespace, "name": self.settings.table});
         let body = json!({"identifier": identifier, "requirements": base.requirements(), "updates": updates});
         let response = self.call(&url, Some(&body)).await?;
+        self.conflict = (response.status == 409).then(|| self.failure("commit to the table", &response));
         match response.status {
             200 => Ok(true),
             409 => Ok(false),
@@ -131,137 +223,54 @@ impl Rest {
         config["overrides"][name].as_str().or(config["defaults"][name].as_str())
     }
 
-    /// The URLs of the namespaces, and of the tables in the namespace.
+    /// The paths of all namespaces, and of the table's namespace.
     async fn urls(&mut self) -> Result<(String, String), Error> {
-        let root = format!("{}/v1", self.settings.url.trim_end_matches('/'));
         if self.config.is_none() {
             let query = self.settings.warehouse.as_ref().map(|it| format!("?warehouse={}", escape(it)));
-            let response = self.call(&format!("{root}/config{}", query.unwrap_or_default()), None).await?;
-            if response.status != 200 || !response.body.is_object() {
+            let response = self.call(&format!("/v1/config{}", query.unwrap_or_default()), None).await?;
+            if response.status != 200 || !response.json().is_object() {
                 return Err(self.failure("return its configuration", &response));
             }
-            self.config = Some(response.body);
+            self.config = Some(response.json());
         }
         // Catalogs send both values in the form that a path needs.
         let separator = self.property("namespace-separator").unwrap_or("%1F");
         let namespaces = match self.property("prefix").map(|it| it.trim_matches('/')) {
-            None | Some("") => format!("{root}/namespaces"),
-            Some(prefix) => format!("{root}/{prefix}/namespaces"),
+            None | Some("") => "/v1/namespaces".to_owned(),
+            Some(prefix) => format!("/v1/{prefix}/namespaces"),
         };
         let namespace: Vec<_> = self.settings.namespace.iter().map(escape).collect();
-        let tables = format!("{namespaces}/{}/tables", namespace.join(separator));
-        Ok((namespaces, tables))
+        let namespace = format!("{namespaces}/{}", namespace.join(separator));
+        Ok((namespaces, namespace))
     }
 
     async fn table_url(&mut self) -> Result<String, Error> {
-        Ok(format!("{}/{}", self.urls().await?.1, escape(&self.settings.table)))
+        let (_, namespace) = self.urls().await?;
+        Ok(format!("{namespace}/tables/{}", escape(&self.settings.table)))
     }
 
-    async fn call(&mut self, url: &str, body: Option<&Json>) -> Result<Response, Error> {
-        let body = body.map(|body| Bytes::from(body.to_string()));
-        let response = self.call_once(url, body.clone()).await?;
-        // A token can be revoked before it expires.
-        if [401, 419].contains(&response.status) && self.token.take().is_some() {
-            return self.call_once(url, body).await;
-        }
-        Ok(response)
+    async fn call(&mut self, target: &str, body: Option<&Json>) -> Result<Response, Error> {
+        self.settings.connection.send(target, body.map(|body| body.to_string().into())).await
     }
 
-    async fn call_once(&mut self, url: &str, body: Option<Bytes>) -> Result<Response, Error> {
-        let url = self.checked(url)?;
-        let (method, body) = body.map_or((Method::GET, Bytes::new()), |body| (Method::POST, body));
-        self.renew_token().await?;
-        let mut headers = match (&self.settings.authentication, &self.token) {
-            (Authentication::Token(token), _) | (_, Some((token, _))) => {
-                vec![("authorization", format!("Bearer {token}"))]
-            }
-            (Authentication::Aws(signer), _) => {
-                signer.sign(method.as_str(), &url, Vec::new(), &body, self.environment.host.clock().wall_ms())
-            }
-            _ => Vec::new(),
-        };
-        headers.push(("content-type", "application/json".to_owned()));
-        if self.settings.uses_vended_credentials {
-            headers.push(("x-iceberg-access-delegation", "vended-credentials".to_owned()));
-        }
-        self.send(method, url, headers, body).await
-    }
-
-    async fn renew_token(&mut self) -> Result<(), Error> {
-        let Authentication::Client { id, secret, scope, url } = &self.settings.authentication else {
-            return Ok(());
-        };
-        let now = self.environment.host.clock().now();
-        if self.token.as_ref().is_some_and(|(_, renewal)| now < *renewal) {
-            return Ok(());
-        }
-        let own = format!("{}/v1/oauth/tokens", self.settings.url.trim_end_matches('/'));
-        let url = self.checked(url.as_ref().unwrap_or(&own))?;
-        let pairs = [
-            ("grant_type", "client_credentials"),
-            ("client_id", id),
-            ("client_secret", secret),
-            ("scope", scope),
+    fn failure(&self, action: &str, response: &Response) -> Error {
+        let body = response.json();
+        let texts = [
+            &body["error"]["message"],
+            &body["message"],
+            &body["Message"],
+            &body["error_description"],
+            &body["error"],
         ];
-        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
-        let headers = vec![("content-type", "application/x-www-form-urlencoded".to_owned())];
-        let response = self.send(Method::POST, url, headers, body.into()).await?;
-        let token = response.body["access_token"].as_str().filter(|_| response.status == 200);
-        let token = token.ok_or_else(|| self.failure("issue a token", &response))?;
-        let lifetime = Duration::from_secs(response.body["expires_in"].as_u64().unwrap_or(3600).min(86_400));
-        self.token = Some((token.to_owned(), now + lifetime / 2));
-        Ok(())
-    }
-
-    fn checked(&self, url: &str) -> Result<Uri, Error> {
-        (self.environment.check)(url).map_err(Error::Refused)?;
-        url.parse().map_err(|_| {
-            Error::Refused("the URL of the catalog, or the prefix that it returned, is not valid".to_owned())
-        })
-    }
-
-    async fn send(
-        &self,
-        method: Method,
-        url: Uri,
-        headers: Vec<(&str, String)>,
-        body: Bytes,
-    ) -> Result<Response, Error> {
-        let server = url.authority().map(ToString::to_string).unwrap_or_default();
-        let request = Request::builder().method(method).uri(url);
-        let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
-        let invalid = |_| {
-            Error::Refused(
-                "the credentials of the catalog contain a character that HTTP does not allow".to_owned(),
-            )
-        };
-        let fetch = self.client.fetch(request.body(Full::new(body)).map_err(invalid)?, RESPONSE_BYTES_MAX);
-        match self.environment.host.clock().timeout(TIMEOUT, Box::pin(fetch)).await {
-            Ok(Ok(response)) => Ok(Response {
-                status: response.status().as_u16(),
-                body: serde_json::from_slice(response.body()).unwrap_or_default(),
-            }),
-            Ok(Err(error)) => {
-                Err(Error::Unavailable(format!("the request to the catalog at {server} failed: {error}")))
-            }
-            Err(_) => Err(Error::Unavailable(format!(
-                "the catalog at {server} did not respond within {} s",
-                TIMEOUT.as_secs()
-            ))),
+        // A successful response can contain credentials.
+        let plain = str::from_utf8(&response.body).ok().filter(|it| response.status >= 400 && !it.is_empty());
+        let message = texts.into_iter().find_map(Json::as_str).or(plain).unwrap_or("no message");
+        let message = self.settings.connection.excerpt(message);
+        let text = format!("the catalog did not {action}: status {}, {message:?}", response.status);
+        match (response.retry_after, response.status) {
+            (Some(wait), _) => Error::Throttled(text, wait),
+            (None, 408 | 429 | 500..) => Error::Unavailable(text),
+            (None, _) => Error::Refused(text),
         }
-    }
-
-    fn failure(&self, action: &str, Response { status, body }: &Response) -> Error {
-        let texts = [&body["error"]["message"], &body["message"], &body["error"]];
-        let mut message = texts.into_iter().find_map(Json::as_str).unwrap_or("no message").to_owned();
-        for secret in
-            self.settings.authentication.secrets().into_iter().chain(self.token.as_ref().map(|it| &it.0))
-        {
-            let in_form: String = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
-            message = message.replace(secret, "[hidden]").replace(&in_form, "[hidden]");
-        }
-        let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
-        let text = format!("the catalog did not {action}: status {status}, {message:?}");
-        if matches!(status, 408 | 429 | 500..) { Error::Unavailable(text) } else { Error::Refused(text) }
     }
 }

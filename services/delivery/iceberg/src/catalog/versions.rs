@@ -67,10 +67,7 @@ pub(super) async fn load(location: &str, storage: &mut Storage) -> Result<Option
             let missing = Error::Refused(format!("the table's file {} does not exist", key(version)));
             return if version == 0 { Ok(None) } else { Err(missing) };
         };
-        let json = serde_json::from_slice(&object.bytes);
-        let invalid =
-            |error| Error::Refused(format!("the table's file {} is not valid: {error}", key(version)));
-        let mut metadata = Metadata::parse(json.map_err(invalid)?)?;
+        let mut metadata = Metadata::parse(&object.bytes)?;
         if url(&metadata.location) != url(location) {
             return Err(Error::Refused(
                 "the table's metadata names another location: a table cannot be moved or copied".to_owned(),

@@ -2,23 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rows::ParquetReader;
-
-use crate::commit::Commit;
+use crate::Error;
+use crate::commit::{COMPACTION, Commit};
 use crate::deletes::Positions;
 use crate::manifest::{Content, DataFile};
 use crate::metadata::Metadata;
 use crate::partition::Partition;
+use crate::rewrite::{Rewrite, may_be_imported};
 use crate::schema::Schema;
-use crate::storage::own_prefix;
-use crate::table::{Table, unreadable};
-use crate::{Error, share_thread};
+use crate::table::Table;
 
 /// A partition is compacted when it has this many small files, or this many delete files.
 const FILES_MIN: usize = 8;
 const SMALL_FILE_BYTES: i64 = 16 << 20;
-/// A file is written in memory.
-const OUTPUT_FILE_BYTES: usize = 48 << 20;
 /// The limits for one round, because the delivery waits for it.
 const ROUND_BYTES_MAX: i64 = 128 << 20;
 const ROUND_FILES_MAX: usize = 1000;
@@ -70,8 +66,7 @@ fn small_files<'a>(files: &[&'a DataFile]) -> Vec<&'a DataFile> {
 }
 
 impl Table {
-    pub(super) async fn compact(&mut self) -> Result<(), Error> {
-        let Some(mut base) = self.load().await? else { return Ok(()) };
+    pub(super) async fn compact(&mut self, mut base: Metadata) -> Result<(), Error> {
         let (live, started_ms) = (self.live_files(&base).await?, self.storage.now_ms());
         // A rewritten row would escape an equality delete, which applies only to older files.
         if live.iter().any(|it| it.content == Content::EqualityDeletes) {
@@ -83,10 +78,9 @@ impl Table {
             if file.content == Content::Data { &mut files.data } else { &mut files.deletes }.push(file);
         }
         let (schema, mut round) = (base.schema()?, Round::default());
-        let copied = schema.clone().without_json();
         for (partition, files) in partitions {
             if !round.is_full() && base.spec(partition.spec_id, &schema).is_ok() {
-                self.compact_partition(&base, &copied, partition, &files, &mut round).await?;
+                self.compact_partition(&base, &schema, partition, &files, &mut round).await?;
             }
         }
         for _ in 0..ATTEMPTS_MAX {
@@ -95,15 +89,8 @@ impl Table {
                 break;
             }
             let added = round.added.iter().collect();
-            let commit = Commit {
-                name: "compaction",
-                note: None,
-                schema: &schema,
-                added,
-                offsets: None,
-                merges_manifests: true,
-            };
-            if self.replace(&base, commit, &round.removed).await? {
+            let commit = Commit { added, removed: round.removed.clone(), ..Commit::new(COMPACTION, &schema) };
+            if self.commit(&base, commit).await? {
                 break;
             }
             match self.load().await? {
@@ -126,12 +113,8 @@ impl Table {
         files: &Files<'_>,
         round: &mut Round,
     ) -> Result<(), Error> {
-        // Imported files lack field ids, and may lack the columns of their partition.
-        let (has_imports, own) =
-            (base.properties.contains_key("schema.name-mapping.default"), own_prefix(base));
-        let is_usable = |it: &&DataFile| {
-            it.is_parquet && it.size_bytes <= ROUND_BYTES_MAX && (!has_imports || it.path.contains(&own))
-        };
+        let is_usable =
+            |it: &&DataFile| it.is_parquet && it.size_bytes <= ROUND_BYTES_MAX && !may_be_imported(base, it);
         let usable: Vec<_> = files.data.iter().copied().filter(is_usable).collect();
         let mut inputs = small_files(&usable);
         if inputs.is_empty() && files.deletes.len() < FILES_MIN
@@ -147,36 +130,16 @@ impl Table {
             positions.get(&it.path).is_some_and(|deleted| deleted.len() as i64 * 3 >= it.rows)
         };
         inputs.extend(usable.iter().copied().filter(is_sparse));
-        let mut writer = schema.writer();
+        let mut rewrite = Rewrite::new(self, base, schema, partition);
         for file in inputs {
             if round.is_full() || !round.removed.insert(file.path.clone()) {
                 continue;
             }
             round.read_bytes += file.size_bytes;
             let deleted = positions.remove(&file.path).unwrap_or_default();
-            let bytes = self.read_parquet(file).await?;
-            let mut position = 0;
-            let mut reader =
-                ParquetReader::new(bytes, &schema.columns).map_err(|why| unreadable(&file.path, why))?;
-            while let Some(row) = reader.next_row().map_err(|why| unreadable(&file.path, why))? {
-                if !deleted.contains(&position) {
-                    writer.push(&row, None).map_err(|why| unreadable(&file.path, why))?;
-                }
-                position += 1;
-                share_thread(position).await;
-            }
-            if position != file.rows {
-                return Err(unreadable(&file.path, "it has another number of rows than its manifest says"));
-            }
-            if writer.size_bytes() >= OUTPUT_FILE_BYTES {
-                let full = std::mem::replace(&mut writer, schema.writer()).finish()?;
-                round.added.push(self.write_rows(base, partition, full).await?);
-            }
+            rewrite.add(file, |position| deleted.contains(&position)).await?;
         }
-        let last = writer.finish()?;
-        if last.rows > 0 {
-            round.added.push(self.write_rows(base, partition, last).await?);
-        }
+        round.added.extend(rewrite.finish().await?);
         let paths: BTreeSet<_> = files.data.iter().map(|it| &it.path).collect();
         positions.retain(|path, _| paths.contains(path));
         if !positions.is_empty() {

@@ -8,10 +8,14 @@ use super::Maintenance;
 use crate::Error;
 use crate::commit::NAME;
 use crate::manifest::Manifest;
-use crate::metadata::{MAIN, Metadata, Snapshot};
+use crate::metadata::{CREATED, MAIN, Metadata, Snapshot};
 use crate::storage::own_prefix;
 use crate::table::Table;
 
+const SNAPSHOT_AGE_MS: i64 = 24 * 3_600_000;
+const SNAPSHOTS: usize = 500;
+/// For the schemas of the snapshots that are kept by default. Catalogs limit the size of the metadata.
+const SCHEMA_BYTES_MAX: usize = 2 << 20;
 const ROUND_SNAPSHOTS_MAX: usize = 1000;
 const ORPHAN_AGE_MS: i64 = 12 * Table::UNCOMMITTED_AGE_MS_MAX;
 const ORPHAN_INTERVAL_MS: i64 = 24 * 3_600_000;
@@ -25,6 +29,24 @@ fn owns_files(metadata: &Metadata) -> bool {
 fn retention(metadata: &Metadata, name: &str) -> Option<i64> {
     let of_table = || metadata.properties.get(&format!("history.expire.{name}"))?.trim().parse().ok();
     metadata.refs.get(MAIN).and_then(|it| it[name].as_i64()).or_else(of_table)
+}
+
+fn schema_id(snapshot: &Snapshot) -> Option<i32> {
+    snapshot.other.get("schema-id")?.as_i64()?.try_into().ok()
+}
+
+/// The age and the number of snapshots.
+fn default_limits(metadata: &Metadata) -> (i64, usize) {
+    if !metadata.is_own() {
+        return (i64::MAX, usize::MAX);
+    }
+    let mut sizes: BTreeMap<_, _> = metadata.schemas.iter().map(|it| (it.id, it.text.get().len())).collect();
+    let mut bytes = 0;
+    let fitting = metadata.ancestry(metadata.current().map(|it| it.snapshot_id)).into_iter().position(|it| {
+        bytes += schema_id(it).and_then(|id| sizes.remove(&id)).unwrap_or(0);
+        bytes > SCHEMA_BYTES_MAX
+    });
+    (SNAPSHOT_AGE_MS, fitting.unwrap_or(SNAPSHOTS).min(SNAPSHOTS))
 }
 
 /// The snapshots to expire, oldest first. Empty until a limit is exceeded by a tenth, because each round reads manifests.
@@ -49,7 +71,9 @@ fn expired<'a>(metadata: &'a Metadata, settings: &Maintenance, now_ms: i64) -> V
     let count = |age_ms_max: i64, count_max: usize| {
         older_than(age_ms_max).max((all.len() + 1).saturating_sub(count_max.max(1))).min(removable)
     };
-    let Maintenance { snapshot_age_ms_max: age_ms, snapshots_max } = *settings;
+    let defaults = default_limits(metadata);
+    let age_ms = settings.snapshot_age_ms_max.unwrap_or(defaults.0);
+    let snapshots_max = settings.snapshots_max.unwrap_or(defaults.1);
     let is_due =
         count(age_ms.saturating_add(age_ms / 10), snapshots_max.saturating_add(snapshots_max / 10)) > 0;
     let length = if is_due { count(age_ms, snapshots_max).min(ROUND_SNAPSHOTS_MAX) } else { 0 };
@@ -134,7 +158,26 @@ impl Table {
         }
         self.retain_unused(&mut keys, &used).await?;
         keys.extend(expired.iter().filter_map(|it| self.storage.key(&it.manifest_list)));
-        Ok(self.storage.bucket()?.delete(&Vec::from_iter(keys)).await?)
+        self.storage.bucket()?.delete(&Vec::from_iter(keys)).await?;
+        self.remove_unused_schemas(&after).await
+    }
+
+    async fn remove_unused_schemas(&mut self, base: &Metadata) -> Result<(), Error> {
+        let mut used: BTreeSet<_> = base.snapshots.iter().filter_map(schema_id).collect();
+        used.insert(base.current_schema_id);
+        // Without the mark, the first schema shows who has created the table.
+        used.extend((!base.properties.contains_key(CREATED)).then_some(0));
+        let unused: Vec<_> = base.schemas.iter().map(|it| it.id).filter(|id| !used.contains(id)).collect();
+        if unused.is_empty() || self.keeps_schemas {
+            return Ok(());
+        }
+        let update = json!({"action": "remove-schemas", "schema-ids": unused});
+        if let Err(error) = self.catalog.commit(&self.storage, base, &[update]).await {
+            // Older catalogs do not know this update.
+            tracing::warn!(%error, "cannot remove the old schemas of an Iceberg table");
+            self.keeps_schemas = matches!(error, Error::Refused(_));
+        }
+        Ok(())
     }
 
     /// Deletes the old files of failed commits. A listing has no times, so it deletes only files whose name has one.
@@ -153,6 +196,9 @@ impl Table {
         }
         for key in metadata.snapshots.iter().filter_map(|it| self.storage.key(&it.manifest_list)) {
             keys.remove(&key);
+        }
+        for path in crate::change_log::paths(&metadata) {
+            keys.remove(&self.storage.key(&path).unwrap_or_default());
         }
         if !keys.is_empty() {
             let used = self.all_manifests(metadata.snapshots.iter().collect()).await?;

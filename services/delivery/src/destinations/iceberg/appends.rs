@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use iceberg::{Partition, Schema, Spec};
-use rows::{Column, Columns, ParquetWriter, Row, RowError};
+use iceberg::Partition;
+use rows::{Column, ParquetWriter, Row, RowError};
 
-use super::FILE_BYTES_MAX;
-use super::selection::{Origin, check_reserved};
-use super::settings::Settings;
-use crate::batch::{Batch, share_thread};
+use super::files::FILE_BYTES_MAX;
+use super::origin::check_reserved;
+use super::selection::Target;
+use super::shape::Shape;
+use crate::batch::share_thread;
 use crate::changes::{Change, Mode};
 use crate::destination::Rejection;
 
@@ -19,9 +20,8 @@ const OPEN_BYTES_MIN: usize = 16 << 20;
 pub(super) struct Appends<'a> {
     pub(super) files: BTreeMap<Partition, ParquetWriter>,
     pub(super) rejections: Vec<Rejection>,
-    schema: &'a Schema,
-    spec: &'a Spec,
-    columns: Columns,
+    target: &'a Target<'a>,
+    shape: Shape<'a>,
     /// The schemas of records that add nothing to the table. The decoder limits their number.
     known_schemas: Vec<&'a [Column]>,
     bytes_left: usize,
@@ -29,13 +29,8 @@ pub(super) struct Appends<'a> {
 
 impl<'a> Appends<'a> {
     /// None if the batch needs a `Selection`, which decodes each record twice.
-    pub(super) async fn encode(
-        settings: &Settings,
-        schema: &'a Schema,
-        spec: &'a Spec,
-        batch: &'a Batch,
-        indexes: &[usize],
-    ) -> Option<Appends<'a>> {
+    pub(super) async fn encode(target: &'a Target<'a>, indexes: &[usize]) -> Option<Appends<'a>> {
+        let Target { settings, batch, .. } = *target;
         if settings.changes.mode() != Mode::Append {
             return None;
         }
@@ -43,21 +38,17 @@ impl<'a> Appends<'a> {
         let mut appends = Appends {
             files: BTreeMap::new(),
             rejections: Vec::new(),
-            schema,
-            spec,
-            columns: Columns::existing(&schema.columns, settings.growth),
+            target,
+            shape: target.shape(),
             known_schemas: Vec::new(),
             bytes_left: (2 * value_bytes).clamp(OPEN_BYTES_MIN, FILE_BYTES_MAX),
         };
-        let origin = Origin::of(schema);
         for &index in indexes {
             share_thread(index).await;
             let record = &batch.records[index];
             let pushed = settings.changes.change(&*batch.decoder, record).and_then(|change| {
                 let Change::Append { mut row, columns } = change else { return Ok(true) };
-                check_reserved(&row)?;
-                origin.add_to(&mut row, record);
-                let pushed = appends.push(&row, columns);
+                let pushed = appends.add(index, &mut row, columns);
                 rows::drop_row(row);
                 pushed
             });
@@ -71,25 +62,41 @@ impl<'a> Appends<'a> {
     }
 
     /// False if the row needs other columns, another file or too much memory.
-    fn push(&mut self, row: &Row<'_>, columns: Option<&'a [Column]>) -> Result<bool, RowError> {
-        if let Some(columns) = columns
-            && !self.known_schemas.iter().any(|known| std::ptr::eq(*known, columns))
-        {
-            self.columns.add(&Row::new(), Some(columns))?;
-            if self.columns.to_vec() != self.schema.columns {
-                return Ok(false);
+    fn add(
+        &mut self,
+        index: usize,
+        row: &mut Row<'_>,
+        columns: Option<&'a [Column]>,
+    ) -> Result<bool, RowError> {
+        if let Some(schema) = columns {
+            self.shape.follow(row, columns);
+            if !self.known_schemas.iter().any(|known| std::ptr::eq(*known, schema)) {
+                self.shape.fit(&mut Row::new(), columns, self.target.has_schema(index))?;
+                if self.shape.has_changed {
+                    return Ok(false);
+                }
+                self.known_schemas.push(schema);
             }
-            self.known_schemas.push(columns);
         }
-        let partition = self.spec.partition(&[row], &[])?;
+        let length = row.len();
+        if let Ok(is_pushed) = check_reserved(row).and_then(|()| self.push(index, row)) {
+            return Ok(is_pushed);
+        }
+        row.truncate(length);
+        self.shape.fit(row, columns, self.target.has_schema(index))?;
+        if self.shape.has_changed { Ok(false) } else { self.push(index, row) }
+    }
+
+    #[inline]
+    fn push(&mut self, index: usize, row: &mut Row<'_>) -> Result<bool, RowError> {
+        self.target.origin.add_to(row, &self.target.batch.records[index]);
+        let partition = self.target.spec.partition(&[&*row], &[])?;
         if self.files.len() == OPEN_FILES_MAX && !self.files.contains_key(&partition) {
             return Ok(false);
         }
-        let writer = self.files.entry(partition).or_insert_with(|| self.schema.writer());
+        let writer = self.files.entry(partition).or_insert_with(|| self.target.schema.writer());
         let available = self.bytes_left + writer.size_bytes();
-        if let Err(error) = writer.push(row, None) {
-            return if self.columns.add(row, None)? { Ok(false) } else { Err(error) };
-        }
+        writer.push(row, None)?;
         self.bytes_left = available.saturating_sub(writer.size_bytes());
         Ok(self.bytes_left > 0)
     }

@@ -1,50 +1,92 @@
-//! The URL and the settings of an Iceberg destination.
+//! The settings for the rows and the maintenance of an Iceberg table.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
 
-use iceberg::{Authentication, Environment, Maintenance, PartitionBy, RestSettings, Schema, Table};
-use rows::{Column, Growth, Type};
-use sigv4::{AwsCredentials, Signer};
-use web::UrlParts;
+use iceberg::{Maintenance, Metadata, PartitionBy, Schema};
+use rows::{Column, Fitting, Growth, Type};
 
 use crate::changes::{Changes, Mode};
-use crate::destination::{Context, Failure};
-use crate::destinations::objects;
-use crate::options::{Options, SettingError};
+use crate::destination::Failure;
+use crate::options::{Choice, Flag, Number, Options, Pairs, SettingError, Text, settings};
 
-const ON: [(&str, bool); 2] = [("true", true), ("false", false)];
-const SNAPSHOT_AGE_MS: u64 = 24 * 3_600_000;
-const SNAPSHOTS: u64 = 500;
+settings! { SETTINGS;
+    CREATES: Flag = Flag, "table.create" = "true", Output,
+        "Creates a missing table and its namespace, also after the table was dropped.";
+    PARTITION_BY: Text = Text, "partition.by", Output,
+        "For a new table: columns, `year(C)`, `month(C)`, `day(C)`, `hour(C)`, `bucket(N, C)`, `truncate(N, C)`.";
+    PROPERTIES: Pairs = Pairs, "table.properties", Operation, "The properties of a new table.";
+    IDENTIFIER_FIELDS: Flag = Flag, "table.identifier.fields" = "true", Operation,
+        "Whether the schema of a new table names the key. Unity Catalog needs `false`.";
+    EVOLUTION: Flag = Flag, "schema.evolution" = "true", Output, "Adds columns, and widens int, float and decimal.";
+    REWRITES: Flag = Flag, "schema.rewrite", Output,
+        "Rewrites a table that Weir has created for [other changes of a type](../guides/delivery-iceberg.md#changed-types). \
+         With `defaults=0.3`, it is on unless `mode=append`.";
+    COPIES: Choice<bool> = Choice(&[("merge-on-read", false), ("copy-on-write", true)]),
+        "write.mode" = "merge-on-read", Operation,
+        "Whether a change writes a position delete, or rewrites the file of its row.";
+    MAINTENANCE: Flag = Flag, "maintenance" = "true", Operation, "`false` for a catalog that maintains its tables.";
+    SNAPSHOT_AGE_MS: Number = Number(0..=u64::MAX), "snapshots.age.ms", Operation,
+        "Older snapshots expire. The default is a day in a table that Weir has created, and otherwise no limit.";
+    SNAPSHOTS: Number = Number(1..=10_000), "snapshots.max", Operation,
+        "Further snapshots expire. The default is 500 in a table that Weir has created, and otherwise no limit.";
+}
 
 pub(super) struct Settings {
     pub(super) changes: Changes,
+    pub(super) fitting: Fitting,
     pub(super) partition_by: PartitionBy,
+    pub(super) properties: BTreeMap<String, String>,
+    pub(super) has_identifier_fields: bool,
     pub(super) growth: Growth,
+    pub(super) rewrites: bool,
+    pub(super) copies_on_write: bool,
     pub(super) maintenance: Option<Maintenance>,
     creates_table: bool,
 }
 
 impl Settings {
     pub(super) fn new(options: &mut Options) -> Result<Settings, SettingError> {
-        let partition_by = PartitionBy::parse(&options.text("partition.by").unwrap_or_default());
+        let partition_by = PartitionBy::parse(&options.find(&PARTITION_BY)?.unwrap_or_default())
+            .map_err(|why| SettingError::invalid(PARTITION_BY.name, format!("is not valid: {why}")))?;
         let mut maintenance = None;
-        if options.choice("maintenance", &ON)? {
-            let age_ms = options.number("snapshots.age.ms")?.unwrap_or(SNAPSHOT_AGE_MS);
-            let count = options.limit("snapshots.max", 1, 10_000)?.unwrap_or(SNAPSHOTS);
-            let snapshot_age_ms_max = i64::try_from(age_ms).unwrap_or(i64::MAX);
-            maintenance = Some(Maintenance { snapshot_age_ms_max, snapshots_max: count as usize });
+        if options.get(&MAINTENANCE)? {
+            maintenance = Some(Maintenance {
+                snapshot_age_ms_max: options
+                    .find(&SNAPSHOT_AGE_MS)?
+                    .map(|it| it.try_into().unwrap_or(i64::MAX)),
+                snapshots_max: options.find(&SNAPSHOTS)?.map(|it| it as usize),
+            });
         }
+        let properties = options.get(&PROPERTIES)?;
+        if properties
+            .iter()
+            .any(|(name, value)| name.starts_with("weir.") || name == "format-version" && value != "2")
+        {
+            return Err(SettingError::invalid(
+                PROPERTIES.name,
+                "must not set weir.*, or another format-version than 2",
+            ));
+        }
+        let fitting = crate::fitting::read(options)?;
+        let changes = Changes::new(options)?;
         Ok(Settings {
-            changes: Changes::new(options)?,
-            partition_by: partition_by
-                .map_err(|why| SettingError::invalid("partition.by", format!("is not valid: {why}")))?,
-            growth: options
-                .choice("schema.evolution", &[("true", Growth::AddAndWiden), ("false", Growth::None)])?,
+            rewrites: options
+                .find(&REWRITES)?
+                .unwrap_or(options.has_new_defaults() && changes.mode() != Mode::Append),
+            changes,
+            fitting,
+            partition_by,
+            properties,
+            has_identifier_fields: options.get(&IDENTIFIER_FIELDS)?,
+            growth: if options.get(&EVOLUTION)? { Growth::AddAndWiden } else { Growth::None },
+            copies_on_write: options.get(&COPIES)?,
             maintenance,
-            creates_table: options.choice("table.create", &ON)?,
+            creates_table: options.get(&CREATES)?,
         })
+    }
+
+    pub(super) fn is_same_name(&self, column: &str, field: &str) -> bool {
+        column == field || self.fitting.ignores_case && rows::is_equal_without_case(column, field)
     }
 
     pub(super) fn check_creation(&self) -> Result<(), Failure> {
@@ -53,15 +95,17 @@ impl Settings {
         self.creates_table.then_some(()).ok_or_else(missing)
     }
 
-    /// The columns of `key.fields`, or else the table's identifier fields. Empty for appends.
-    pub(super) fn key_columns(&self, schema: &Schema) -> Result<Vec<Column>, Failure> {
+    /// The columns of `key.fields`, or else the table's own key. Empty for appends.
+    pub(super) fn key_columns(&self, base: &Metadata, schema: &Schema) -> Result<Vec<Column>, Failure> {
         if self.changes.mode() == Mode::Append {
             return Ok(Vec::new());
         }
-        let names = self.changes.key_fields();
+        let of_table = base.key_names();
+        let names =
+            if self.changes.key_fields().is_empty() { &of_table[..] } else { self.changes.key_fields() };
         let is_key = |column: &&Column| match names {
             [] => column.id.is_some_and(|id| schema.key_ids.contains(&id)),
-            _ => names.contains(&column.name),
+            _ => names.iter().any(|name| self.is_same_name(&column.name, name)),
         };
         let is_plain =
             |it: &&Column| !matches!(it.kind, Type::Json | Type::List(_) | Type::Map(_) | Type::Struct(_));
@@ -76,91 +120,4 @@ impl Settings {
         }
         Ok(columns)
     }
-}
-
-/// The keys of the catalog replace those of the delivery. The delivery's other settings apply where the catalog has none.
-fn store_credentials(
-    own: &BTreeMap<String, String>,
-    vended: &BTreeMap<String, String>,
-) -> BTreeMap<String, String> {
-    let mut all = own.clone();
-    if !vended.is_empty() {
-        all.retain(|name, _| !["AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].contains(&name.as_str()));
-        all.extend(vended.clone());
-    }
-    all
-}
-
-pub(super) fn table(url: &str, options: &mut Options, context: &Context) -> Result<Table, SettingError> {
-    let url = url.strip_prefix("iceberg+").ok_or(SettingError::Url("the URL must start with iceberg+"))?;
-    context.allowed.check(url)?;
-    let allowed = Arc::clone(&context.allowed);
-    let (own, open_bucket) = (objects::credentials(options), Arc::clone(&context.open_bucket));
-    let environment = Environment {
-        host: context.host.clone(),
-        check: Arc::new(move |url| allowed.check(url).map_err(|why| why.to_string())),
-        open_bucket: Arc::new(move |url, vended| {
-            open_bucket(url, &store_credentials(&own, vended)).map_err(|why| why.to_string())
-        }),
-    };
-    match UrlParts::of(url).map(|url| (url.scheme, url.query)) {
-        Some(("s3" | "gs" | "az" | "file", _)) => return Ok(Table::at(environment, url)),
-        Some(("http" | "https", None)) => {}
-        _ => {
-            return Err(SettingError::Url(
-                "iceberg+ must be followed by an http, https, s3, gs, az or file URL without parameters",
-            ));
-        }
-    }
-    let mut namespace: Vec<_> = options.required("table")?.split('.').map(str::to_owned).collect();
-    let is_name = |it: &String| !it.is_empty() && !it.contains(|c: char| c.is_control() || c == '/');
-    let is_valid = namespace.len() > 1 && namespace.iter().all(is_name);
-    let table = namespace
-        .pop()
-        .filter(|_| is_valid)
-        .ok_or(SettingError::invalid("table", "must have the form NAMESPACE.TABLE"))?;
-    let settings = RestSettings {
-        url: url.to_owned(),
-        warehouse: options.text("catalog.warehouse"),
-        namespace,
-        table,
-        authentication: authentication(options, context)?,
-        uses_vended_credentials: options.choice("catalog.vended.credentials", &ON)?,
-        client: web::ClientOptions {
-            tls: context.tls.clone(),
-            idle_connections_max: 1,
-            idle_timeout: Duration::from_secs(4),
-            ..Default::default()
-        },
-    };
-    Ok(Table::in_catalog(environment, settings))
-}
-
-fn authentication(options: &mut Options, context: &Context) -> Result<Authentication, SettingError> {
-    let names = ["secret.catalog.token", "catalog.client.id", "catalog.aws.access.key.id"];
-    Ok(match names.map(|name| options.text(name)) {
-        [None, None, None] => Authentication::None,
-        [Some(token), None, None] => Authentication::Token(token),
-        [None, Some(id), None] => {
-            let url = options.text("catalog.oauth.url");
-            url.iter().try_for_each(|url| context.allowed.check(url))?;
-            let scope = options.text("catalog.oauth.scope").unwrap_or_else(|| "catalog".to_owned());
-            Authentication::Client {
-                id,
-                secret: options.required("secret.catalog.client.secret")?,
-                scope,
-                url,
-            }
-        }
-        [None, None, Some(id)] => Authentication::Aws(Signer {
-            keys: AwsCredentials {
-                key_id: id,
-                secret: options.required("secret.catalog.aws.access.key")?,
-                session_token: options.text("secret.catalog.aws.session.token"),
-            },
-            region: options.required("catalog.aws.region")?,
-            service: options.choice("catalog.aws.service", &[("glue", "glue"), ("s3tables", "s3tables")])?,
-        }),
-        _ => return Err(SettingError::conflict(format!("set only one of {}", names.join(", ")))),
-    })
 }

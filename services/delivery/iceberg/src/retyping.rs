@@ -1,0 +1,84 @@
+//! The changes of a column's type that Iceberg does not allow, and that a rewrite of the table can follow.
+//!
+//! **Invariant:** types only move from integers over decimals and doubles to JSON or text, so that records with
+//! alternating schemas cause one rewrite.
+
+use rows::{Column, Type, Value};
+
+const PRECISION_MAX: u8 = 38;
+
+/// The column that replaces `stored` so that it holds the values of `wanted`. None if Iceberg's own widening suffices,
+/// or if the stored values have no obvious conversion. The result has no ids.
+pub fn retyped(stored: &Column, wanted: &Type) -> Option<Column> {
+    use Type::*;
+    let decimal =
+        |digits: u8, scale: u8| Decimal { precision: digits.saturating_add(scale).min(PRECISION_MAX), scale };
+    let kind = match (&stored.kind, wanted) {
+        (List(own), List(other)) => List(Box::new(retyped(own, &other.kind)?)),
+        (Map(own), Map(other)) => Map(Box::new([without_ids(&own[0]), retyped(&own[1], &other[1].kind)?])),
+        (Struct(own), Struct(others)) => {
+            let changed = |it: &Column| retyped(it, &others.iter().find(|other| other.name == it.name)?.kind);
+            let fields: Vec<_> = own.iter().map(changed).collect();
+            fields.iter().flatten().next()?;
+            Struct(
+                fields
+                    .into_iter()
+                    .zip(own)
+                    .map(|(new, old)| new.unwrap_or_else(|| without_ids(old)))
+                    .collect(),
+            )
+        }
+        (&Decimal { precision, scale }, &Decimal { precision: other, scale: finer }) if finer > scale => {
+            decimal(precision.saturating_sub(scale).max(other.saturating_sub(finer)), finer)
+        }
+        (own @ (Int | Long), &Decimal { precision, scale }) => {
+            decimal(precision.saturating_sub(scale).max(if *own == Int { 10 } else { 19 }), scale)
+        }
+        (Int | Long | Decimal { .. }, Float | Double) => Double,
+        (Boolean, Int | Long)
+        | (Date, Timestamp { has_zone: false })
+        | (Boolean | Int | Long | Float | Double | Decimal { .. }, Json | String)
+        | (Date | Time | Timestamp { .. } | Uuid, String) => wanted.clone(),
+        _ => return None,
+    };
+    Some(Column::new(&stored.name, kind))
+}
+
+fn without_ids(column: &Column) -> Column {
+    let kind = match &column.kind {
+        Type::List(element) => Type::List(Box::new(without_ids(element))),
+        Type::Map(pair) => Type::Map(Box::new(pair.each_ref().map(without_ids))),
+        Type::Struct(fields) => Type::Struct(fields.iter().map(without_ids).collect()),
+        kind => kind.clone(),
+    };
+    Column::new(&column.name, kind)
+}
+
+/// Converts a value for the type that `retyped` has given its column.
+pub fn cast(value: &mut Value<'_>, kind: &Type) {
+    match (&mut *value, kind) {
+        (Value::Null | Value::String(_), _) => {}
+        (Value::List(items), Type::List(element)) => items.iter_mut().for_each(|it| cast(it, &element.kind)),
+        (Value::Map(entries), Type::Map(pair)) => {
+            entries.iter_mut().for_each(|it| cast(&mut it.1, &pair[1].kind))
+        }
+        (Value::Struct(fields), Type::Struct(columns)) => {
+            for (name, value) in fields {
+                if let Some(column) = columns.iter().find(|it| it.name == *name) {
+                    cast(value, &column.kind);
+                }
+            }
+        }
+        (_, Type::String) => *value = Value::String(value.text().into_owned().into()),
+        (Value::Boolean(flag), Type::Int | Type::Long) => *value = Value::Long((*flag).into()),
+        (Value::Long(_) | Value::Decimal { .. }, Type::Double) => {
+            *value = Value::Double(value.text().parse().expect("it is the text of a number"));
+        }
+        (Value::Date { days }, &Type::Timestamp { has_zone }) => {
+            // The infinite dates become the infinite timestamps.
+            let micros = i64::from(*days).saturating_mul(86_400_000_000).max(-i64::MAX);
+            *value = Value::Timestamp { micros, has_zone };
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,115 @@
+//! Derives a new table from its first batch.
+
+use std::collections::BTreeMap;
+
+use iceberg::{NewTable, TimeTypes};
+use rows::{Column, Row, RowError, Value};
+
+use super::origin::with_origin_columns;
+use super::settings::Settings;
+use super::shape::Shape;
+use crate::batch::{Batch, share_thread};
+use crate::changes::{Change, Position};
+use crate::destination::Rejection;
+
+/// The deletes that arrived before the table existed, by partition and offset. A truncate has no key.
+pub(super) type EarlyDeletes = BTreeMap<(i32, i64), (Option<Row<'static>>, Position)>;
+
+pub(super) const EARLY_DELETES_MAX: usize = 10_000;
+
+pub(super) enum Start<'a> {
+    Table(NewTable<'a>),
+    /// No record has a row.
+    Nothing(Vec<Rejection>, EarlyDeletes),
+}
+
+struct Creation<'a> {
+    settings: &'a Settings,
+    shape: Shape<'a>,
+    time_types: TimeTypes,
+    has_rows: bool,
+}
+
+impl<'a> Creation<'a> {
+    fn add(
+        &mut self,
+        key: &Row<'_>,
+        mut row: Row<'_>,
+        schema: Option<&'a [Column]>,
+        has_schema: bool,
+    ) -> Result<(), RowError> {
+        if let Some((name, _)) =
+            key.iter().find(|it| matches!(it.1, Value::Float(_) | Value::Double(_) | Value::Number(_)))
+        {
+            return Err(RowError(format!("the key field {name:?} is a floating-point number")));
+        }
+        let Settings { partition_by, fitting, .. } = self.settings;
+        let root = |name: &str| partition_by.roots().find(|it| self.settings.is_same_name(it, name));
+        if !self.has_rows {
+            self.shape.key = key.iter().map(|(name, _)| root(name).unwrap_or(name).to_owned()).collect();
+        }
+        for (name, _) in &mut row {
+            if let Some(root) = root(name).filter(|it| *it != &**name) {
+                *name = root.to_owned().into();
+            }
+        }
+        let overflows = fitting.overflow_for(has_schema).is_some();
+        match partition_by.check_row(&row, fitting.rounds || overflows, &mut self.time_types) {
+            // The value goes to the overflow column, and so does not decide on a type.
+            Err(_) if overflows => row.retain(|(name, _)| {
+                rows::field(key, name).is_some()
+                    || partition_by.roots().all(|it| !it.eq_ignore_ascii_case(name))
+            }),
+            checked => checked?,
+        }
+        self.shape.follow(&mut row, schema);
+        self.shape.fit(&mut row, schema, has_schema)?;
+        self.has_rows = true;
+        Ok(())
+    }
+}
+
+pub(super) async fn start<'a>(settings: &'a Settings, batch: &'a Batch, stops: bool) -> Start<'a> {
+    let shape = Shape::of_new_table(settings);
+    let mut creation = Creation { settings, shape, time_types: TimeTypes::new(), has_rows: false };
+    let mut rejections = Vec::new();
+    let mut deletes = EarlyDeletes::new();
+    for (index, record) in batch.records.iter().enumerate() {
+        share_thread(index).await;
+        let has_schema = batch.decoder.has_schema(record);
+        let added = settings.changes.ordered(&*batch.decoder, record).and_then(|(change, position)| {
+            let key = match change {
+                Change::Append { row, columns } => {
+                    return creation.add(&Row::new(), row, columns, has_schema);
+                }
+                Change::Upsert { key, row, columns, .. } => {
+                    return creation.add(&key, row, columns, has_schema);
+                }
+                Change::Skip => return Ok(()),
+                Change::Delete { key } | Change::Move { from: key, .. } => {
+                    Some(Value::Struct(key).into_owned().into_row(""))
+                }
+                Change::Truncate => None,
+            };
+            if settings.changes.keeps_positions() && deletes.len() < EARLY_DELETES_MAX {
+                deletes.insert((record.partition, record.offset), (key, position));
+            }
+            Ok(())
+        });
+        rejections.extend(added.err().map(|RowError(reason)| Rejection { index, reason }));
+        if stops && !creation.has_rows && !rejections.is_empty() {
+            break;
+        }
+    }
+    if !creation.has_rows {
+        return Start::Nothing(rejections, deletes);
+    }
+    Start::Table(NewTable {
+        columns: with_origin_columns(creation.shape.columns),
+        key: creation.shape.key,
+        has_identifier_fields: settings.has_identifier_fields,
+        properties: &settings.properties,
+        partition_by: &settings.partition_by,
+        time_types: creation.time_types,
+    })
+}

@@ -1,0 +1,166 @@
+//! Applies the changes of a batch to its keys, one after the other. It notes where values are, and holds none.
+
+use std::collections::BTreeMap;
+
+use iceberg::{Key, LastChange, Place, Table};
+
+use crate::changes::Position;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    /// In `Batch::records`.
+    Record(usize),
+    Stored(Place),
+}
+
+/// A row that will be written.
+#[derive(Clone, Debug)]
+pub(super) struct Draft {
+    /// The last record that has changed it. If that is not `base`, it has moved the row to another key.
+    pub(super) index: usize,
+    pub(super) base: Source,
+    /// The fields for which `base` has a placeholder.
+    pub(super) kept: Vec<(String, Source)>,
+    /// In `Selection::partitions`. None if it depends on values that the record lacks.
+    pub(super) partition: Option<usize>,
+}
+
+impl Draft {
+    pub(super) fn new(index: usize, base: Source) -> Draft {
+        Draft { index, base, kept: Vec::new(), partition: None }
+    }
+
+    pub(super) fn source_of(&self, field: &str) -> Source {
+        self.kept.iter().find(|it| it.0 == field).map_or(self.base, |it| it.1)
+    }
+
+    /// It has values of at most one stored row.
+    pub(super) fn place(&self) -> Option<Place> {
+        let mut sources = self.kept.iter().map(|it| it.1).chain([self.base]);
+        sources.find_map(|it| if let Source::Stored(place) = it { Some(place) } else { None })
+    }
+}
+
+fn position_of(change: LastChange) -> Position {
+    Position { partition: change.partition, order: change.order, timestamp_ms: change.timestamp_ms }
+}
+
+fn change_at(Position { partition, order, timestamp_ms }: Position, is_delete: bool) -> LastChange {
+    LastChange { partition, order, timestamp_ms, is_delete }
+}
+
+/// What a batch does to stored rows, and what it has assumed about them.
+#[derive(Default)]
+pub(super) struct Effects {
+    pub(super) changes: BTreeMap<Key, LastChange>,
+    pub(super) last_truncate: Option<LastChange>,
+    /// The last truncate of each partition in this batch.
+    truncates: BTreeMap<i32, Position>,
+    seen_changes: BTreeMap<Key, Option<LastChange>>,
+    seen_places: BTreeMap<Key, Option<Place>>,
+    seen_truncate: Option<LastChange>,
+}
+
+impl Effects {
+    pub(super) fn has_truncate(&self) -> bool {
+        !self.truncates.is_empty()
+    }
+
+    /// Whether the stored row with this key goes away.
+    pub(super) fn removes(&self, table: &Table, key: Key) -> bool {
+        let is_replaced_by =
+            |it: &Position| table.last_change(key).is_none_or(|last| it.replaces(&position_of(last)));
+        self.changes.contains_key(&key) || self.truncates.values().any(is_replaced_by)
+    }
+
+    /// Whether the batch has the same effects after the commits of other writers.
+    pub(super) fn hold_for(&self, table: &Table) -> bool {
+        self.seen_truncate == table.last_truncate()
+            && self.seen_changes.iter().all(|(key, seen)| table.last_change(*key) == *seen)
+            && self.seen_places.iter().all(|(key, seen)| table.place_of(*key) == *seen)
+    }
+}
+
+pub(super) struct History<'a> {
+    table: &'a Table,
+    keeps_positions: bool,
+    pub(super) rows: BTreeMap<Key, Draft>,
+    pub(super) effects: Effects,
+}
+
+impl<'a> History<'a> {
+    pub(super) fn new(table: &'a Table, keeps_positions: bool) -> History<'a> {
+        let last_truncate = table.last_truncate();
+        let effects = Effects { last_truncate, seen_truncate: last_truncate, ..Effects::default() };
+        History { table, keeps_positions, rows: BTreeMap::new(), effects }
+    }
+
+    fn last_change(&mut self, key: Key) -> Option<LastChange> {
+        if !self.keeps_positions {
+            return None;
+        }
+        let stored = *self.effects.seen_changes.entry(key).or_insert_with(|| self.table.last_change(key));
+        self.effects.changes.get(&key).copied().or(stored)
+    }
+
+    /// Those of the key's last change and of the last truncate.
+    fn positions(&mut self, key: Key) -> impl Iterator<Item = Position> + use<> {
+        [self.last_change(key), self.effects.last_truncate].into_iter().flatten().map(position_of)
+    }
+
+    pub(super) fn is_newer(&mut self, key: Key, position: Position) -> bool {
+        self.positions(key).all(|last| position.replaces(&last))
+    }
+
+    pub(super) fn is_repeated(&mut self, key: Key, position: Position) -> bool {
+        self.positions(key).any(|last| position.repeats(&last))
+    }
+
+    /// The row that the key has before the record `index`.
+    pub(super) fn row(&mut self, key: Key, index: usize) -> Option<Draft> {
+        if self.effects.removes(self.table, key) {
+            return self.rows.get(&key).cloned();
+        }
+        let place = *self.effects.seen_places.entry(key).or_insert_with(|| self.table.place_of(key));
+        place.map(|it| Draft::new(index, Source::Stored(it)))
+    }
+
+    pub(super) fn put(&mut self, key: Key, position: Position, row: Draft) {
+        self.effects.changes.insert(key, change_at(position, false));
+        self.rows.insert(key, row);
+    }
+
+    pub(super) fn delete(&mut self, key: Key, position: Position) {
+        // Debezium's tombstone must not replace the more exact position of its delete.
+        let is_known = position.order.is_none()
+            && self.last_change(key).is_some_and(|it| it.is_delete && it.order.is_some());
+        if !is_known && self.is_newer(key, position) {
+            self.effects.changes.insert(key, change_at(position, true));
+            self.rows.remove(&key);
+        }
+    }
+
+    pub(super) fn move_row(&mut self, [from, to]: [Key; 2], position: Position, index: usize) {
+        let moves =
+            self.is_newer(from, position) && !self.is_repeated(from, position) && self.is_newer(to, position);
+        let row = self.row(from, index).filter(|_| moves);
+        self.delete(from, position);
+        if let Some(row) = row {
+            self.put(to, position, Draft { index, partition: None, ..row });
+        }
+    }
+
+    pub(super) fn truncate(&mut self, position: Position) {
+        let effects = &mut self.effects;
+        if effects.last_truncate.is_some_and(|last| !position.replaces(&position_of(last))) {
+            return;
+        }
+        self.rows
+            .retain(|key, _| self.keeps_positions && !position.replaces(&position_of(effects.changes[key])));
+        effects.last_truncate = self.keeps_positions.then(|| change_at(position, true));
+        let last = effects.truncates.entry(position.partition).or_insert(position);
+        if !position.repeats(last) {
+            *last = position;
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Fits rows to the columns of a table, and changes the columns in ways that Iceberg or a rewrite accepts.
+
+use iceberg::{Key, Metadata, Schema};
+use rows::{Column, Columns, Growth, Row, RowError, Rules, Type};
+
+use super::origin::{ORIGIN, check_reserved, with_origin_columns};
+use super::settings::Settings;
+
+/// The number of record schemas that are recognized without comparing them again.
+const SCHEMAS_MAX: usize = 8;
+
+pub(super) struct Shape<'a> {
+    settings: &'a Settings,
+    /// None for a new table.
+    base: Option<&'a Metadata>,
+    growth: Growth,
+    drafts: Columns,
+    last_valid: Columns,
+    /// New and replaced columns have no id.
+    pub(super) columns: Vec<Column>,
+    pub(super) has_changed: bool,
+    pub(super) key: Vec<String>,
+    reserved: Vec<&'a str>,
+    may_overflow: bool,
+    follows_types: bool,
+    /// The columns that cannot be replaced.
+    pinned: Vec<String>,
+    /// Schemas of records, with the columns that have since got another type.
+    schemas: Vec<(&'a [Column], Vec<Column>)>,
+}
+
+impl<'a> Shape<'a> {
+    pub(super) fn of_new_table(settings: &'a Settings) -> Shape<'a> {
+        Shape {
+            settings,
+            base: None,
+            growth: Growth::AddAndWiden,
+            drafts: Columns::default(),
+            last_valid: Columns::default(),
+            columns: Vec::new(),
+            key: Vec::new(),
+            reserved: ORIGIN.iter().map(|it| it.0).chain(iceberg::RESERVED).collect(),
+            may_overflow: true,
+            follows_types: settings.rewrites,
+            pinned: Vec::new(),
+            schemas: Vec::new(),
+            has_changed: false,
+        }
+    }
+
+    pub(super) fn new(
+        settings: &'a Settings,
+        base: &'a Metadata,
+        schema: &Schema,
+        key: &[Column],
+        growth: Growth,
+    ) -> Shape<'a> {
+        let has_column = |name: &str| schema.columns.iter().any(|it| it.name.eq_ignore_ascii_case(name));
+        let free = base.partition_names().chain(iceberg::RESERVED).filter(|name| !has_column(name));
+        let drafts = Columns::existing(&schema.columns, growth);
+        Shape {
+            settings,
+            base: Some(base),
+            growth,
+            last_valid: drafts.clone(),
+            drafts,
+            columns: schema.columns.clone(),
+            key: key.iter().map(|it| it.name.clone()).collect(),
+            reserved: free.chain(ORIGIN.iter().map(|it| it.0)).collect(),
+            may_overflow: base.is_own() || settings.fitting.overflow.as_deref().is_some_and(has_column),
+            follows_types: settings.rewrites && base.is_own(),
+            pinned: base.pinned_columns(schema),
+            schemas: Vec::new(),
+            has_changed: false,
+        }
+    }
+
+    /// The name of a field's column, if it has one.
+    pub(super) fn column_name<'n>(&'n self, field: &'n str) -> &'n str {
+        self.columns
+            .iter()
+            .find(|it| self.settings.is_same_name(&it.name, field))
+            .map_or(field, |it| &it.name)
+    }
+
+    /// Gives the fields of a key the names of their columns, and numbers the form that a text column stores.
+    pub(super) fn key_of(&self, key: &mut Row<'_>, columns: &[Column]) -> Result<Key, RowError> {
+        for (name, value) in key.iter_mut() {
+            let Some(column) = columns.iter().find(|it| self.settings.is_same_name(&it.name, name)) else {
+                continue;
+            };
+            if *name != column.name {
+                *name = column.name.clone().into();
+            }
+            if column.kind == Type::String && (self.follows_types || self.settings.fitting.converts) {
+                iceberg::cast(value, &column.kind);
+            }
+        }
+        if key.len() != columns.len() || columns.iter().any(|it| rows::field(key, &it.name).is_none()) {
+            let names: Vec<_> = columns.iter().map(|it| &it.name).collect();
+            return Err(RowError(format!("the key does not have the fields of the table's key, {names:?}")));
+        }
+        Key::new(key, columns)
+    }
+
+    /// Replaces the columns whose type the record's schema has changed, and converts the values of an earlier schema.
+    /// Returns whether the schema was new.
+    pub(super) fn follow(&mut self, row: &mut Row<'_>, schema: Option<&'a [Column]>) -> bool {
+        let Some(schema) = schema.filter(|_| self.follows_types) else { return false };
+        let known = self.schemas.iter().position(|it| std::ptr::eq(it.0, schema));
+        if known.is_none() {
+            self.add_schema(schema);
+        }
+        for column in &self.schemas[known.unwrap_or(0)].1 {
+            if let Some((_, value)) =
+                row.iter_mut().find(|it| self.settings.is_same_name(&column.name, &it.0))
+            {
+                iceberg::cast(value, &column.kind);
+            }
+        }
+        known.is_none()
+    }
+
+    fn add_schema(&mut self, schema: &'a [Column]) {
+        let mut casts = Vec::new();
+        let mut has_replaced = false;
+        for column in &mut self.columns {
+            let Some(field) = schema.iter().find(|it| self.settings.is_same_name(&column.name, &it.name))
+            else {
+                continue;
+            };
+            let is_usable =
+                |it: &Column| !self.key.contains(&it.name) || !matches!(it.kind, Type::Double | Type::Json);
+            let may_change = self.growth != Growth::None && !self.pinned.contains(&column.name);
+            if let Some(new) = iceberg::retyped(column, &field.kind).filter(|it| may_change && is_usable(it))
+            {
+                *column = new;
+                has_replaced = true;
+            }
+            casts.extend(iceberg::retyped(field, &column.kind).map(|_| column.clone()));
+        }
+        // An open column would become JSON if an earlier schema came after a later one.
+        if has_replaced || !casts.is_empty() {
+            self.drafts = Columns::existing(&self.columns, self.growth);
+            self.last_valid = self.drafts.clone();
+        }
+        self.has_changed |= has_replaced;
+        self.schemas.truncate(if has_replaced { 0 } else { SCHEMAS_MAX - 1 });
+        self.schemas.insert(0, (schema, casts));
+    }
+
+    /// Changes the row and the columns so that they fit.
+    pub(super) fn fit(
+        &mut self,
+        row: &mut Row<'_>,
+        schema: Option<&[Column]>,
+        has_schema: bool,
+    ) -> Result<(), RowError> {
+        self.fit_if(row, schema, has_schema, |_| Ok(()))
+    }
+
+    /// Like `fit`, but the columns stay as they are if `accept` fails for the changed row.
+    pub(super) fn fit_if<T>(
+        &mut self,
+        row: &mut Row<'_>,
+        schema: Option<&[Column]>,
+        has_schema: bool,
+        accept: impl FnOnce(&Row<'_>) -> Result<T, RowError>,
+    ) -> Result<T, RowError> {
+        let mut rules = Rules { key: &self.key, ..self.settings.fitting.rules(has_schema) };
+        rules.overflow = rules.overflow.filter(|_| self.may_overflow);
+        match rules.overflow {
+            Some(_) => rules.reserved = &self.reserved,
+            None => check_reserved(row)?,
+        }
+        let fitted = self.drafts.fit(row, schema, &rules);
+        let may_differ = fitted.map_err(|error| self.explain(error, schema))?;
+        let accepted = check_reserved(row).and_then(|()| accept(row));
+        if !may_differ {
+            return accepted;
+        }
+        let columns = self.drafts.to_vec();
+        let accepted =
+            self.check(&columns).and(accepted).inspect_err(|_| self.drafts = self.last_valid.clone())?;
+        self.last_valid = self.drafts.clone();
+        self.has_changed |= self.columns != columns;
+        self.columns = columns;
+        Ok(accepted)
+    }
+
+    fn explain(&self, error: RowError, schema: Option<&[Column]>) -> RowError {
+        let has_changed = |column: &&Column| {
+            let field = schema.into_iter().flatten().find(|it| it.name == column.name);
+            field.is_some_and(|it| iceberg::retyped(column, &it.kind).is_some())
+        };
+        match self.columns.iter().find(has_changed) {
+            Some(Column { name, .. }) => RowError(format!(
+                "{error}; Iceberg cannot give the column {name:?} its new type: replace it, or see schema.rewrite"
+            )),
+            None => error,
+        }
+    }
+
+    fn check(&self, columns: &[Column]) -> Result<(), RowError> {
+        // Another program may have created a table that already has such names.
+        iceberg::check_names(&with_origin_columns(columns.to_vec()))
+            .or_else(|error| iceberg::check_names(&self.columns).map_or(Ok(()), |()| Err(error)))?;
+        self.base.map_or_else(|| self.check_stable(columns), |base| base.check_new_columns(columns))
+    }
+
+    /// One odd record must not give a key or a partition field a type that all other records fail in.
+    fn check_stable(&self, after: &[Column]) -> Result<(), RowError> {
+        let types = |columns: &[Column]| -> Vec<Option<Type>> {
+            let of_key =
+                self.key.iter().map(|name| columns.iter().find(|it| it.name == *name).map(|it| &it.kind));
+            of_key.chain(self.settings.partition_by.source_types(columns)).map(|kind| kind.cloned()).collect()
+        };
+        let is_odd = |(old, new): (Option<Type>, Option<Type>)| {
+            old.is_some() && old != new && matches!(new, Some(Type::Json | Type::Double))
+        };
+        if types(&self.columns).into_iter().zip(types(after)).any(is_odd) {
+            return Err(RowError(
+                "a key or partition field has another type than in earlier records".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,156 @@
+//! Stores the rows of a batch, and commits them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use iceberg::{Commit, DataFile, LogUpdate, Offsets, Removal, Schema, Table};
+
+use super::appends::Appends;
+use super::creation::EarlyDeletes;
+use super::files::Files;
+use super::history::Effects;
+use super::selection::{Selection, Target};
+use super::{assembly, commit_name, note};
+use crate::destination::{Failure, Rejection};
+
+/// The stored rows of a batch. They can be committed again after a conflict.
+#[derive(Default)]
+pub(super) struct Written {
+    schema: Schema,
+    files: Vec<DataFile>,
+    /// The offsets after the records that it covers.
+    ends: BTreeMap<i32, i64>,
+    pub(super) effects: Effects,
+    pub(super) rejections: Vec<Rejection>,
+}
+
+pub(super) enum Outcome {
+    Written(Box<Written>),
+    /// The table must first be rewritten for this schema.
+    NeedsRewrite(Schema),
+}
+
+/// `indexes` are the records that the table lacks.
+pub(super) async fn write(
+    target: &Target<'_>,
+    table: &Table,
+    early: &EarlyDeletes,
+    indexes: &[usize],
+) -> Result<Outcome, Failure> {
+    let mut accepted = indexes.to_vec();
+    let mut rejections = Vec::new();
+    let mut end = target.batch.records.len();
+    let mut written = loop {
+        let found = match attempt(target, table, early, &accepted).await? {
+            Ok(Outcome::Written(written)) => break written,
+            Ok(outcome) => return Ok(outcome),
+            Err(found) => note::in_order(found),
+        };
+        if target.stops {
+            end = target.batch.record_start(found[0].index);
+            accepted.retain(|index| *index < end);
+            rejections = found[..1].to_vec();
+        } else {
+            let rejected: BTreeSet<_> = found.iter().map(|it| it.index).collect();
+            accepted.retain(|index| !rejected.contains(index));
+            rejections.extend(found);
+        }
+    };
+    rejections.append(&mut written.rejections);
+    assert!(!target.stops || rejections.len() <= 1, "a batch stops at its first rejection");
+    written.rejections = note::in_order(rejections);
+    let records = indexes.iter().filter(|index| **index < end).map(|index| &target.batch.records[*index]);
+    for (partition, offset) in early.keys().copied().chain(records.map(|it| (it.partition, it.offset))) {
+        written.ends.insert(partition, offset + 1);
+    }
+    Ok(Outcome::Written(written))
+}
+
+/// The inner error has rejections that need another attempt without their records.
+async fn attempt(
+    target: &Target<'_>,
+    table: &Table,
+    early: &EarlyDeletes,
+    indexes: &[usize],
+) -> Result<Result<Outcome, Vec<Rejection>>, Failure> {
+    let mut files = Files::new(table, target.base);
+    let mut written = Box::<Written>::default();
+    if let Some((writers, rejections)) =
+        Appends::encode(target, indexes).await.map(|it| (it.files, it.rejections))
+    {
+        if target.stops && !rejections.is_empty() {
+            return Ok(Err(rejections));
+        }
+        for (partition, writer) in writers {
+            files.add(partition, writer).await?;
+        }
+        written.schema = target.schema.clone();
+        written.rejections = rejections;
+    } else {
+        let selection = Selection::new(target, table, early, indexes).await;
+        if !selection.replaced_columns(target).is_empty() {
+            return Ok(Ok(Outcome::NeedsRewrite(selection.schema)));
+        }
+        if target.stops && !selection.rejections.is_empty() {
+            return Ok(Err(selection.rejections));
+        }
+        let late = Box::pin(assembly::write(target, table, &selection, &mut files)).await?;
+        if !late.is_empty() {
+            return Ok(Err(late));
+        }
+        written.schema = selection.schema;
+        written.effects = selection.effects;
+        written.rejections = selection.rejections;
+    }
+    written.files = files.finish().await?;
+    Ok(Ok(Outcome::Written(written)))
+}
+
+impl Written {
+    async fn removal(&self, target: &Target<'_>, table: &Table) -> Result<Removal, Failure> {
+        let mut keys: Vec<_> = self.effects.changes.keys().copied().collect();
+        if self.effects.has_truncate() {
+            if table.keys().all(|key| self.effects.removes(table, key)) {
+                return Ok(table.removal_of_all());
+            }
+            keys = table.keys().filter(|key| self.effects.removes(table, *key)).collect();
+            keys.dedup();
+        }
+        Ok(Box::pin(table.write_removal(target.base, &keys, target.settings.copies_on_write)).await?)
+    }
+
+    /// False after a conflict.
+    pub(super) async fn commit(
+        &self,
+        target: &Target<'_>,
+        table: &mut Table,
+        mut offsets: Offsets,
+    ) -> Result<bool, Failure> {
+        let Written { effects, ends, .. } = self;
+        // The record at which a batch stops is beyond its offsets, so a repetition decides on it again.
+        let rejections = if target.stops { &[] } else { &self.rejections[..] };
+        if self.files.is_empty()
+            && effects.changes.is_empty()
+            && !effects.has_truncate()
+            && rejections.is_empty()
+        {
+            return Ok(true);
+        }
+        let removal = self.removal(target, table).await?;
+        for (partition, end) in ends {
+            let earlier = offsets.next.insert(*partition, *end);
+            assert!(earlier < Some(*end), "the offsets of a table only rise");
+        }
+        let log = LogUpdate { changes: &effects.changes, truncate: effects.last_truncate, ends };
+        let commit = Commit {
+            name: &commit_name(&target.batch.plan),
+            note: Some(&note::write(target.batch, rejections)),
+            schema: &self.schema,
+            added: self.files.iter().chain(&removal.added).collect(),
+            removed: removal.removed,
+            offsets: Some(offsets),
+            log: target.settings.changes.keeps_positions().then_some(log),
+            merges_manifests: target.settings.maintenance.is_some(),
+        };
+        Ok(table.commit(target.base, commit).await?)
+    }
+}

@@ -1,0 +1,96 @@
+//! Values that do not fit their columns, and the preview of a batch.
+
+use serde_json::json;
+
+use crate::columns::{COPY, type_of};
+use crate::support::batch_of;
+use crate::tables::{disown, metadata, one, open, read};
+use crate::{indexes, simulate};
+
+const NEW: (&str, &str) = ("defaults", "0.3");
+
+#[test]
+fn a_row_is_stored_with_its_misfits_in_the_overflow_column() {
+    simulate(1, |_, context| async move {
+        let mut destination = open(&[NEW], &context);
+        let values = [
+            json!({"id": 1, "n": 1}),
+            json!({"ID": 2, "n": 1.5}),
+            json!({"Id": 3, "_deleted": true}),
+            json!({"id": 4, "_kafka_offset": 9}),
+        ];
+        for (number, value) in (0..).zip(values) {
+            assert_eq!(destination.write(&one(number, value)).await, Ok(Vec::new()));
+        }
+        let rows = ["1 null", r#"2 {"n":1.5}"#, r#"3 {"_deleted":true}"#, r#"4 {"_kafka_offset":9}"#];
+        assert_eq!(read(&context, &["id", "_overflow"]).await, rows);
+    });
+}
+
+#[test]
+fn the_table_of_another_program_gets_no_overflow_column() {
+    simulate(1, |store, context| async move {
+        let mut destination = open(&[NEW], &context);
+        destination.write(&one(0, json!({"n": 1, "rest": "a"}))).await.unwrap();
+        disown(&store);
+        assert_eq!(indexes(&destination.write(&one(1, json!({"n": 1.5}))).await.unwrap()), [0]);
+        let mut with_column = open(&[NEW, ("overflow.column", "rest")], &context);
+        assert_eq!(with_column.write(&one(2, json!({"n": 1.5}))).await, Ok(Vec::new()));
+    });
+}
+
+#[test]
+fn a_placeholder_keeps_a_value_in_the_overflow_column() {
+    simulate(1, |_, context| async move {
+        let mut destination = open(&COPY, &context);
+        let mut states = Vec::new();
+        let bodies = [
+            json!({"a": 1, "b": 1, "l": [1]}),
+            json!({"a": 2, "b": "x", "l": [2, "y"]}),
+            json!("__debezium_unavailable_value"),
+        ];
+        for (number, body) in (0..).zip(bodies) {
+            assert_eq!(destination.write(&one(number, json!({"id": 1, "body": body}))).await, Ok(Vec::new()));
+            if number > 0 {
+                states.push(read(&context, &["body", "_overflow"]).await);
+            }
+        }
+        assert_eq!(states[0], states[1]);
+    });
+}
+
+#[test]
+fn a_time_with_nanoseconds_can_be_a_partition_field() {
+    for setting in [NEW, ("rounding", "true")] {
+        simulate(1, |store, context| async move {
+            let batch = |number| one(number, json!({"at": "2026-03-01T10:00:00.123456789Z"}));
+            let settings = [("partition.by", "day(at)"), setting];
+            let rejections = open(&settings[..1], &context).write(&batch(0)).await.unwrap();
+            assert!(rejections[0].reason.contains("rounding=true"), "{rejections:?}");
+            for number in 1..3 {
+                assert_eq!(open(&settings, &context).write(&batch(number)).await, Ok(Vec::new()));
+            }
+            assert_eq!(type_of(&metadata(&store).1, "at"), "timestamptz");
+            assert_eq!(read(&context, &["at"]).await, [r#""2026-03-01T10:00:00.123456Z""#; 2]);
+        });
+    }
+}
+
+#[test]
+fn a_preview_shows_the_columns_and_rejections_of_the_write_and_changes_nothing() {
+    simulate(1, |store, context| async move {
+        let mut destination = open(&[("partition.by", "day(at)")], &context);
+        for (batch, changed) in [
+            (batch_of(0, 0, &[r#"{"at":1}"#, r#"{"at":"2026-03-01"}"#, "{"]), "at date"),
+            (batch_of(1, 3, &[r#"{"at":1}"#, r#"{"s":{"l":[1]}}"#, "{"]), "s struct<l: list<long>>"),
+        ] {
+            let keys = store.keys();
+            let forecast = destination.preview(&batch).await.unwrap();
+            assert_eq!(store.keys(), keys);
+            let first = forecast.columns.iter().find(|it| it.is_changed).unwrap();
+            assert_eq!(format!("{} {}", first.name, first.kind), changed);
+            assert_eq!(indexes(&forecast.rejections), [0, 2]);
+            assert_eq!(destination.write(&batch).await, Ok(forecast.rejections));
+        }
+    });
+}
