@@ -3,47 +3,35 @@
 //! **Invariant:** each request goes to an allowed URL, follows no redirect and has a time-out. No text that this module
 //! returns contains the credentials.
 
+mod oauth;
+mod settings;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use host::Clock;
+use host::{Clock, Instant, Mutex};
 use http_body_util::Full;
-use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue, USER_AGENT};
-use hyper::{HeaderMap, Method, Request, Response, Uri};
-use web::{Client, ClientOptions, FetchError};
+use hyper::header::{AUTHORIZATION, DATE, HeaderValue, RETRY_AFTER, USER_AGENT};
+use hyper::{HeaderMap, Method, Request, Response};
+use jiff::fmt::rfc2822::DateTimeParser;
+use web::{Client, FetchError};
 
-use crate::allowed::{AllowedDestinations, without_kind};
-use crate::destination::{Context, Failure};
-use crate::options::{Options, SettingError};
+use self::oauth::Tokens;
+pub(crate) use self::settings::{SETTINGS, TIMEOUT_MS, TOKEN, header_value, trusted_roots};
+use crate::allowed::AllowedDestinations;
+use crate::destination::Failure;
+use crate::options::Table;
 
-/// As in Firehose.
-const TIMEOUT_MS: u64 = 180_000;
-const TIMEOUT_MS_MAX: u64 = 3_600_000;
+pub(crate) const TABLES: &[Table] = &[SETTINGS];
+
+const AGENT: &str = concat!("weir/", env!("CARGO_PKG_VERSION"));
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
-/// Below the five seconds after which many servers close an idle connection.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const EXCERPT_CHARS_MAX: usize = 400;
-const HEADERS_MAX: usize = 32;
-/// These decide where a request goes, where it ends and what it means.
-const RESERVED_HEADERS: [&str; 10] = [
-    "host",
-    "connection",
-    "content-",
-    "expect",
-    "idempotency-key",
-    "proxy-",
-    "trailer",
-    "transfer-encoding",
-    "upgrade",
-    "x-amz-firehose-",
-];
 
 /// A server and the credentials for it. Not `Debug`, because it contains secrets.
 pub struct Endpoint {
-    client: Client,
+    client: Arc<Client>,
     clock: Clock,
     allowed: Arc<AllowedDestinations>,
     /// Without the kind of the destination and without the query.
@@ -52,128 +40,35 @@ pub struct Endpoint {
     /// The scheme, host and port, for messages. The path of a webhook may be a secret.
     server: String,
     headers: HeaderMap,
+    tokens: Option<Arc<Tokens>>,
+    pause: Arc<Mutex<Option<Pause>>>,
+    pause_max: Duration,
     pub(crate) secrets: Vec<String>,
     pub(crate) timeout: Duration,
     /// None for a limit that grows with the request.
     pub(crate) response_bytes_max: Option<usize>,
 }
 
+/// The last `Retry-After` of a URL. It applies to all tables of a task.
+struct Pause {
+    end: Instant,
+    reason: String,
+}
+
 impl Endpoint {
-    /// Takes the settings `request.timeout.ms`, `secret.query`, and `user` with `secret.password` (basic) or
-    /// `secret.token` (bearer). The URL may start with the kind of the destination, as in `clickhouse+https://`.
-    pub fn open(url: &str, options: &mut Options, context: &Context) -> Result<Endpoint, SettingError> {
-        let url = without_kind(url);
-        context.allowed.check(url)?;
-        let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
-        let Some((Some(scheme), Some(authority))) = uri.as_ref().map(|it| (it.scheme(), it.authority()))
-        else {
-            return Err(SettingError::Url(
-                "the URL is not valid: use https://HOST[:PORT][/PATH] or http://HOST[:PORT][/PATH]",
-            ));
-        };
-        let timeout_ms = options.limit("request.timeout.ms", 1, TIMEOUT_MS_MAX)?.unwrap_or(TIMEOUT_MS);
-        let pool = ClientOptions {
-            tls: context.tls.clone(),
-            idle_connections_max: 32,
-            idle_timeout: IDLE_TIMEOUT,
-            ..Default::default()
-        };
-        let (url, query) = web::split_query(url);
-        let agent = HeaderValue::from_static(concat!("weir/", env!("CARGO_PKG_VERSION")));
-        let mut endpoint = Endpoint {
-            client: Client::new(&context.host, pool),
-            clock: context.host.clock().clone(),
-            allowed: Arc::clone(&context.allowed),
-            url: url.to_owned(),
-            query: query.map(str::to_owned),
-            server: format!("{scheme}://{authority}"),
-            headers: HeaderMap::from_iter([(USER_AGENT, agent)]),
-            secrets: Vec::new(),
-            response_bytes_max: None,
-            timeout: Duration::from_millis(timeout_ms),
-        };
-        endpoint.take_credentials(options)?;
-        endpoint.take_secret_query(options)?;
-        Ok(endpoint)
+    pub(crate) fn has_credentials(&self) -> bool {
+        self.tokens.is_some() || self.headers.contains_key(AUTHORIZATION)
     }
 
-    fn take_credentials(&mut self, options: &mut Options) -> Result<(), SettingError> {
-        match (options.text("user"), options.text("secret.password"), options.text("secret.token")) {
-            (None, None, None) => Ok(()),
-            (None, None, Some(token)) => self.set_secret(AUTHORIZATION, "Bearer ", &token, "secret.token"),
-            (Some(user), _, None) if user.contains(':') => {
-                Err(SettingError::invalid("user", "must not contain a colon"))
-            }
-            (Some(user), password, None) => {
-                let pair = STANDARD.encode(format!("{user}:{}", password.as_deref().unwrap_or_default()));
-                self.set_secret(AUTHORIZATION, "Basic ", &pair, "user")?;
-                self.secrets.extend(password);
-                Ok(())
-            }
-            (None, Some(_), None) => Err(SettingError::conflict("secret.password needs the setting user")),
-            (.., Some(_)) => {
-                Err(SettingError::conflict("set either secret.token, or user and secret.password"))
-            }
-        }
+    /// Gets an OAuth token now, if the next request would need a new one.
+    pub(crate) async fn renew_token(&self) -> Result<(), Failure> {
+        let Some(tokens) = &self.tokens else { return Ok(()) };
+        tokens.get(None).await.map(drop)
     }
 
-    /// For servers that expect a token in the URL, which is not a secret setting.
-    fn take_secret_query(&mut self, options: &mut Options) -> Result<(), SettingError> {
-        let Some(secret) = options.text("secret.query") else { return Ok(()) };
-        let secret = secret.trim().trim_start_matches('?');
-        if secret.is_empty() || secret.contains('#') || format!("/?{secret}").parse::<Uri>().is_err() {
-            return Err(SettingError::invalid(
-                "secret.query",
-                "must have the form NAME=VALUE&NAME=VALUE, with percent-encoded values",
-            ));
-        }
-        let values = secret.split('&').map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
-        self.secrets.extend(values.filter(|value| !value.is_empty()).map(str::to_owned));
-        self.query = Some(self.query.as_deref().into_iter().chain([secret]).collect::<Vec<_>>().join("&"));
-        Ok(())
-    }
-
-    /// Takes the setting `secret.headers`.
-    pub(crate) fn take_headers(&mut self, options: &mut Options) -> Result<(), SettingError> {
-        let headers = options.pairs("secret.headers")?;
-        if headers.len() > HEADERS_MAX {
-            return Err(SettingError::invalid(
-                "secret.headers",
-                format!("has more than {HEADERS_MAX} headers"),
-            ));
-        }
-        for (name, value) in headers {
-            let name = HeaderName::try_from(name)
-                .map_err(|_| SettingError::invalid("secret.headers", "has an invalid name"))?;
-            if RESERVED_HEADERS.iter().any(|reserved| name.as_str().starts_with(reserved)) {
-                return Err(SettingError::invalid("secret.headers", format!("must not set {name}")));
-            }
-            self.set_secret(name, "", &value, "secret.headers")?;
-        }
-        Ok(())
-    }
-
-    /// Sends `prefix` and `secret` as a header of every request. `setting` names the source of the secret.
-    pub fn set_secret(
-        &mut self,
-        name: HeaderName,
-        prefix: &str,
-        secret: &str,
-        setting: &str,
-    ) -> Result<(), SettingError> {
-        // A value from a file often ends with a line break.
-        let secret = secret.trim();
-        let mut value = HeaderValue::try_from(format!("{prefix}{secret}")).map_err(|_| {
-            SettingError::invalid(setting, "contains a character that an HTTP header cannot have")
-        })?;
-        value.set_sensitive(true);
-        if self.headers.insert(&name, value).is_some() {
-            return Err(SettingError::conflict(format!(
-                "{setting} cannot be combined with another setting for the header {name}"
-            )));
-        }
-        self.secrets.extend(Some(secret.to_owned()).filter(|secret| !secret.is_empty()));
-        Ok(())
+    /// The parameters of the URL and of `secret.query`.
+    pub(crate) fn query(&self) -> Option<&str> {
+        self.query.as_deref()
     }
 
     /// The scheme, host and port.
@@ -182,7 +77,7 @@ impl Endpoint {
     }
 
     /// Returns the response, whatever its status. `target` is appended to the URL: it is empty, `/PATH`, `?QUERY` or
-    /// both, and the caller has percent-encoded it.
+    /// both, and the caller has percent-encoded it. It sends nothing while a `Retry-After` lasts.
     pub async fn send(
         &self,
         method: Method,
@@ -190,13 +85,43 @@ impl Endpoint {
         headers: &[(&'static str, &str)],
         body: Bytes,
     ) -> Result<Response<Bytes>, Failure> {
+        let Some(tokens) = &self.tokens else {
+            return self.send_once(method, target, headers, body).await;
+        };
+        let send_with = |token: String| {
+            let method = method.clone();
+            let body = body.clone();
+            async move {
+                let bearer = format!("Bearer {token}");
+                let mut all = headers.to_vec();
+                all.push(("authorization", &bearer));
+                self.send_once(method, target, &all, body).await
+            }
+        };
+        let token = tokens.get(None).await?;
+        let response = send_with(token.clone()).await?;
+        // A token can be revoked before it expires. Iceberg's catalogs also use 419 for that.
+        if [401, 419].contains(&response.status().as_u16()) {
+            return send_with(tokens.get(Some(&token)).await?).await;
+        }
+        Ok(response)
+    }
+
+    async fn send_once(
+        &self,
+        method: Method,
+        target: &str,
+        headers: &[(&'static str, &str)],
+        body: Bytes,
+    ) -> Result<Response<Bytes>, Failure> {
+        self.check_pause()?;
         let url = self.url_of(target);
         self.allowed.check(&url).map_err(|why| Failure::Refused(why.to_string()))?;
         let server = &self.server;
         // An error may quote a record several times.
         let bytes_max = self.response_bytes_max.unwrap_or(RESPONSE_BYTES_MAX + 3 * body.len());
         let mut request = Request::builder().method(&method).uri(url);
-        if method == Method::POST && body.is_empty() {
+        if !method.is_safe() && body.is_empty() {
             // hyper leaves it out, and some load balancers then respond with 411.
             request = request.header("content-length", "0");
         }
@@ -205,12 +130,19 @@ impl Endpoint {
             .body(Full::new(body))
             .map_err(|why| Failure::Refused(format!("cannot build a request for {server}: {why}")))?;
         request.headers_mut().extend(self.headers.clone());
+        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
         let fetched = Box::pin(self.client.fetch(request, bytes_max));
         match self.clock.timeout(self.timeout, fetched).await {
-            Ok(Ok(response)) => Ok(response),
+            Ok(Ok(response)) => {
+                self.start_pause(&response);
+                Ok(response)
+            }
             Ok(Err(FetchError::TooLarge)) => Err(Failure::Refused(format!(
                 "the response of {server} is larger than {} MiB: check the URL",
                 bytes_max >> 20
+            ))),
+            Ok(Err(why)) if why.to_string().contains("UnknownIssuer") => Err(Failure::Unavailable(format!(
+                "cannot reach {server}: {why}; for a private certificate authority, set ssl.ca.pem"
             ))),
             Ok(Err(why)) => Err(Failure::Unavailable(format!("cannot reach {server}: {why}"))),
             Err(_) => Err(Failure::Unavailable(format!(
@@ -218,6 +150,41 @@ impl Endpoint {
                 self.timeout.as_millis()
             ))),
         }
+    }
+
+    fn check_pause(&self) -> Result<(), Failure> {
+        let now = self.clock.now();
+        match &*self.pause.lock() {
+            Some(pause) if now < pause.end => {
+                Err(Failure::Throttled(pause.reason.clone(), pause.end.saturating_since(now)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn start_pause(&self, response: &Response<Bytes>) {
+        let Some(wait) = self.retry_after(response) else { return };
+        let new = Pause { end: self.clock.now() + wait, reason: self.failure(response).to_string() };
+        let mut pause = self.pause.lock();
+        if pause.as_ref().is_none_or(|it| it.end < new.end) {
+            *pause = Some(new);
+        }
+    }
+
+    /// How long an overloaded server wants no requests. Some APIs report their rate limit with 403.
+    pub(crate) fn retry_after(&self, response: &Response<Bytes>) -> Option<Duration> {
+        if !matches!(response.status().as_u16(), 403 | 408 | 425 | 429 | 500..) {
+            return None;
+        }
+        let header = |name| response.headers().get(name).and_then(|it| it.to_str().ok()).map(str::trim);
+        let date_ms = |text: &str| Some(DateTimeParser::new().parse_timestamp(text).ok()?.as_millisecond());
+        let text = header(RETRY_AFTER)?;
+        let millis = match text.parse::<f64>() {
+            Ok(seconds) => (seconds * 1000.0) as i64,
+            // The server's clock may differ from ours.
+            Err(_) => date_ms(text)? - header(DATE).and_then(date_ms).unwrap_or_else(|| self.clock.wall_ms()),
+        };
+        Some(Duration::from_millis(millis.try_into().ok()?).min(self.pause_max)).filter(|it| !it.is_zero())
     }
 
     /// Like `send`, but returns the body, and fails unless the status is 2xx.
@@ -241,7 +208,8 @@ impl Endpoint {
         }
     }
 
-    fn url_of(&self, target: &str) -> String {
+    /// It may contain secrets.
+    pub(crate) fn url_of(&self, target: &str) -> String {
         let (path, query) = web::split_query(target);
         let base = if path.is_empty() { &self.url } else { self.url.trim_end_matches('/') };
         let queries: Vec<_> = self.query.as_deref().into_iter().chain(query).collect();
@@ -253,6 +221,10 @@ impl Endpoint {
     pub fn failure(&self, response: &Response<Bytes>) -> Failure {
         let server = &self.server;
         let status = self.describe(response);
+        if let Some(wait) = self.retry_after(response) {
+            let text = format!("{server} is unavailable or overloaded ({status}), and has sent Retry-After");
+            return Failure::Throttled(text, wait);
+        }
         match response.status().as_u16() {
             300..=399 => Failure::Refused(format!(
                 "{server} responded with a redirect (HTTP {}), which deliveries do not follow: use the final URL",
@@ -276,7 +248,8 @@ impl Endpoint {
 
     /// Makes a text of the server fit for a message: one short line without the credentials.
     pub fn excerpt(&self, text: &str) -> String {
-        let text = self.secrets.iter().fold(text.to_owned(), |text, secret| {
+        let tokens = self.tokens.as_ref().map(|it| it.recent()).unwrap_or_default();
+        let text = self.secrets.iter().chain(&tokens).fold(text.to_owned(), |text, secret| {
             let in_json = serde_json::Value::from(secret.as_str()).to_string();
             text.replace(secret, "[hidden]").replace(&in_json[1..in_json.len() - 1], "[hidden]")
         });

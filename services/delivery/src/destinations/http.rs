@@ -1,4 +1,4 @@
-//! Sends records to an HTTP endpoint: as plain JSON, or with the protocol of Amazon Data Firehose.
+//! Sends records to an HTTP endpoint: as JSON, as they were produced, or with the protocol of Amazon Data Firehose.
 //!
 //! **Invariant:** the id of a request derives from the plan and from the offsets in the request, so a repeated request
 //! has the same id, and two requests with different records never do.
@@ -11,20 +11,46 @@ use hyper::header::HeaderName;
 use hyper::{Method, Response};
 use rows::RowError;
 
-use super::endpoint::Endpoint;
-use super::payload::{Payload, batch_id, derived_id, guid};
-use super::requests::Requests;
+use super::endpoint::{self, Endpoint, header_value};
+use super::payload::{self, Payload, batch_id, derived_id, guid};
+use super::requests::{self, Limits, Requests};
 use crate::batch::{Batch, Record};
-use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::{Options, SettingError};
+use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
+use crate::options::{Choice, Options, Pairs, SettingError, Table, Text, settings};
 
+settings! { SETTINGS;
+    PROTOCOL: Choice<Protocol> = Choice(&[
+        ("json", Protocol::Array), ("lines", Protocol::Lines), ("single", Protocol::Single),
+        ("firehose", Protocol::Firehose),
+    ]), "protocol" = "json", Output,
+        "A request has a JSON array, one record on each line, one record, or the format of Amazon Data Firehose.";
+    IS_RAW: Choice<bool> = Choice(&[("json", false), ("raw", true)]), "format", Output,
+        "`raw` sends values as they were produced, such as text or XML. The default is `json`, and `raw` for Firehose.";
+    METHOD: Choice<&str> = Choice(&[("POST", "POST"), ("PUT", "PUT"), ("PATCH", "PATCH")]),
+        "method" = "POST", Output, "The method of the requests.";
+    CONTENT_TYPE: Text = Text, "content.type", Output,
+        "The `Content-Type`. The default is that of JSON, of JSON lines, or `text/plain` for raw values.";
+    BODY_PREFIX: Text = Text, "body.prefix", Output, "Replaces the text before the first record of a request.";
+    BODY_SEPARATOR: Text = Text, "body.separator", Output, "Replaces the text between two records.";
+    BODY_SUFFIX: Text = Text, "body.suffix", Output, "Replaces the text after the last record.";
+    REJECT_STATUSES: Text = Text, "reject.statuses", Output,
+        "The statuses that blame a record, or `none`. The default is `400,413,422`, and `413` for Firehose.";
+    ACCESS_KEY: Text = Text, "secret.access.key", Credential, "For Firehose: the access key of the endpoint.";
+    SOURCE_ARN: Text = Text, "source.arn", Output, "For Firehose: the ARN that the endpoint sees.";
+    ATTRIBUTES: Pairs = Pairs, "attributes", Output, "For Firehose: the common attributes.";
+}
+
+pub(crate) const TABLES: &[Table] = &[SETTINGS, requests::SETTINGS, payload::SETTINGS, endpoint::SETTINGS];
+
+/// For each of `body.prefix`, `body.separator` and `body.suffix`.
+const FRAME_BYTES_MAX: usize = 4096;
 const RECORDS_DEFAULT: u64 = 500;
 const BYTES_DEFAULT: u64 = 4 << 20;
 const FIREHOSE_RECORD_BYTES_MAX: usize = 1_024_000;
 const FIREHOSE_KEY_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Protocol {
+pub(crate) enum Protocol {
     Array,
     Lines,
     /// One record in each request.
@@ -35,6 +61,10 @@ enum Protocol {
 struct Http {
     endpoint: Endpoint,
     protocol: Protocol,
+    method: Method,
+    content_type: String,
+    /// The texts before, between and after the records.
+    frame: [String; 3],
     payload: Payload,
     requests: Requests,
     /// The statuses that blame the records of a request.
@@ -47,30 +77,74 @@ pub fn open(
     options: &mut Options,
     context: &Context,
 ) -> Result<Box<dyn Destination>, SettingError> {
-    use Protocol::{Array, Firehose, Lines, Single};
     let mut endpoint = Endpoint::open(url, options, context)?;
-    let protocols = [("json", Array), ("lines", Lines), ("single", Single), ("firehose", Firehose)];
-    let protocol = options.choice("protocol", &protocols)?;
-    let is_firehose = protocol == Firehose;
-    let formats = [("raw", true), ("json", false)];
-    let is_raw = options.choice("format", &formats[usize::from(!is_firehose)..])?;
-    if protocol == Single && options.number("request.records.max")?.is_some_and(|count| count != 1) {
+    let protocol = options.get(&PROTOCOL)?;
+    let is_firehose = protocol == Protocol::Firehose;
+    let is_raw = options.find(&IS_RAW)?.unwrap_or(is_firehose);
+    if is_raw && protocol == Protocol::Array {
+        return Err(SettingError::conflict("format=raw needs protocol=single, lines or firehose"));
+    }
+    let is_single = protocol == Protocol::Single;
+    let mut limits = Limits::new(if is_single { 1 } else { RECORDS_DEFAULT }, BYTES_DEFAULT, options)?;
+    if is_single && limits.records_max != 1 {
         return Err(SettingError::conflict("request.records.max must be 1 with protocol=single"));
     }
-    let records_max = if protocol == Single { 1 } else { RECORDS_DEFAULT };
-    endpoint.take_headers(options)?;
+    let frame = take_frame(protocol, options, &mut limits)?;
     let firehose_headers =
         if is_firehose { firehose_headers(&context.name, options, &mut endpoint)? } else { Vec::new() };
-    let statuses = options.text("reject.statuses");
+    let statuses = options.find(&REJECT_STATUSES)?;
     let statuses = statuses.as_deref().unwrap_or(if is_firehose { "413" } else { "400,413,422" });
     Ok(Box::new(Http {
         endpoint,
         protocol,
+        method: options.get(&METHOD)?.parse().expect("each choice is a method"),
+        content_type: take_content_type(protocol, is_raw, options)?,
         payload: Payload::new(is_raw, options)?,
-        requests: Requests::new(records_max, BYTES_DEFAULT, options)?,
+        requests: Requests::new(limits, frame[1].len()),
+        frame,
         reject_statuses: parse_statuses(statuses)?,
         firehose_headers,
     }))
+}
+
+fn take_content_type(
+    protocol: Protocol,
+    is_raw: bool,
+    options: &mut Options,
+) -> Result<String, SettingError> {
+    let default = match protocol {
+        Protocol::Lines | Protocol::Single if is_raw => "text/plain; charset=utf-8",
+        Protocol::Lines => "application/x-ndjson",
+        _ => "application/json",
+    };
+    let content_type = options.find(&CONTENT_TYPE)?.unwrap_or_else(|| default.to_owned());
+    header_value(&content_type, CONTENT_TYPE.name)?;
+    Ok(content_type)
+}
+
+/// The user's texts reduce the room for records.
+fn take_frame(
+    protocol: Protocol,
+    options: &mut Options,
+    limits: &mut Limits,
+) -> Result<[String; 3], SettingError> {
+    let defaults = match protocol {
+        Protocol::Array => ["[", ",", "]"],
+        Protocol::Lines => ["", "\n", "\n"],
+        Protocol::Single => ["", "", ""],
+        Protocol::Firehose => return Ok(["[", ",", "]}"].map(str::to_owned)),
+    };
+    let mut frame = defaults.map(str::to_owned);
+    for (part, setting) in frame.iter_mut().zip([&BODY_PREFIX, &BODY_SEPARATOR, &BODY_SUFFIX]) {
+        let Some(text) = options.find(setting)? else { continue };
+        let bytes_max = FRAME_BYTES_MAX.min(limits.bytes_max / 2);
+        if text.len() > bytes_max {
+            return Err(SettingError::invalid(setting.name, format!("is longer than {bytes_max} bytes")));
+        }
+        limits.bytes_max -= text.len();
+        *part = text;
+    }
+    Ok(frame)
 }
 
 pub(crate) fn parse_statuses(list: &str) -> Result<Vec<u16>, SettingError> {
@@ -86,7 +160,7 @@ fn firehose_headers(
     options: &mut Options,
     endpoint: &mut Endpoint,
 ) -> Result<Vec<(&'static str, String)>, SettingError> {
-    if let Some(key) = options.text("secret.access.key") {
+    if let Some(key) = options.find(&ACCESS_KEY)? {
         if key.len() > FIREHOSE_KEY_BYTES_MAX {
             return Err(SettingError::invalid(
                 "secret.access.key",
@@ -98,13 +172,13 @@ fn firehose_headers(
     }
     // Some receivers take the name of the stream from it, and fail without it.
     let default = || format!("arn:aws:firehose:us-east-1:000000000000:deliverystream/{delivery}");
-    let arn = options.text("source.arn").unwrap_or_else(default);
+    let arn = options.find(&SOURCE_ARN)?.unwrap_or_else(default);
     if !arn.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(SettingError::invalid("source.arn", "must be ASCII without spaces"));
     }
     let mut headers =
         vec![("x-amz-firehose-protocol-version", "1.0".into()), ("x-amz-firehose-source-arn", arn)];
-    let attributes = options.pairs("attributes")?;
+    let attributes = options.get(&ATTRIBUTES)?;
     let fits = |(name, value): (&String, &String)| (1..=256).contains(&name.len()) && value.len() <= 1024;
     if attributes.len() > 50 || !attributes.iter().all(fits) {
         return Err(SettingError::invalid(
@@ -123,13 +197,17 @@ fn firehose_headers(
     Ok(headers)
 }
 
-fn encode_for_firehose(
+fn encode(
+    protocol: Protocol,
     payload: &Payload,
     batch: &Batch,
     record: &Record,
     out: &mut Vec<u8>,
 ) -> Result<bool, RowError> {
     let is_written = payload.write(batch, record, out)?;
+    if protocol != Protocol::Firehose {
+        return Ok(is_written);
+    }
     if out.len() > FIREHOSE_RECORD_BYTES_MAX {
         return Err(RowError(format!(
             "the record has {} bytes, and the protocol of Firehose allows {FIREHOSE_RECORD_BYTES_MAX}",
@@ -150,7 +228,7 @@ impl Http {
                 .flat_map(|it| [it.partition.into(), it.offset].into_iter().chain(it.part().map(i64::from)))
                 .flat_map(i64::to_be_bytes);
             let id = guid(derived_id(batch_id, &offsets.collect::<Vec<_>>()));
-            let response = self.post(&id, batch.plan.time_ms).await?;
+            let response = self.send(&id, batch.plan.time_ms).await?;
             if self.reject_statuses.contains(&response.status().as_u16()) {
                 let reason =
                     format!("the endpoint rejected the record ({})", self.endpoint.describe(&response));
@@ -160,29 +238,28 @@ impl Http {
                 self.requests.take();
             }
         }
-        Ok(self.requests.finish())
+        Ok(self.requests.finish(batch))
     }
 
     async fn advance(&mut self, batch: &Batch) -> bool {
-        let encode = |record: &Record, out: &mut Vec<u8>| match self.protocol {
-            Protocol::Firehose => encode_for_firehose(&self.payload, batch, record, out),
-            _ => self.payload.write(batch, record, out),
-        };
-        self.requests.advance(batch, encode).await
+        self.requests
+            .advance(batch, |record, out| encode(self.protocol, &self.payload, batch, record, out))
+            .await
     }
 
-    async fn post(&self, id: &str, time_ms: i64) -> Result<Response<Bytes>, Failure> {
-        let start = format!(r#"{{"requestId":"{id}","timestamp":{time_ms},"records":["#);
-        let (content_type, id_header, frame) = match self.protocol {
-            Protocol::Array => ("application/json", "idempotency-key", ["[", ",", "]"]),
-            Protocol::Lines => ("application/x-ndjson", "idempotency-key", ["", "\n", "\n"]),
-            Protocol::Single => ("application/json", "idempotency-key", ["", "", ""]),
-            Protocol::Firehose => ("application/json", "x-amz-firehose-request-id", [&start, ",", "]}"]),
-        };
-        let mut headers = vec![("content-type", content_type), (id_header, id)];
+    async fn send(&self, id: &str, time_ms: i64) -> Result<Response<Bytes>, Failure> {
+        let mut frame = self.frame.each_ref().map(String::as_str);
+        let mut id_header = "idempotency-key";
+        let firehose_start;
+        if self.protocol == Protocol::Firehose {
+            firehose_start = format!(r#"{{"requestId":"{id}","timestamp":{time_ms},"records":["#);
+            frame[0] = &firehose_start;
+            id_header = "x-amz-firehose-request-id";
+        }
+        let mut headers = vec![("content-type", self.content_type.as_str()), (id_header, id)];
         headers.extend(self.firehose_headers.iter().map(|(name, value)| (*name, value.as_str())));
         let body = self.requests.body(frame, &mut headers);
-        self.endpoint.send(Method::POST, "", &headers, body).await
+        self.endpoint.send(self.method.clone(), "", &headers, body).await
     }
 
     fn check(&self, id: &str, response: &Response<Bytes>) -> Result<(), Failure> {
@@ -214,5 +291,13 @@ impl Destination for Http {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(self.write_batch(batch))
+    }
+
+    fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
+        Box::pin(async move {
+            let encode =
+                |record: &Record, out: &mut Vec<u8>| encode(self.protocol, &self.payload, batch, record, out);
+            Ok(self.requests.preview(batch, encode).await)
+        })
     }
 }

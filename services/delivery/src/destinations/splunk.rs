@@ -14,26 +14,40 @@ use hyper::{Method, Response};
 use rows::RowError;
 use serde::Deserialize;
 
-use super::endpoint::Endpoint;
-use super::payload::{Payload, guid};
-use super::requests::Requests;
+use super::endpoint::{self, Endpoint};
+use super::payload::{self, Payload, guid};
+use super::requests::{self, Limits, Requests};
 use super::template::time_ms;
 use crate::batch::{Batch, Record};
-use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::{Options, SettingError};
+use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
+use crate::options::{Choice, Flag, Number, Options, SettingError, Table, Text, settings};
+
+settings! { SETTINGS;
+    INDEX: Text = Text, "index", Output, "The index of the events. The default is that of the token.";
+    SOURCE: Text = Text, "source", Output, "The source of the events.";
+    SOURCE_TYPE: Text = Text, "sourcetype", Output, "The source type of the events.";
+    HOST: Text = Text, "host", Output, "The host of the events.";
+    IS_RAW: Choice<bool> = Choice(&[("json", false), ("raw", true)]), "format" = "json", Output,
+        "`raw` sends each value as UTF-8 text.";
+    USES_ACKS: Flag = Flag, "acks" = "true", Output,
+        "Waits until the events are indexed. The token needs indexer acknowledgement.";
+    ACK_TIMEOUT_MS: Number = Number(1..=3_600_000), "ack.timeout.ms" = "300000", Operation,
+        "A batch that is not acknowledged within this time is sent again.";
+}
+
+pub(crate) const TABLES: &[Table] = &[SETTINGS, requests::SETTINGS, payload::SETTINGS, endpoint::SETTINGS];
 
 const EVENTS: &str = "/services/collector/event";
 const ACKS: &str = "/services/collector/ack";
 const RECORDS_DEFAULT: u64 = 10_000;
 /// The default limit of Splunk Cloud.
 const BYTES_DEFAULT: u64 = 1_000_000;
-const ACK_TIMEOUT_MS: u64 = 300_000;
-const ACK_TIMEOUT_MS_MAX: u64 = 3_600_000;
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 const COOKIES_MAX: usize = 8;
 /// The codes in the collector's responses.
 const NO_DATA: u32 = 5;
+const INCORRECT_INDEX: u32 = 7;
 const INVALID_CHANNEL: u32 = 11;
 const ACKS_DISABLED: u32 = 14;
 const INVALID_EVENT: [u32; 4] = [6, 12, 13, 15];
@@ -79,6 +93,13 @@ impl Status {
     fn of(response: &Response<Bytes>) -> Status {
         serde_json::from_slice(response.body()).unwrap_or_default()
     }
+
+    /// The collector also names an event for a wrong index, although all events have the same one.
+    fn blames_event(&self) -> bool {
+        self.code.is_some_and(|code| {
+            INVALID_EVENT.contains(&code) || self.invalid_event.is_some() && code != INCORRECT_INDEX
+        })
+    }
 }
 
 pub fn open(
@@ -86,38 +107,48 @@ pub fn open(
     options: &mut Options,
     context: &Context,
 ) -> Result<Box<dyn Destination>, SettingError> {
-    let token = options.required("secret.token")?;
+    let token = options.find(&endpoint::TOKEN)?;
     // Splunk's documentation gives the URL with these paths.
     let url = url.trim_end_matches('/').trim_end_matches(EVENTS).trim_end_matches("/services/collector");
     let mut endpoint = Endpoint::open(url, options, context)?;
-    endpoint.set_secret(AUTHORIZATION, "Splunk ", &token, "secret.token")?;
+    match token {
+        Some(token) => endpoint.set_secret(AUTHORIZATION, "Splunk ", &token, endpoint::TOKEN.name)?,
+        // A gateway before the collector may have its own authentication.
+        None if endpoint.has_credentials() => {}
+        None => return Err(SettingError::Missing(endpoint::TOKEN.name.to_owned())),
+    }
     let mut event_start = b"{".to_vec();
-    for name in ["index", "source", "sourcetype", "host"] {
-        if let Some(value) = options.text(name) {
-            event_start.extend_from_slice(format!("\"{name}\":").as_bytes());
+    for setting in [&INDEX, &SOURCE, &SOURCE_TYPE, &HOST] {
+        if let Some(value) = options.find(setting)? {
+            event_start.extend_from_slice(format!("\"{}\":", setting.name).as_bytes());
             rows::write_string(&value, &mut event_start);
             event_start.push(b',');
         }
     }
     let mut ack_timeout = None;
-    if options.choice("acks", &[("true", true), ("false", false)])? {
-        let millis = options.limit("ack.timeout.ms", 1, ACK_TIMEOUT_MS_MAX)?.unwrap_or(ACK_TIMEOUT_MS);
-        ack_timeout = Some(Duration::from_millis(millis));
+    if options.get(&USES_ACKS)? {
+        ack_timeout = Some(Duration::from_millis(options.get(&ACK_TIMEOUT_MS)?));
     }
     Ok(Box::new(Splunk {
         endpoint,
         host: context.host.clone(),
-        payload: Payload::new(options.choice("format", &[("json", false), ("raw", true)])?, options)?,
+        payload: Payload::new(options.get(&IS_RAW)?, options)?,
         event_start,
-        requests: Requests::new(RECORDS_DEFAULT, BYTES_DEFAULT, options)?,
+        requests: Requests::new(Limits::new(RECORDS_DEFAULT, BYTES_DEFAULT, options)?, 1),
         ack_timeout,
         has_acks: false,
         channels: Vec::new(),
     }))
 }
 
-/// Completes an event after its start.
-fn encode(payload: &Payload, batch: &Batch, record: &Record, out: &mut Vec<u8>) -> Result<bool, RowError> {
+fn encode(
+    start: &[u8],
+    payload: &Payload,
+    batch: &Batch,
+    record: &Record,
+    out: &mut Vec<u8>,
+) -> Result<bool, RowError> {
+    out.extend_from_slice(start);
     let millis = time_ms(&batch.plan, record);
     out.extend_from_slice(format!(r#""time":{}.{:03},"event":"#, millis / 1000, millis % 1000).as_bytes());
     match payload.raw(batch, record).map(str::from_utf8) {
@@ -216,14 +247,12 @@ impl Splunk {
             self.wait_for_acks(timeout).await?;
         }
         self.channels.drain(..self.channels.len().saturating_sub(1));
-        Ok(self.requests.finish())
+        Ok(self.requests.finish(batch))
     }
 
     async fn advance(&mut self, batch: &Batch) -> bool {
-        let event = |record: &Record, out: &mut Vec<u8>| {
-            out.extend_from_slice(&self.event_start);
-            encode(&self.payload, batch, record, out)
-        };
+        let event =
+            |record: &Record, out: &mut Vec<u8>| encode(&self.event_start, &self.payload, batch, record, out);
         self.requests.advance(batch, event).await
     }
 
@@ -238,8 +267,7 @@ impl Splunk {
         channel.is_in_doubt = true;
         let response = channel.post(&self.endpoint, EVENTS, &headers, body).await?;
         let status = Status::of(&response);
-        let is_invalid = status.code.is_some_and(|code| INVALID_EVENT.contains(&code));
-        if response.status() == 413 || response.status() == 400 && is_invalid {
+        if response.status() == 413 || response.status() == 400 && status.blames_event() {
             let reason = format!("Splunk rejected the event ({})", self.endpoint.describe(&response));
             self.requests.divide(status.invalid_event, reason);
         } else if response.status() != 200 || status.code.is_none_or(|code| !ACCEPTED.contains(&code)) {
@@ -269,7 +297,7 @@ impl Splunk {
                 match channel.poll(&self.endpoint).await {
                     // The server no longer knows the channel, or the token has changed.
                     Err(failure @ Failure::Refused(_)) => {
-                        self.requests.finish();
+                        self.requests.forget();
                         self.has_acks = false;
                         return Err(failure);
                     }
@@ -289,7 +317,7 @@ impl Splunk {
 
     /// Makes the next attempt send the whole batch.
     fn start_over(&mut self, cause: &str) -> Failure {
-        self.requests.finish();
+        self.requests.forget();
         Failure::Unavailable(format!("{} {cause}: the events will be sent again", self.endpoint.server()))
     }
 }
@@ -308,5 +336,14 @@ impl Destination for Splunk {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(self.write_batch(batch))
+    }
+
+    fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
+        Box::pin(async move {
+            let encode = |record: &Record, out: &mut Vec<u8>| {
+                encode(&self.event_start, &self.payload, batch, record, out)
+            };
+            Ok(self.requests.preview(batch, encode).await)
+        })
     }
 }

@@ -14,9 +14,19 @@ use super::reply::error_in;
 use super::{CallError, Handler, is_url};
 use crate::allowed::without_kind;
 use crate::destination::{Context, Failure};
-use crate::destinations::endpoint::Endpoint;
+use crate::destinations::endpoint::{self, Endpoint};
 use crate::destinations::http::parse_statuses;
-use crate::options::{Options, SettingError};
+use crate::options::{Options, SettingError, Text, settings};
+
+settings! { SETTINGS;
+    KEY_ID: Text = Text, "aws.access.key.id", Credential, "Signs the calls with this access key.";
+    SECRET_KEY: Text = Text, "secret.aws.secret.access.key", Credential, "The secret of the access key.";
+    SESSION_TOKEN: Text = Text, "secret.aws.session.token", Credential, "The token of a temporary access key.";
+    REGION: Text = Text, "aws.region", Credential, "The region of the signature. The default is that of the URL.";
+    REJECT_STATUSES: Text = Text, "reject.statuses", Output,
+        "The statuses that count as an error of the handler, or `none`. The default is `400,413,422,500`, and `413` \
+         for Lambda.";
+}
 
 /// Lambda's own time-out must come first, and a cold start adds to it.
 const LAMBDA_MARGIN: Duration = Duration::from_secs(30);
@@ -38,10 +48,13 @@ fn region_of(url: &Uri) -> Option<String> {
     url.host()?.split('.').skip_while(|label| !is_service(label)).nth(1).map(str::to_owned)
 }
 
-fn take_signer(url: &Uri, options: &mut Options) -> Result<Option<Signer>, SettingError> {
-    let Some(id) = options.text("aws.access.key.id") else { return Ok(None) };
-    let has_others = ["user", "secret.token", "secret.query"].iter().any(|name| options.text(name).is_some());
-    if url.query().is_some() || has_others {
+fn take_signer(
+    url: &Uri,
+    endpoint: &Endpoint,
+    options: &mut Options,
+) -> Result<Option<Signer>, SettingError> {
+    let Some(id) = options.find(&KEY_ID)? else { return Ok(None) };
+    if endpoint.query().is_some() || endpoint.has_credentials() {
         return Err(SettingError::conflict(
             "a signed call can have no parameters and no other credentials; write a version as NAME:VERSION",
         ));
@@ -49,10 +62,10 @@ fn take_signer(url: &Uri, options: &mut Options) -> Result<Option<Signer>, Setti
     Ok(Some(Signer {
         keys: AwsCredentials {
             key_id: id,
-            secret: options.required("secret.aws.secret.access.key")?,
-            session_token: options.text("secret.aws.session.token"),
+            secret: options.get(&SECRET_KEY)?,
+            session_token: options.find(&SESSION_TOKEN)?,
         },
-        region: options.required("aws.region").or_else(|why| region_of(url).ok_or(why))?,
+        region: options.get(&REGION).or_else(|why| region_of(url).ok_or(why))?,
         service: "lambda",
     }))
 }
@@ -73,17 +86,18 @@ impl Remote {
                 "a URL with lambda+ must have the path /2015-03-31/functions/NAME/invocations",
             ));
         }
-        if options.text("request.timeout.ms").is_some() {
+        if options.find(&endpoint::TIMEOUT_MS)?.is_some() {
             return Err(SettingError::conflict("a function has call.timeout instead of request.timeout.ms"));
         }
         let default = if is_lambda { CALL_TIMEOUT_MAX + LAMBDA_MARGIN } else { Duration::from_secs(60) };
-        let (timeout, signer) = (call_timeout(options, default)?, take_signer(&url, options)?);
-        let statuses = options.text("reject.statuses");
+        let timeout = call_timeout(options, default)?;
+        let statuses = options.find(&REJECT_STATUSES)?;
         let reject_statuses =
             parse_statuses(statuses.as_deref().unwrap_or(if is_lambda { "413" } else { "400,413,422,500" }))?;
         let mut endpoint = Endpoint::open(to, options, context)?;
-        endpoint.take_headers(options)?;
-        (endpoint.timeout, endpoint.response_bytes_max) = (2 * timeout, Some(RESPONSE_BYTES_MAX));
+        let signer = take_signer(&url, &endpoint, options)?;
+        endpoint.timeout = 2 * timeout;
+        endpoint.response_bytes_max = Some(RESPONSE_BYTES_MAX);
         endpoint.secrets.extend(signer.iter().flat_map(|it| it.keys.secrets()).cloned());
         Ok(Remote {
             endpoint,
@@ -149,6 +163,8 @@ impl Handler for Remote {
 
     fn call<'a>(&'a self, request_id: &'a str, event: Bytes) -> BoxFuture<'a, Result<Bytes, CallError>> {
         Box::pin(async move {
+            // A slow token endpoint must not count as a time-out of the handler.
+            self.endpoint.renew_token().await.map_err(CallError::Unreachable)?;
             if let Ok(response) =
                 self.clock.timeout(self.timeout, self.post(("x-request-id", request_id), event)).await
             {

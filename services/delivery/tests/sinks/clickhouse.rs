@@ -1,11 +1,13 @@
 //! Deliveries to ClickHouse's engine, behind the HTTP front in `clickhouse_front.py`.
 
+mod tables;
+mod upserts;
+
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use delivery::destination::{Destination, Failure};
 use delivery::destinations::clickhouse;
-use delivery::options::Options;
 
 use crate::support::{self, batch, batch_of, record};
 use crate::{indexes, later};
@@ -39,9 +41,21 @@ impl Server {
     }
 
     fn open(&self, table: &str, mode: &str) -> Box<dyn Destination> {
-        let mut options = Options::new([("table", table), ("mode", mode)]);
-        clickhouse::open(&format!("clickhouse+{}", self.url), &mut options, &support::context(&[&self.url]))
-            .unwrap()
+        self.open_with(table, &[("mode", mode), ("defaults", "0.2")])
+    }
+
+    fn open_with(&self, table: &str, settings: &[(&str, &str)]) -> Box<dyn Destination> {
+        let settings = [&[crate::NEW, ("table", table)], settings].concat();
+        crate::open(
+            clickhouse::open,
+            &format!("clickhouse+{}", self.url),
+            &settings,
+            &support::context(&[&self.url]),
+        )
+    }
+
+    fn execute(&self, statement: &str) {
+        assert_eq!(self.sql(statement), "");
     }
 }
 
@@ -148,9 +162,13 @@ async fn debezium_replaces_and_deletes_rows() {
     let first =
         vec![event(0, 1, "c", "a"), event(1, 1, "u", "b"), event(2, 2, "c", "c"), event(3, 3, "c", "d")];
     assert_eq!(destination.write(&batch(0, first)).await, Ok(vec![]));
-    let second =
-        vec![event(4, 1, "u", "__debezium_unavailable_value"), event(5, 2, "d", ""), event(6, 3, "u", "e")];
-    assert_eq!(indexes(&destination.write(&later(1, batch(1, second))).await.unwrap()), [0]);
+    let second = vec![
+        event(4, 1, "u", "__debezium_unavailable_value"),
+        event(5, 2, "d", ""),
+        event(6, 3, "u", "e"),
+        event(7, 2, "u", "__debezium_unavailable_value"),
+    ];
+    assert_eq!(indexes(&destination.write(&later(1, batch(1, second))).await.unwrap()), [3]);
     assert_eq!(server.sql("SELECT `the id`, text FROM copy FINAL ORDER BY 1"), "1|b\n3|e\n");
     let of_new_topic = vec![event(0, 1, "u", "f"), record(0, 1, Some(r#"{"the id":3}"#), None)];
     assert_eq!(destination.write(&later(2, batch(0, of_new_topic))).await, Ok(vec![]));

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::{TIME_MS, batch, batch_of, context, record};
-use crate::{indexes, local, mock, open};
+use crate::{expanded, indexes, local, mock, open, stopping};
 
 #[tokio::test]
 async fn a_webhook_gets_each_good_record_and_a_retry_has_the_same_id() {
@@ -214,4 +214,97 @@ async fn an_empty_post_has_a_length() {
     let (url, requests) = mock(|_, _| (400, r#"{"code":5}"#.into())).await;
     open(splunk::open, &url, &[("secret.token", "t"), ("acks", "false")], &local()).test().await.unwrap();
     assert_eq!(requests.lock().unwrap()[0].0["content-length"], "0");
+}
+
+#[tokio::test]
+async fn a_webhook_can_get_xml() {
+    let (url, requests) = mock(|_, _| (200, String::new())).await;
+    let settings = [
+        ("protocol", "lines"),
+        ("format", "raw"),
+        ("content.type", "application/xml"),
+        ("body.prefix", "<all>"),
+        ("body.suffix", "</all>"),
+    ];
+    assert_eq!(
+        open(http::open, &url, &settings, &local()).write(&batch_of(0, 0, &["<a/>", "<b/>"])).await,
+        Ok(vec![])
+    );
+    let (head, body) = requests.lock().unwrap().pop().unwrap();
+    assert_eq!(head["content-type"], "application/xml");
+    assert_eq!(body, "<all><a/>\n<b/></all>");
+}
+
+#[tokio::test]
+async fn what_arrives_does_not_depend_on_where_batches_end() {
+    let values = ["[0]", "[1]", "[2]", r#""bad""#, "[4]", "{", "[6]", r#""bad""#, "[8]"];
+    let (url, requests) = mock(|_, body| {
+        if body.contains("bad") {
+            (400, r#"{"code":99,"invalid-event-number":99}"#.into())
+        } else {
+            (200, r#"{"code":0}"#.into())
+        }
+    })
+    .await;
+    let of_splunk = [("secret.token", "hunter2"), ("acks", "false")];
+    for (stops, expected, rejected) in [(false, "012468", &[3, 5, 7][..]), (true, "012", &[3])] {
+        for size in 1..=values.len() {
+            for mut destination in [
+                open(http::open, &url, &[("protocol", "lines")], &local()),
+                open(splunk::open, &url, &of_splunk, &local()),
+            ] {
+                let mut found = Vec::new();
+                for (number, chunk) in values.chunks(size).enumerate() {
+                    let mut batch = batch_of(number as u64, (number * size) as i64, chunk);
+                    batch.stops_at_rejection = stops;
+                    if !stops || found.is_empty() {
+                        found.extend(
+                            destination
+                                .write(&batch)
+                                .await
+                                .unwrap()
+                                .iter()
+                                .map(|it| number * size + it.index),
+                        );
+                    }
+                }
+                let bodies: String = requests
+                    .lock()
+                    .unwrap()
+                    .drain(..)
+                    .map(|it| it.1)
+                    .filter(|it| !it.contains("bad"))
+                    .collect();
+                assert_eq!(bodies.split('[').skip(1).map(|it| &it[..1]).collect::<String>(), expected);
+                assert_eq!(found, rejected);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn retries_of_a_record_do_not_repeat_its_earlier_rows() {
+    let (url, requests) = mock(|_, body| (if body.contains("bad") { 400 } else { 200 }, String::new())).await;
+    let mut webhook = open(http::open, &url, &[("protocol", "single")], &local());
+    for number in 0..3 {
+        let batch = stopping(expanded(number, &["{}", r#"{"bad":1}"#, "{}"]));
+        assert_eq!(indexes(&webhook.write(&batch).await.unwrap()), [1]);
+    }
+    let requests = requests.lock().unwrap();
+    assert_eq!(requests.iter().filter(|(_, body)| body == "{}").count(), 1);
+    assert_ne!(requests[0].0["idempotency-key"], requests[1].0["idempotency-key"]);
+}
+
+#[tokio::test]
+async fn a_preview_finds_all_records_that_cannot_be_sent() {
+    let (url, requests) = mock(|_, _| (200, String::new())).await;
+    let large = json!({ "a": "x".repeat(1024) }).to_string();
+    let settings = [("secret.token", "t"), ("request.bytes.max", "1024")];
+    for kind in [http::open, splunk::open] {
+        let forecast = open(kind, &url, &settings, &local())
+            .preview(&stopping(batch_of(0, 0, &["{", "{}", &large])))
+            .await;
+        assert_eq!(indexes(&forecast.unwrap().rejections), [0, 2]);
+    }
+    assert!(requests.lock().unwrap().is_empty());
 }

@@ -3,7 +3,9 @@
 
 mod clickhouse;
 mod decoding;
+mod endpoint;
 mod http;
+mod import;
 mod node;
 mod objects;
 mod opensearch;
@@ -45,6 +47,30 @@ fn indexes(rejections: &[Rejection]) -> Vec<usize> {
 fn later(millis: i64, mut batch: Batch) -> Batch {
     batch.plan.time_ms += millis;
     batch
+}
+
+const NEW: (&str, &str) = ("defaults", "0.3");
+
+/// Records of one partition, each `KEY|VALUE`. An empty value is a tombstone.
+fn keyed_batch(number: u64, lines: &[&str]) -> Batch {
+    let pairs = lines.iter().map(|line| line.split_once('|').unwrap()).zip(number as i64 * 100..);
+    let records = pairs
+        .map(|((key, value), at)| support::record(0, at, Some(key), Some(value).filter(|it| !it.is_empty())));
+    later(number as i64, support::batch(number, records.collect()))
+}
+
+fn stopping(batch: Batch) -> Batch {
+    Batch { stops_at_rejection: true, ..batch }
+}
+
+/// One record that has become these rows.
+fn expanded(number: u64, values: &[&str]) -> Batch {
+    let row = |(value, row): (&&str, u32)| {
+        let mut packed = Vec::new();
+        rows::pack(&rows::parse_json(value.as_bytes()).unwrap().into_row("value"), &mut packed);
+        Record { row: Some(row), value: Some(packed.into()), ..support::record(0, 7, None, None) }
+    };
+    later(number as i64, support::batch(number, values.iter().zip(0..).map(row).collect()))
 }
 
 type Requests = Arc<Mutex<Vec<(HeaderMap, String)>>>;
@@ -115,6 +141,14 @@ async fn invalid_settings_are_rejected_by_name() {
     check(objects::open, "s3://lake", json, "tombstones", &["store"]);
     check(http::open, url, json, "secret.headers", &[r#"{"Host":"a"}"#, r#"{"a":"b\r\nc: d"}"#, "a: b"]);
     check(http::open, url, json, "request.bytes.max", &["0", "67108865"]);
+    check(http::open, url, json, "headers", &[r#"{"Host":"a"}"#, r#"{"Authorization":"a"}"#]);
+    check(http::open, url, json, "content.type", &["a\r\nb: c"]);
+    check(http::open, url, json, "method", &["DELETE"]);
+    check(http::open, url, json, "ssl.ca.pem", &["ca.pem"]);
+    check(http::open, url, ("protocol", "json"), "format", &["raw"]);
+    check(opensearch::open, url, ("mode", "upsert"), "positions.index", &["../a", "a\"", "_all"]);
+    check(opensearch::open, url, ("mode", "upsert"), "routing.field", &["a[", "without_order_check"]);
+    check(delivery::destinations::clickhouse::open, url, ("table", "t"), "secret.query", &["%71uery=x"]);
     check(http::open, url, json, "reject.statuses", &["200"]);
     check(opensearch::open, url, ("mode", "append"), "index", &["!{field:a}", ".a", "A", "a,b", "a\""]);
     check(opensearch::open, url, ("mode", "upsert"), "index", &["a-!{timestamp:yyyy}", "a-!{field:a}"]);

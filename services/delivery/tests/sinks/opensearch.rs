@@ -1,5 +1,8 @@
 //! Bulk writes, against a mock and against OpenSearch.
 
+mod changes;
+mod fake;
+
 use std::process::Command;
 
 use delivery::batch::Batch;
@@ -50,7 +53,7 @@ async fn a_failed_upsert_is_not_repeated_after_the_deletion_of_its_key() {
 
 #[tokio::test]
 #[ignore = "needs a JVM"]
-async fn repeated_batches_leave_no_duplicates_in_opensearch() {
+async fn repeated_batches_and_all_kinds_of_change_work_in_opensearch() {
     let installed = Command::new("tests/software.sh").arg("opensearch").output().unwrap();
     assert!(installed.status.success(), "{installed:?}");
     let jars = format!("{}/lib/*", String::from_utf8(installed.stdout).unwrap().trim());
@@ -83,6 +86,7 @@ async fn repeated_batches_leave_no_duplicates_in_opensearch() {
     let names: Vec<_> = found["hits"]["hits"].as_array().unwrap().iter().map(|hit| &hit["_index"]).collect();
     assert_eq!(json!(names), json!(["logs-a~2c~2a-2024.05.06", "events", "logs-~none-2024.05.06"]));
     assert_eq!(found["hits"]["hits"][1]["_source"], json!({ "n": 2, "is_new": true }));
+    changes::check_real_server(&url).await;
 }
 
 #[tokio::test]
@@ -102,4 +106,23 @@ async fn documents_that_would_fail_without_end_are_rejected() {
     let dotted = format!(r#"{{"a":[{{"{}q":1}}]}}"#, "q.".repeat(3000));
     let batch = batch_of(0, 0, &["{}", "{}", &dotted, r#"{"a.b":1}"#]);
     assert_eq!(indexes(&open(opensearch::open, &url, &[], &local()).write(&batch).await.unwrap()), [0, 1, 2]);
+}
+
+#[tokio::test]
+async fn an_unknown_error_blames_a_document_only_if_a_probe_does_not_get_it() {
+    let missing = (404, "document_missing_exception");
+    let shards = (400, "validation_exception");
+    let cases = [
+        ((500, "find_match"), missing, true),
+        (shards, shards, false),
+        ((500, "other"), (503, "down"), false),
+        ((500, "node_closed_exception"), missing, false),
+    ];
+    for (error, of_probe, is_rejected) in cases {
+        let (url, _) =
+            mock(move |_, body| (200, response(&[if body.contains("update") { of_probe } else { error }])))
+                .await;
+        let result = open(opensearch::open, &url, &[], &local()).write(&batch_of(0, 0, &["{}"])).await;
+        assert_eq!(result.ok().map(|it| indexes(&it)), is_rejected.then(|| vec![0]), "{error:?}");
+    }
 }

@@ -1,19 +1,35 @@
-//! The names and types of ClickHouse, and values in its format `RowBinary`.
+//! The names and types of ClickHouse.
 
-use jiff::civil::Time;
+use std::collections::BTreeSet;
+
+use jiff::tz::TimeZone;
 use rows::Type;
 
-use crate::destinations::tables::cell::{Cell, EPOCH, Kind};
+use crate::destinations::tables::cell::Kind;
 use crate::destinations::tables::{Dialect, NameError};
 
-/// The columns of a table for upserts: `Plan::version`, and 1 for a delete.
+/// The columns of a table for upserts: the version of a change, and 1 for a delete.
 pub(super) const VERSION: &str = "_version";
 pub(super) const DELETED: &str = "_deleted";
+/// The `Mark` of a change. The default of the column is that of the last truncate.
+pub(super) const POSITION: &str = "_weir_position";
+
+/// Unlike `Float64`, it holds every `Int64`. There is only one such type, so that concurrent tasks choose the same.
+const WIDE_NUMBER: &str = "Nullable(Decimal(38, 18))";
+const WIDE_SCALE: i64 = 18;
 
 /// The name of a type comes from the server, and is read recursively.
-const NESTING_MAX: usize = 100;
+const NESTING_MAX: usize = 32;
 
-pub(super) struct Types;
+#[derive(Default)]
+pub(super) struct Types {
+    /// The server's time zone, which applies to a column without one.
+    pub(super) zone: String,
+    /// Null stands for the default in a type that is not `Nullable`.
+    pub(super) has_null_as_default: bool,
+    /// What precedes a dot in the name of a column.
+    pub(super) parents: BTreeSet<String>,
+}
 
 /// A name in backticks, or a string in single quotes.
 pub(super) fn quoted(text: &str, quote: char) -> String {
@@ -22,9 +38,12 @@ pub(super) fn quoted(text: &str, quote: char) -> String {
 
 impl Dialect for Types {
     fn check_name(&self, name: &str) -> Result<(), NameError> {
+        if self.parents.contains(name) {
+            return Err(NameError::Nested);
+        }
         let is_reserved = name.starts_with("_block_")
             || name.starts_with("_part")
-            || ["_row_exists", VERSION, DELETED].contains(&name);
+            || ["_row_exists", VERSION, DELETED, POSITION].contains(&name);
         // The name of a column's file has up to three times as many bytes. A dot selects a part of another column.
         let is_valid = (1..=64).contains(&name.len()) && !name.contains(['\0', '.']) && !is_reserved;
         is_valid.then_some(()).ok_or(NameError::ClickHouse)
@@ -45,58 +64,114 @@ impl Dialect for Types {
     }
 
     fn kind(&self, sql_type: &str) -> Kind {
-        if sql_type.matches('(').count() > NESTING_MAX && !sql_type.starts_with("Enum") {
-            return Kind::Unwritable;
-        }
-        let (head, rest) = sql_type.split_once('(').unwrap_or((sql_type, ")"));
-        let inner = rest.strip_suffix(')').unwrap_or_default();
-        let numbers: Vec<u8> = inner.split(',').filter_map(|it| it.trim().parse().ok()).collect();
-        let wrap = |wrapper: fn(Box<Kind>) -> Kind| match self.kind(inner) {
-            Kind::Unwritable => Kind::Unwritable,
-            kind => wrapper(Box::new(kind)),
-        };
-        match (head, &numbers[..]) {
-            ("Nullable", _) => wrap(Kind::Nullable),
-            ("Array", _) => wrap(Kind::Array),
-            ("LowCardinality", _) => self.kind(inner),
-            ("Map", _) => match inner.split_once(", ").map(|(key, value)| [self.kind(key), self.kind(value)])
-            {
-                Some(kinds) if !kinds.contains(&Kind::Unwritable) => Kind::Map(Box::new(kinds)),
-                _ => Kind::Unwritable,
-            },
-            ("Enum8", _) => Kind::Enum { bytes: 1, values: enum_values(inner) },
-            ("Enum16", _) => Kind::Enum { bytes: 2, values: enum_values(inner) },
-            ("IPv4" | "IPv6", _) => Kind::Address { is_v6: head == "IPv6" },
-            ("Bool", _) => Kind::Boolean,
-            ("Float32", _) => Kind::Float,
-            ("Float64", _) => Kind::Double,
-            ("Decimal", &[precision @ ..=38, scale]) => Kind::Decimal(Some((precision.into(), scale.into()))),
-            ("String", _) => Kind::Bytes { length: None },
-            ("FixedString", &[length]) => Kind::Bytes { length: Some(length.into()) },
-            ("UUID", _) => Kind::Uuid,
-            ("Date", _) => Kind::Date { years: 1970..=2148, bytes: 2 },
-            ("Date32", _) => Kind::Date { years: 1900..=2299, bytes: 4 },
-            ("DateTime", _) => Kind::Timestamp { years: 1970..=2105, digits: 0, bytes: 4 },
-            ("DateTime64", &[digits @ ..=9]) => {
-                Kind::Timestamp { years: 1900..=2261, digits: digits.into(), bytes: 8 }
-            }
-            _ => match head
-                .trim_start_matches('U')
-                .strip_prefix("Int")
-                .and_then(|bits| bits.parse::<usize>().ok())
-            {
-                Some(bits @ 8..=128) => Kind::Integer { bytes: bits / 8, is_signed: !head.starts_with('U') },
-                _ => Kind::Unwritable,
-            },
-        }
+        self.value_kind(sql_type, 0).unwrap_or_default()
     }
 
-    fn keeps_values(&self) -> bool {
-        false
+    fn common_type(&self, stored: &str, wanted: &str) -> Option<String> {
+        let scale = |sql_type| match self.kind(sql_type).without_null() {
+            Kind::Integer { bytes: 8, .. } => Some(0),
+            Kind::Decimal(Some((_, scale))) => Some(*scale),
+            _ => None,
+        };
+        match (stored, wanted) {
+            ("Nullable(Int64)" | "Nullable(UUID)" | "Nullable(Bool)", "Nullable(String)") => {
+                Some(wanted.to_owned())
+            }
+            _ => (scale(stored)? + 1..=WIDE_SCALE).contains(&scale(wanted)?).then(|| WIDE_NUMBER.to_owned()),
+        }
     }
 
     fn wider_types(&self, sql_type: &str, is_new: bool) -> &'static [&'static str] {
-        if is_new && sql_type == "Nullable(Int64)" { &["Nullable(Float64)"] } else { &[] }
+        match sql_type {
+            "Nullable(Int64)" if is_new => &["Nullable(Float64)"],
+            "Nullable(Int64)" => &[WIDE_NUMBER],
+            _ => &[],
+        }
+    }
+}
+
+impl Types {
+    /// None if deliveries cannot write the type.
+    fn value_kind(&self, sql_type: &str, depth: usize) -> Option<Kind> {
+        Some(match self.exact_kind(sql_type, depth)? {
+            kind @ Kind::Nullable(_) => kind,
+            kind if self.has_null_as_default => Kind::Defaulted(Box::new(kind)),
+            kind => kind,
+        })
+    }
+
+    fn exact_kind(&self, sql_type: &str, depth: usize) -> Option<Kind> {
+        if depth > NESTING_MAX {
+            return None;
+        }
+        let (head, rest) = sql_type.split_once('(').unwrap_or((sql_type, ")"));
+        let arguments = arguments(rest);
+        let exact = |inner: &str| self.exact_kind(inner, depth + 1);
+        let value = |inner: &str| self.value_kind(inner, depth + 1);
+        let tuple = || {
+            let members =
+                arguments.iter().map(|it| member(it)).map(|(name, kind)| Some((name, value(kind)?)));
+            members.collect::<Option<_>>().map(Kind::Tuple)
+        };
+        Some(match (head, &arguments[..]) {
+            ("Nullable", [inner]) => Kind::Nullable(Box::new(exact(inner)?)),
+            ("Array", [inner]) => Kind::Array(Box::new(value(inner)?)),
+            ("LowCardinality", [inner]) | ("SimpleAggregateFunction", [_, inner]) => exact(inner)?,
+            ("Map", [key, inner]) => Kind::Map(Box::new([exact(key)?, value(inner)?])),
+            ("Tuple", _) => tuple()?,
+            ("Nested", _) => Kind::Array(Box::new(tuple()?)),
+            ("JSON", _) => Kind::JsonObject,
+            ("Point", _) => exact("Tuple(x Float64, y Float64)")?,
+            ("Ring" | "LineString", _) => exact("Array(Point)")?,
+            ("Polygon" | "MultiLineString", _) => exact("Array(Ring)")?,
+            ("MultiPolygon", _) => exact("Array(Polygon)")?,
+            ("DateTime", _) => Kind::Timestamp {
+                years: 1970..=2105,
+                digits: 0,
+                bytes: 4,
+                zone: Some(self.zone_of(&arguments)?),
+            },
+            ("DateTime64", [digits, ..]) => {
+                let digits = digits.parse().ok().filter(|digits| *digits <= 9)?;
+                Kind::Timestamp {
+                    years: 1900..=2261,
+                    digits,
+                    bytes: 8,
+                    zone: Some(self.zone_of(&arguments)?),
+                }
+            }
+            _ => Some(plain_kind(head, rest.strip_suffix(')')?)).filter(|it| *it != Kind::Unwritable)?,
+        })
+    }
+
+    fn zone_of(&self, arguments: &[&str]) -> Option<TimeZone> {
+        let own = arguments.last().and_then(|it| it.strip_prefix('\'')?.strip_suffix('\''));
+        TimeZone::get(own.unwrap_or(&self.zone)).ok()
+    }
+}
+
+fn plain_kind(head: &str, inner: &str) -> Kind {
+    let numbers: Vec<u8> = inner.split(',').filter_map(|it| it.trim().parse().ok()).collect();
+    match (head, &numbers[..]) {
+        ("Enum8", _) => Kind::Enum { bytes: 1, values: enum_values(inner) },
+        ("Enum16", _) => Kind::Enum { bytes: 2, values: enum_values(inner) },
+        ("IPv4" | "IPv6", _) => Kind::Address { is_v6: head == "IPv6" },
+        ("Bool", _) => Kind::Boolean,
+        ("Float32", _) => Kind::Float,
+        ("Float64", _) => Kind::Double,
+        ("Decimal", &[precision @ ..=38, scale]) => Kind::Decimal(Some((precision.into(), scale.into()))),
+        ("String", _) => Kind::Bytes { length: None },
+        ("FixedString", &[length]) => Kind::Bytes { length: Some(length.into()) },
+        ("UUID", _) => Kind::Uuid,
+        ("Date", _) => Kind::Date { years: 1970..=2148, bytes: 2 },
+        ("Date32", _) => Kind::Date { years: 1900..=2299, bytes: 4 },
+        _ => {
+            match head.trim_start_matches('U').strip_prefix("Int").and_then(|bits| bits.parse::<usize>().ok())
+            {
+                Some(bits @ 8..=128) => Kind::Integer { bytes: bits / 8, is_signed: !head.starts_with('U') },
+                _ => Kind::Unwritable,
+            }
+        }
     }
 }
 
@@ -117,62 +192,47 @@ fn enum_values(list: &str) -> Vec<(String, i16)> {
     values
 }
 
-fn write_length(mut length: usize, out: &mut Vec<u8>) {
-    while length >= 0x80 {
-        out.push(length as u8 | 0x80);
-        length >>= 7;
+/// Splits the arguments of a type or an engine, up to the parenthesis that ends them.
+pub(super) fn arguments(list: &str) -> Vec<&str> {
+    let mut found = Vec::new();
+    let mut start = 0;
+    let mut depth = 0;
+    let mut chars = list.char_indices().chain([(list.len(), ')')]);
+    while let Some((at, c)) = chars.next() {
+        match c {
+            '\'' | '`' => drop(unquoted(&mut chars.by_ref().map(|(_, c)| c), c)),
+            '(' => depth += 1,
+            ')' if depth > 0 => depth -= 1,
+            ',' | ')' if depth == 0 => {
+                found.push(list[start..at].trim());
+                start = at + 1;
+                if c == ')' {
+                    break;
+                }
+            }
+            _ => {}
+        }
     }
-    out.push(length as u8);
+    found
 }
 
-/// `kind` has made the cell.
-pub(super) fn write(kind: &Kind, cell: &Cell<'_>, out: &mut Vec<u8>) {
-    let mut integer = |number: i128, bytes: usize| out.extend(&number.to_le_bytes()[..bytes]);
-    match (kind, cell) {
-        (_, Cell::Null) => out.push(1),
-        (Kind::Nullable(kind), _) => {
-            out.push(0);
-            write(kind, cell, out);
-        }
-        (_, Cell::Boolean(flag)) => out.push((*flag).into()),
-        (_, Cell::Float(number)) => out.extend(number.to_le_bytes()),
-        (_, Cell::Double(number)) => out.extend(number.to_le_bytes()),
-        (_, Cell::Uuid(number)) => out.extend(number.rotate_left(64).to_le_bytes()),
-        (Kind::Integer { bytes, .. } | Kind::Enum { bytes, .. }, Cell::Integer(number)) => {
-            integer(*number, *bytes)
-        }
-        (Kind::Decimal(Some((precision, scale))), Cell::Decimal(digits, _)) => {
-            let bytes = 4 << (usize::from(*precision > 9) + usize::from(*precision > 18));
-            integer(digits.unscaled(*scale).expect("the number fits 38 digits"), bytes);
-        }
-        (Kind::Date { bytes, .. }, Cell::Date(date)) => {
-            integer(
-                (date.to_datetime(Time::midnight()).duration_since(EPOCH).as_hours() / 24).into(),
-                *bytes,
-            );
-        }
-        (Kind::Timestamp { digits, bytes, .. }, Cell::Timestamp(time)) => {
-            integer(time.duration_since(EPOCH).as_nanos() / 10_i128.pow(9 - digits), *bytes);
-        }
-        (Kind::Bytes { length }, Cell::Bytes(bytes)) => {
-            if length.is_none() {
-                write_length(bytes.len(), out);
-            }
-            out.extend(&**bytes);
-        }
-        (Kind::Array(kind), Cell::Array(items)) => {
-            write_length(items.len(), out);
-            items.iter().for_each(|item| write(kind, item, out));
-        }
-        (Kind::Address { .. }, Cell::Bytes(bytes)) => out.extend(&**bytes),
-        (Kind::Map(kinds), Cell::Map(entries)) => {
-            write_length(entries.len(), out);
-            for (kind, cell) in entries.iter().flat_map(|entry| kinds.iter().zip(entry)) {
-                write(kind, cell, out);
-            }
-        }
-        _ => unreachable!("no type of ClickHouse makes this cell"),
+/// Reads up to the closing quote.
+fn unquoted(chars: &mut impl Iterator<Item = char>, quote: char) -> String {
+    let mut text = String::new();
+    while let Some(c) = chars.next().filter(|c| *c != quote) {
+        text.extend(if c == '\\' { chars.next() } else { Some(c) });
     }
+    text
+}
+
+/// The name and the type of a tuple's member. The name may be empty.
+fn member(text: &str) -> (String, &str) {
+    if let Some(rest) = text.strip_prefix('`') {
+        let mut chars = rest.chars();
+        return (unquoted(&mut chars, '`'), chars.as_str().trim());
+    }
+    let (name, kind) = text.split_once(' ').filter(|(name, _)| !name.contains('(')).unwrap_or(("", text));
+    (name.to_owned(), kind)
 }
 
 #[cfg(test)]
@@ -181,7 +241,8 @@ mod tests {
 
     #[test]
     fn a_type_of_extreme_depth_is_unwritable() {
-        let nested = |depth| Types.kind(&format!("{}Bool{}", "Array(".repeat(depth), ")".repeat(depth)));
+        let nested =
+            |depth| Types::default().kind(&format!("{}Bool{}", "Array(".repeat(depth), ")".repeat(depth)));
         assert_eq!([nested(1), nested(100_000)], [Kind::Array(Box::new(Kind::Boolean)), Kind::Unwritable]);
     }
 }

@@ -1,0 +1,171 @@
+//! Decides which rows one insert of upserts has, from the last changes of their keys. It does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rows::RowError;
+
+use super::binary::{BinaryRow, write_text};
+use super::catalog::Stored;
+use super::lookups::{Key, Latest};
+use crate::changes::Position;
+use crate::destinations::keyed::{Age, Mark, without_stored_value};
+
+/// For the steps of a round, and again for its rows.
+pub(super) const ROUND_BYTES_MAX: usize = 16 << 20;
+
+#[derive(PartialEq)]
+pub(super) enum Operation {
+    Replace,
+    /// Keeps these columns, which are sorted. `field` is the first one with a placeholder.
+    Update {
+        kept: Vec<usize>,
+        field: String,
+    },
+    /// The first half of a move.
+    Copy {
+        from: Key,
+    },
+    Delete,
+    Truncate,
+}
+
+pub(super) struct Step {
+    /// In `Batch::records`.
+    pub(super) record: usize,
+    pub(super) operation: Operation,
+    pub(super) key: Key,
+    pub(super) row: BinaryRow,
+    pub(super) mark: Mark,
+    /// The lowest version that it may get.
+    pub(super) version: u64,
+}
+
+impl Step {
+    /// The key of the stored row that it needs.
+    pub(super) fn source(&self) -> Option<&Key> {
+        match &self.operation {
+            Operation::Update { .. } => Some(&self.key),
+            Operation::Copy { from } => Some(from),
+            _ => None,
+        }
+    }
+}
+
+/// Rises with the position. If two tasks change a key at the same moment, neither sees the other's row, and the newer
+/// change must still get the higher version.
+pub(super) fn version_of(position: Position) -> u64 {
+    // It leaves room for the changes that follow, each of which may add 1.
+    let bounded = |number: i64| number.clamp(0, i64::MAX / 2).unsigned_abs();
+    match position.order {
+        Some(order) => (1 << 63) + bounded(order),
+        None => bounded(position.timestamp_ms.saturating_mul(1_000_000)) + bounded(position.partition.into()),
+    }
+}
+
+pub(super) struct Round<'a> {
+    pub(super) stored: &'a Stored,
+    pub(super) checks_order: bool,
+    pub(super) truncate: Option<Mark>,
+    pub(super) latest: BTreeMap<Key, Latest>,
+    /// The keys whose rows some step needs.
+    pub(super) sources: BTreeSet<&'a Key>,
+}
+
+#[derive(Default)]
+pub(super) struct Writes<'a> {
+    /// The number of steps that they cover.
+    pub(super) length: usize,
+    pub(super) rows: Vec<(&'a Step, Vec<u8>)>,
+    /// For a table without versions. They follow the insert.
+    pub(super) deletes: BTreeSet<&'a Key>,
+    pub(super) rejections: Vec<(usize, RowError)>,
+}
+
+impl<'a> Round<'a> {
+    pub(super) fn decide(mut self, steps: &'a [Step], stops_at_rejection: bool) -> Writes<'a> {
+        let mut writes = Writes::default();
+        let mut size = 0;
+        for step in steps {
+            let is_delete = step.operation == Operation::Delete;
+            if size > ROUND_BYTES_MAX || !is_delete && writes.deletes.contains(&step.key) {
+                break;
+            }
+            writes.length += 1;
+            match self.row(step) {
+                Ok(None) => {}
+                Ok(Some(_)) if is_delete && !self.stored.has_versions => {
+                    writes.deletes.insert(&step.key);
+                }
+                Ok(Some(row)) => {
+                    size += row.len();
+                    writes.rows.push((step, row));
+                }
+                Err(why) => writes.rejections.push((step.record, why)),
+            }
+            // The delete of a move must not be stored without its copy.
+            let could_split = self.stored.is_partitioned && matches!(step.operation, Operation::Copy { .. });
+            if could_split || stops_at_rejection && !writes.rejections.is_empty() {
+                break;
+            }
+        }
+        writes
+    }
+
+    fn mark_of(&self, key: &Key) -> Option<Mark> {
+        self.latest.get(key).and_then(|it| it.mark).filter(|_| self.checks_order)
+    }
+
+    /// None if the step is skipped. A repetition sends its rows again, because a view may have missed them.
+    fn version(&self, step: &Step) -> Option<u64> {
+        let stored = self.latest.get(&step.key).map_or(0, |it| it.version);
+        if !self.stored.has_positions {
+            return Some(step.version).filter(|own| step.source().is_none() || *own >= stored);
+        }
+        match step.mark.age(self.mark_of(&step.key), self.truncate) {
+            Age::Newer => Some(step.version.max(stored.saturating_add(1))),
+            // A row without a position has that of the last truncate, as the default of the column.
+            Age::Same if Some(step.mark) == self.truncate => Some(stored.saturating_add(1)),
+            Age::Same => Some(stored),
+            Age::Superseded if step.source().is_none() => Some(0),
+            Age::Superseded | Age::Older => None,
+        }
+    }
+
+    fn row(&mut self, step: &Step) -> Result<Option<Vec<u8>>, RowError> {
+        let Some(version) = self.version(step) else { return Ok(None) };
+        let source = step.source().and_then(|key| self.latest.get(key)?.row.as_ref());
+        let row = match (&step.operation, source) {
+            (Operation::Update { kept, .. }, Some(stored)) => step.row.with(kept, stored),
+            (Operation::Update { .. }, None) if step.mark.repeats(self.mark_of(&step.key)) => {
+                return Ok(None);
+            }
+            (Operation::Update { field, .. }, None) => return Err(without_stored_value(field)),
+            (Operation::Copy { from }, Some(stored))
+                if step.mark.moves_row(self.mark_of(from), self.truncate) =>
+            {
+                stored.with(&self.stored.key, &step.row)
+            }
+            (Operation::Copy { .. }, _) => return Ok(None),
+            _ => step.row.clone(),
+        };
+        let is_delete = step.operation == Operation::Delete;
+        let latest = self.latest.entry(step.key.clone()).or_default();
+        if version >= latest.version {
+            let row = (!is_delete && self.sources.contains(&step.key)).then(|| row.clone());
+            *latest = Latest { version, mark: Some(step.mark), row };
+        }
+        let before_value = self.stored.format.before_value();
+        let mut bytes = row.bytes;
+        if self.stored.has_versions {
+            bytes.extend(before_value);
+            bytes.extend(version.to_le_bytes());
+            bytes.extend(before_value);
+            bytes.push(is_delete.into());
+        }
+        if self.stored.has_positions {
+            bytes.extend(before_value);
+            write_text(&step.mark.to_json(), &mut bytes);
+        }
+        Ok(Some(bytes))
+    }
+}

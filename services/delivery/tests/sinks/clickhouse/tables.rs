@@ -1,0 +1,161 @@
+//! Appends to the tables that users already have.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use delivery::batch::{Batch, Decoded, Decoder, Record};
+use delivery::destination::Failure;
+use rows::{Row, RowError, Value};
+
+use super::Server;
+use crate::support::batch_of;
+use crate::{indexes, stopping};
+
+const AT_LEAST_ONCE: (&str, &str) = ("guarantee", "at-least-once");
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn rows_equal_those_that_the_server_reads_from_json() {
+    let server = Server::start();
+    let columns = "id Int8, at DateTime('Asia/Tokyo'), ms Array(DateTime64(3, 'America/New_York')), \
+        items Nested(sku String, n Int32), `user.name` String, j JSON, d String DEFAULT 'none', \
+        t Tuple(a Int8, `b, c` Nullable(String), e Enum8('x(' = 3), u UUID), p Point, \
+        s SimpleAggregateFunction(sum, UInt64), m Map(String, Tuple(Decimal(9, 2), Bool))";
+    let rows = [
+        r#"{"id":1,"at":"2024-01-02 10:00:00","ms":["2024-07-01 01:02:03.004"],"j":{"a":{"b":1}},"s":5,"p":[1,2]}"#,
+        r#"{"id":2,"t":{"b, c":"x","a":1},"m":{"k":[1.5,true]},"d":null,"at":null,"ms":[null]}"#,
+        r#"{"id":3,"user":{"name":"Ann"},"items":{"sku":["a"],"n":[2]}}"#,
+        r#"{"id":4,"user.name":"Bo","items.sku":["b"],"items.n":[3]}"#,
+    ];
+    for table in ["ours", "theirs"] {
+        server.execute(&format!("CREATE TABLE {table} ({columns}) ENGINE = MergeTree ORDER BY id"));
+    }
+    server.execute(&format!(
+        "INSERT INTO theirs SETTINGS input_format_import_nested_json = 1 FORMAT JSONEachRow {}",
+        rows.concat()
+    ));
+    let refused = server.open_with("ours", &[]).test().await.unwrap_err();
+    assert!(refused.to_string().contains("guarantee=at-least-once"), "{refused}");
+    let mut destination = server.open_with("ours", &[AT_LEAST_ONCE]);
+    assert_eq!(destination.write(&batch_of(0, 0, &rows)).await, Ok(vec![]));
+    assert_eq!(server.sql("SELECT * FROM ours ORDER BY id"), server.sql("SELECT * FROM theirs ORDER BY id"));
+    let rows = [
+        r#"{"id":5,"Items":[{"sku":"a","n":2},{"SKU":"b"}]}"#,
+        r#"{"items":7}"#,
+        r#"{"items":[{"other":1}]}"#,
+        r#"{"user":{"other":1}}"#,
+        r#"{"items":{"sku":["a"],"n":[1,2]}}"#,
+        r#"{"j":[1]}"#,
+    ];
+    assert_eq!(indexes(&destination.write(&batch_of(1, 4, &rows)).await.unwrap()), [1, 2, 3, 4, 5]);
+    assert_eq!(server.sql("SELECT items.sku, items.n FROM ours WHERE id = 5"), "['a','b']|[2,0]\n");
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn a_value_that_does_not_fit_is_rounded_widens_its_column_or_is_put_aside() {
+    let server = Server::start();
+    server.execute("CREATE TABLE own (f Float32, t DateTime('UTC')) ENGINE = Memory");
+    let batch = batch_of(0, 0, &[r#"{"f":52.5200066,"t":"2024-01-02T10:00:00.5Z"}"#]);
+    assert_eq!(indexes(&server.open_with("own", &[AT_LEAST_ONCE]).write(&batch).await.unwrap()), [0]);
+    assert_eq!(
+        server.open_with("own", &[AT_LEAST_ONCE, ("rounding", "true")]).write(&batch).await,
+        Ok(vec![])
+    );
+    assert_eq!(server.sql("SELECT * FROM own"), "52.520008|2024-01-02 10:00:00\n");
+    let values = [r#"{"id":1,"n":5}"#, r#"{"id":2,"n":"01234","a.b":1}"#, r#"{"id":3,"n":5.5}"#];
+    for size in 1..=3 {
+        for (number, chunk) in (0..).zip(values.chunks(size)) {
+            assert_eq!(
+                server.open_with(&format!("t{size}"), &[]).write(&batch_of(number, 0, chunk)).await,
+                Ok(vec![])
+            );
+        }
+        let rows = server.sql(&format!("SELECT id, n, _overflow FROM t{size} ORDER BY id"));
+        assert_eq!(
+            rows.lines().collect::<Vec<_>>(),
+            [r"1|5|\N", r#"2|\N|{"n":"01234","a.b":1}"#, r"3|5.5|\N"]
+        );
+    }
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn a_row_on_which_a_view_fails_is_rejected_whatever_the_code() {
+    let server = Server::start();
+    server.execute("CREATE TABLE entry (n UInt64) ENGINE = Null");
+    server.execute("CREATE MATERIALIZED VIEW v ENGINE = Memory AS SELECT repeat('x', n) AS text FROM entry");
+    let batch = batch_of(0, 0, &[r#"{"n":1}"#, r#"{"n":99999999}"#, r#"{"n":2}"#]);
+    assert_eq!(indexes(&server.open_with("entry", &[AT_LEAST_ONCE]).write(&batch).await.unwrap()), [1]);
+    assert_eq!(server.sql("SELECT text FROM v ORDER BY 1"), "x\nxx\n");
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn a_preview_finds_all_rejections_and_a_stop_stores_the_rows_before_the_first() {
+    let server = Server::start();
+    server.execute(
+        "CREATE TABLE own (p Int8, s String) ENGINE = MergeTree PARTITION BY p ORDER BY toUInt8(s) \
+         SETTINGS non_replicated_deduplication_window = 100",
+    );
+    let batch = stopping(batch_of(
+        0,
+        0,
+        &[r#"{"p":1,"s":"1","new":true}"#, r#"{"p":2,"s":"?"}"#, r#"{"p":1,"s":"3"}"#, r#"{"p":999}"#],
+    ));
+    let forecast = server.open_with("own", &[]).preview(&batch).await.unwrap();
+    assert_eq!(indexes(&forecast.rejections), [1, 3]);
+    assert_eq!(forecast.columns[2].kind, "Nullable(Bool)");
+    assert_eq!(server.sql("SELECT name FROM system.columns WHERE database = 'default'"), "p\ns\n");
+    for _ in 0..2 {
+        assert_eq!(indexes(&server.open_with("own", &[]).write(&batch).await.unwrap()), [1]);
+    }
+    assert_eq!(server.sql("SELECT * FROM own"), "1|1|true\n");
+}
+
+/// Changes the type of a column after the delivery has read the table's definition.
+struct Altering(Arc<Server>, AtomicBool);
+
+impl Decoder for Altering {
+    fn value<'a>(&'a self, _: &'a Record) -> Result<Decoded<'a>, RowError> {
+        if !self.1.swap(true, Ordering::Relaxed) {
+            self.0.execute("ALTER TABLE t MODIFY COLUMN n Nullable(Float64)");
+        }
+        Ok(Decoded::Row { row: vec![("n".into(), Value::Long(2))], columns: None })
+    }
+
+    fn key<'a>(&'a self, _: &'a Record) -> Result<Option<Row<'a>>, RowError> {
+        Ok(None)
+    }
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn rows_are_not_misread_while_another_task_changes_a_type() {
+    let server = Arc::new(Server::start());
+    let mut destination = server.open_with("t", &[]);
+    assert_eq!(destination.write(&batch_of(0, 0, &[r#"{"n":1}"#])).await, Ok(vec![]));
+    let batch =
+        Batch { decoder: Box::new(Altering(Arc::clone(&server), false.into())), ..batch_of(1, 1, &[""]) };
+    let result = destination.write(&batch).await;
+    assert!(matches!(result, Err(Failure::Unavailable(_))), "{result:?}");
+    assert_eq!(destination.write(&batch).await, Ok(vec![]));
+    assert_eq!(server.sql("SELECT n FROM t ORDER BY n"), "1\n2\n");
+}
+
+#[tokio::test]
+#[ignore = "downloads ClickHouse's engine; make deliveries runs it"]
+async fn added_columns_follow_a_schema() {
+    let server = Server::start();
+    for (number, kind, scale, value) in [(0, "int32", "2", "7"), (1, "string", "4", r#""x""#)] {
+        let decimal = format!(
+            r#""name":"org.apache.kafka.connect.data.Decimal","parameters":{{"scale":"{scale}","connect.decimal.precision":"12"}}"#
+        );
+        let fields = format!(r#"[{{"field":"a","type":"{kind}"}},{{"field":"d","type":"bytes",{decimal}}}]"#);
+        let record = format!(
+            r#"{{"schema":{{"type":"struct","fields":{fields}}},"payload":{{"a":{value},"d":"BNI="}}}}"#
+        );
+        assert_eq!(server.open_with("t", &[]).write(&batch_of(number, 0, &[&record])).await, Ok(vec![]));
+    }
+    assert_eq!(server.sql("SELECT * FROM t ORDER BY a"), "7|12.34\nx|0.1234\n");
+}
