@@ -4,6 +4,7 @@ use std::fmt;
 
 /// The most columns of a file or table, including nested ones.
 pub const COLUMNS_MAX: usize = 1000;
+pub const NAME_BYTES_MAX: usize = 255;
 /// Deeper lists, maps and structs are stored as `Json`.
 pub(crate) const NESTING_MAX: usize = 16;
 /// The most digits of a decimal.
@@ -143,5 +144,37 @@ pub(crate) fn is_same_name(left: &str, right: &str) -> bool {
         4..8 => have_same_ends::<4>(left, right),
         8..=16 => have_same_ends::<8>(left, right),
         _ => left == right,
+    }
+}
+
+pub fn is_equal_without_case(left: &str, right: &str) -> bool {
+    if left.is_ascii() && right.is_ascii() {
+        return left.eq_ignore_ascii_case(right);
+    }
+    left.chars().flat_map(char::to_lowercase).eq(right.chars().flat_map(char::to_lowercase))
+}
+
+/// A column or a field.
+pub(crate) trait Named {
+    fn name(&self) -> &str;
+}
+
+impl Named for Column {
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl<N: AsRef<str>, T> Named for (N, T) {
+    fn name(&self) -> &str {
+        self.0.as_ref()
+    }
+}
+
+/// Prefers the exact name.
+pub(crate) fn position_of(items: &[impl Named], name: &str, ignores_case: bool) -> Option<usize> {
+    match items.iter().position(|item| is_same_name(item.name(), name)) {
+        None if ignores_case => items.iter().position(|item| is_equal_without_case(item.name(), name)),
+        exact => exact,
     }
 }

@@ -9,6 +9,8 @@ use crate::fault::Fault;
 use crate::number::{has_precision, unscaled_of_text};
 use crate::{Column, Row, RowError, Type, Value};
 
+pub(crate) const NO_COLUMN: &str = "there is no column with this name";
+
 /// One value for each column, as `Value::fit` converts it. A field that has no column is an error unless it is null.
 pub fn fit_row<'r>(row: &'r Row<'_>, columns: &[Column]) -> Result<Vec<Value<'r>>, RowError> {
     Ok(fit_fields(row, columns)?)
@@ -26,12 +28,18 @@ fn fit_fields<'r>(row: &'r Row<'_>, columns: &[Column]) -> Result<Vec<Value<'r>>
 
 #[cold]
 pub(crate) fn no_column(name: &str) -> Fault {
-    Fault::new("there is no column with this name").in_field(name)
+    Fault::new(NO_COLUMN).in_field(name)
 }
 
 #[cold]
 pub(crate) fn misfit(value: &Value, kind: &Type) -> Fault {
     Fault::new(format!("the value is {} that a column of type {kind} cannot hold", value.description()))
+}
+
+#[cold]
+pub(crate) fn too_precise(value: &Value, kind: &Type) -> Fault {
+    let value = value.description();
+    Fault::new(format!("the value is {value} that a column of type {kind} cannot hold without rounding"))
 }
 
 #[cold]
@@ -117,7 +125,7 @@ impl Value<'_> {
     }
 }
 
-fn decimal(unscaled: i128, precision: u8, scale: u8) -> Option<Value<'static>> {
+pub(crate) fn decimal(unscaled: i128, precision: u8, scale: u8) -> Option<Value<'static>> {
     has_precision(unscaled, precision).then_some(Value::Decimal { unscaled, scale })
 }
 
@@ -126,24 +134,33 @@ pub(crate) fn whole_micros(nanos: i128) -> Option<i64> {
 }
 
 /// Also accepts the offsets `+0100` and `+01`, which Java and PostgreSQL write.
-fn parse_timestamp(text: &str) -> Option<i128> {
+pub(crate) fn parse_timestamp(text: &str) -> Option<i128> {
     temporal::parse_timestamp(text).or_else(|| {
         let (start, minutes) = text.split_at_checked(text.rfind(['+', '-'])? + "+01".len())?;
         temporal::parse_timestamp(&format!("{start}:{}", if minutes.is_empty() { "00" } else { minutes }))
     })
 }
 
+/// Reads a time or a timestamp with all its digits.
+pub(crate) fn parse_nanos(text: &str, kind: &Type) -> Option<i128> {
+    let nanos = match kind {
+        Type::Time => temporal::parse_time(text),
+        Type::Timestamp { has_zone: true } => parse_timestamp(text),
+        Type::Timestamp { has_zone: false } => temporal::parse_local_timestamp(text),
+        _ => None,
+    };
+    // The parser turns a leap second into the second before it.
+    nanos.filter(|_| !text.contains(":60"))
+}
+
 /// Reads the types that JSON can only carry as strings.
 pub(crate) fn parse(text: &str, kind: &Type) -> Option<Value<'static>> {
     Some(match *kind {
-        // The parser would turn a leap second into the second before it.
-        Type::Time | Type::Timestamp { .. } if text.contains(":60") => return None,
         Type::Decimal { precision, scale } => decimal(unscaled_of_text(text, scale)?, precision, scale)?,
         Type::Date => Value::Date { days: temporal::parse_date(text)?.try_into().ok()? },
-        Type::Time => Value::Time { micros: whole_micros(temporal::parse_time(text)?)? },
+        Type::Time => Value::Time { micros: whole_micros(parse_nanos(text, kind)?)? },
         Type::Timestamp { has_zone } => {
-            let parse = if has_zone { parse_timestamp } else { temporal::parse_local_timestamp };
-            Value::Timestamp { micros: whole_micros(parse(text)?)?, has_zone }
+            Value::Timestamp { micros: whole_micros(parse_nanos(text, kind)?)?, has_zone }
         }
         Type::Uuid if text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) => {
             let mut digits = text.chars().filter(|c| *c != '-');

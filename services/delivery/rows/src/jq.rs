@@ -7,8 +7,11 @@ mod budget;
 mod compiler;
 mod evaluator;
 mod functions;
+mod nested;
 mod operators;
 mod paths;
+mod times;
+mod types;
 
 use std::borrow::Cow;
 
@@ -16,48 +19,60 @@ use crate::{RowError, Value};
 use budget::{Machine, Size, Stop};
 use compiler::Node;
 
+/// The most rows of one record.
+pub const OUTPUTS_MAX: usize = 10_000;
+
 /// A compiled jq expression.
 #[derive(Clone, Debug)]
 pub struct Expression {
     root: Node,
     text_bytes: usize,
+    keeps_fractions: bool,
 }
 
 impl Expression {
     pub fn compile(text: &str) -> Result<Expression, RowError> {
         let root =
             compiler::compile(text).map_err(|reason| RowError(format!("invalid jq expression: {reason}")))?;
-        Ok(Expression { root, text_bytes: text.len() })
+        Ok(Expression { root, text_bytes: text.len(), keeps_fractions: false })
+    }
+
+    /// Makes the type of a result independent of its value: a quotient, or a calculation with a double, is a double
+    /// also if it is whole. `todate` then keeps the fraction of a second.
+    pub fn keeping_fractions(self, keeps_fractions: bool) -> Expression {
+        Expression { keeps_fractions, ..self }
     }
 
     /// None if there is no output. More than one output is an error.
     pub fn run<'a>(&'a self, input: Value<'a>) -> Result<Option<Value<'a>>, RowError> {
-        self.evaluate(input).map_err(|stop| {
-            let reason = match &stop {
-                Stop::Error(reason) => &reason[..reason.floor_char_boundary(500)],
-                Stop::Limit(reason) => reason,
-            };
-            RowError(format!("the jq expression failed: {}", reason.replace(char::is_control, " ")))
-        })
+        let mut outputs = self.run_all(input)?;
+        if outputs.len() > 1 {
+            return Err(Stop::Limit("it has more than one output; collect them with [...]").into());
+        }
+        Ok(outputs.pop())
     }
 
-    fn evaluate<'a>(&'a self, input: Value<'a>) -> Result<Option<Value<'a>>, Stop> {
+    pub fn run_all<'a>(&'a self, input: Value<'a>) -> Result<Vec<Value<'a>>, RowError> {
         let size = Size::of(&input)?;
-        let (mut machine, mut outputs) = (Machine::for_input(size), Vec::new());
-        machine.run(&self.root, &input, &mut outputs)?;
-        if outputs.len() > 1 {
-            return Err(Stop::Limit("it has more than one output; collect them with [...]"));
+        let mut outputs = Vec::new();
+        let outcome = Machine::for_input(size, self.keeps_fractions).run(&self.root, &input, &mut outputs);
+        if outputs.len() > OUTPUTS_MAX {
+            return Err(RowError(format!(
+                "the jq expression makes more than {OUTPUTS_MAX} rows of one record"
+            )));
         }
-        let output = match outputs.pop() {
-            None => return Ok(None),
-            Some(Cow::Borrowed(output)) if std::ptr::eq(output, &input) => None,
-            Some(output) => Some(output.into_owned()),
-        };
-        drop(outputs);
-        if let Some(output) = &output {
-            Size::of(output)?.check_output(size, self.text_bytes)?;
+        outcome?;
+        if matches!(outputs[..], [Cow::Borrowed(only)] if std::ptr::eq(only, &input)) {
+            drop(outputs);
+            return Ok(vec![input]);
         }
-        Ok(Some(output.unwrap_or(input)))
+        size.check_outputs(&outputs, self.text_bytes)?;
+        Ok(outputs.into_iter().map(Cow::into_owned).collect())
+    }
+
+    /// False if no input can have more than one output.
+    pub fn may_have_several_outputs(&self) -> bool {
+        may_branch(&self.root)
     }
 
     /// Whether the output is always the input, as for `select(...)`, so that the columns of a schema still apply.
@@ -75,5 +90,28 @@ fn only_filters(node: &Node) -> bool {
         Node::Bind(_, nodes) => only_filters(&nodes[1]),
         Node::Try(body, None) => only_filters(body),
         _ => false,
+    }
+}
+
+fn may_branch(node: &Node) -> bool {
+    match node {
+        Node::Identity | Node::Constant(_) | Node::First(_) | Node::Array(_) | Node::Update(_) => false,
+        Node::All(nodes) => !nodes.is_empty(),
+        Node::Pipe(nodes) | Node::Bind(_, nodes) | Node::Alternative(nodes) => nodes.iter().any(may_branch),
+        Node::If(nodes) => nodes.iter().any(may_branch),
+        Node::Apply(_, nodes) => nodes.iter().any(may_branch),
+        Node::Variable(_, node) | Node::Walk(node) => may_branch(node),
+        Node::Try(body, handler) => may_branch(body) || handler.as_deref().is_some_and(may_branch),
+        Node::Select { target, key, .. } => may_branch(target) || key.as_deref().is_none_or(may_branch),
+    }
+}
+
+impl From<Stop> for RowError {
+    fn from(stop: Stop) -> RowError {
+        let reason = match &stop {
+            Stop::Error(reason) => &reason[..reason.floor_char_boundary(500)],
+            Stop::Limit(reason) => reason,
+        };
+        RowError(format!("the jq expression failed: {}", reason.replace(char::is_control, " ")))
     }
 }

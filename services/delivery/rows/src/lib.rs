@@ -2,12 +2,16 @@
 
 mod column;
 mod columns;
+mod conversion;
+mod declarations;
 mod fault;
 mod fit;
+mod fitting;
 mod jq;
 mod json_parser;
 mod json_writer;
 mod number;
+mod packed;
 mod parquet_file;
 mod path;
 #[cfg(test)]
@@ -15,14 +19,19 @@ mod tests;
 mod typed;
 mod value;
 
-pub use column::{COLUMNS_MAX, Column, Type, assign_ids};
+pub use column::{COLUMNS_MAX, Column, NAME_BYTES_MAX, Type, assign_ids, is_equal_without_case};
 pub use columns::{Columns, Growth};
+pub use declarations::Declarations;
 pub use fit::fit_row;
-pub use jq::Expression;
+pub use fitting::{Fitting, Overflow, Rules};
+pub use jq::{Expression, OUTPUTS_MAX};
 pub use json_parser::parse_json;
 pub use json_writer::{write_row, write_string};
 pub use number::from_big_endian;
-pub use parquet_file::{Compression, ParquetError, ParquetFile, ParquetReader, ParquetWriter, Statistics};
+pub use packed::{pack, unpack};
+pub use parquet_file::{
+    Compression, ParquetError, ParquetFile, ParquetFooter, ParquetReader, ParquetWriter, Statistics,
+};
 pub use path::Path;
-pub use typed::SchemaDecoder;
+pub use typed::{ConnectSchema, ConnectType, Mapping, SchemaDecoder};
 pub use value::{Row, RowError, Value, drop_row, field};

@@ -6,7 +6,7 @@ use std::fmt::LowerExp;
 
 use schemas::decimal::Number;
 
-use crate::Value;
+use crate::{Value, parse_json};
 
 /// Above it, a double has gaps between integers, and prints as another integer than it holds.
 pub(crate) const DOUBLE_INTEGER_MAX: u64 = 1 << 53;
@@ -18,6 +18,17 @@ pub(crate) fn compare_texts(left: &str, right: &str) -> Option<Ordering> {
 /// The number times ten to the power of `scale`, if that is an integer.
 pub(crate) fn unscaled_of_text(text: &str, scale: u8) -> Option<i128> {
     Number::parse(text)?.unscaled(scale.into())
+}
+
+/// Also reads `007`, `+5`, `.5` and `5.`, which are not JSON, and ignores spaces around the number.
+pub(crate) fn parse_number(text: &str) -> Option<Value<'static>> {
+    let text = text.trim_ascii();
+    Number::parse_lenient(text)?;
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    let (mantissa, exponent) = text.split_at(text.find(['e', 'E']).unwrap_or(text.len()));
+    let digits = mantissa.trim_start_matches(['+', '-', '0']).trim_end_matches('.');
+    let zero = if digits.is_empty() || digits.starts_with('.') { "0" } else { "" };
+    parse_json(format!("{sign}{zero}{digits}{exponent}").as_bytes()).ok().map(Value::into_owned)
 }
 
 /// Whether `float` prints as `text` again, in its shortest form or with as many digits as `text` has.

@@ -1,6 +1,7 @@
 //! Parquet files with Iceberg's physical types. The crate `parquet` encodes most pages, and this module the nesting.
 
 mod buffer;
+mod footer;
 mod levels;
 mod reader;
 mod slots;
@@ -9,6 +10,7 @@ mod strings;
 mod types;
 mod writer;
 
+pub use footer::ParquetFooter;
 pub use reader::ParquetReader;
 pub use statistics::Statistics;
 pub use writer::{Compression, ParquetFile, ParquetWriter};

@@ -53,7 +53,7 @@ impl Path {
 }
 
 /// Splits a name, with or without quotes, from the start of `text`.
-fn name(text: &str) -> Option<(String, &str)> {
+pub(crate) fn name(text: &str) -> Option<(String, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
         let is_in_name = |c: char| c.is_alphanumeric() || "_-@$#:".contains(c);
         let (name, after) = text.split_at(text.find(|c| !is_in_name(c)).unwrap_or(text.len()));

@@ -1,8 +1,11 @@
 //! Tests of the public functions, and the values that they share.
 
 mod columns;
+mod declarations;
+mod fitting;
 mod jq;
 mod json;
+mod packed;
 mod parquet_file;
 mod pyarrow;
 mod speed;

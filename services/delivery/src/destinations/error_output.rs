@@ -11,11 +11,19 @@ use super::objects;
 use super::payload::batch_id;
 use super::template::Template;
 use crate::batch::{Batch, Plan, Record};
-use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::{Options, SettingError};
+use crate::destination::{Context, Destination, Failure, Forecast, Rejection};
+use crate::options::{Options, SettingError, Text, settings};
+
+settings! { SETTINGS;
+    OUTPUT: Text = Text, "error.output", Output,
+        "The URL of an object store that also gets the dead letters, in Firehose's format.";
+    PREFIX: Text = Text, "error.prefix" = "!{error}/!{timestamp:yyyy/MM/dd/HH}/", Output,
+        "The start of the keys of those objects.";
+    TYPE: Text = Text, "error.type" = "processing-failed", Output,
+        "The value of `!{error}` for records that the destination rejects.";
+}
 
 const TYPE_EXPRESSION: &str = "!{error}";
-const DEFAULT_PREFIX: &str = "!{error}/!{timestamp:yyyy/MM/dd/HH}/";
 const OF_TRANSFORM: &str = "processing-failed";
 
 pub(super) struct ErrorOutput {
@@ -35,17 +43,16 @@ impl ErrorOutput {
         mut all: Options,
         context: &Context,
     ) -> Result<Box<dyn Destination>, SettingError> {
-        let Some(url) = options.text("error.output") else { return Ok(destination) };
+        let Some(url) = options.find(&OUTPUT)? else { return Ok(destination) };
         objects::credentials(options);
         context.allowed.check(&url)?;
-        let prefix = options.text("error.prefix").unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
+        let prefix = options.get(&PREFIX)?;
         let parse = |kind: &str| {
             objects::parse_prefix(&prefix.replace(TYPE_EXPRESSION, kind), &mut all.clone())
                 .map_err(|why| SettingError::ErrorPrefix(Box::new(why)))
         };
-        let prefixes =
-            [parse(OF_TRANSFORM)?, parse(options.text("error.type").as_deref().unwrap_or(OF_TRANSFORM))?];
-        let bucket = (context.open_bucket)(&url, &objects::credentials(&mut all))?;
+        let prefixes = [parse(OF_TRANSFORM)?, parse(&options.get(&TYPE)?)?];
+        let bucket = objects::shared_bucket(&url, &objects::credentials(&mut all), context)?;
         Ok(Box::new(ErrorOutput {
             destination,
             bucket,
@@ -78,6 +85,10 @@ impl Destination for ErrorOutput {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         self.destination.write(batch)
+    }
+
+    fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
+        self.destination.preview(batch)
     }
 
     fn maintain(&mut self) -> BoxFuture<'_, Result<(), Failure>> {

@@ -4,26 +4,29 @@
 //! never replaced. A repeated batch therefore adds only what is missing.
 
 mod file;
+mod store;
 
 use std::collections::BTreeMap;
 
-use bucket::{Bucket, Condition, StoreError};
+use bucket::Bucket;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use host::Entropy;
 use percent_encoding::percent_encode_byte;
-use rows::{Expression, Row, RowError, Value};
+use rows::{COLUMNS_MAX, Column, Expression, Row, RowError, Value};
 
-use super::payload::{Payload, batch_id, derived_id};
+use super::payload::{self, Payload, batch_id, derived_id};
 use super::template::Template;
 use crate::batch::{Batch, Record, share_thread};
-use crate::destination::{Context, Destination, Failure, Rejection};
-use crate::options::{Options, SettingError};
+use crate::destination::{Context, Destination, Failure, Forecast, ForecastColumn, Rejection};
+use crate::fitting;
+use crate::options::{Options, SettingError, Table, Text, settings};
 use file::{File, Format};
+pub use store::credentials;
+pub(crate) use store::{STORE_SETTINGS, create, shared_bucket, test};
 
-const DEFAULT_PREFIX: &str = "!{timestamp:yyyy/MM/dd/HH}/";
 /// Hive, Spark, Trino and DuckDB read this as null.
 const MISSING_VALUE: &str = "__HIVE_DEFAULT_PARTITION__";
 /// Stores allow keys of 1,024 bytes, including the path of the URL and the file name.
@@ -43,34 +46,17 @@ const WRITES_MAX: usize = 16;
 /// No further file is encoded while this many bytes are being written.
 const WRITING_BYTES_MAX: usize = 8 << 20;
 
-/// In upper case, with underscores and without `secret.`, each is the name of a cloud's variable.
-const STORE_SETTINGS: [&str; 19] = [
-    "aws.access.key.id",
-    "secret.aws.secret.access.key",
-    "secret.aws.session.token",
-    "aws.region",
-    "aws.endpoint.url",
-    "aws.virtual.hosted.style.request",
-    "aws.checksum.algorithm",
-    "aws.server.side.encryption",
-    "aws.sse.kms.key.id",
-    "secret.google.service.account.key",
-    "google.base.url",
-    "azure.storage.account.name",
-    "secret.azure.storage.account.key",
-    "secret.azure.storage.sas.token",
-    "azure.storage.endpoint",
-    "azure.client.id",
-    "azure.tenant.id",
-    "secret.azure.client.secret",
-    "azure.authority.host",
-];
-
-/// Takes the settings for an object store, and returns them in the form that `Context::open_bucket` needs.
-pub fn credentials(options: &mut Options) -> BTreeMap<String, String> {
-    let variable = |setting: &str| setting.trim_start_matches("secret.").to_uppercase().replace('.', "_");
-    STORE_SETTINGS.into_iter().filter_map(|name| Some((variable(name), options.text(name)?))).collect()
+settings! { SETTINGS;
+    PREFIX: Text = Text, "prefix" = "!{timestamp:yyyy/MM/dd/HH}/", Output,
+        "The [start of each object's key](../guides/delivery-objects.md#prefixes).";
+    PREFIX_JQ: Text = Text, "prefix.jq", Output,
+        "An expression whose object gives `!{field:NAME}` its values. It does not change the record.";
+    TIME_ZONE: Text = Text, "time.zone" = "UTC", Output,
+        "The zone of the times in prefixes, such as `Europe/Paris`.";
+    EXTENSION: Text = Text, "file.extension", Output, "Replaces the extension of the format.";
 }
+pub(crate) const TABLES: &[Table] =
+    &[file::SETTINGS, SETTINGS, payload::SETTINGS, fitting::SETTINGS, STORE_SETTINGS];
 
 pub fn open(
     url: &str,
@@ -80,13 +66,14 @@ pub fn open(
     context.allowed.check(url)?;
     let format = Format::new(options)?;
     let payload = Payload::new(format.is_raw(), options)?;
-    let prefix = parse_prefix(options.text("prefix").as_deref().unwrap_or(DEFAULT_PREFIX), options)?;
+    let prefix = parse_prefix(&options.get(&PREFIX)?, options)?;
+    context.allowed.check_below(url, &[prefix.fixed_directory()])?;
     let compile = |text: String| {
         Expression::compile(&text)
             .map_err(|why| SettingError::invalid("prefix.jq", format!("is invalid: {why}")))
     };
-    let prefix_fields = options.text("prefix.jq").map(compile).transpose()?;
-    let extension = options.text("file.extension").unwrap_or_else(|| format.extension().to_owned());
+    let prefix_fields = options.find(&PREFIX_JQ)?.map(compile).transpose()?;
+    let extension = options.find(&EXTENSION)?.unwrap_or_else(|| format.extension().to_owned());
     if extension.len() > EXTENSION_BYTES_MAX
         || !extension.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
     {
@@ -95,7 +82,7 @@ pub fn open(
             format!("may have {EXTENSION_BYTES_MAX} letters, digits and -_."),
         ));
     }
-    let bucket = (context.open_bucket)(url, &credentials(options))?;
+    let bucket = shared_bucket(url, &credentials(options), context)?;
     let mut name = String::new();
     escape(&context.name, &mut name);
     name.truncate(NAME_BYTES_MAX);
@@ -112,7 +99,7 @@ pub fn open(
 pub(super) fn parse_prefix(text: &str, options: &mut Options) -> Result<Template, SettingError> {
     let mut template = Template::parse(text.trim_start_matches('/'), escape)
         .map_err(|why| SettingError::Template("prefix", why))?;
-    if let Some(name) = options.text("time.zone") {
+    if let Some(name) = options.find(&TIME_ZONE)? {
         template.zone = jiff::tz::TimeZone::get(&name)
             .map_err(|_| SettingError::value("time.zone", name, "be a name such as Europe/Paris"))?;
     }
@@ -189,7 +176,7 @@ struct Progress {
 struct Group {
     prefix: String,
     indexes: Vec<usize>,
-    /// The prefix has further records in the batch.
+    /// The prefix may have further records in the batch.
     is_divided: bool,
 }
 
@@ -208,11 +195,11 @@ fn file_bytes_max(batch: &Batch) -> usize {
 }
 
 impl Layout {
-    /// The first prefix comes last.
-    async fn group(&self, batch: &Batch, rejections: &mut Vec<Rejection>) -> Vec<Group> {
+    /// Groups the records before `end`. The first prefix comes last.
+    async fn group(&self, batch: &Batch, end: usize, rejections: &mut Vec<Rejection>) -> Vec<Group> {
         let mut groups = BTreeMap::<String, Vec<usize>>::new();
         let mut prefix = String::new();
-        for (index, record) in batch.records.iter().enumerate() {
+        for (index, record) in batch.records[..end].iter().enumerate() {
             share_thread(index).await;
             match self.render_prefix(batch, record, &mut prefix) {
                 Ok(false) => {}
@@ -226,8 +213,50 @@ impl Layout {
         groups
             .into_iter()
             .rev()
-            .map(|(prefix, indexes)| Group { prefix, indexes, is_divided: false })
+            .map(|(prefix, indexes)| Group { prefix, indexes, is_divided: end < batch.records.len() })
             .collect()
+    }
+
+    /// Encodes the records before `end` as a write does, and keeps no file.
+    async fn forecast(&self, batch: &Batch, end: usize) -> Result<Forecast, Failure> {
+        let mut forecast = Forecast::default();
+        let mut groups = self.group(batch, end, &mut forecast.rejections).await;
+        let bytes_max = file_bytes_max(batch);
+        let mut overflowing_rows = 0;
+        while let Some(mut group) = groups.pop() {
+            let file = self.format.encode(&self.payload, batch, &group.indexes, bytes_max).await?;
+            groups.extend(group.divide(file.records));
+            if forecast.notes.is_empty() && !file.bytes.is_empty() {
+                forecast.notes.push(format!("the first object would have the prefix {:?}", group.prefix));
+            }
+            for Column { name, kind, .. } in file.columns {
+                let column = ForecastColumn { name, kind: kind.to_string(), is_changed: true };
+                if forecast.columns.len() < COLUMNS_MAX && !forecast.columns.contains(&column) {
+                    forecast.columns.push(column);
+                }
+            }
+            forecast.rejections.extend(file.rejections);
+            overflowing_rows += file.overflowing_rows;
+        }
+        if overflowing_rows > 0 {
+            forecast
+                .notes
+                .push(format!("{overflowing_rows} of the rows would have values in the overflow column"));
+        }
+        forecast.rejections.sort_by_key(|rejection| rejection.index);
+        Ok(forecast)
+    }
+
+    /// An object cannot be taken back, so the rejection must be known before the first write.
+    async fn first_rejection(&self, batch: &Batch) -> Result<Option<Rejection>, Failure> {
+        let mut first = None;
+        let mut end = batch.records.len();
+        // Without the later records, a Parquet file may have no column, and reject earlier ones.
+        while let Some(rejection) = self.forecast(batch, end).await?.rejections.into_iter().next() {
+            end = batch.record_start(rejection.index);
+            first = Some(rejection);
+        }
+        Ok(first)
     }
 
     /// False if the record is skipped.
@@ -265,37 +294,30 @@ impl Layout {
     }
 }
 
-pub(crate) async fn create(bucket: &Bucket, key: &str, bytes: Bytes) -> Result<(), Failure> {
-    match bucket.put(key, bytes, Condition::Absent).await {
-        Ok(_) => Ok(()),
-        // S3 also reports a conflict while another write of the key is running, and that write may still fail.
-        Err(StoreError::Changed(_)) => bucket.get_range(key, 0..1).await.map(drop).map_err(unavailable),
-        Err(error) => Err(unavailable(error)),
-    }
-}
-
-pub(crate) async fn test(bucket: &Bucket, entropy: &Entropy) -> Result<(), Failure> {
-    let key = format!("_weir-test-{:016x}", entropy.u64());
-    create(bucket, &key, Bytes::from_static(b"\n")).await?;
-    let read = bucket.get_range(&key, 0..1).await.map(drop);
-    read.and(bucket.delete(&[key]).await).map_err(unavailable)
-}
-
-fn unavailable(error: StoreError) -> Failure {
-    Failure::Unavailable(error.to_string())
-}
-
 impl Objects {
     async fn write_batch(&mut self, batch: &Batch) -> Result<Vec<Rejection>, Failure> {
+        if batch.stops_at_rejection
+            && let Some(rejection) = self.layout.first_rejection(batch).await?
+        {
+            let others = self.write_before(batch, batch.record_start(rejection.index)).await?;
+            assert!(others.is_empty(), "the same records have had no rejection");
+            return Ok(vec![rejection]);
+        }
+        self.write_before(batch, batch.records.len()).await
+    }
+
+    async fn write_before(&mut self, batch: &Batch, end: usize) -> Result<Vec<Rejection>, Failure> {
         let Objects { bucket, layout, progress, .. } = self;
-        let (bucket, id) = (&*bucket, batch_id(&batch.plan));
-        if progress.batch != (id, batch.records.len()) {
-            *progress = Progress { batch: (id, batch.records.len()), written: BTreeMap::new() };
+        let bucket = &*bucket;
+        let id = batch_id(&batch.plan);
+        if progress.batch != (id, end) {
+            *progress = Progress { batch: (id, end), written: BTreeMap::new() };
         }
         let mut rejections = Vec::new();
-        let mut groups = layout.group(batch, &mut rejections).await;
+        let mut groups = layout.group(batch, end, &mut rejections).await;
         let bytes_max = file_bytes_max(batch);
-        let (mut writes, mut writing_bytes) = (FuturesUnordered::new(), 0);
+        let mut writes = FuturesUnordered::new();
+        let mut writing_bytes = 0;
         loop {
             if writes.len() < WRITES_MAX
                 && writing_bytes < WRITING_BYTES_MAX
@@ -306,10 +328,11 @@ impl Objects {
                     groups.extend(group.divide(*records));
                     continue;
                 }
-                let File { bytes, records, rejections } =
+                let File { bytes, records, rejections, .. } =
                     layout.format.encode(&layout.payload, batch, &group.indexes, bytes_max).await?;
                 groups.extend(group.divide(records));
-                let (key, size) = (layout.key(batch, id, &group), bytes.len());
+                let key = layout.key(batch, id, &group);
+                let size = bytes.len();
                 writing_bytes += size;
                 writes.push(async move {
                     if size > 0 {
@@ -338,5 +361,9 @@ impl Destination for Objects {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Vec<Rejection>, Failure>> {
         Box::pin(self.write_batch(batch))
+    }
+
+    fn preview<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Forecast, Failure>> {
+        Box::pin(self.layout.forecast(batch, batch.records.len()))
     }
 }

@@ -6,10 +6,18 @@ use aws_lc_rs::digest::{Context, SHA256};
 use rows::{Column, Row, RowError, Value};
 
 use crate::batch::{Batch, Decoded, Plan, Record};
-use crate::options::{Options, SettingError};
+use crate::options::{Choice, Options, SettingError, Text, settings};
+
+settings! { SETTINGS;
+    TOMBSTONES: Choice<Tombstones> =
+        Choice(&[("skip", Tombstones::Skip), ("store", Tombstones::Store), ("reject", Tombstones::Reject)]),
+        "tombstones" = "skip", Output, "What happens to a record without a value. `store` needs `metadata.field`.";
+    METADATA_FIELD: Text = Text, "metadata.field", Output,
+        "Adds a field of this name with the topic, partition, offset, timestamp and key.";
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Tombstones {
+pub(crate) enum Tombstones {
     Skip,
     Store,
     Reject,
@@ -27,10 +35,8 @@ type Typed<'a> = (Row<'a>, Option<&'a [Column]>);
 
 impl Payload {
     pub(super) fn new(is_raw: bool, options: &mut Options) -> Result<Payload, SettingError> {
-        let choices =
-            [("skip", Tombstones::Skip), ("store", Tombstones::Store), ("reject", Tombstones::Reject)];
-        let tombstones = options.choice("tombstones", &choices)?;
-        let metadata_field = options.text("metadata.field");
+        let tombstones = options.get(&TOMBSTONES)?;
+        let metadata_field = options.find(&METADATA_FIELD)?;
         if is_raw && (metadata_field.is_some() || tombstones == Tombstones::Store) {
             return Err(SettingError::conflict(
                 "format=raw cannot be combined with metadata.field or tombstones=store",
@@ -42,6 +48,11 @@ impl Payload {
             ));
         }
         Ok(Payload { is_raw, tombstones, metadata_field })
+    }
+
+    /// The fields that `row` adds to those of the record.
+    pub(super) fn added_fields(&self) -> &[String] {
+        self.metadata_field.as_slice()
     }
 
     /// None if the record is skipped.
@@ -98,7 +109,8 @@ fn metadata<'a>(batch: &'a Batch, record: &'a Record) -> Result<Value<'a>, RowEr
         ("key", key),
         ("tombstone", Value::Boolean(record.value.is_none())),
     ];
-    Ok(Value::Struct(fields.into_iter().map(|(name, value)| (name.into(), value)).collect()))
+    let row = record.row.map(|row| ("row", Value::Long(row.into())));
+    Ok(Value::Struct(fields.into_iter().chain(row).map(|(name, value)| (name.into(), value)).collect()))
 }
 
 /// Identifies a batch. The offsets count too, because a delivery that is restored from a backup uses its numbers again

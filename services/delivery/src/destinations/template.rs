@@ -98,6 +98,12 @@ impl Template {
         self.parts.iter().any(|part| matches!(part, Part::Time(_)))
     }
 
+    /// The directories that every name starts with.
+    pub(super) fn fixed_directory(&self) -> &str {
+        let Some(Part::Text(start)) = self.parts.first() else { return "" };
+        start.rsplit_once('/').map_or("", |(directory, _)| directory)
+    }
+
     /// The name with `0` for each expression, to check the text around them.
     pub(super) fn example(&self) -> String {
         self.parts.iter().map(|part| if let Part::Text(text) = part { text.as_str() } else { "0" }).collect()

@@ -1,5 +1,7 @@
 //! Files in a simulated store, a directory and MinIO.
 
+mod fitting;
+
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::process::Command;
@@ -11,12 +13,12 @@ use bucket::sim::{Faults, Outage, SimStore};
 use bucket::{Condition, Operation};
 use bytes::Bytes;
 use delivery::batch::{Batch, Decoded, Decoder, Record};
-use delivery::decoding::{Decoding, Framing};
-use delivery::destination::{Context, StoreError};
+use delivery::decoding::{Decoding, Settings};
+use delivery::destination::{Context, Failure, StoreError};
 use delivery::destinations::objects;
 use delivery::options::Options;
 use futures_util::FutureExt;
-use rows::{Column, Expression, Row, RowError, Type, Value};
+use rows::{Column, Row, RowError, Type, Value};
 
 use crate::support::{batch, batch_of, context, record};
 use crate::{Server, indexes, mock, open};
@@ -146,6 +148,18 @@ async fn ten_thousand_prefixes_are_written_once_despite_faults() {
     }
 }
 
+#[tokio::test]
+async fn destinations_with_the_same_url_and_credentials_share_a_bucket() {
+    let pools = Arc::default();
+    let stores = [1, 2, 3].map(SimStore::new);
+    for (number, (store, key)) in (0..).zip(stores.iter().zip(["a", "a", "b"])) {
+        let context = Context { pools: Arc::clone(&pools), ..simulated(store) };
+        let mut files = open(objects::open, "s3://lake", &[("aws.access.key.id", key)], &context);
+        files.write(&batch_of(number, 0, &["{}"])).await.unwrap();
+    }
+    assert_eq!(stores.map(|store| store.keys().len()), [2, 0, 1]);
+}
+
 /// A repetition adds nothing, but the same number with other offsets does, as after a restored backup.
 async fn check_store(url: &str, settings: &[(&str, &str)], context: &Context) {
     let mut files = open(objects::open, url, settings, context);
@@ -245,7 +259,7 @@ async fn each_cloud_gets_the_credentials_of_the_delivery_and_errors_name_its_set
         ("az://lake", "azure.storage.endpoint", &azure[..], "SharedKey own:"),
     ] {
         let mut files = open(objects::open, url, &[settings, &[(endpoint, &server)]].concat(), &context);
-        let why = files.test().await.unwrap_err().to_string();
+        let Err(Failure::Refused(why)) = files.test().await else { panic!("{url} is not refused") };
         assert!(why.contains("rejected the credentials") && why.ends_with(settings[0].0), "{why}");
         let (headers, _) = requests.lock().unwrap().pop().unwrap();
         assert!(headers.get("authorization").map_or("", |it| it.to_str().unwrap()).contains(signer));
@@ -300,12 +314,19 @@ async fn alternating_schema_versions_share_a_parquet_file() {
     assert_eq!((files.len(), reader.rows(), reader.columns().len(), rejected), (1, 4, 3, vec![]));
 }
 
+/// The batch as the runner would pass it with these settings.
+async fn decoded(settings: &[(&str, &str)], batch: Batch) -> Batch {
+    let settings = Settings::new(&mut Options::new(settings.iter().copied())).unwrap();
+    let decoder = Decoding::new("events", settings, None).decoder(&batch.records).await.unwrap();
+    let rows =
+        |record: &Record| decoder.expand(record).ok().flatten().unwrap_or_else(|| vec![record.clone()]);
+    let records = batch.records.iter().flat_map(rows).collect();
+    Batch { records, decoder: Box::new(decoder), ..batch }
+}
+
 #[tokio::test]
 async fn an_expression_also_filters_raw_records() {
-    let mut batch = batch_of(0, 0, &[r#"{"a":1}"#, r#"{"a":2}"#]);
-    let expression = Some(Arc::new(Expression::compile("select(.a == 2)").unwrap()));
-    let mut decoding = Decoding::new("events", Framing::None, expression, None);
-    batch.decoder = Box::new(decoding.decoder(&batch.records).await.unwrap());
+    let batch = decoded(&[("jq", "select(.a == 2)")], batch_of(0, 0, &[r#"{"a":1}"#, r#"{"a":2}"#])).await;
     assert_eq!(written(&[("format", "raw")], &batch).await.0[0].1, "{\"a\":2}\n");
 }
 

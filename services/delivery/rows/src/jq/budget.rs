@@ -2,17 +2,18 @@
 //! refunded. The budget therefore bounds both time and memory.
 
 use std::borrow::Cow;
+use std::rc::Rc;
 
+use super::operators::is_whole;
 use crate::Value;
 use crate::value::{DEPTH_MAX, VALUES_MAX};
 
 /// The cost of a step or a value. A byte costs 1.
 pub(super) const STEP: usize = 64;
 const BUDGET_MIN: usize = 1 << 20;
-const BUDGET_PER_INPUT: usize = 32;
+const BUDGET_PER_INPUT: usize = 128;
 const BUDGET_MAX: usize = 64 << 20;
 const OUTPUT_BYTES_MIN: usize = 1024;
-const OUTPUT_PER_INPUT: usize = 8;
 
 pub(super) enum Stop {
     /// `try` catches it.
@@ -64,12 +65,21 @@ impl Size {
     }
 
     /// Destinations keep the outputs of a whole batch, so these must stay in proportion to the records.
-    pub(super) fn check_output(self, input: Size, text_bytes: usize) -> Outcome {
+    pub(super) fn check_outputs(self, outputs: &[Cow<'_, Value>], text_bytes: usize) -> Outcome {
+        // Several rows often repeat the outer fields of their record.
+        let (factor, reason) = match outputs {
+            [_] => (8, "its output is more than 8 times as large as the record"),
+            _ => (64, "its outputs are more than 64 times as large as the record, or have too many values"),
+        };
         let bytes = |size: Size| size.bytes + 4 * size.values;
-        if self.values > VALUES_MAX
-            || bytes(self) > OUTPUT_BYTES_MIN + 2 * text_bytes + OUTPUT_PER_INPUT * bytes(input)
-        {
-            return Err(Stop::Limit("its output is more than 8 times as large as the record"));
+        let mut total = Size::default();
+        for output in outputs {
+            total.add(output, 0)?;
+            if total.values > VALUES_MAX
+                || bytes(total) > OUTPUT_BYTES_MIN + 2 * text_bytes + factor * bytes(self)
+            {
+                return Err(Stop::Limit(reason));
+            }
         }
         Ok(())
     }
@@ -77,14 +87,16 @@ impl Size {
 
 pub(super) struct Machine<'a> {
     budget: usize,
-    pub(super) variables: Vec<(&'a str, Value<'a>)>,
+    pub(super) variables: Vec<(&'a str, Rc<Value<'a>>)>,
+    pub(super) keeps_fractions: bool,
 }
 
 impl<'a> Machine<'a> {
-    pub(super) fn for_input(size: Size) -> Machine<'a> {
+    pub(super) fn for_input(size: Size, keeps_fractions: bool) -> Machine<'a> {
         Machine {
             budget: (BUDGET_MIN + BUDGET_PER_INPUT * size.cost()).min(BUDGET_MAX),
             variables: Vec::new(),
+            keeps_fractions,
         }
     }
 
@@ -121,7 +133,11 @@ impl<'a> Machine<'a> {
     /// The result of `tostring`. Escapes can make it longer than the value.
     pub(super) fn text<'v>(&mut self, value: &'v Value) -> Outcome<Cow<'v, str>> {
         self.pay_for(value)?;
-        let text = value.text();
+        let text = match value {
+            // As in jq, a whole result has no fraction in a string.
+            Value::Double(double) if self.keeps_fractions && is_whole(*double) => double.to_string().into(),
+            _ => value.text(),
+        };
         self.pay(text.len()).map(|()| text)
     }
 }

@@ -15,10 +15,12 @@ const RECURSING: [&str; 12] =
     ["(", "[", "{", "-", "|", "=", "if", "try", "def", "label", "reduce", "foreach"];
 const RECURSING_MAX: usize = 256;
 const DEPTH_MAX: usize = 128;
+/// What the recursion of `walk` over the levels of a value counts as.
+const WALK_LEVELS: usize = 32;
 const NODES_MAX: usize = 10_000;
 
 /// The functions that are written in jq, with their number of arguments. `_0` is the first argument.
-const DEFINITIONS: [(&str, usize, &str); 39] = [
+const DEFINITIONS: [(&str, usize, &str); 40] = [
     ("not", 0, "if . then false else true end"),
     ("select", 1, "if _0 then . else empty end"),
     ("map", 1, "[.[] | _0]"),
@@ -55,7 +57,12 @@ const DEFINITIONS: [(&str, usize, &str); 39] = [
     ("max_by", 1, "group_by(_0)[-1][-1]"),
     ("abs", 0, "if . < 0 then -. else . end"),
     ("error", 0, "error(.)"),
-    ("todate", 0, r#"strftime("%FT%TZ")"#),
+    ("trunc", 0, "if . < 0 then ceil else floor end"),
+    (
+        "toboolean",
+        0,
+        r#"if IN(true, "true") then true elif IN(false, "false") then false else error("not a boolean") end"#,
+    ),
     ("@text", 0, "tostring"),
     ("@json", 0, "tojson"),
 ];
@@ -64,7 +71,8 @@ const DEFINITIONS: [(&str, usize, &str); 39] = [
 pub(super) enum Node {
     Identity,
     Constant(Value<'static>),
-    Variable(String),
+    /// The name, and a filter for its value. `$record.id` therefore copies only the id.
+    Variable(String, Box<Node>),
     /// The outputs of each node. Without nodes it is `empty`.
     All(Vec<Node>),
     Pipe(Box<[Node; 2]>),
@@ -74,6 +82,7 @@ pub(super) enum Node {
     Try(Box<Node>, Option<Box<Node>>),
     First(Box<Node>),
     Array(Box<Node>),
+    Walk(Box<Node>),
     /// The target and the key, or only the target for `[]`. With `?`, a target of the wrong type has no output.
     Select {
         target: Box<Node>,
@@ -167,7 +176,14 @@ fn string(text: &str) -> Node {
 }
 
 fn pipe(left: Node, right: Node) -> Node {
-    Node::Pipe(Box::new([left, right]))
+    match left {
+        Node::Variable(name, filter) => Node::Variable(name, Box::new(pipe(*filter, right))),
+        left => Node::Pipe(Box::new([left, right])),
+    }
+}
+
+fn variable(name: &str) -> Node {
+    Node::Variable(name.into(), Box::new(Node::Identity))
 }
 
 fn condition(test: Node, then: Node, otherwise: Node) -> Node {
@@ -179,7 +195,14 @@ fn boolean(value: bool) -> Node {
 }
 
 fn select(target: Node, key: Option<Node>, is_optional: bool) -> Node {
-    Node::Select { target: Box::new(target), key: key.map(Box::new), is_optional }
+    match target {
+        Node::Variable(name, filter)
+            if matches!(key, None | Some(Node::Constant(_) | Node::Variable(..))) =>
+        {
+            Node::Variable(name, Box::new(select(*filter, key, is_optional)))
+        }
+        target => Node::Select { target: Box::new(target), key: key.map(Box::new), is_optional },
+    }
 }
 
 impl Compiler {
@@ -221,9 +244,7 @@ impl Compiler {
                 })
             }),
             Term::Call(name, arguments) => compiler.call(name, arguments, scope),
-            Term::Var(name) if compiler.variables.iter().any(|known| known == name) => {
-                Ok(Node::Variable((*name).into()))
-            }
+            Term::Var(name) if compiler.variables.iter().any(|known| known == name) => Ok(variable(name)),
             Term::Var(name) => Err(CompileError::Variable(shown(name))),
             Term::Path(target, path) => {
                 compiler.deeper(path.0.len(), |compiler| compiler.path(target, &path.0, scope))
@@ -335,6 +356,9 @@ impl Compiler {
             ("true" | "false", []) => boolean(name == "true"),
             ("empty", []) => Node::All(Vec::new()),
             ("first", [term]) => Node::First(Box::new(self.node(term, scope)?)),
+            ("walk", [term]) => {
+                Node::Walk(Box::new(self.deeper(WALK_LEVELS, |compiler| compiler.node(term, scope))?))
+            }
             ("del", [term]) => update(self.node(term, scope)?, Node::All(Vec::new()))?,
             _ => {
                 let unknown = || CompileError::Function(shown(name), arguments.len());
@@ -353,7 +377,7 @@ fn number(text: &str) -> Compiled {
 
 fn combine(left: Node, operator: &BinaryOp<&str>, right: Node) -> Compiled {
     // No variable of the text has this name.
-    let assigned = || Node::Variable("=".into());
+    let assigned = || variable("=");
     let truth = |node| condition(node, boolean(true), boolean(false));
     let filter = match operator {
         BinaryOp::Pipe(_) => return Ok(pipe(left, right)),

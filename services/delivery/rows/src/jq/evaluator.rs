@@ -2,6 +2,7 @@
 //! the input where they can, and those before an error remain.
 
 use std::borrow::Cow;
+use std::rc::Rc;
 
 use super::budget::{Machine, Outcome, STEP, Stop};
 use super::compiler::{Node, Operation};
@@ -29,7 +30,14 @@ impl<'a> Machine<'a> {
         match node {
             Node::Identity => out.push(Cow::Borrowed(input)),
             Node::Constant(value) => out.push(Cow::Borrowed(value)),
-            Node::Variable(name) => out.push(Cow::Owned(self.variable(name)?)),
+            Node::Variable(name, filter) => {
+                let value = self.variable(name);
+                self.detached(out, |machine, inner| machine.run(filter, &value, inner))?;
+            }
+            Node::Walk(filter) => {
+                let value = self.copy(input)?;
+                out.extend(self.walk(filter, value)?.into_iter().map(Cow::Owned));
+            }
             Node::All(nodes) => nodes.iter().try_for_each(|node| self.run(node, input, out))?,
             Node::Pipe(nodes) => self.each(&nodes[0], input, |machine, value| match value {
                 Cow::Borrowed(value) => machine.run(&nodes[1], value, out),
@@ -39,7 +47,7 @@ impl<'a> Machine<'a> {
             })?,
             Node::Bind(name, nodes) => self.each(&nodes[0], input, |machine, value| {
                 let value = machine.own(value)?;
-                machine.variables.push((name, value));
+                machine.variables.push((name, Rc::new(value)));
                 let outcome = machine.run(&nodes[1], input, out);
                 machine.variables.pop();
                 outcome
@@ -105,12 +113,9 @@ impl<'a> Machine<'a> {
         outcome
     }
 
-    fn variable(&mut self, name: &str) -> Outcome<Value<'a>> {
-        let variables = std::mem::take(&mut self.variables);
-        let found = variables.iter().rfind(|(known, _)| *known == name);
-        let value = self.copy(&found.expect("the compiler has checked the names").1);
-        self.variables = variables;
-        value
+    fn variable(&self, name: &str) -> Rc<Value<'a>> {
+        let found = self.variables.iter().rfind(|(known, _)| *known == name);
+        Rc::clone(&found.expect("the compiler has checked the names").1)
     }
 
     fn alternative<'v>(

@@ -3,10 +3,10 @@
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use jaq_core::ops::Math;
-use schemas::temporal::{self, NANOS_PER_SECOND};
 
 use super::budget::{Machine, Outcome, STEP, error};
 use super::operators::{Class, class, double, from_double};
+use crate::number::parse_number;
 use crate::{Value, parse_json};
 
 /// Takes the input and the arguments.
@@ -28,10 +28,9 @@ fn of_strings(name: &str, arguments: usize) -> Option<Function> {
             machine.pay(text.len()).map(|()| string(text))
         },
         ("fromjson", 0) => |machine, input, _| machine.parse(input),
-        ("tonumber", 0) => |machine, input, _| {
-            let number =
-                if class(input) == Class::Number { machine.copy(input) } else { machine.parse(input) }?;
-            if class(&number) == Class::Number { Ok(number) } else { error("a string is not a number") }
+        ("tonumber", 0) => |machine, input, _| match class(input) {
+            Class::Number => machine.copy(input),
+            _ => parse_number(&machine.string(input)?).map_or_else(|| error("a string is not a number"), Ok),
         },
         ("utf8bytelength", 0) => |machine, input, _| Ok(Value::Long(machine.string(input)?.len() as i64)),
         ("ascii_downcase", 0) => |machine, input, _| Ok(string(machine.string(input)?.to_ascii_lowercase())),
@@ -60,13 +59,8 @@ fn of_strings(name: &str, arguments: usize) -> Option<Function> {
             text.map_or_else(|| error("a string is not the base64 of UTF-8 text"), |text| Ok(string(text)))
         },
         ("strftime", 1) => |machine, input, with| machine.format_time(input, with[0]),
-        ("fromdate", 0) => |machine, input, _| match temporal::parse_timestamp(&machine.string(input)?) {
-            Some(nanos) if nanos % NANOS_PER_SECOND == 0 => {
-                Ok(Value::Long((nanos / NANOS_PER_SECOND) as i64))
-            }
-            Some(nanos) => Ok(Value::Decimal { unscaled: nanos, scale: 9 }),
-            None => error("a string is not a timestamp with a time zone"),
-        },
+        ("todate", 0) => |machine, input, _| machine.format_rfc3339(input),
+        ("fromdate", 0 | 1) => |machine, input, with| machine.parse_time(input, with.first().copied()),
         ("error", 1) => |machine, _, with| error(machine.text(with[0])?),
         _ => return None,
     })
@@ -107,6 +101,7 @@ fn of_other_types(name: &str, arguments: usize) -> Option<Function> {
             flatten(list(input)?, &mut items);
             Ok(Value::List(items))
         },
+        ("flatten_keys", 1) => |machine, input, with| machine.flatten_keys(input, with[0]),
         ("to_entries", 0) => |machine, input, _| {
             let entries = machine.keys(input)?.into_iter().zip(machine.items(input)?);
             let entry = |(key, item)| {
@@ -274,42 +269,5 @@ impl<'a> Machine<'a> {
             self.insert(&mut row, name.into(), value)?;
         }
         Ok(Value::Struct(row))
-    }
-
-    /// Formats seconds since 1970, or a timestamp, in UTC.
-    fn format_time(&mut self, input: &Value<'a>, format: &Value) -> Outcome<Value<'a>> {
-        let nanos = match class(input) {
-            Class::String => {
-                let text = self.string(input)?;
-                temporal::parse_timestamp(&text).or_else(|| temporal::parse_local_timestamp(&text))
-            }
-            _ => super::operators::integer(&self.round(input, f64::floor, |_, _| false)?)
-                .map(|seconds| i128::from(seconds) * NANOS_PER_SECOND),
-        };
-        let Some(time) = nanos.and_then(temporal::format_timestamp) else {
-            return error("expected a timestamp, or the seconds of one, in the years 1 to 9999");
-        };
-        let (format, mut text) = (self.string(format)?, String::new());
-        self.pay(5 * format.len())?;
-        let mut signs = format.chars();
-        while let Some(sign) = signs.next() {
-            if sign != '%' {
-                text.push(sign);
-                continue;
-            }
-            text += match signs.next() {
-                Some('Y') => &time[..4],
-                Some('m') => &time[5..7],
-                Some('d') => &time[8..10],
-                Some('H') => &time[11..13],
-                Some('M') => &time[14..16],
-                Some('S') => &time[17..19],
-                Some('F') => &time[..10],
-                Some('T') => &time[11..19],
-                Some('%') => "%",
-                _ => return error("strftime only knows %Y, %m, %d, %H, %M, %S, %F, %T and %%"),
-            };
-        }
-        Ok(string(text))
     }
 }

@@ -8,7 +8,7 @@ use super::budget::{Machine, Outcome, STEP, error};
 use super::compiler::Operation;
 use super::paths::map_to_object;
 use crate::column::PRECISION_MAX;
-use crate::fit::parse;
+use crate::fit::{decimal, parse};
 use crate::number::{compare_texts, has_precision};
 use crate::{Type, Value};
 
@@ -57,16 +57,16 @@ pub(super) fn double(value: &Value) -> Outcome<f64> {
     }
 }
 
+pub(super) fn is_whole(value: f64) -> bool {
+    value.fract() == 0.0 && value.abs() < 9e15
+}
+
 /// A whole result is an integer, as it is in jq's output.
 pub(super) fn from_double(value: f64) -> Outcome<Value<'static>> {
     if !value.is_finite() {
         return error("the result of a calculation is not a finite number");
     }
-    Ok(if value.fract() == 0.0 && value.abs() < 9e15 {
-        Value::Long(value as i64)
-    } else {
-        Value::Double(value)
-    })
+    Ok(if is_whole(value) { Value::Long(value as i64) } else { Value::Double(value) })
 }
 
 fn compare_numbers(left: &Value, right: &Value) -> Ordering {
@@ -90,42 +90,68 @@ fn compare_times(left: &Value, right: &Value) -> Option<Ordering> {
     Some(micros(left)?.cmp(&micros(right)?))
 }
 
-/// Integers and decimals are added, subtracted and multiplied exactly. Everything else uses doubles.
-fn calculate(math: Math, left: &Value, right: &Value) -> Outcome<Value<'static>> {
+/// Integers and decimals are added, subtracted and multiplied exactly. None for the calculations that use doubles.
+fn calculate_exactly(math: Math, left: &Value, right: &Value) -> Outcome<Option<Value<'static>>> {
     let scale_of = |value: &Value| match value {
         Value::Long(_) => Some(0),
         Value::Number(text) if !text.contains(['.', 'e', 'E']) => Some(0),
         Value::Decimal { scale, .. } => Some(*scale),
         _ => None,
     };
-    if let (Some(own), Some(other)) = (scale_of(left), scale_of(right)) {
-        let common = own.max(other);
-        let at_scales = |scales: [u8; 2]| left.exact_unscaled(scales[0]).zip(right.exact_unscaled(scales[1]));
-        let (aligned, plain) = (at_scales([common; 2]), at_scales([own, other]));
-        let (unscaled, scale) = match math {
-            Math::Add => (aligned.and_then(|(a, b)| a.checked_add(b)), common),
-            Math::Sub => (aligned.and_then(|(a, b)| a.checked_sub(b)), common),
-            Math::Mul => (plain.and_then(|(a, b)| a.checked_mul(b)), own.saturating_add(other)),
-            Math::Rem => (aligned.and_then(|(a, b)| a.checked_rem(b)), common),
-            Math::Div => (aligned.filter(|(a, b)| a.checked_rem(*b) == Some(0)).map(|(a, b)| a / b), 0),
-        };
-        match unscaled.filter(|unscaled| scale <= PRECISION_MAX && has_precision(*unscaled, PRECISION_MAX)) {
-            Some(unscaled) if scale == 0 && i64::try_from(unscaled).is_ok() => {
-                return Ok(Value::Long(unscaled as i64));
-            }
-            Some(unscaled) => return Ok(Value::Decimal { unscaled, scale }),
-            None if matches!(math, Math::Div | Math::Rem) => {}
-            None => return error("the result of a calculation has more than 38 digits"),
+    let Some((own, other)) = scale_of(left).zip(scale_of(right)) else { return Ok(None) };
+    let common = own.max(other);
+    let at_scales = |scales: [u8; 2]| left.exact_unscaled(scales[0]).zip(right.exact_unscaled(scales[1]));
+    let aligned = at_scales([common; 2]);
+    let (unscaled, scale) = match math {
+        Math::Add => (aligned.and_then(|(a, b)| a.checked_add(b)), common),
+        Math::Sub => (aligned.and_then(|(a, b)| a.checked_sub(b)), common),
+        Math::Mul => (at_scales([own, other]).and_then(|(a, b)| a.checked_mul(b)), own.saturating_add(other)),
+        Math::Rem => (aligned.and_then(|(a, b)| a.checked_rem(b)), common),
+        Math::Div => (aligned.filter(|(a, b)| a.checked_rem(*b) == Some(0)).map(|(a, b)| a / b), 0),
+    };
+    match unscaled.filter(|unscaled| scale <= PRECISION_MAX && has_precision(*unscaled, PRECISION_MAX)) {
+        Some(unscaled) if scale == 0 && i64::try_from(unscaled).is_ok() => {
+            Ok(Some(Value::Long(unscaled as i64)))
         }
+        Some(unscaled) => Ok(Some(Value::Decimal { unscaled, scale })),
+        None if matches!(math, Math::Div | Math::Rem) => Ok(None),
+        None => error("the result of a calculation has more than 38 digits"),
     }
-    let (left, right) = (double(left)?, double(right)?);
-    from_double(match math {
+}
+
+/// Divides an integer that is too large for a double, such as nanoseconds, by a divisor of a power of ten.
+fn decimal_quotient(left: &Value, right: &Value) -> Option<Value<'static>> {
+    let divisor = right.exact_unscaled(0)?;
+    let scale =
+        (0..=PRECISION_MAX).find(|scale| 10_i128.pow((*scale).into()).checked_rem(divisor) == Some(0))?;
+    decimal(left.exact_unscaled(0)?.checked_mul(10_i128.pow(scale.into()) / divisor)?, PRECISION_MAX, scale)
+}
+
+fn calculate(math: Math, left: &Value, right: &Value, keeps_fractions: bool) -> Outcome<Value<'static>> {
+    let is_division = matches!(math, Math::Div);
+    let exact = match calculate_exactly(math, left, right)? {
+        Some(exact) if !(is_division && keeps_fractions) => return Ok(exact),
+        exact => exact,
+    };
+    if is_division
+        && left.exact_double().is_none()
+        && let Some(quotient) = decimal_quotient(left, right)
+    {
+        return Ok(quotient);
+    }
+    if let Some(exact) = exact {
+        return Ok(exact.exact_double().map_or(exact, Value::Double));
+    }
+    let left = double(left)?;
+    let right = double(right)?;
+    let result = match math {
         Math::Add => left + right,
         Math::Sub => left - right,
         Math::Mul => left * right,
         Math::Div => left / right,
-        Math::Rem => left.trunc() % right.trunc(),
-    })
+        Math::Rem => return from_double(left.trunc() % right.trunc()),
+    };
+    if keeps_fractions && result.is_finite() { Ok(Value::Double(result)) } else { from_double(result) }
 }
 
 impl<'a> Machine<'a> {
@@ -197,7 +223,9 @@ impl<'a> Machine<'a> {
         map_to_object(&mut left);
         let classes = (class(&left), class(right));
         Ok(match (math, left, right, classes) {
-            (_, left, _, (Class::Number, Class::Number)) => calculate(math, &left, right)?,
+            (_, left, _, (Class::Number, Class::Number)) => {
+                calculate(math, &left, right, self.keeps_fractions)?
+            }
             (Math::Add, Value::Null, ..) => right.clone(),
             (Math::Add, left, Value::Null, _) => left,
             (Math::Add, Value::String(text), _, (_, Class::String)) => {

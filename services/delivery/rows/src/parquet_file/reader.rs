@@ -2,15 +2,16 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::basic::{ConvertedType, Repetition};
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::{DataType, Int96};
-use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::schema::types::{Type as Node, TypePtr};
 
 use super::ParquetError;
+use super::footer::{ParquetFooter, Pieces};
 use super::types::{self, Stored};
 use crate::fault::shown;
 use crate::value::DEPTH_MAX;
@@ -23,11 +24,12 @@ type Read<T> = Result<T, ParquetError>;
 
 /// The rows of a file in their order. It ends after the first error.
 pub struct ParquetReader {
-    file: SerializedFileReader<Bytes>,
+    footer: ParquetFooter,
+    pieces: Arc<Pieces>,
     columns: Vec<Column>,
     parts: Vec<(String, Option<Part>)>,
     leaves: Vec<Leaf>,
-    next_group: usize,
+    groups_left: Range<usize>,
     group_rows_left: usize,
     batch_rows_left: usize,
 }
@@ -36,17 +38,31 @@ impl ParquetReader {
     /// Reads `columns`, by id if both the column and the file have ids, and otherwise by name. Each row has all of them
     /// in their order, with null for those that the file lacks. A `Json` column gives parsed values.
     pub fn new(file: Bytes, columns: &[Column]) -> Read<ParquetReader> {
-        ParquetReader::open(file, Some(columns))
+        ParquetReader::open(ParquetFooter::parse(&file)?, vec![(0, file)], Some(columns))
     }
 
     /// Reads all columns of the file.
     pub fn all(file: Bytes) -> Read<ParquetReader> {
-        ParquetReader::open(file, None)
+        ParquetReader::open(ParquetFooter::parse(&file)?, vec![(0, file)], None)
     }
 
-    fn open(file: Bytes, wanted: Option<&[Column]>) -> Read<ParquetReader> {
-        let file = SerializedFileReader::new(file)?;
-        let fields = describe_all(file.metadata().file_metadata().schema().get_fields(), (0, 0), 0, &mut 0)?;
+    /// Reads one row group from the pieces that `ParquetFooter::ranges` names, each with its position in the file.
+    pub fn of_group(
+        footer: &ParquetFooter,
+        group: usize,
+        columns: &[Column],
+        pieces: Vec<(u64, Bytes)>,
+    ) -> Read<ParquetReader> {
+        let reader = ParquetReader::open(footer.clone(), pieces, Some(columns))?;
+        Ok(ParquetReader { groups_left: group..group + 1, ..reader })
+    }
+
+    fn open(
+        footer: ParquetFooter,
+        pieces: Vec<(u64, Bytes)>,
+        wanted: Option<&[Column]>,
+    ) -> Read<ParquetReader> {
+        let fields = describe_all(footer.fields(), (0, 0), 0, &mut 0)?;
         let columns = match wanted {
             Some(columns) => columns.to_vec(),
             None => fields.iter().map(Field::to_column).collect::<Read<_>>()?,
@@ -54,11 +70,12 @@ impl ParquetReader {
         let mut leaves = Vec::new();
         let parts = select(&fields, &columns, &mut leaves)?;
         Ok(ParquetReader {
-            file,
+            groups_left: 0..footer.groups(),
+            footer,
+            pieces: Arc::new(Pieces(pieces)),
             columns,
             parts,
             leaves,
-            next_group: 0,
             group_rows_left: 0,
             batch_rows_left: 0,
         })
@@ -68,23 +85,20 @@ impl ParquetReader {
         &self.columns
     }
 
+    /// Of the whole file.
     pub fn rows(&self) -> u64 {
-        self.file.metadata().file_metadata().num_rows().try_into().unwrap_or(0)
+        (0..self.footer.groups()).map(|group| self.footer.group_rows(group)).fold(0, u64::saturating_add)
     }
 
     /// Unlike `next`, it does not copy the names. Do not call it after an error.
     pub fn next_row(&mut self) -> Read<Option<Row<'_>>> {
         while self.batch_rows_left == 0 {
             if self.group_rows_left == 0 {
-                if self.next_group == self.file.num_row_groups() {
-                    return Ok(None);
-                }
-                let group = self.file.get_row_group(self.next_group)?;
+                let Some(group) = self.groups_left.next() else { return Ok(None) };
                 for leaf in &mut self.leaves {
-                    leaf.reader = Some(group.get_column_reader(leaf.position)?);
+                    leaf.reader = Some(self.footer.column(group, leaf.position, &self.pieces)?);
                 }
-                self.group_rows_left = group.metadata().num_rows().try_into().map_err(|_| damaged())?;
-                self.next_group += 1;
+                self.group_rows_left = self.footer.group_rows(group).try_into().map_err(|_| damaged())?;
             }
             self.batch_rows_left = self.group_rows_left.min(BATCH_ROWS);
             self.group_rows_left -= self.batch_rows_left;
@@ -95,6 +109,14 @@ impl ParquetReader {
     }
 }
 
+impl ParquetFooter {
+    /// The bytes of the file that `ParquetReader::of_group` needs for these columns.
+    pub fn ranges(&self, group: usize, columns: &[Column]) -> Read<Vec<Range<u64>>> {
+        let reader = ParquetReader::of_group(self, group, columns, Vec::new())?;
+        Ok(self.ranges_at(group, reader.leaves.iter().map(|leaf| leaf.position)))
+    }
+}
+
 impl Iterator for ParquetReader {
     type Item = Read<Row<'static>>;
 
@@ -102,8 +124,9 @@ impl Iterator for ParquetReader {
         let owned = |(name, value): (Cow<str>, Value)| (name.into_owned().into(), value.into_owned());
         let row = self.next_row().map(|row| row.map(|row| row.into_iter().map(owned).collect()));
         if row.is_err() {
-            (self.next_group, self.group_rows_left, self.batch_rows_left) =
-                (self.file.num_row_groups(), 0, 0);
+            self.groups_left = 0..0;
+            self.group_rows_left = 0;
+            self.batch_rows_left = 0;
         }
         row.transpose()
     }

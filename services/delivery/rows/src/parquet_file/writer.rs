@@ -13,7 +13,7 @@ use parquet::schema::types::{SchemaDescriptor, Type as Node};
 use super::buffer::{self, Buffer, Group};
 use super::levels::Levels;
 use super::{DICTIONARY_BYTES_MAX, ParquetError, ParquetReader, Statistics, statistics};
-use crate::{Column, Columns, Row, RowError, Type};
+use crate::{Column, Columns, Row, RowError, Rules, Type};
 
 const GROUP_BYTES_MAX: usize = 8 << 20;
 const GROUP_ROWS_MAX: u32 = 1 << 20;
@@ -98,6 +98,31 @@ impl ParquetWriter {
             let columns = growing.to_vec();
             self.attempt(|writer| writer.change_columns(columns));
         }
+        self.buffer(row)
+    }
+
+    /// Like `push`, but a growing writer first changes the row as the rules permit.
+    pub fn push_fitted(
+        &mut self,
+        row: &mut Row<'_>,
+        schema: Option<&[Column]>,
+        rules: &Rules<'_>,
+    ) -> Result<(), RowError> {
+        if let Some(growing) = &mut self.growing
+            && growing.fit(row, schema, rules)?
+        {
+            let columns = growing.to_vec();
+            self.attempt(|writer| writer.change_columns(columns));
+        }
+        self.buffer(row)
+    }
+
+    pub fn columns(&self) -> &[Column] {
+        &self.columns
+    }
+
+    #[inline]
+    fn buffer(&mut self, row: &Row<'_>) -> Result<(), RowError> {
         if self.failure.is_some() {
             // The row is not at fault, so `finish` reports the failure.
             return Ok(());

@@ -55,6 +55,8 @@ const COMPARED: &str = r#".;  .o.a.c;  .missing.deeper;  .l[-1], .l[9], .l[1:3],
     "b" | in({b: 1}), inside("abc");  .o | tojson, (tojson | fromjson);  "12" | tonumber;  "x" | tonumber
     (.x, -2.5, .n) | floor, ceil, round, abs;  getpath(["o", "a", "c"]), setpath(["o", "b"]; 9)
     [.[] | numbers], [.[] | strings], [.[] | booleans], [.[] | nulls], [.[] | arrays], [.[] | objects]
+    walk(if type == "object" then with_entries(.key |= ascii_upcase) end);  walk(values);  .l | walk(., 0)
+    . as $r | .o | $r.l[.b], $r.r[].k, ($r.o | keys), (1 as $at | $r.l[$at]), $r.n.a?
     [.[] | values], [.[] | scalars]"#;
 
 #[test]
@@ -81,6 +83,16 @@ fn times_large_numbers_and_missing_places_have_exact_results() {
         ("(1, 2) + (10, 20), (2 | IN(1, 2), IN(3))", "11,12,21,22,true,false"),
         (r#"reverse, ("w6k" | @base64d), ([{k: "a", v: 1}] | from_entries)"#, r#"[],"é",{"a":1}"#),
         ("{time: 1799073000999} | .time |= (. / 1000 | todate)", r#"{"time":"2027-01-04T14:30:00Z"}"#),
+        (r#""007", "+5.43", ".89", "-00.5e1", "5.", " 0 " | tonumber"#, "7,5.43,0.89,-0.5e1,5,0"),
+        (r#""", ".", "1e", "0x1", "1 2", "--1", "nan", "[1]", null | tonumber?"#, ""),
+        (r#"("true", false, "yes" | toboolean?), (-1.5, 1.5 | trunc)"#, "true,false,-1,1"),
+        (r#"1799073000123456789 / (1e9, 1000000000) | strftime("%S.%7f")"#, r#""00.1234567","00.1234567""#),
+        (r#""04.01.2027 15:30:00.5 +0100" | fromdate("%d.%m.%Y %T%.f %z")"#, "1799073000.500000000"),
+        (r#""19700102", "1970" | fromdate("%Y%m%d")?"#, "86400"),
+        (
+            r#"{a: {b: {c: 1}, d: [{e: 2}]}}, {a_b: 1, a: {b: 2}} | flatten_keys("_")?"#,
+            r#"{"a_b_c":1,"a_d":[{"e":2}]}"#,
+        ),
         (".a.b[2] = 1", r#"{"a":{"b":[null,null,1]}}"#),
         ("[0, 1, 2, 3] | del(.[0], .[-1], .[3])", "[1,2]"),
         (r#""é" | @base64 | ., @base64d"#, r#""w6k=","é""#),
@@ -145,7 +157,6 @@ fn everything_outside_the_subset_is_rejected_when_it_is_compiled() {
         "now",
         "debug",
         "test(\"a\")",
-        "walk(.)",
         "import \"a\" as a; .",
         "@sh",
         "_0",
@@ -173,8 +184,15 @@ fn long_and_deep_expressions_do_not_overflow_the_stack() {
         ("1+", ""),
         ("1,", ""),
     ];
-    let more =
-        [("\"\\(", ")\""), ("map(", ")"), ("any(", ")"), (".//", ""), ("", ".a"), ("if . then ", " end")];
+    let more = [
+        ("\"\\(", ")\""),
+        ("map(", ")"),
+        ("any(", ")"),
+        ("walk(", ")"),
+        (".//", ""),
+        ("", ".a"),
+        ("if . then ", " end"),
+    ];
     for (open, close) in shapes.into_iter().chain(more) {
         for count in [8, 30, 60, 120, 255, 2000, 100_000] {
             let outcome = run(&format!("{}.a{}", open.repeat(count), close.repeat(count)), "null");
@@ -194,6 +212,7 @@ fn huge_work_and_output_end_with_an_error_that_try_cannot_catch() {
         format!("{} | empty", doubled("(., .)")),
         format!("{{{}z: 1}}", "a: .l[], ".repeat(30)),
         format!("{}empty", ".l[] as $a | ".repeat(30)),
+        "walk([., .] | walk([., .] | walk([., .])))".into(),
         ".l[4000000000] = 1".into(),
         "setpath([\"l\", 9223372036854775807]; 1)".into(),
         format!("{}1", "[[[.]]] | ".repeat(30)),
@@ -207,4 +226,41 @@ fn huge_work_and_output_end_with_an_error_that_try_cannot_catch() {
     let numbers = Value::List((0..20_000).map(Value::Long).collect()).to_json();
     assert!(run(". - map(-1)", &numbers).unwrap_err().contains("too much time or memory"));
     assert_eq!(run("map(. + 1) | sort | add", &numbers), Ok(Some("200010000".into())));
+}
+
+#[test]
+fn the_type_of_a_result_does_not_depend_on_its_value() {
+    let text = r#"[.x * 2, 500 / 100, ([.x, .x] | add), .n * 2, (.x | floor), "\(.x * 2)", .l[4 / 2], (1.25 | todate)]"#;
+    for (keeps_fractions, expected) in [
+        (true, r#"[5.0,5.0,5.0,14,2,"5",2,"1970-01-01T00:00:01.250Z"]"#),
+        (false, r#"[5,5,5,14,2,"5",2,"1970-01-01T00:00:01Z"]"#),
+    ] {
+        let expression = Expression::compile(text).unwrap().keeping_fractions(keeps_fractions);
+        assert_eq!(expression.run(value(INPUT)).unwrap().unwrap().to_json(), expected);
+    }
+}
+
+#[test]
+fn a_record_becomes_a_limited_number_of_rows() {
+    let count = |text: &str, items: i64| {
+        let input = Value::Struct(Value::List((0..items).map(Value::Long).collect()).into_row("l"));
+        let expression = Expression::compile(text).unwrap();
+        expression.run_all(input).map(|rows| rows.len()).map_err(|error| error.0)
+    };
+    assert_eq!(count(". as $r | .l[] | {first: $r.l[0], item: .}", 10_000), Ok(crate::OUTPUTS_MAX));
+    assert!(count(".l[]", 10_001).unwrap_err().contains("more than 10000 rows"));
+    assert!(count("{a: .l[], b: .l[]}", 1000).unwrap_err().contains("more than 10000 rows"));
+    assert!(count(".l[] as $item | .", 1000).unwrap_err().contains("64 times"));
+}
+
+#[test]
+fn every_expression_with_several_outputs_says_so() {
+    for text in COMPARED.lines().flat_map(|line| line.split(";  ")) {
+        let expression = Expression::compile(text).unwrap();
+        let outputs = expression.run_all(value(INPUT)).unwrap_or_default();
+        assert!(outputs.len() < 2 || expression.may_have_several_outputs(), "{text}");
+    }
+    for text in ["select(.a | IN(1, 2)) | {a, b: [.l[]]}", "del(.a, .b) | .l[] += 1", "with_entries(.)"] {
+        assert!(!Expression::compile(text).unwrap().may_have_several_outputs(), "{text}");
+    }
 }

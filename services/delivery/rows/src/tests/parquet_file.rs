@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use super::{any_value, config, described, every_type, row};
 use crate::number::compare_texts;
 use crate::{
-    Column, Columns, Compression, ParquetFile, ParquetReader, ParquetWriter, Type, Value, assign_ids, field,
-    fit_row,
+    Column, Columns, Compression, ParquetFile, ParquetFooter, ParquetReader, ParquetWriter, Type, Value,
+    assign_ids, field, fit_row,
 };
 
 fn lines(reader: ParquetReader) -> Vec<String> {
@@ -110,6 +110,22 @@ fn the_reader_projects_by_id_or_name_and_widens() {
 }
 
 #[test]
+fn single_columns_are_read_from_their_ranges() {
+    let file = file_of_every_type(Compression::Zstd, 1).bytes;
+    let length = ParquetFooter::length(&file[file.len() - 8..]).unwrap() as usize;
+    assert!(ParquetFooter::parse(&file.slice(file.len() - length + 1..)).is_err());
+    let footer = ParquetFooter::parse(&file.slice(file.len() - length..)).unwrap();
+    let columns = [11, 1, 2].map(|at| every_type().0[at].clone());
+    let ranges = footer.ranges(1, &columns).unwrap();
+    assert_eq!((footer.groups(), ranges.len()), (2, 2));
+    let pieces: Vec<_> =
+        ranges.iter().map(|it| (it.start, file.slice(it.start as usize..it.end as usize))).collect();
+    let read = |group| ParquetReader::of_group(&footer, group, &columns, pieces.clone()).unwrap();
+    assert_eq!(lines(read(1)), [r#"{"text":"a","int":300,"float":null}"#]);
+    assert!(read(0).next().unwrap().is_err());
+}
+
+#[test]
 fn long_lists_and_many_rows_cross_the_batches_of_writer_and_reader() {
     let list = |length: i64| Value::List((0..length).map(Value::Long).collect());
     let rows: Vec<_> =
@@ -188,7 +204,7 @@ fn rows_without_fields_are_counted() {
 }
 
 /// Equal apart from the spelling of numbers, the order of fields, and fields that are null.
-fn is_same(left: &Value, right: &Value) -> bool {
+pub(super) fn is_same(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::List(left), Value::List(right)) => {
             left.len() == right.len() && left.iter().zip(right).all(|(left, right)| is_same(left, right))

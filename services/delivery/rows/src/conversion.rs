@@ -1,0 +1,78 @@
+//! The conversions that a setting must permit: to another type without loss, and to fewer digits.
+
+use std::borrow::Cow;
+
+use schemas::decimal::Number;
+
+use crate::column::PRECISION_MAX;
+use crate::fit::{decimal, parse_nanos};
+use crate::number::{parse_number, unscaled_of_text};
+use crate::{Type, Value};
+
+impl Value<'_> {
+    /// The value in a primitive type, if it has the same text there: `"12"` can be a number, but `"012"` cannot.
+    pub(crate) fn converted(&self, kind: &Type) -> Option<Value<'static>> {
+        if let Some(value) = self.fit_primitive(kind) {
+            return Some(value.into_owned());
+        }
+        match (self, kind) {
+            (Value::Bytes(_), _) => None,
+            (_, Type::String) => Some(Value::String(self.text().into_owned().into())),
+            (Value::String(text), Type::Boolean) => text.parse().ok().map(Value::Boolean),
+            (Value::String(text), _) => {
+                let number = match &**text {
+                    "NaN" | "Infinity" | "-Infinity" => Value::Double(text.parse().ok()?),
+                    _ => parse_number(text)?,
+                };
+                let value = number.fit_primitive(kind)?.into_owned();
+                let is_same = matches!(value.text().strip_prefix(&**text), Some("" | ".0"));
+                is_same.then_some(value)
+            }
+            _ => None,
+        }
+    }
+
+    /// The nearest float, double or decimal with a fraction. A time is cut to microseconds, so that it keeps its day.
+    pub fn rounded(&self, kind: &Type) -> Option<Value<'static>> {
+        match *kind {
+            Type::Float => {
+                self.number_text()?.parse().ok().filter(|it: &f32| it.is_finite()).map(Value::Float)
+            }
+            Type::Double => {
+                self.number_text()?.parse().ok().filter(|it: &f64| it.is_finite()).map(Value::Double)
+            }
+            Type::Decimal { precision, scale: scale @ 1.. } => {
+                decimal(self.rounded_unscaled(scale)?, precision, scale)
+            }
+            _ => time_of_nanos(parse_nanos(self.as_str()?, kind)?, kind),
+        }
+    }
+
+    /// The number times ten to the power of `scale`. As in SQL, a half is rounded away from zero.
+    pub(crate) fn rounded_unscaled(&self, scale: u8) -> Option<i128> {
+        let text = self.as_str().map(Cow::Borrowed).or_else(|| self.number_text())?;
+        let number = Number::parse(&text)?;
+        let places = -number.last_place();
+        if places <= scale.into() {
+            return number.unscaled(scale.into());
+        }
+        if places > text.len() as i64 + i64::from(PRECISION_MAX) {
+            return Some(0);
+        }
+        let plain = number.plain();
+        let (kept, dropped) = plain.split_at(plain.find('.')? + 1 + usize::from(scale));
+        let step = if plain.starts_with('-') { -1 } else { 1 };
+        unscaled_of_text(kept, scale)?.checked_add(if dropped >= "5" { step } else { 0 })
+    }
+}
+
+/// Drops the digits below a microsecond.
+pub(crate) fn time_of_nanos(nanos: i128, kind: &Type) -> Option<Value<'static>> {
+    const MICROS_PER_DAY: i64 = 86_400_000_000;
+    let micros = nanos.div_euclid(1000).try_into().ok()?;
+    match *kind {
+        Type::Time if (0..MICROS_PER_DAY).contains(&micros) => Some(Value::Time { micros }),
+        Type::Timestamp { has_zone } => Some(Value::Timestamp { micros, has_zone }),
+        _ => None,
+    }
+}

@@ -1,0 +1,83 @@
+//! What may happen to a value that does not fit its column.
+
+use std::borrow::Cow;
+
+use crate::{Column, Row, Value};
+
+/// The choices of a delivery. The default rejects every row that does not fit exactly.
+#[derive(Clone, Debug, Default)]
+pub struct Fitting {
+    /// The JSON column for values that have no other place.
+    pub overflow: Option<String>,
+    /// Records with a schema use that column too.
+    pub overflows_with_schema: bool,
+    pub rounds: bool,
+    pub ignores_case: bool,
+    /// A value may change its type if it loses nothing, such as a number in a text column.
+    pub converts: bool,
+    /// The columns whose types the user has chosen.
+    pub declared: Vec<Column>,
+}
+
+impl Fitting {
+    pub fn overflow_for(&self, has_schema: bool) -> Option<&str> {
+        self.overflow.as_deref().filter(|_| !has_schema || self.overflows_with_schema)
+    }
+
+    pub fn rules(&self, has_schema: bool) -> Rules<'_> {
+        Rules {
+            overflow: self.overflow_for(has_schema),
+            rounds: self.rounds,
+            ignores_case: self.ignores_case,
+            converts: self.converts,
+            declared: &self.declared,
+            key: &[],
+            reserved: &[],
+        }
+    }
+}
+
+/// A `Fitting` for one row and its table.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Rules<'a> {
+    pub overflow: Option<&'a str>,
+    pub rounds: bool,
+    pub ignores_case: bool,
+    pub converts: bool,
+    pub declared: &'a [Column],
+    /// These fields are never rounded or moved to the overflow column.
+    pub key: &'a [String],
+    /// The names that Iceberg keeps for itself. With any, a name `a.b` also conflicts with a nested column `a`.
+    pub reserved: &'a [&'a str],
+}
+
+impl<'a> Rules<'a> {
+    pub(crate) fn for_key(self) -> Rules<'a> {
+        Rules { overflow: None, rounds: false, ..self }
+    }
+
+    pub(crate) fn is_reserved(&self, name: &str) -> bool {
+        self.reserved.iter().any(|reserved| reserved.eq_ignore_ascii_case(name))
+    }
+}
+
+/// Collects the value of the overflow column: an object with the fields that did not fit.
+#[derive(Debug, Default)]
+pub struct Overflow<'a>(Row<'a>);
+
+impl<'a> Overflow<'a> {
+    pub fn push(&mut self, name: Cow<'a, str>, value: Value<'a>) {
+        if !value.is_null() {
+            self.0.push((name, value));
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Null if it is empty.
+    pub fn into_value(self) -> Value<'a> {
+        if self.is_empty() { Value::Null } else { Value::Struct(self.0) }
+    }
+}
