@@ -210,7 +210,7 @@ impl Iceberg {
                         delivery = self.name,
                         "rewriting an Iceberg table to change the type of a column"
                     );
-                    Box::pin(self.table.replace_columns(base.clone(), &schema)).await?;
+                    Box::pin(self.table.replace_columns(base, &schema)).await?;
                     return Ok(None);
                 }
             },

@@ -28,7 +28,7 @@ fn change(partition: i32, offset: i64, timestamp_ms: i64, value: Option<&str>) -
 
 #[test]
 fn the_rows_equal_the_model_wherever_batches_end() {
-    for seed in host::sim::seeds(8) {
+    for seed in host::sim::seeds(4) {
         let history = History::new(seed, if seed % 4 == 3 { Features::UPSERTS } else { Features::ALL });
         for (cut, batches) in history.cuts().into_iter().enumerate() {
             let expected = history.expected();

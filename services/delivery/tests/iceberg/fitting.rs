@@ -94,3 +94,16 @@ fn a_preview_shows_the_columns_and_rejections_of_the_write_and_changes_nothing()
         }
     });
 }
+
+#[test]
+fn fields_without_a_column_can_be_dropped_at_all_levels() {
+    simulate(1, |_, context| async move {
+        let mut destination = open(&[("schema.evolution", "ignore")], &context);
+        destination.write(&one(0, json!({"l": [{"a": 1}]}))).await.unwrap();
+        assert_eq!(
+            destination.write(&one(1, json!({"l": [{"a": 2, "b": 1}], "c": 1}))).await,
+            Ok(Vec::new())
+        );
+        assert_eq!(read(&context, &["l"]).await, [r#"[{"a":1}]"#, r#"[{"a":2}]"#]);
+    });
+}

@@ -142,27 +142,40 @@ impl Rest {
         }
     }
 
-    /// Where the delivery's own credentials can be tested while the table does not exist.
-    pub(crate) async fn location_to_test(&mut self, storage: &Storage) -> Result<Option<String>, Error> {
-        let location = match self.settings.location.clone() {
+    async fn likely_location(&mut self, storage: &Storage) -> Result<Option<String>, Error> {
+        Ok(match self.settings.location.clone() {
             Some(location) => Some(location),
             None if self.settings.needs_location => self.derived_location().await?,
             // The catalog may choose another location, so this one need not be allowed.
             None => self.derived_location().await?.filter(|it| storage.check(&url(it)).is_ok()),
-        };
+        })
+    }
+
+    /// Where the delivery's own credentials can be tested while the table does not exist.
+    pub(crate) async fn location_to_test(&mut self, storage: &Storage) -> Result<Option<String>, Error> {
+        let location = self.likely_location(storage).await?;
         location.iter().try_for_each(|it| storage.check(&url(it)))?;
         Ok(location.filter(|_| self.settings.has_store_credentials || !self.settings.uses_vended_credentials))
     }
 
+    /// Glue needs a location, also behind a proxy that signs. A catalog that lists its endpoints may choose one first.
+    async fn first_location(&mut self, storage: &Storage) -> Result<Option<String>, Error> {
+        if !self.settings.needs_location && self.config.as_ref().is_some_and(|it| it["endpoints"].is_array())
+        {
+            return Ok(self.settings.location.clone());
+        }
+        self.likely_location(storage).await
+    }
+
     pub(super) async fn create(&mut self, storage: &Storage, mut request: Json) -> Result<(), Error> {
         request["name"] = self.settings.table.clone().into();
-        let mut response = self.create_at(self.settings.location.clone(), storage, &mut request).await?;
-        // Glue needs a location, and some other catalogs reject one.
-        if response.status == 400
-            && self.settings.location.is_none()
-            && let Some(location) = self.derived_location().await?
-        {
-            response = self.create_at(Some(location), storage, &mut request).await?;
+        let first = self.first_location(storage).await?;
+        let mut response = self.create_at(first.clone(), storage, request.clone()).await?;
+        if response.status == 400 && self.settings.location.is_none() && !self.settings.needs_location {
+            let second = if first.is_some() { None } else { self.derived_location().await? };
+            if second != first {
+                response = self.create_at(second, storage, request).await?;
+            }
         }
         let url = self.table_url().await?;
         // The conflict can also be with a view, or with the location of another table.
@@ -176,7 +189,7 @@ impl Rest {
         &mut self,
         location: Option<String>,
         storage: &Storage,
-        request: &mut Json,
+        mut request: Json,
     ) -> Result<Response, Error> {
         if let Some(location) = location {
             storage.check(&url(&location))?;
@@ -190,7 +203,7 @@ impl Rest {
         }
         let (namespaces, namespace) = self.urls().await?;
         let tables = format!("{namespace}/tables");
-        let response = self.call(&tables, Some(request)).await?;
+        let response = self.call(&tables, Some(&request)).await?;
         if response.status != 404 {
             return Ok(response);
         }
@@ -202,7 +215,7 @@ impl Rest {
                 return Err(self.failure("create the namespace", &response));
             }
         }
-        self.call(&tables, Some(request)).await
+        self.call(&tables, Some(&request)).await
     }
 
     pub(super) async fn commit(&mut self, base: &Metadata, updates: &[Json]) -> Result<bool, Error> {

@@ -17,7 +17,10 @@ settings! { SETTINGS;
     PROPERTIES: Pairs = Pairs, "table.properties", Operation, "The properties of a new table.";
     IDENTIFIER_FIELDS: Flag = Flag, "table.identifier.fields" = "true", Operation,
         "Whether the schema of a new table names the key. Unity Catalog needs `false`.";
-    EVOLUTION: Flag = Flag, "schema.evolution" = "true", Output, "Adds columns, and widens int, float and decimal.";
+    EVOLUTION: Choice<Evolution> =
+        Choice(&[("true", Evolution::Grow), ("false", Evolution::Reject), ("ignore", Evolution::Ignore)]),
+        "schema.evolution" = "true", Output,
+        "Adds columns, and widens int, float and decimal. `ignore` drops the fields that have no column.";
     REWRITES: Flag = Flag, "schema.rewrite", Output,
         "Rewrites a table that Weir has created for [other changes of a type](../guides/delivery-iceberg.md#changed-types). \
          With `defaults=0.3`, it is on unless `mode=append`.";
@@ -31,6 +34,13 @@ settings! { SETTINGS;
         "Further snapshots expire. The default is 500 in a table that Weir has created, and otherwise no limit.";
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Evolution {
+    Grow,
+    Reject,
+    Ignore,
+}
+
 pub(super) struct Settings {
     pub(super) changes: Changes,
     pub(super) fitting: Fitting,
@@ -38,6 +48,7 @@ pub(super) struct Settings {
     pub(super) properties: BTreeMap<String, String>,
     pub(super) has_identifier_fields: bool,
     pub(super) growth: Growth,
+    pub(super) drops_unknown_fields: bool,
     pub(super) rewrites: bool,
     pub(super) copies_on_write: bool,
     pub(super) maintenance: Option<Maintenance>,
@@ -67,6 +78,7 @@ impl Settings {
                 "must not set weir.*, or another format-version than 2",
             ));
         }
+        let evolution = options.get(&EVOLUTION)?;
         let fitting = crate::fitting::read(options)?;
         let changes = Changes::new(options)?;
         Ok(Settings {
@@ -78,7 +90,8 @@ impl Settings {
             partition_by,
             properties,
             has_identifier_fields: options.get(&IDENTIFIER_FIELDS)?,
-            growth: if options.get(&EVOLUTION)? { Growth::AddAndWiden } else { Growth::None },
+            drops_unknown_fields: evolution == Evolution::Ignore,
+            growth: if evolution == Evolution::Grow { Growth::AddAndWiden } else { Growth::None },
             copies_on_write: options.get(&COPIES)?,
             maintenance,
             creates_table: options.get(&CREATES)?,

@@ -1,7 +1,7 @@
 //! Fits rows to the columns of a table, and changes the columns in ways that Iceberg or a rewrite accepts.
 
 use iceberg::{Key, Metadata, Schema};
-use rows::{Column, Columns, Growth, Row, RowError, Rules, Type};
+use rows::{Column, Columns, Growth, Row, RowError, Rules, Type, Value};
 
 use super::origin::{ORIGIN, check_reserved, with_origin_columns};
 use super::settings::Settings;
@@ -167,6 +167,9 @@ impl<'a> Shape<'a> {
         has_schema: bool,
         accept: impl FnOnce(&Row<'_>) -> Result<T, RowError>,
     ) -> Result<T, RowError> {
+        if self.settings.drops_unknown_fields && self.base.is_some() {
+            self.drop_unknown_fields(row, &self.columns);
+        }
         let mut rules = Rules { key: &self.key, ..self.settings.fitting.rules(has_schema) };
         rules.overflow = rules.overflow.filter(|_| self.may_overflow);
         match rules.overflow {
@@ -186,6 +189,36 @@ impl<'a> Shape<'a> {
         self.has_changed |= self.columns != columns;
         self.columns = columns;
         Ok(accepted)
+    }
+
+    fn drop_unknown_fields(&self, row: &mut Row<'_>, columns: &[Column]) {
+        // The fields of most rows have the order of the columns.
+        let mut next = 0;
+        row.retain_mut(|(name, value)| {
+            let mut candidates = (next..columns.len()).chain(0..next);
+            let Some(at) = candidates.find(|at| self.settings.is_same_name(&columns[*at].name, name)) else {
+                return false;
+            };
+            next = at + 1;
+            self.drop_nested_fields(value, &columns[at].kind);
+            true
+        });
+    }
+
+    fn drop_nested_fields(&self, value: &mut Value<'_>, kind: &Type) {
+        match (value, kind) {
+            (Value::Struct(row), Type::Struct(columns)) => self.drop_unknown_fields(row, columns),
+            (Value::List(items), Type::List(element)) => {
+                items.iter_mut().for_each(|it| self.drop_nested_fields(it, &element.kind))
+            }
+            (Value::Struct(entries), Type::Map(pair)) => {
+                entries.iter_mut().for_each(|it| self.drop_nested_fields(&mut it.1, &pair[1].kind))
+            }
+            (Value::Map(entries), Type::Map(pair)) => {
+                entries.iter_mut().for_each(|it| self.drop_nested_fields(&mut it.1, &pair[1].kind))
+            }
+            _ => {}
+        }
     }
 
     fn explain(&self, error: RowError, schema: Option<&[Column]>) -> RowError {
